@@ -1,6 +1,8 @@
 """`make demo` installs only the package, and its study can reach a verdict."""
 
 import json
+import re
+import shlex
 import shutil
 import subprocess
 from pathlib import Path
@@ -10,6 +12,7 @@ import pytest
 from semraft.analysis.conclusion import MIN_SEEDS
 from semraft.analysis.statistics import MIN_SCENES
 from semraft.cli.main import run
+from semraft.config.recipes import RECIPES
 from semraft.experiments.catalog import STUDIES
 
 ROOT = Path(__file__).parents[2]
@@ -25,25 +28,29 @@ def test_the_demo_installs_no_development_tools_and_the_tests_add_them(tmp_path)
     demo = planned_commands("demo", tmp_path)
     assert "[dev]" not in demo
     assert "--profile" not in demo
-    assert demo.index("pip install") < demo.index("scene_geometry.py") < demo.index("study run demo")
+    assert demo.index("pip install") < demo.index("--layout viper") < demo.index("study run viper-mini")
     (tmp_path / ".installed").touch()
     assert "pip install" not in planned_commands("demo", tmp_path)
     assert "[dev]" in planned_commands("test", tmp_path)
 
 
-def test_the_study_has_enough_seeds_and_scenes_for_a_verdict():
-    study = STUDIES["demo"]
-    assert list(study.variants) == ["base", "semantic-v1", "census", "census-labels"]
+def test_the_study_has_the_losses_of_the_full_study_and_enough_data_for_a_verdict():
+    study = STUDIES["viper-mini"]
+    for variant, recipe in {"base": "viper-baseline", "v1": "viper-v1", "heads": "viper-heads"}.items():
+        assert study.variants[variant].loss == RECIPES[recipe].config.loss
     assert len(study.seeds) >= MIN_SEEDS
-    assert study.variants["base"].data.validation_pairs >= MIN_SCENES
+    assert int(re.search(r"--layout viper .*--val (\d+)", (ROOT / "Makefile").read_text())[1]) >= MIN_SCENES
 
 
 @pytest.mark.slow
-def test_census_ends_better_than_the_initial_weights(tmp_path):
-    """Only the sign of the difference is checked, because other processors round differently."""
-    assert run(["study", "run", "demo", "--out", str(tmp_path), "--device", "cpu"]) == 0
-    results = {
-        r["variant"]: r for r in json.loads((tmp_path / "summary.json").read_text())["verdict"]["results"]
-    }
-    assert results["census"]["from_initial"] == "better"
-    assert results["census-labels"]["control"] == "census"
+def test_the_demo_answers_the_four_questions(tmp_path, monkeypatch, capsys):
+    """The verdict is not checked, because it depends on the processor."""
+    commands = re.findall(r"/semraft ((?:data|study) .*)", planned_commands("demo", tmp_path))
+    monkeypatch.chdir(tmp_path)
+    assert [run(shlex.split(command)) for command in commands] == [0, 0]
+    assert "semraft study run viper " in capsys.readouterr().out.splitlines()[-1]
+    page = (tmp_path / "demo" / "report.html").read_text()
+    assert all(f'<section id="{name}">' in page for name in ("floors", "steps", "iterations", "pairs"))
+    summary = json.loads((tmp_path / "demo" / "summary.json").read_text())
+    assert all(entry["interval"] for entry in summary["by_step"])
+    assert summary["means"][-1]["metrics"]["miou_pct"] > 20

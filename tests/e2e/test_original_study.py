@@ -81,12 +81,12 @@ def toy(tmp_path_factory):
     folder = tmp_path_factory.mktemp("original-study")
     weights = build_model(ModelConfig(arch="tiny"), 1).state_dict()
     torch.save({"semraft": 1, "arch": "tiny", "model": weights}, folder / "tiny.pth")
-    smaller = {"small": "tiny.pth", "12": "2", "4": "1"}
+    smaller = {"small": "tiny.pth", "12": "2", "4": "1", "6": "1"}
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
         run_jobs_in_this_process(patch)
         for name, study in STUDIES.items():
-            if name.startswith(("origin", "overfit")):
+            if name.startswith(("origin", "overfit", "viper")):
                 patch.setitem(STUDIES, name, shrink(study))
         for command in COMMANDS[FIRST_TOY:]:
             words = [part for word in command for part in ([*TOY, *QUICKER] if word == "$TOY" else [word])]
@@ -117,11 +117,14 @@ def test_every_command_has_a_toy_variant():
     assert [words for words in COMMANDS[:FIRST_TOY] if kind(words) not in toys] == []
 
 
-def test_a_part_of_the_study_is_complete_and_has_the_curves_of_kitti(toy):
-    summary = read(toy / "origin" / "summary.json")
-    assert (list(summary["variants"]), summary["missing"]) == (["viper-base", "viper-semantic-v1"], [])
-    assert len(list((toy / "origin" / "initial" / "runs").iterdir())) == 1
-    page = (toy / "origin" / "report.html").read_text()
+def test_the_study_is_complete_and_has_the_curves_of_kitti(toy):
+    summary = read(toy / "study" / "summary.json")
+    assert summary["against"] == {"v1": "base", "as-it-was-base": "base", "as-it-was": "as-it-was-base"}
+    assert summary["missing"] == []
+    assert {entry["step"] for entry in summary["by_step"]} == {1, 2}
+    assert len(list((toy / "study" / "initial" / "runs").iterdir())) == 1
+    page = (toy / "study" / "report.html").read_text()
+    assert "semantic-v1 loss of v1 over step" in page
     assert "kitti-epe over step" in page
     assert "kitti-f1 over step" in page
 
@@ -158,14 +161,15 @@ def test_the_sequential_study_continues_from_its_viper_run(toy):
 
 
 def test_the_next_steps_have_their_own_scores_and_plots(toy):
-    summary = read(toy / "origin-next" / "summary.json")
+    summary = read(toy / "viper-next" / "summary.json")
     means = {mean["variant"]: mean["metrics"] for mean in summary["means"] if mean["split"] == "viper-val"}
-    assert {"miou_pct", "temporal_consistency_pct"} <= means["decoder-temporal"].keys()
-    assert 0 <= means["occlusion-label-warp"]["occlusion_f1_pct_by_labels"] <= 100
+    assert {"miou_pct", "temporal_consistency_pct"} <= means["temporal"].keys()
+    assert 0 <= means["warp-predicted"]["covered_f1_pct"] <= 100
     controls = {result["variant"]: result["control"] for result in summary["verdict"]["variants"]}
-    assert (controls["occlusion-label-warp"], controls["label-warp"]) == ("occlusion", "base")
-    for page in ("report.html", "runs/semantic-v1-seed0/diagnosis.html"):
-        text = (toy / "origin-next" / page).read_text()
+    assert controls["segmentation"] == controls["warp-flow"] == "base"
+    assert controls["warp-predicted"] is None
+    for page in ("report.html", "runs/v1-seed0/diagnosis.html"):
+        text = (toy / "study" / page).read_text()
         assert "flow_loss at each iteration" in text
         assert "semantic_loss at each iteration" in text
 

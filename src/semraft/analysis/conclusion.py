@@ -15,7 +15,7 @@ from semraft.analysis.paired_effects import number
 from semraft.analysis.statistics import CONFIDENCE, MIN_SCENES, POWER, half_width, holm
 from semraft.analysis.study_file import DEFAULT_METRIC
 from semraft.analysis.variants import definition, format_value, lower_is_better
-from semraft.metrics import COMPLEMENTS, metric_name, split_metric_name
+from semraft.metrics import COMPLEMENTS, CONSISTENCY, COVERED, MIOU, metric_name, split_metric_name
 
 METRIC = DEFAULT_METRIC
 """The overall error. It is reported beside the deciding metric, and decides where that metric is missing."""
@@ -173,6 +173,8 @@ def _describe_side_effects(by_metric: dict[str, dict[str, Any]], metric: str) ->
     name, region = split_metric_name(metric)
     opposite = (COMPLEMENTS | {other: one for one, other in COMPLEMENTS.items()}).get(region)
     beside = [METRIC, *([metric_name(name, opposite)] if opposite else [])]
+    for together in ((MIOU, CONSISTENCY), COVERED):
+        beside += together if metric in together else ()
     shown = [by_metric[other] for other in beside if other != metric and other in by_metric]
     searched = [entry for other, entry in by_metric.items() if other != metric and _is_side_effect(other)]
     # All SIDE_EFFECTS are errors, so a positive difference is a cost.
@@ -209,14 +211,19 @@ def _answers(results: Sequence[dict[str, Any]]) -> Iterator[str]:
     """Yield one sentence per validation set that sorts the variants by their outcome."""
     for split in dict.fromkeys(result["split"] for result in results):
         on_split = [result for result in results if result["split"] == split]
-        references = {result["against"] for result in on_split}
-        reference = references.pop() if len(references) == 1 else "the reference"
-        clauses = []
-        for outcome in OUTCOMES:
-            if names := [r["variant"] for r in on_split if (r["reason"] or r["state"]) == outcome]:
-                subject = list_words(names) if len(names) <= MAX_LISTED else f"{len(names)} variants"
-                clauses.append(_clause(outcome, subject, reference, plural=len(names) > 1))
-        yield f"On {split}, {'; '.join(clauses)}."
+        yield f"On {split}, {describe_outcomes(on_split)}."
+
+
+def describe_outcomes(results: Sequence[dict[str, Any]]) -> str:
+    """Sort the results of one validation set by their outcome, with one clause per outcome."""
+    references = {result["against"] for result in results}
+    reference = references.pop() if len(references) == 1 else "the reference"
+    clauses = []
+    for outcome in OUTCOMES:
+        if names := [r["variant"] for r in results if (r["reason"] or r["state"]) == outcome]:
+            subject = list_words(names) if len(names) <= MAX_LISTED else f"{len(names)} variants"
+            clauses.append(_clause(outcome, subject, reference, plural=len(names) > 1))
+    return "; ".join(clauses)
 
 
 def _clause(outcome: str, subject: str, reference: str, plural: bool = False) -> str:
@@ -252,10 +259,10 @@ def _describe_evidence(comparison: dict[str, Any]) -> str:
         details.append(f"{basis.get(interval['basis'], '')}{level} interval {low} to {high}")
     counts = [counted(comparison["seeds"], "seed"), *([counted(scenes["count"], "scene")] if scenes else [])]
     change = f"{metric_label(metric)} {_format_change(comparison, comparison['difference'])}"
-    return f"{change} ({'; '.join([*details, ', '.join(counts)])}). {doubt(comparison)}".rstrip()
+    return f"{change} ({'; '.join([*details, ', '.join(counts)])}). {explain_undecided(comparison)}".rstrip()
 
 
-def doubt(comparison: dict[str, Any]) -> str:
+def explain_undecided(comparison: dict[str, Any]) -> str:
     """Explain what an undecided comparison lacks. Return an empty string for a decided comparison."""
     match reason_of(comparison):
         case "too-few-seeds":
@@ -263,7 +270,9 @@ def doubt(comparison: dict[str, Any]) -> str:
             more = f", and about {needed} to detect a change of 10 %" if needed > MIN_SEEDS else ""
             return f"A verdict needs at least {MIN_SEEDS} seeds{more}."
         case "no-scene-scores":
-            return "A verdict needs the scores of each pair from the last validation (per_sample.csv)."
+            return (
+                "A verdict needs the scores of each pair from this validation, which the runs did not keep."
+            )
         case "too-few-scenes":
             return f"A verdict needs at least {MIN_SCENES} scenes."
         case "no-variation":

@@ -11,6 +11,7 @@ from semraft.analysis.conclusion import MAX_LISTED, describe_change, judged, lis
 from semraft.analysis.paired_effects import compare_variant
 from semraft.analysis.runs import Run
 from semraft.analysis.variants import Counted, differences, short_setting
+from semraft.config.run import DECODERS, OCCLUSION_HEADS
 from semraft.config.term import LABEL_TERMS
 
 
@@ -74,7 +75,8 @@ def changes_labels(run: Run, reference: Run) -> bool:
 
 def find_control(run: Run, reference: Run, candidates: Mapping[str, Run]) -> str | None:
     """Return the candidate that uses labels as `reference` does, and equals `run` in everything else."""
-    ignored = {"recipe", "loss.terms", "model.heads", "model.conditioning"}
+    ignored = {"recipe", "loss.terms", "model.heads", "model.backbone", "model.conditioning"}
+    ignored |= {"optim.head_lr", "optim.head_optimizer"}
     for name, other in candidates.items():
         fields = differences([run, other]).keys() - ignored
         if not (changes_labels(other, reference) or fields) and _equal_without_labels(run, other):
@@ -128,7 +130,7 @@ def _use_of_labels(run: Run, name: str) -> str:
 def _with_labels(run: Run) -> tuple[Any, ...]:
     """Return the settings of a run that use labels."""
     terms = {n: t if _is_label_term(run, n) else _label_options(t) for n, t in _terms(run).items()}
-    decoders = [head for head in run.config.get("model.heads", ()) if head.startswith("decoder")]
+    decoders = [head for head in run.config.get("model.heads", ()) if head in DECODERS]
     used = {name: term for name, term in terms.items() if term}
     return used, decoders, run.config.get("model.conditioning")
 
@@ -138,7 +140,9 @@ def _equal_without_labels(one: Run, two: Run) -> bool:
     first, second = (
         {n: t for n, t in _terms(run).items() if not _is_label_term(run, n)} for run in (one, two)
     )
-    heads = ["occlusion" in run.config.get("model.heads", ()) for run in (one, two)]
+    heads = [
+        [head for head in run.config.get("model.heads", ()) if head in OCCLUSION_HEADS] for run in (one, two)
+    ]
     if first.keys() != second.keys() or heads[0] != heads[1]:
         return False
     ignored = {

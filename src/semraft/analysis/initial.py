@@ -53,7 +53,7 @@ def compare_with_initial(
             if pairs := [(run, start) for run in runs if (start := initial_of(run, split, scored))]:
                 paired[name] = pairs
                 starts.setdefault(frozenset(start_of(run.config) for run, _ in pairs), []).append(name)
-            elif any(run.config.get("model.weights") for run in runs) and name not in found["missing"]:
+            elif any(map(_tunes_flow, runs)) and name not in found["missing"]:
                 found["missing"].append(name)
         for names in starts.values():
             distinct = {start_of(run.config): start for run, start in paired[names[0]]}
@@ -68,6 +68,10 @@ def compare_with_initial(
             swapped = [(replace(start, seed=run.seed), run) for run, start in paired[reference]]
             found["comparisons"] += judged(list(compare_variant(NAME, reference, split, swapped)))
     return found
+
+
+def _tunes_flow(run: Run) -> bool:
+    return bool(run.config.get("model.weights")) and not run.is_flow_frozen
 
 
 def describe_changes(initial: Mapping[str, Any], splits: Mapping[str, Any]) -> list[str]:
@@ -109,9 +113,9 @@ def _clauses(changes: Sequence[Mapping[str, Any]], is_everyone: bool) -> Iterato
             subject, details = f"{len(own)} variants", [f"{low} to {high}"]
         elif is_all:
             details = [", ".join(f"{entry['variant']} {end}" for entry, end in zip(own, ends, strict=True))]
-        if doubtful := [entry["variant"] for entry in own if entry["interval"] and entry["reason"]]:
-            names = list_words(doubtful) if len(doubtful) <= MAX_LISTED else f"{len(doubtful)} of them"
-            details.append("not significant" + ("" if len(doubtful) == len(own) else f" for {names}"))
+        if undecided := [entry["variant"] for entry in own if entry["interval"] and entry["reason"]]:
+            names = list_words(undecided) if len(undecided) <= MAX_LISTED else f"{len(undecided)} of them"
+            details.append("not significant" + ("" if len(undecided) == len(own) else f" for {names}"))
         elif not all(entry["interval"] for entry in own):
             details.append("significance not tested")
         verb = f"ends {outcome} than it" if is_all or len(own) == 1 else f"end {outcome} than they"

@@ -51,7 +51,10 @@ def describe_setup(groups: Mapping[str, Sequence[Run]], metric: str) -> str:
         text += f", with {list_words(limits)}"
     sets = {split: run for run in runs for split in run.splits}
     named = [f"{split} ({_describe_split(run, split)})" for split, run in sets.items()]
-    scores = f" The endpoint error (EPE) and the other scores are from {list_words(named)}." if named else ""
+    which = (
+        "scores" if all(run.is_flow_frozen for run in runs) else "endpoint error (EPE) and the other scores"
+    )
+    scores = f" The {which} are from {list_words(named)}." if named else ""
     if len(groups) == 1:
         return f"{text}.{scores}"
     fields = differences([group[0] for group in groups.values()]).keys() - {"recipe"}
@@ -72,6 +75,8 @@ def _describe_split(run: Run, split: str) -> str:
 def _describe_start(runs: Sequence[Run], shared: Mapping[str, Any]) -> str:
     network = f"RAFT {shared.get('model.arch', '')}".rstrip()
     weights = {run.config.get("model.weights") or "" for run in runs}
+    if all(run.is_flow_frozen for run in runs):
+        return f"trains only the heads of a frozen {network}"
     if "" in weights:
         return f"trains {network} from scratch" if len(weights) == 1 else f"trains {network}"
     if weights == {"small"}:

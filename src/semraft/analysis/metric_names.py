@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from semraft.analysis.variants import is_compared
 from semraft.metrics import ALL, METRICS, split_metric_name
+from semraft.runs.scores import PHOTOMETRIC
 
 _METRIC_LABELS = {
     "epe": "EPE",
@@ -20,6 +21,9 @@ _METRIC_LABELS = {
     "miou_pct": "mIoU",
     "iou_pct": "IoU",
     "temporal_consistency_pct": "temporal consistency",
+    "covered_precision_pct": "precision on covered pixels",
+    "covered_recall_pct": "recall on covered pixels",
+    "covered_f1_pct": "F1 on covered pixels",
     "occlusion_f1_pct": "occlusion F1",
 }
 
@@ -29,10 +33,16 @@ MEANINGS = {
     "1px": "fraction of the pixels with an error below 1 px (likewise 3px and 5px)",
     "fl": "percentage of outliers, whose error exceeds 3 px and 5 %",
     "wauc": "accuracy from 0 to 100, a weighted mean over thresholds of up to 5 px",
+    PHOTOMETRIC: "difference between frame 1 and frame 2 warped by the flow, which needs no ground truth",
     "miou_pct": "mean intersection over union of the predicted classes",
-    "temporal_consistency_pct": "percentage of pixels that keep their predicted class in frame 2",
-    "occlusion_f1_pct": "F1 score of the predicted occlusion",
-    "occlusion_f1_pct_by_labels": "F1 score against the occlusion that the labels reveal",
+    "temporal_consistency_pct": "percentage of pixels that keep their predicted class in frame 2, which a "
+    "constant class also achieves",
+    "covered_precision_pct": "percentage of the pixels marked as occluded inside the frame that are covered",
+    "covered_recall_pct": "percentage of the covered pixels that are marked",
+    "covered_f1_pct": "their harmonic mean, averaged over pairs",
+    "occlusion_f1_pct": "F1 score of the predicted occlusion, including the pixels that leave the frame",
+    "occlusion_f1_pct_by_labels": "F1 score against the occlusion that the labels reveal, including the "
+    "pixels that leave the frame",
 }
 """A short explanation of each column of the result table."""
 
@@ -58,6 +68,8 @@ def metric_label(metric: str) -> str:
         >>> metric_label("epe_moving"), metric_label("fl"), metric_label("epe_traffic_sign")
         ('EPE on moving objects', 'Fl', 'EPE on traffic sign pixels')
     """
+    if metric == PHOTOMETRIC:
+        return "photometric error"
     name, region = split_metric_name(metric)
     label = _METRIC_LABELS.get(name, name)
     if region == ALL:

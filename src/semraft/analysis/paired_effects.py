@@ -9,7 +9,7 @@ import numpy as np
 from semraft.analysis import statistics
 from semraft.analysis.runs import Run
 from semraft.analysis.scenes import scene_sums
-from semraft.analysis.statistics import Estimate, Interval, Sums, pooled
+from semraft.analysis.statistics import Interval, IntervalEstimate, Sums, pooled
 from semraft.analysis.variants import is_compared, lower_is_better
 
 EFFECTS_PCT = (2, 5, 10)
@@ -70,7 +70,9 @@ def number(value: float) -> float | None:
     return float(f"{value:.{DIGITS}g}") if math.isfinite(value) else None
 
 
-def _numbers(found: Estimate | Interval, column: int | tuple[()], *names: str) -> dict[str, float | None]:
+def _numbers(
+    found: IntervalEstimate | Interval, column: int | tuple[()], *names: str
+) -> dict[str, float | None]:
     """Return the named fields of one metric. Pass `()` as the column if the fields are scalars."""
     return {name: number(getattr(found, name)[column]) for name in names}
 

@@ -45,6 +45,7 @@ class Run:
         scenes: The scene of each pair in `per_sample`.
         verdict: The content of verdict.json, or an empty dictionary if there is no such file.
         notes: Messages about files that could not be read.
+        result_step: The step of the validation that counts as the result. By default, the last one counts.
     """
 
     path: Path
@@ -60,6 +61,7 @@ class Run:
     pair_files: dict[str, list[Path]]
     skipped: list[dict[str, Any]]
     notes: list[str]
+    result_step: int | None = None
 
     @property
     def name(self) -> str:
@@ -81,9 +83,16 @@ class Run:
         """The recorded fingerprints of the initial weights, the sample order and the first batches."""
         return dict(self.environment.get("fingerprints", {}))
 
+    @property
+    def is_flow_frozen(self) -> bool:
+        """Whether the run trains only its heads."""
+        return "flow" in self.config.get("model.freeze", ())
+
     def final(self, split: str) -> tuple[int, dict[str, float]]:
-        """Return the step and metrics of a split's last evaluation, or (0, {}) if there was none."""
+        """Return the step and metrics of the run's result on a split, or (0, {}) if there was none."""
         rows = self.logged.get(split)
+        if rows and self.result_step is not None and self.result_step in rows:
+            return self.result_step, rows[self.result_step]
         return next(reversed(rows.items())) if rows else (0, {})
 
     def curve(
@@ -118,6 +127,11 @@ class SavedPair:
     """
     found_occluded1: Bool[np.ndarray, "H W"] | None = None
 
+    @property
+    def is_still(self) -> bool:
+        """Whether this is a labeled still image, which has no flow."""
+        return not self.valid.any() and np.array_equal(self.image1, self.image2)
+
 
 def load_run(path: Path) -> Run:
     """Load a run directory."""
@@ -139,8 +153,7 @@ def load_run(path: Path) -> Run:
     logged = _by_split(lines[METRICS].records)
     for split, steps in logged.items():
         if split != "train":
-            rows = {pair_id: row for (found, pair_id), row in per_sample.items() if found == split}
-            _add_conditions(rows, next(reversed(steps.values())))
+            add_conditions(per_sample, split, next(reversed(steps.values())))
     return Run(
         path=path,
         recipe=config["recipe"],
@@ -213,12 +226,15 @@ def _by_split(rows: list[dict[str, Any]]) -> dict[str, dict[int, dict[str, float
     return {split: dict(sorted(steps.items())) for split, steps in logged.items()}
 
 
-def _add_conditions(rows: Mapping[str, dict[str, float]], final: dict[str, float]) -> None:
+def add_conditions(
+    per_sample: Mapping[tuple[str, str], dict[str, float]], split: str, final: dict[str, float]
+) -> None:
     """Add metrics by scene condition, such as `epe_condition_night`, to a split's rows and final metrics.
 
-    `rows` maps pair ids to their metrics. Runs do not log these metrics, so they are pooled here. Nothing is
-    added if the rows do not pool to the final EPE, which means that they come from another evaluation.
+    Runs do not log these metrics, so they are pooled here. Nothing is added if the rows do not pool to the
+    final EPE, which means that they come from another evaluation.
     """
+    rows = {pair_id: row for (found, pair_id), row in per_sample.items() if found == split}
     if not math.isclose(_pooled(rows.values(), "epe"), final.get("epe", math.nan), rel_tol=1e-6):
         return
     for condition in sorted({condition for pair_id in rows if (condition := condition_of(pair_id))}):

@@ -13,9 +13,9 @@ from jaxtyping import Float64
 
 from semraft.analysis.runs import Run
 from semraft.analysis.statistics import Sums, pooled
-from semraft.metrics import ALL, metric_name, pixels_name, split_metric_name
+from semraft.metrics import ALL, COVERED, metric_name, pixels_name, split_metric_name
 
-OF_HEADS = ("iou_pct", "temporal_consistency_pct", "occlusion_f1_pct")
+OF_HEADS = ("iou_pct", "temporal_consistency_pct", "occlusion_f1_pct", *COVERED)
 """Metrics whose pixel count depends on the prediction, and is therefore stored in a separate column."""
 EACH_PAIR = "each pair"
 """The name of a column of ones, which holds the weights of a mean over pairs."""
@@ -44,6 +44,8 @@ def scene_sums(runs: Sequence[Run], split: str, metrics: Sequence[str]) -> Scene
     finals = [run.final(split)[1] for run in runs]
     classes = list(dict.fromkeys(name for row in finals for name in row if name.startswith("iou_pct_")))
     names = [(metric, part) for metric in metrics for part in (classes if metric == "miou_pct" else [metric])]
+    if not names:
+        return None
     parts = np.array([[float(own == metric) for metric in metrics] for own, _ in names])
     sources = [_source(part) for _, part in names]
     each = [_sums_of(run, split, scenes, sources) for run in runs]

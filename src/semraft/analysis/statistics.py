@@ -6,6 +6,7 @@ docs/reference/statistics.md explains the choice of each method.
 """
 
 from bisect import bisect_left
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -33,7 +34,7 @@ class Interval(NamedTuple):
     high: Float64[np.ndarray, "..."]
 
 
-class Estimate(NamedTuple):
+class IntervalEstimate(NamedTuple):
     """Mean differences with their 95 % intervals and two-sided p-values. Undefined values are NaN.
 
     `error` is the standard error of the difference, and `freedom` is its degrees of freedom.
@@ -75,7 +76,7 @@ def student(
     difference: Float64[np.ndarray, "..."],
     error: Float64[np.ndarray, "..."],
     freedom: Float64[np.ndarray, "..."],
-) -> Estimate:
+) -> IntervalEstimate:
     """Compute Student's t intervals and tests from differences and their standard errors.
 
     A difference of exactly zero with zero error gets the interval [0, 0] and p = 1. Any other difference with
@@ -85,10 +86,10 @@ def student(
     half = half_width(error, freedom)
     t = np.abs(difference) / np.where(error > 0, error, np.nan)
     p = np.where(error == 0, 1.0, 2 * special.stdtr(freedom, -t))
-    return Estimate(difference, difference - half, difference + half, p, error, freedom)
+    return IntervalEstimate(difference, difference - half, difference + half, p, error, freedom)
 
 
-def paired_t(differences: Float64[np.ndarray, "S ..."]) -> Estimate:
+def paired_t(differences: Float64[np.ndarray, "S ..."]) -> IntervalEstimate:
     """Compute the paired t-test over seeds.
 
     The test is valid for any number of seeds if the differences are roughly normal. With a single seed, the
@@ -99,10 +100,13 @@ def paired_t(differences: Float64[np.ndarray, "S ..."]) -> Estimate:
     return student(mean, np.full_like(mean, error), np.full_like(mean, seeds - 1))
 
 
+@lru_cache(maxsize=4)
 def scene_draws(scenes: int, draws: int = DRAWS) -> Float64[np.ndarray, "R C"]:
     """Return how often each scene occurs in each bootstrap sample. The result is deterministic."""
     counts = np.random.default_rng(scenes).multinomial(scenes, np.full(scenes, 1 / scenes), size=draws)
-    return counts.astype(np.float64)
+    shared = counts.astype(np.float64)
+    shared.flags.writeable = False
+    return shared
 
 
 def pooled(sums: Sums, parts: Float64[np.ndarray, "P M"]) -> Float64[np.ndarray, "... M"]:
@@ -157,7 +161,7 @@ def scene_counts(variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"]) -
 
 def crossed_interval(
     variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"], fewest_scenes: int = MIN_SCENES
-) -> Estimate:
+) -> IntervalEstimate:
     """Compute the interval of the mean difference over seeds and scenes together, from (S, C, P) sums.
 
     Seeds and scenes are crossed random effects: the difference of seed s on scene c is mean + seed effect +
@@ -208,7 +212,7 @@ def scene_influence(runs: Sums, parts: Float64[np.ndarray, "P M"]) -> Float64[np
 
 def without_best_scene(
     variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"]
-) -> tuple[Int[np.ndarray, " M"], Estimate]:
+) -> tuple[Int[np.ndarray, " M"], IntervalEstimate]:
     """Find the scene that most favors the overall difference, and estimate the difference without it.
 
     Both results are per metric. The sums have shape (S, C, P) and come from runs with the same seeds. The

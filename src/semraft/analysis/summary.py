@@ -19,15 +19,18 @@ from semraft.analysis.comparability import (
 )
 from semraft.analysis.conclusion import MAX_LISTED, METRIC, judged, verdict
 from semraft.analysis.controls import explain_results
+from semraft.analysis.headline import headline
 from semraft.analysis.initial import compare_with_initial, describe_changes, direction, scored_starts
 from semraft.analysis.introduction import default_question, describe_setup
 from semraft.analysis.metric_names import require_deciding_metric
 from semraft.analysis.paired_effects import compare_variant
 from semraft.analysis.runs import Run, health_of, load_run
+from semraft.analysis.steps import at_step, compare_each_step, require_step, validated_steps
 from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, read_study, selected_variants
 from semraft.analysis.variants import Counted, comparable, mean_metrics, variants
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.schema import TRAIN_SUFFIX
+from semraft.runs.scores import HEAD_TITLES
 from semraft.storage.atomic import json_ready, write_text
 
 SUMMARY = "summary.json"
@@ -39,36 +42,60 @@ def finished_runs(study: Path) -> list[Run]:
     Raises:
         ValueError: There is no study.json, or a file of a run is corrupt.
     """
-    begun = [path for path in _run_folders(study) if all((path / n).is_file() for n in (CONFIG, ENVIRONMENT))]
     return [
         run
-        for run in map(load_run, begun)
+        for run in _begun_runs(study)
         if run.last_step >= run.steps and all(run.final(split)[0] >= run.steps for split in run.splits)
     ]
 
 
-def summarize_study(study: Path) -> tuple[list[Run], dict[str, Any]]:
+def _begun_runs(study: Path) -> list[Run]:
+    begun = [path for path in _run_folders(study) if all((path / n).is_file() for n in (CONFIG, ENVIRONMENT))]
+    return [load_run(path) for path in begun]
+
+
+def _runs_at(study: Path, step: int) -> list[Run]:
+    """Load the runs that were validated at a step, including those that failed later or are still running."""
+    runs = _begun_runs(study)
+    require_step(runs, step)
+    return [at_step(run, step) for run in runs if step in validated_steps(run)]
+
+
+def default_metric(runs: Sequence[Run]) -> str:
+    """Return the EPE, or the main score of the heads if no run trains its flow."""
+    if not all(run.is_flow_frozen for run in runs):
+        return DEFAULT_METRIC
+    scored = {name for run in runs for split in run.splits for name in run.final(split)[1]}
+    return next((name for name in HEAD_TITLES if name in scored), DEFAULT_METRIC)
+
+
+def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], dict[str, Any]]:
     """Write the summary.json of a study, and return the finished runs and the summary.
 
-    Paths in the summary are relative to the study. Unfinished runs are listed under `missing`.
+    Paths in the summary are relative to the study. Unfinished runs are listed under `missing`. With `step`,
+    the validations at that step are compared, and summary.json keeps the study's own result.
 
     Raises:
         ValueError: There is no study.json or no finished base run, or the runs have different protocols.
     """
-    described, runs = read_study(study), finished_runs(study)
+    described = read_study(study)
+    runs = finished_runs(study) if step is None else _runs_at(study, step)
     if not runs:
         raise ValueError(f"{study}: no run has finished yet")
     require_one_protocol(runs, described["protocol"])
     done, against = variants(runs), described["against"]
     # If only a part of the study was run, the reference of that part serves as the base.
     base = next((name for name in (described["base"], *against.values()) if name in done), described["base"])
-    numbers = compare(runs, described["protocol"], base, against, described["metric"], scored_starts(study))
+    metric = default_metric(runs) if described["metric"] == DEFAULT_METRIC else described["metric"]
+    numbers = compare(runs, described["protocol"], base, against, metric, scored_starts(study), step)
     numbers["question"] = described["question"] or default_question(described["about"], numbers["against"])
+    numbers["note"] = described.get("note", "")
     for entry in numbers["runs"]:
         entry["path"] = str(Path(entry["path"]).relative_to(study))
     finished = {run.path for run in runs}
     numbers["missing"] = [path.name for path in _run_folders(study) if path not in finished]
-    write_text(study / SUMMARY, json.dumps(numbers, indent=1, allow_nan=False) + "\n")
+    if step is None:
+        write_text(study / SUMMARY, json.dumps(numbers, indent=1, allow_nan=False) + "\n")
     return runs, numbers
 
 
@@ -87,6 +114,7 @@ def compare(
     against: Mapping[str, str] | None = None,
     metric: str = DEFAULT_METRIC,
     scored: Sequence[Run] = (),
+    step: int | None = None,
 ) -> dict[str, Any]:
     """Return the summary of any runs as a JSON value. Runs that are not comparable get no differences.
 
@@ -95,6 +123,7 @@ def compare(
         base: The variant that the others are compared with.
         against: The reference of each variant that is not compared with `base`.
         scored: Runs that have only scored their initial weights.
+        step: The step that the user has selected. The runs must come from `at_step`.
 
     Raises:
         ValueError: No run belongs to `base`, or `metric` cannot decide a comparison.
@@ -172,10 +201,20 @@ def compare(
             if run.verdict and (health := health_of(run)).state != "healthy"
         ],
         "without_fingerprints": without_fingerprints(runs),
+        "step": step if any(run.steps != step for run in runs) else None,
+        "by_step": list(compare_each_step(paired, references, _with_same_pairs(runs, list(splits)), metric)),
     }
     numbers["controls"] = explain_results(numbers["verdict"]["results"], counted, base)
     _complete_answer(numbers)
-    return dict(json_ready(numbers))
+    numbers = dict(json_ready(numbers))
+    numbers["verdict"]["headline"] = headline(numbers)
+    return numbers
+
+
+def _with_same_pairs(runs: Sequence[Run], splits: Sequence[str]) -> list[str]:
+    """Return the validation sets that have the same pairs and data in all runs."""
+    drawn = {split: [run.validation(split) for run in runs if split in run.splits] for split in splits}
+    return [split for split, found in drawn.items() if all(entry == found[0] for entry in found)]
 
 
 def _complete_answer(numbers: dict[str, Any]) -> None:

@@ -16,7 +16,7 @@ MAX_NAMED = 10
 
 
 class Caveat(NamedTuple):
-    """A sentence about a limit of a comparison. The level `stop` means that the runs are not comparable."""
+    """A sentence about a limit of a comparison. The level `stop` means that it is not a valid test."""
 
     level: Literal["stop", "warning", "note"]
     text: str
@@ -26,6 +26,7 @@ def caveats(runs: Sequence[Run], numbers: dict[str, Any] | None = None) -> list[
     """Return the caveats of runs, and of their summary if it is given, with the most severe first."""
     found = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs)]
     found += [] if numbers and numbers["verdict"]["checks_fit"] else _seed_caveats(runs)
+    found += _step_caveats(numbers) if numbers else []
     for field in ("semraft", "commit", "torch", "device"):
         versions = list(dict.fromkeys(str(run.environment.get(field)) for run in runs))
         if len(versions) > 1:
@@ -55,9 +56,8 @@ def replicate_caveats(numbers: dict[str, Any]) -> Iterable[Caveat]:
         yield Caveat("warning", f"{text} {reference} despite equal settings, so the two are not compared.")
     if missing := numbers.get("missing"):
         more = f" and {len(missing) - MAX_NAMED} more" if len(missing) > MAX_NAMED else ""
-        yield Caveat(
-            "warning", f"Unfinished runs, which are left out: {', '.join(missing[:MAX_NAMED])}{more}."
-        )
+        text = f"Unfinished runs, which are left out: {', '.join(missing[:MAX_NAMED])}{more}."
+        yield Caveat("warning", f"{text} `semraft report --step N` compares the runs that reached step N.")
     if unscored := numbers["initial"]["missing"]:
         who = "" if len(unscored) == len(numbers["variants"]) else f" of {', '.join(unscored[:MAX_NAMED])}"
         remedy = "Repeat `semraft study run`" if "missing" in numbers else "Train with --validate-start"
@@ -67,6 +67,13 @@ def replicate_caveats(numbers: dict[str, Any]) -> Iterable[Caveat]:
         every = len(unproven) == sum(map(len, numbers["variants"].values()))
         who = "No run" if every else f"Not every run ({', '.join(unproven)})"
         yield Caveat("note", f"{who} has fingerprints, so duplicate seeds cannot be detected.")
+
+
+def _step_caveats(numbers: dict[str, Any]) -> Iterable[Caveat]:
+    if step := numbers.get("step"):
+        text = f"These scores are from step {step}, not from the end of training."
+        yield Caveat("stop", f"{text} A step that was chosen after looking at the curves is not a fair test.")
+        yield Caveat("note", "There are no images of this step, because only the last validation saves them.")
 
 
 def _about_one(run: Run) -> Iterable[str]:

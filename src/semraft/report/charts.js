@@ -51,6 +51,7 @@ function clock(seconds) {
 function columnsOf({ lines, logarithmic }) {
   const lowest = Math.min(...lines.flatMap((line) => line.y.filter((value) => value !== null)));
   const tables = lines.map((line) => {
+    if (line.interval) return [line.x, line.interval[1], line.interval[0], line.y];
     const y = smoothed ? movingMean(line.y) : line.y;
     if (!line.spread.length) return [line.x, y];
     // The lower edge of a band can be zero or negative, which a logarithmic axis cannot show.
@@ -83,7 +84,7 @@ class Chart {
   }
 
   addLine(line) {
-    if (line.spread.length) {
+    if (line.spread.length || line.interval) {
       const upper = this.series.length;
       this.bands.push({ series: [upper, upper + 1], fill: () => `${css(`--c${line.color % 7}`)}24` });
       for (let edge = 0; edge < 2; edge++) this.series.push({ variant: line.color, points: { show: false } });
@@ -112,7 +113,7 @@ class Chart {
     return {
       width: this.figure.clientWidth,
       height: this.height(),
-      padding: [8, 10, 0, 0],
+      padding: [8, 16, 0, 0],
       legend: { show: false },
       series: this.series,
       bands: this.bands,
@@ -177,7 +178,9 @@ class Chart {
       const value = plot.data[line.column][index];
       if (value === undefined) continue;
       const spread = line.spread.length ? ` ± ${+line.spread[line.x.indexOf(step)].toPrecision(3)}` : "";
-      const text = value === null ? "-" : `${+value.toPrecision(5)}${spread}`;
+      const ends = line.interval?.map((end) => end[line.x.indexOf(step)]?.toPrecision(3));
+      const interval = ends?.[0] ? ` (${ends.join(" to ")})` : "";
+      const text = value === null ? "-" : `${+value.toPrecision(5)}${spread}${interval}`;
       const row = make("div");
       row.append(
         make("span", { className: `key c${line.color % 7} d${Math.floor(line.color / 7)}` }),

@@ -30,7 +30,8 @@ class Curve(NamedTuple):
     """The values of one metric in one run (kind `seed`), or their mean over seeds (kind `variant`).
 
     `color` is the index of the variant. `spread` is the standard deviation over seeds, and is empty for a
-    single run. `opacity` tells apart the curves of one variant's iterations.
+    single run. `opacity` tells apart the curves of one variant's iterations. `interval` holds the lower and
+    the upper ends of a band.
     """
 
     label: str
@@ -40,6 +41,7 @@ class Curve(NamedTuple):
     kind: Literal["seed", "variant"] = "variant"
     spread: Float64[np.ndarray, " points"] = np.empty(0)
     opacity: float = 1.0
+    interval: tuple[Float64[np.ndarray, " points"], ...] = ()
 
 
 class Mark(NamedTuple):
@@ -74,6 +76,7 @@ class Chart(NamedTuple):
                 "x": [float(f"{step:.6g}") for step in curve.x],
                 "y": [_rounded(value) for value in curve.y],
                 "spread": [_rounded(value) for value in curve.spread] if curve.spread.any() else [],
+                **({"interval": [[*map(_rounded, end)] for end in curve.interval]} if curve.interval else {}),
             }
             for curve in self.curves
         ]
@@ -195,7 +198,10 @@ def make_chart(
         starts = np.arange(0, values.size, stretch)
         return np.add.reduceat(values, starts) / np.diff([*starts, values.size]) if values.size else values
 
-    drawn = [c._replace(x=means(c.x), y=means(c.y), spread=means(c.spread)) for c in curves]
+    drawn = [
+        c._replace(x=means(c.x), y=means(c.y), spread=means(c.spread), interval=tuple(map(means, c.interval)))
+        for c in curves
+    ]
     values = np.concatenate([curve.y[np.isfinite(curve.y)] for curve in drawn] or [np.empty(0)])
     if all(np.isfinite(curve.y).sum() < 2 for curve in drawn):
         return None

@@ -83,6 +83,8 @@ class PairPictures(NamedTuple):
     difference: float = 0.0
     change_scale_px: float = 1.0
     opening: tuple[str, ...] = ()
+    has_truth: bool = True
+    is_still: bool = False
 
     @property
     def columns(self) -> int:
@@ -127,7 +129,9 @@ def pair_pictures(
             alike = [entry for entry in loaded if entry[-1].id == ids[name]]
             drawn = _pair_pictures(split, alike, numbers["against"], scores.get((split, ids[name])))
             labels = [f"{own} seed {run.seed}" for one in compared for run, _, own, _ in alike if run is one]
-            yield drawn._replace(difference=gain((split, ids[name])), opening=tuple(labels))
+            yield drawn._replace(
+                difference=gain((split, ids[name])), opening=tuple(labels) if drawn.has_truth else ()
+            )
 
 
 def main_comparisons(numbers: dict[str, Any]) -> list[dict[str, Any]]:
@@ -153,11 +157,14 @@ def shown_runs(runs: Sequence[Run]) -> list[tuple[Run, int, str]]:
     ]
 
 
-def data_uri(image: UInt8[np.ndarray, "H W 3"], kind: Literal["photo", "flat"]) -> str:
-    """Encode an RGB image as a data URI: lossy WebP for `photo`, lossless PNG for `flat` (labels, masks)."""
-    # With OpenCV's default PNG compression, label images are almost three times as large.
-    photo, flat = [cv2.IMWRITE_WEBP_QUALITY, 75], [cv2.IMWRITE_PNG_COMPRESSION, 9]
-    suffix, options = (".webp", photo) if kind == "photo" else (".png", flat)
+def data_uri(image: UInt8[np.ndarray, "H W 3"], kind: Literal["photo", "sharp", "flat"]) -> str:
+    """Encode an RGB image as a data URI: lossy for `photo`, and lossless for `sharp` and `flat` (labels)."""
+    suffix, options = {
+        "photo": (".webp", [cv2.IMWRITE_WEBP_QUALITY, 75]),
+        "sharp": (".png", []),
+        # With OpenCV's default PNG compression, label images are almost three times as large.
+        "flat": (".png", [cv2.IMWRITE_PNG_COMPRESSION, 9]),
+    }[kind]
     encoded = cv2.imencode(suffix, np.ascontiguousarray(image[..., ::-1]), options)[1]
     return f"data:image/{suffix[1:]};base64,{base64.b64encode(encoded.tobytes()).decode()}"
 
@@ -169,8 +176,9 @@ def shrink(image: UInt8[np.ndarray, "H W 3"], nearest: bool = False) -> UInt8[np
 
 
 def flow_scale_px(pair: SavedPair) -> float:
-    """Return the flow magnitude for full saturation: the ground truth's 99th percentile, rounded up."""
-    return _round_scale([np.linalg.norm(pair.flow_gt[pair.valid].astype(np.float32), axis=-1)], 0.99)
+    """Return the flow magnitude for full saturation: the 99th percentile of the ground truth, if any."""
+    flow = pair.flow_gt[pair.valid] if pair.valid.any() else pair.flow
+    return _round_scale([np.linalg.norm(flow.astype(np.float32), axis=-1)], 0.99)
 
 
 def error_scale_px(pairs: Sequence[SavedPair]) -> float:
@@ -233,27 +241,32 @@ def _pair_pictures(
     change_px = change_scale_px(
         [(pair, flows[against[name]]) for name, pair in flows.items() if against.get(name) in flows]
     )
-    truth = flow_picture(shown.flow_gt, shown.valid, flow_px)
-    given = [
-        encode_photo("Frame 1", shrink(shown.image1)),
-        encode_photo("Frame 2", shrink(shown.image2)),
-        encode_photo("Ground truth", truth, f"{100 * shown.valid.mean():.0f} % valid"),
-        *_masks(first, {"Labels of frame 1": shown.labels1, "Occluded in frame 2": shown.occluded1}),
-    ]
+    has_truth = bool(shown.valid.any())
+    given = [encode_photo("Frame 1", shrink(shown.image1))]
+    if not shown.is_still:
+        given.append(encode_photo("Frame 2", shrink(shown.image2)))
+    if has_truth:
+        truth = flow_picture(shown.flow_gt, shown.valid, flow_px)
+        given.append(encode_photo("Ground truth", truth, f"{100 * shown.valid.mean():.0f} % valid"))
+    given += mask_pictures(
+        first, {"Labels of frame 1": shown.labels1, "Occluded in frame 2": shown.occluded1}
+    )
     runs = []
     for run, color, variant, pair in saved:
-        epe = format_value("epe", run.per_sample.get((split, pair.id), {}).get("epe", math.nan))
-        pictures = [
-            encode_photo("Flow", flow_picture(pair.flow, np.ones_like(pair.valid), flow_px)),
-            encode_photo("Error", error_picture(pair, error_px), f"EPE {epe} px"),
-        ]
-        if base := flows.get(against.get(variant, "")):
+        base = flows.get(against.get(variant, "")) if has_truth else None
+        pictures = []
+        if not shown.is_still:
+            apart = f"{_distance_px(pair, base):.2f} px from {against[variant]} on average" if base else ""
+            pictures.append(
+                encode_photo("Flow", flow_picture(pair.flow, np.ones_like(pair.valid), flow_px), apart)
+            )
+        if has_truth:
+            epe = format_value("epe", run.per_sample.get((split, pair.id), {}).get("epe", math.nan))
+            pictures.append(encode_photo("Error", error_picture(pair, error_px), f"EPE {epe} px"))
+        if base:
             pictures.append(encode_photo(AGAINST, error_picture(pair, change_px, base), "blue is better"))
-        pictures += _masks(run, {"Classes": pair.found_labels1, "Occlusion": pair.found_occluded1})
+        pictures += mask_pictures(run, {"Classes": pair.found_labels1, "Occlusion": pair.found_occluded1})
         runs.append(RunPictures(color, NAME if variant == NAME else f"{variant} seed {run.seed}", pictures))
-    painted = [shown.labels1, *(pair.found_labels1 for *_, pair in saved)]
-    present = {label for labels in painted if labels is not None for label in np.unique(labels)}
-    classes = [_classes(first)[label] for label in sorted(present)]
     found = {own.label: pair.flow for own, (*_, pair) in zip(runs, saved, strict=True)}
     return PairPictures(
         id=shown.id,
@@ -263,10 +276,12 @@ def _pair_pictures(
         given=given,
         runs=runs,
         is_compared=any(picture.caption == AGAINST for run in runs for picture in run.pictures),
-        classes=[(name, f"#{bytes(color).hex()}") for name, color in classes],
+        classes=class_legend(first, [pair for *_, pair in saved]),
         hover=make_hover_data(shown.flow_gt, shown.valid, found),
         scores=scores,
         change_scale_px=change_px,
+        has_truth=has_truth,
+        is_still=shown.is_still,
     )
 
 
@@ -275,7 +290,15 @@ def encode_photo(caption: str, image: UInt8[np.ndarray, "H W 3"], detail: str = 
     return Picture(caption, data_uri(image, "photo"), detail)
 
 
-def _masks(run: Run, masks: Mapping[str, Shaped[np.ndarray, "H W"] | None]) -> Iterator[Picture]:
+def class_legend(run: Run, pairs: Sequence[SavedPair]) -> list[tuple[str, str]]:
+    """Return the name and the CSS color of each class that is labeled or predicted in versions of a pair."""
+    painted = [pairs[0].labels1, *(pair.found_labels1 for pair in pairs)]
+    present = {label for labels in painted if labels is not None for label in np.unique(labels)}
+    classes = _classes(run)
+    return [(classes[label][0], f"#{bytes(classes[label][1]).hex()}") for label in sorted(present)]
+
+
+def mask_pictures(run: Run, masks: Mapping[str, Shaped[np.ndarray, "H W"] | None]) -> Iterator[Picture]:
     """Render label maps and occlusion masks, given by caption, and skip those that are None."""
     for caption, mask in masks.items():
         if mask is not None:
@@ -296,8 +319,19 @@ def _classes(run: Run) -> list[tuple[str, tuple[int, ...]]]:
 
 
 def _error_px(pair: SavedPair) -> Float32[np.ndarray, "H W"]:
-    difference = pair.flow.astype(np.float32) - pair.flow_gt.astype(np.float32)
-    return np.asarray(np.linalg.norm(difference, axis=-1))
+    return _endpoint_distance_px(pair.flow, pair.flow_gt)
+
+
+def _distance_px(pair: SavedPair, other: SavedPair) -> float:
+    """Return the mean distance between two predicted flows, on the pixels that have ground truth."""
+    return float(_endpoint_distance_px(pair.flow, other.flow)[pair.valid].mean())
+
+
+def _endpoint_distance_px(
+    one: Float[np.ndarray, "H W 2"], two: Float[np.ndarray, "H W 2"]
+) -> Float32[np.ndarray, "H W"]:
+    squares = np.square(np.subtract(one, two, dtype=np.float32))
+    return np.asarray(np.sqrt(squares[..., 0] + squares[..., 1]))  # A norm over two channels is much slower.
 
 
 def _shrink_valid(

@@ -12,42 +12,48 @@ import numpy as np
 
 from semraft.analysis.comparability import FINGERPRINTS
 from semraft.analysis.conclusion import OUTCOMES
+from semraft.analysis.headline import main_metric
 from semraft.analysis.initial import NAME, initial_of, scored_starts
 from semraft.analysis.metric_names import explain_metrics, metric_label
 from semraft.analysis.runs import Run, health_of, load_run
-from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, STUDY
-from semraft.analysis.summary import compare, summarize_study
-from semraft.analysis.variants import differences, short_setting, variants
-from semraft.metrics import BY_LABELS, METRICS, OF_HEADS, STRATA
+from semraft.analysis.steps import at_step
+from semraft.analysis.study_file import RUNS, STUDY
+from semraft.analysis.summary import compare, default_metric, summarize_study
+from semraft.analysis.variants import differences, lower_is_better, short_setting, variants
+from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
 from semraft.notices import option
 from semraft.ops.color import color_wheel_legend
 from semraft.report import forest
 from semraft.report.caveats import caveats
-from semraft.report.figures import (
-    INITIAL_COLOR,
-    Chart,
-    Curve,
-    Mark,
-    iteration_charts,
-    losses_by_iteration,
-    make_chart,
-    refinement_curves,
-    step_curves,
-)
+from semraft.report.figures import INITIAL_COLOR, Chart, Curve, Mark, make_chart, step_curves
 from semraft.report.highlight import choose_highlight
 from semraft.report.hover_data import STEPS_PER_PX, UNKNOWN
+from semraft.report.iteration_section import errors_by_iteration, losses_at_iterations
+from semraft.report.loss_floors import loss_floors
 from semraft.report.page import write_html
-from semraft.report.pair_pictures import MAX_PAIRS, change_colors, data_uri, error_colors, pair_pictures
-from semraft.report.tables import Table, tables
+from semraft.report.pair_pictures import (
+    MAX_PAIRS,
+    change_colors,
+    data_uri,
+    error_colors,
+    pair_pictures,
+    shown_runs,
+)
+from semraft.report.step_section import step_histories
+from semraft.report.tables import HEAD_METRICS, Table, describe_heads, tables
 from semraft.report.terminal import final_table, shown_results, unbroken
-from semraft.runs.directory import scalar_name
+from semraft.runs.directory import CHECKPOINTS, scalar_name
 from semraft.runs.find import find_runs
+from semraft.storage.quoting import shell_command
 
 EXTREMES = 5
 """The number of pairs that are listed with the largest gains, and with the largest losses."""
 
 MAX_COLUMNS = 5
 """A table with one column per variant is split after this many variants, so that it fits on the page."""
+
+MAIN_CHARTS = 2
+"""The number of validation charts that fit on the first screen."""
 
 VALIDATION_CURVES = ("epe", "fl", "1px", "epe_moving", "epe_occluded", "epe_boundary")
 """The metrics that get a chart for every validation set, with the same title as in TensorBoard."""
@@ -57,7 +63,11 @@ TRAINING_CURVES = ("total_loss", "flow_loss", "epe", "1px", "gradient_norm", "le
 
 
 def write_report(
-    paths: Sequence[Path], out: Path, without_pictures: Sequence[str] = (), metric: str | None = None
+    paths: Sequence[Path],
+    out: Path,
+    without_pictures: Sequence[str] = (),
+    metric: str | None = None,
+    step: int | None = None,
 ) -> str:
     """Write the HTML page that compares runs, and return the text version of the report.
 
@@ -67,11 +77,14 @@ def write_report(
     Args:
         paths: Run directories, folders of runs, or the directory of one study.
         without_pictures: Validation sets whose scores are shown, but not their frames, labels or flow.
-        metric: The deciding metric of runs that are not a study. Default: `epe`.
+        metric: The deciding metric of runs that are not a study. Default: `epe`, or the main score of the
+            heads if the flow is frozen.
+        step: Compare the validations at this step instead of the last ones. This includes a study's
+            unfinished runs, and leaves its summary.json unchanged.
 
     Raises:
-        ValueError: There are no runs, a study's runs are not comparable, `metric` is given for a study, or no
-            run has a validation set in `without_pictures`.
+        ValueError: There are no runs, a study's runs are not comparable, `metric` is given for a study, no
+            run has a validation set in `without_pictures`, or there is no validation at `step`.
     """
     if not paths:
         raise ValueError("a report needs at least one run directory")
@@ -81,14 +94,17 @@ def write_report(
                 f"{option('metric')}: the study {paths[0]} sets its own deciding metric. To compare its runs "
                 f"by another metric, pass the folder {paths[0] / RUNS}"
             )
-        (runs, numbers), scored = summarize_study(paths[0]), scored_starts(paths[0])
+        (runs, numbers), scored = summarize_study(paths[0], step), scored_starts(paths[0])
     else:
         found = (sorted(find_runs(path), key=lambda run: "base" not in run.name) for path in paths)
         folders = [run for runs in found for run in runs]
         runs = [load_run(path) for path in {path.resolve(): path for path in folders}.values()]
         studies = {run.path.resolve().parents[1] for run in runs if run.path.resolve().parent.name == RUNS}
         scored = [start for study in sorted(studies) for start in scored_starts(study)]
-        numbers = compare(runs, {}, next(iter(variants(runs))), None, metric or DEFAULT_METRIC, scored)
+        if step is not None:
+            runs = [at_step(run, step) for run in runs]
+        base = next(iter(variants(runs)))
+        numbers = compare(runs, {}, base, None, metric or default_metric(runs), scored, step)
     shown = _without_pictures([*runs, *scored], without_pictures)
     write_page(shown[: len(runs)], numbers, out, shown[len(runs) :])
     return final_table(runs, numbers)
@@ -120,8 +136,9 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path, scored: 
         for run in group
         if (health := health_of(run)).first_step is not None
     ]
-    logs = {name: [run.logged.get("train", {}) for run in group] for name, group in groups.items()}
-    values = {
+    if numbers.get("step"):
+        marks.append(Mark(numbers["step"], "the step of this report", INITIAL_COLOR))
+    values: dict[str, Any] = {
         "setting": short_setting,
         "metric_label": metric_label,
         "unbroken": unbroken,
@@ -155,12 +172,15 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path, scored: 
         "validation": [
             (table.split, list(_validation_charts(groups, table, marks, scored))) for table in found
         ],
-        "iterations": [
-            (name, list(iteration_charts(losses_by_iteration(logs[name], color))))
-            for color, name in enumerate(groups)
-        ],
+        "main_charts": list(_main_charts(groups, found, marks, scored))[:MAIN_CHARTS],
+        "head_scores": list(describe_heads(found)),
+        "floors": list(loss_floors(groups)),
+        "histories": list(step_histories(numbers, marks)),
+        "iteration_errors": list(errors_by_iteration(found)),
+        "iteration_losses": list(losses_at_iterations(groups)),
+        "against_command": _against_command(runs, numbers),
         "health": [health_of(run) for run in runs],
-        "highlight": choose_highlight(runs, numbers, scored),
+        "highlight": choose_highlight(runs),
         "pairs": list(pair_pictures(runs, numbers, scored)),
         "error_scale": data_uri(error_colors(ramp), "flat"),
         "change_scale": data_uri(change_colors(2 * ramp - 1), "flat"),
@@ -168,7 +188,38 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path, scored: 
         "settings": differences([group[0] for group in groups.values()]),
         "data_rows": _data_rows(runs),
     }
+    values["questions"] = dict(_questions(values))
     write_html(out, "report.html.jinja", values, extra=("pairs.js", "pairs.css"))
+
+
+def _questions(values: dict[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield the anchor and the heading of each question that the page can answer."""
+    compared = list(values["numbers"]["against"])
+    if any(floor.holds_v1_up for floor in values["floors"]):
+        yield "floors", "Why does the semantic loss hardly fall?"
+    elif values["floors"]:
+        yield "floors", "How far can each loss term fall?"
+    if values["histories"]:
+        yield "steps", f"Was {compared[0] if len(compared) == 1 else 'a variant'} better at an earlier step?"
+    if values["iteration_errors"] or values["iteration_losses"]:
+        yield "iterations", "What happens at each iteration?"
+    if values["pairs"] or values["extremes"]:
+        yield "pairs", f"How do the {'versions' if compared else 'predictions'} look?"
+
+
+def _against_command(runs: Sequence[Run], numbers: dict[str, Any]) -> str:
+    """Return the command that shows the flows of the first variant and its reference, or "" without them."""
+    name = f"step-{numbers['step']:06d}.pt" if numbers.get("step") else "last.pt"
+    weights = {
+        variant: run.path / CHECKPOINTS / name
+        for run, _, variant in shown_runs(runs)
+        if not run.is_flow_frozen
+    }
+    for variant, reference in numbers["against"].items():
+        if all(each in weights and weights[each].is_file() for each in (variant, reference)):
+            options = ("--weights", weights[variant], "--against", weights[reference])
+            return shell_command("semraft", "predict", "VIDEO", *options)
+    return ""
 
 
 def _extreme_pairs(numbers: dict[str, Any]) -> Iterator[tuple[str, str, list[dict[str, Any]]]]:
@@ -189,9 +240,37 @@ def _training_charts(groups: dict[str, list[Run]], marks: Sequence[Mark]) -> Ite
             yield chart
 
 
+def _main_charts(
+    groups: dict[str, list[Run]], found: Sequence[Table], marks: Sequence[Mark], scored: Sequence[Run]
+) -> Iterator[Chart]:
+    """Yield the chart of each validation set's main metric. The consistency accompanies the mIoU."""
+    for table in found:
+        measured = {name: value for row in table.rows for name, value in row.metrics.items()}
+        main = main_metric(measured, table.deciding) or table.deciding
+        for metric in (MIOU, CONSISTENCY) if main in (MIOU, CONSISTENCY) else (main,):
+            title = f"{'Endpoint error' if metric == 'epe' else metric_label(metric)} on {table.split}"
+            curves = _validation_curves(groups, table, metric, scored)
+            if chart := make_chart(title, "step", metric, curves, marks):
+                better = f"{'lower' if lower_is_better(metric) else 'higher'} is better"
+                yield chart._replace(unit=", ".join(filter(None, [chart.unit, better])))
+
+
 def _validation_charts(
     groups: dict[str, list[Run]], table: Table, marks: Sequence[Mark], scored: Sequence[Run]
 ) -> Iterator[Chart]:
+    # `kitti-epe` is a mean over pairs, as in RAFT's evaluation.
+    further = ("epe_image_mean",) if table.split.startswith("kitti") else ()
+    for metric in dict.fromkeys((table.deciding, *further, *VALIDATION_CURVES, *HEAD_METRICS)):
+        curves = _validation_curves(groups, table, metric, scored)
+        if chart := make_chart(scalar_name(table.split, metric), "step", metric, curves, marks):
+            yield chart
+
+
+def _validation_curves(
+    groups: dict[str, list[Run]], table: Table, metric: str, scored: Sequence[Run]
+) -> list[Curve]:
+    """Return a metric's curves from step 0 on, and a level line for the initial weights."""
+
     def from_start(run: Run) -> Run:
         start = initial_of(run, table.split, scored)
         logged = {table.split: start.logged[table.split] | run.logged[table.split]} if start else {}
@@ -201,18 +280,17 @@ def _validation_charts(
         name: [from_start(run) if table.split in run.splits else run for run in group]
         for name, group in groups.items()
     }
-    ends = np.array([0, max(row.step for row in table.rows)])
-    # `kitti-epe` is a mean over pairs, as in RAFT's evaluation.
-    further = ("epe_image_mean",) if table.split.startswith("kitti") else ()
-    for metric in dict.fromkeys((table.deciding, *further, *VALIDATION_CURVES, *OF_HEADS, BY_LABELS)):
-        curves = step_curves(groups, table.split, metric)
-        starts = [row for row in table.rows if row.is_initial and metric in row.metrics]
-        curves += [Curve(row.variant, row.color, ends, np.full(2, row.metrics[metric])) for row in starts]
-        if chart := make_chart(scalar_name(table.split, metric), "step", metric, curves, marks):
-            yield chart
-    final = refinement_curves([(row.variant, row.color, row.metrics) for row in table.variant_rows], "epe")
-    if chart := make_chart("epe by iteration", "iteration", "epe", final):
-        yield chart
+    ends = np.array(
+        [
+            0,
+            max(
+                step for group in groups.values() for run in group for step in run.logged.get(table.split, ())
+            ),
+        ]
+    )
+    starts = [row for row in table.rows if row.is_initial and metric in row.metrics]
+    levels = [Curve(row.variant, row.color, ends, np.full(2, row.metrics[metric])) for row in starts]
+    return [*step_curves(groups, table.split, metric), *levels]
 
 
 def _short(value: Any) -> str:

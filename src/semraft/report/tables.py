@@ -1,15 +1,31 @@
 """Build the result tables of the HTML page and the terminal from a summary."""
 
 import math
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from semraft.analysis.study_file import DEFAULT_METRIC
 from semraft.analysis.variants import format_value, is_compared, lower_is_better
-from semraft.metrics import ALL, BY_LABELS, METRICS, OF_HEADS, STRATA, split_metric_name
+from semraft.metrics import ALL, BY_LABELS, COVERED_F1, METRICS, OF_HEADS, STRATA, split_metric_name
 from semraft.report.figures import INITIAL_COLOR
+from semraft.runs.scores import PHOTOMETRIC, head_texts
 
-KEY_METRICS = ("epe", "epe_image_mean", "epe_moving", "1px", "3px", "5px", "fl", "wauc", *OF_HEADS, BY_LABELS)
+HEAD_METRICS = (*OF_HEADS, BY_LABELS)
+WITH_LEAVING_PIXELS = ("occlusion_f1_pct", BY_LABELS)
+"""Scores that pixels leaving the frame inflate. They are columns only without scores of covered pixels."""
+
+KEY_METRICS = (
+    "epe",
+    "epe_image_mean",
+    "epe_moving",
+    "1px",
+    "3px",
+    "5px",
+    "fl",
+    "wauc",
+    PHOTOMETRIC,
+    *HEAD_METRICS,
+)
 """The columns of the result table, after the deciding metric. Other metrics are shown by region."""
 
 
@@ -54,7 +70,19 @@ class Table(NamedTuple):
     @property
     def key_metrics(self) -> list[str]:
         """The columns of the result table."""
-        return [metric for metric in self.metrics if metric in (self.deciding, *KEY_METRICS)]
+        left_out = WITH_LEAVING_PIXELS if COVERED_F1 in self.metrics else ()
+        wanted = (self.deciding, *(metric for metric in KEY_METRICS if metric not in left_out))
+        return [metric for metric in self.metrics if metric in wanted]
+
+    def parts(self) -> list[tuple[list[str], list[Row]]]:
+        """Return the columns and rows of the flow and of the heads, with the deciding metric's part first."""
+        of_heads = [metric for metric in HEAD_METRICS if metric in self.key_metrics]
+        of_flow = [metric for metric in self.key_metrics if metric not in of_heads]
+        parts = [
+            (of_flow, self.rows),
+            (of_heads, [row for row in self.rows if row.metrics.keys() & of_heads]),
+        ]
+        return [part for part in (parts[::-1] if self.deciding in of_heads else parts) if part[0]]
 
     @property
     def variant_rows(self) -> list[Row]:
@@ -81,10 +109,20 @@ def tables(numbers: dict[str, Any]) -> list[Table]:
     return [_table(numbers, split) for split in numbers["splits"]]
 
 
+def describe_heads(found: Sequence[Table]) -> Iterator[str]:
+    """Yield a sentence with the main scores of each variant that has heads."""
+    for table in found:
+        for row in table.variant_rows:
+            if not row.is_initial and (texts := head_texts(row.metrics)):
+                yield f"On {table.split}, {row.variant} has {'; '.join(texts)}."
+
+
 def _table(numbers: dict[str, Any], split: str) -> Table:
     pairs, is_comparable = (numbers["splits"][split][name] for name in ("pairs", "comparable"))
     means = [entry for entry in numbers["means"] if entry["split"] == split]
     found = dict.fromkeys(metric for mean in means for metric in mean["metrics"])
+    if not any(mean["metrics"].get("valid", 1) for mean in means):  # The set has no ground-truth flow.
+        found = dict.fromkeys(metric for mean in means for metric in _known(mean["metrics"]))
     deciding = numbers["verdict"]["metric"]
     metrics = [metric for metric in dict.fromkeys((deciding, *KEY_METRICS, *found)) if metric in found]
     starts = [entry for entry in numbers["initial"]["means"] if entry["split"] == split]

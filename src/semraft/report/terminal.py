@@ -4,11 +4,11 @@ import textwrap
 from collections.abc import Sequence
 from typing import Any
 
-from semraft.analysis.conclusion import OUTCOMES, counted
-from semraft.analysis.metric_names import explain_metrics
+from semraft.analysis.conclusion import OUTCOMES, counted, describe_change, with_unit
+from semraft.analysis.metric_names import explain_metrics, metric_label
 from semraft.analysis.runs import Run
 from semraft.report.caveats import caveats
-from semraft.report.tables import Table, tables
+from semraft.report.tables import Row, Table, describe_heads, tables
 
 WIDTH = 110
 
@@ -16,12 +16,12 @@ _NO_BREAK = "\N{NO-BREAK SPACE}"
 
 
 def final_table(runs: Sequence[Run], numbers: dict[str, Any]) -> str:
-    """Return the question, setup and answer, the verdicts and table of each validation set, and warnings."""
+    """Return the question and the details, followed by a short table and the answer."""
     verdict, compares = numbers["verdict"], len(numbers["variants"]) > 1
     opening = {
         "Question": numbers["question"],
         "Setup": numbers["setup"],
-        "Answer": " ".join(verdict["sentences"]),
+        "Start": " ".join(verdict["initial"]),
     }
     blocks = ["\n".join(_wrap(text, f"{label}:".ljust(10)) for label, text in opening.items() if text)]
     found = tables(numbers)
@@ -29,12 +29,18 @@ def final_table(runs: Sequence[Run], numbers: dict[str, Any]) -> str:
         blocks += [
             _format_result(result) for result in shown_results(numbers) if result["split"] == table.split
         ]
-        blocks.append(_format_table(table, with_runs=not compares))
+        for metrics, rows in table.parts():
+            blocks.append(
+                _format_table(table, metrics, [row for row in rows if row.is_variant or not compares])
+            )
     columns = list(dict.fromkeys(metric for table in found for metric in table.key_metrics))
     blocks.append(_wrap(explain_metrics(columns), "Columns:  ") if found else "No validation yet.")
     if warnings := [f"! {caveat.text}" for caveat in caveats(runs, numbers) if caveat.level != "note"]:
         blocks.append("\n".join(warnings))
-    return "\n\n".join(blocks)
+    blocks += filter(None, (_format_verdicts(table, numbers) for table in found))
+    closing = [_wrap(text, "Heads:    ") for text in describe_heads(found)]
+    closing.append(_wrap(f"{verdict['headline']} {numbers.get('note', '')}", "Answer:   "))
+    return "\n\n".join([*blocks, "\n".join(closing)])
 
 
 def shown_results(numbers: dict[str, Any]) -> list[dict[str, Any]]:
@@ -50,22 +56,45 @@ def _format_result(result: dict[str, Any]) -> str:
     return "\n".join([title, *(_wrap(result[part], "  ") for part in parts if result[part])])
 
 
-def _format_table(table: Table, with_runs: bool) -> str:
-    """Format the mean of each variant, and with `with_runs` each of its runs."""
-    cells = [["", "seed", "step", *(f"{metric} " for metric in table.key_metrics)]]
-    for row in table.rows if with_runs else table.variant_rows:
+def _format_table(table: Table, metrics: Sequence[str], rows: Sequence[Row]) -> str:
+    cells = [["", "seed", "step", *(f"{metric} " for metric in metrics)]]
+    for row in rows:
         seed = f"mean of {len(row.seeds)}" if len(row.seeds) > 1 else str(next(iter(row.seeds), "-"))
-        marked = [row.text(metric) + ("*" if metric in row.best else " ") for metric in table.key_metrics]
+        marked = [row.text(metric) + ("*" if metric in row.best else " ") for metric in metrics]
         cells.append([row.variant if row.is_variant else "", seed, str(row.step), *marked])
+    title = f"{table.split}, {counted(table.pairs, 'pair')}" if table.pairs else table.split
+    if any(metric in row.best for row in rows for metric in metrics):
+        title += " (* marks the best mean, whether or not the difference is significant)"
+    return f"{title}\n{_align(cells)}"
+
+
+def _format_verdicts(table: Table, numbers: dict[str, Any]) -> str:
+    """Format each variant's deciding metric, change and verdict. Return "" if nothing is compared."""
+    metric = next((r["metric"] for r in shown_results(numbers) if r["split"] == table.split), None)
+    if metric is None:
+        return ""
+    compared = {
+        entry["variant"]: [
+            describe_change(entry),
+            entry["against"],
+            OUTCOMES[entry["reason"] or entry["state"]],
+        ]
+        for entry in numbers["comparisons"]
+        if (entry["split"], entry["metric"]) == (table.split, metric)
+    }
+    cells = [[table.split, metric_label(metric), "change", "against", "verdict"]]
+    for row in table.variant_rows:
+        value = with_unit(metric, row.metrics[metric]) if metric in row.metrics else "-"
+        cells.append([row.variant, value, *compared.get(row.variant, ["", "", ""])])
+    return _align(cells)
+
+
+def _align(cells: Sequence[Sequence[str]]) -> str:
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-    lines = [
+    return "\n".join(
         "  ".join([line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:])]).rstrip()
         for line in cells
-    ]
-    title = f"{table.split}, {counted(table.pairs, 'pair')}" if table.pairs else table.split
-    if any(metric in row.best for row in table.rows for metric in table.key_metrics):
-        title += " (* marks the best mean, whether or not the difference is significant)"
-    return "\n".join([title, *lines])
+    )
 
 
 def unbroken(text: str) -> str:

@@ -105,8 +105,8 @@ def prepare(study: Study, folder: Path, only: Collection[str] | None = None) -> 
 def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
     """Return one job for each distinct start of these jobs, which only scores the initial weights.
 
-    Random initial weights are not scored. Until a run has started, the settings may still change, so earlier
-    scores are deleted.
+    Random initial weights are not scored, and neither is a frozen flow. Until a run has started, the settings
+    may still change, so earlier scores are deleted.
     """
 
     def key(job: Job) -> tuple[Any, ...]:
@@ -115,8 +115,9 @@ def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
         trained = data.validate_on_train and (data.train, data.train_pairs)
         return job.start, start_of(settings_of(config)), data.validation, trained
 
-    needed = {key(job) for job in jobs if study.variants[job.variant].model.weights}
-    first = {key(job): job for job in reversed(jobs_of(study, jobs[0].study))}
+    tuned = [name for name, c in study.variants.items() if c.model.weights and not c.model.has_frozen_flow]
+    needed = {key(job) for job in jobs if job.variant in tuned}
+    first = {key(job): job for job in reversed(jobs_of(study, jobs[0].study)) if job.variant in tuned}
     found = [replace(job, study=job.study / INITIAL, steps=0) for k, job in first.items() if k in needed]
     if not started_variants(jobs[0].study) and not any(map(is_running, found)):
         shutil.rmtree(jobs[0].study / INITIAL / RUNS, ignore_errors=True)

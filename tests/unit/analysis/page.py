@@ -7,7 +7,7 @@ from typing import Any
 
 UPLOT = "/*! https://github.com/leeoniya/uPlot (v1.6.32) */"
 """The header comment of the chart library, which holds the only URL in a page."""
-VOID = frozenset({"meta", "img", "br", "line", "path", "circle", "rect", "link", "input"})
+VOID = frozenset({"meta", "img", "br", "wbr", "line", "path", "circle", "rect", "link", "input"})
 
 
 @dataclass

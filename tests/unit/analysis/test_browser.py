@@ -142,23 +142,36 @@ def test_the_first_screen_has_question_answer_and_images(browser: Any, tmp_path:
     for run in (study / "runs").iterdir():
         shutil.rmtree(run / "pairs")
         (run / "pairs" / SPLIT).mkdir(parents=True)
-        for pair_id in ("s/006", "s/007", "s/008"):  # The variants gain most on s/007.
+        for pair_id in ("s/006", "s/007", "s/008"):
             np.savez(run / "pairs" / SPLIT / f"{pair_id[2:]}.npz", **make_pair(pair_id, size=(90, 60)))
     write_report([study], tmp_path / "report.html")
     for page in opened(browser, tmp_path / "report.html", width=1280, height=800):
         assert page.locator("h1").inner_text() == question
         assert "EPE on moving objects" in page.locator(".setup").inner_text()
         assert "better than base" in page.locator(".answer").inner_text()
-        first_screen = "h1, .setup, .answer, .verdict:first-child, .panels img"
-        assert page.evaluate(BELOW_OR_BESIDE, first_screen) == [False] * 10
+        first_screen = "h1, .answer, .main-charts canvas, .panels img"
+        assert page.evaluate(BELOW_OR_BESIDE, first_screen) == [False] * 7
         assert page.locator(".panels img").evaluate_all(
             "images => images.every((image) => image.naturalWidth)"
         )
-        caption = page.locator(".highlight > figcaption").inner_text()
-        assert "s/007" in caption
-        assert f"name-{variants - 1} gains most" in caption
         page.evaluate("document.querySelectorAll('details').forEach((details) => (details.open = true))")
         assert page.evaluate(CUT_OFF) == []
+
+
+BROKEN_WORDS = """[...document.querySelectorAll("thead th")].flatMap((cell) =>
+  [...cell.childNodes].filter((node) => node.nodeType === Node.TEXT_NODE).flatMap((node) =>
+    [...node.data.matchAll(/[a-z0-9]+/gi)].filter((word) => {
+      const range = new Range();
+      range.setStart(node, word.index);
+      range.setEnd(node, word.index + word[0].length);
+      return range.getClientRects().length > 1;
+    }).map((word) => word[0])))"""
+
+
+def test_no_header_breaks_inside_a_word(page: Any) -> None:
+    for width in (1100, 768, 390):
+        page.set_viewport_size({"width": width, "height": 800})
+        assert page.evaluate(BROKEN_WORDS) == []
 
 
 def test_every_number_of_the_page_is_one_of_the_summary(page: Any, study: Path) -> None:
@@ -281,7 +294,7 @@ def test_every_curve_is_drawn_where_its_values_are(browser: Any, report: Path, s
     for page in opened(browser, report, scheme=scheme):
         for figure in range(page.locator(".chart").count()):
             assert len(ink(page, figure, 1)) > 100, figure
-        epe = titled(page, "epe by iteration over iteration")
+        epe = titled(page, "EPE on world-val by iteration over iteration")
         for color in (0, 1):  # Both curves fall, and base has the larger error. Canvas y points down.
             left, right = (part[:, 1].mean() for part in split_in_x(ink(page, epe, color)))
             assert left < right

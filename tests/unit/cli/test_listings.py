@@ -17,6 +17,7 @@ from semraft.config.recipes import WORLD
         (
             ["recipes"],
             {
+                "viper-v1": Purpose.ORIGINAL,
                 "world-base": Purpose.START,
                 "files-semantic": Purpose.OWN_DATA,
                 "viper+virtual-kitti-baseline": Purpose.PUBLIC_DATA,
@@ -28,6 +29,7 @@ from semraft.config.recipes import WORLD
         (
             ["study", "list"],
             {
+                "viper": Purpose.ORIGINAL,
                 "smoke": Purpose.START,
                 "files": Purpose.OWN_DATA,
                 "origin": Purpose.PUBLIC_DATA,
@@ -40,6 +42,8 @@ def test_listings_are_grouped_by_purpose(command, expected, capsys):
     assert run([*command, "--json"]) == 0
     names = list(json.loads(capsys.readouterr().out))
     assert run(command) == 0
+    assert set(names) <= set(re.split(r"[\s,]+", capsys.readouterr().out))
+    assert run([*command, "--all"]) == 0
     groups = {
         Purpose(block.partition(":\n")[0]): re.findall(r"(?m)^  (\S+)", block)
         for block in capsys.readouterr().out.split("\n\n")

@@ -148,7 +148,7 @@ def test_runs_that_do_not_count_are_named_once(tmp_path: Path) -> None:
     said = [caveat.text for caveat in replicate_caveats(numbers)]
     assert re.search("v1 seed 2 duplicates seed 0.*sample order", said[0])
     assert re.search("v1 seed 1 .*first batches.*base", "\n".join(said))
-    assert said[-1].endswith(": v1-seed9.")
+    assert ": v1-seed9." in said[-1]
     many = [f"v1-seed{seed}" for seed in range(100)]
     assert [*replicate_caveats(numbers | {"missing": many})][-1].text.endswith(" v1-seed9 and 90 more.")
 

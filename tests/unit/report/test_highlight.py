@@ -1,24 +1,26 @@
 """The pair on the report's first screen."""
 
-import shutil
+import base64
 
+import cv2
 import numpy as np
-import pytest
 
 from semraft.analysis.runs import load_run
-from semraft.analysis.summary import compare
 from semraft.report.highlight import choose_highlight
-from tests.unit.analysis.fake_runs import SPLIT, make_pair, make_study
+from tests.unit.analysis.fake_runs import IDS, SPLIT, make_pair, make_study
 
 
-@pytest.mark.parametrize(("error_px", "chosen"), [(0.5, "s/007"), (20, "s/008")])
-def test_a_gain_that_the_color_scale_would_hide_is_not_chosen(tmp_path, error_px, chosen):
-    """The variant gains most on s/007, and slightly less on s/008."""
-    study = make_study(tmp_path, {"base": (0, 0, 0), "better": (-0.3, -0.31, -0.29)})
+def test_the_most_legible_pair_is_shown_without_loss_and_with_its_predicted_classes(tmp_path):
+    study = make_study(tmp_path, {"base": (0,), "heads": (0.1,)})
+    dark, bright = make_pair(IDS[0]), make_pair(IDS[1])
+    dark["image1"] //= 8
     for run in (study / "runs").iterdir():
-        shutil.rmtree(run / "pairs")
-        (run / "pairs" / SPLIT).mkdir(parents=True)
-        np.savez(run / "pairs" / SPLIT / "007.npz", **make_pair("s/007", error_px))
-        np.savez(run / "pairs" / SPLIT / "008.npz", **make_pair("s/008", 0.5))
-    runs = [load_run(run) for run in sorted((study / "runs").iterdir())]
-    assert choose_highlight(runs, compare(runs, {}, "base")).id == chosen
+        found = {"found_labels1": bright["labels1"]} if "heads" in run.name else {}
+        np.savez(run / "pairs" / SPLIT / "scene_000003.npz", **dark, **found)
+        np.savez(run / "pairs" / SPLIT / "scene_000011.npz", **bright, **found)
+    highlight = choose_highlight([load_run(run) for run in sorted((study / "runs").iterdir())])
+    assert highlight.id == IDS[1]
+    captions = [picture.caption for picture in highlight.pictures]
+    assert captions == ["Frame 1", "Classes predicted by heads", "Flow of base", "Flow of heads"]
+    encoded = np.frombuffer(base64.b64decode(highlight.pictures[0].uri.partition(",")[2]), np.uint8)
+    assert np.array_equal(cv2.imdecode(encoded, cv2.IMREAD_COLOR)[..., ::-1], bright["image1"])

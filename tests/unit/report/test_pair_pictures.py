@@ -100,7 +100,8 @@ def test_scales_are_round_and_shared_by_all_runs() -> None:
     assert error_scale_px([saved(0.5)]) == 0.5
     assert flow_scale_px(saved()) == 5.0  # The longest is just below 5 px.
     empty = dataclasses.replace(saved(), valid=np.zeros((37, 53), bool))
-    assert error_scale_px([empty]) == flow_scale_px(empty) == 1.0
+    assert error_scale_px([empty]) == 1.0
+    assert flow_scale_px(empty) == 10.0  # Without ground truth, the prediction sets the scale.
 
 
 def test_every_run_of_a_pair_stands_side_by_side(tmp_path: Path) -> None:
