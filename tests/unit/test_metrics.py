@@ -298,7 +298,7 @@ def test_every_pooled_name_is_in_the_table(rng: np.random.Generator) -> None:
     pooled = pool([record(make_pair(rng))])
     strata = {split_metric_name(name)[1] for name in pooled}
     assert strata - {ALL, *CLASS_NAMES} <= set(metrics.STRATA)
-    of_heads = {"miou_pct", "iou_pct", "temporal_consistency_pct", "occlusion_f1_pct"}
+    of_heads = {"iou_pct", *metrics.OF_HEADS}
     assert {split_metric_name(name)[0] for name in pooled} == set(metrics.METRICS) - {"flow_px"} - of_heads
     with pytest.raises(ValueError, match=r"'loss'.*metric"):
         split_metric_name("loss")

@@ -115,7 +115,8 @@ def score(
             network, *options, fast=fast, needs_geometry=needs_geometry, max_side=max_side
         )
     settings, common = equalize(networks, own)
-    source, decoders = None, {}
+    source = None
+    decoders = {}
     if not names_decoder(objects, *networks.values()):
         source = open_sample_objects(objects, dataset, where, reading)
     elif flow is not None or len(networks) < len(methods):

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -111,10 +111,11 @@ def read_scores(run: Path) -> dict[int, list[ValidationScore]]:
 def deciding_score(scores: Sequence[ValidationScore]) -> ValidationScore:
     """Return the score that selects best.pt: the first set with ground truth, or else the first set.
 
-    If the flow is frozen, the ground truth of the heads counts instead of the ground-truth flow.
+    If the flow is frozen, only the scores of the heads count, and without any the error is infinite.
     """
-    preferred = _of_trained_heads(scores[0].heads) or (EPE,)
-    return next((score for metric in preferred for score in scores if score.metric == metric), scores[0])
+    of_heads = _of_trained_heads(scores[0].heads)
+    preferred = (score for metric in of_heads or (EPE,) for score in scores if score.metric == metric)
+    return next(preferred, replace(scores[0], error=math.inf) if of_heads else scores[0])
 
 
 def best_score(validations: Iterable[Sequence[ValidationScore]]) -> ValidationScore | None:

@@ -30,6 +30,7 @@ from tests.unit.data.fake_trees import (
 
 def test_names() -> None:
     assert set(DATASETS) == {
+        "camvid",
         "viper",
         "virtual-kitti",
         "kitti",

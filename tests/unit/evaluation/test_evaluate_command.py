@@ -235,7 +235,7 @@ def test_predict_refine_flow_evaluate_and_submit_give_one_flow(tmp_path):
 
 
 def test_max_side_is_recorded() -> None:
-    scored = semraft.evaluate("small", "world", size=(128, 256), pairs=1, num_updates=1, max_side=128)
+    scored = semraft.evaluate("small", "world", size=(64, 128), pairs=1, num_updates=1, max_side=128)
     assert scored.to_json()["max_side"] == 128
     assert "--max-side 128" in table({"small": scored})
 

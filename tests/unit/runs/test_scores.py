@@ -29,3 +29,7 @@ def test_still_images_print_their_miou_and_no_invented_score():
     assert (
         validation_line({5: [score]}, 5) == "step 5: files-val mIoU 41.0%, temporal consistency not measured"
     )
+
+
+def test_the_constant_error_of_a_frozen_flow_selects_nothing():
+    assert best_score([[score_of(1, "kitti", {"epe": 1.0, FLOW_FROZEN: 1.0})]]) is None

@@ -10,7 +10,7 @@ import numpy as np
 from semraft.data.datasets.pair_table import OF_PAIRS
 from semraft.data.describe.description import Description, Guess
 from semraft.data.describe.kinds import Kind, kind_of
-from semraft.data.describe.names import collection_names, files_in, series_name
+from semraft.data.describe.names import collection_names, files_in, group_name, series_name
 from semraft.data.describe.pairing import (
     MAX_ERROR_RATIO,
     NEXT,
@@ -71,7 +71,7 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
         elif stated.stills:
             raise ValueError(f"--stills needs labels, but none were found in {folder}: pass --labels")
     if not pairs:
-        found = "; ".join(f"{series_name(paths[0])} ({kind.why})" for kind, paths in series[:5]) or "no files"
+        found = "; ".join(f"{group_name(paths)} ({kind.why})" for kind, paths in series[:5]) or "no files"
         raise ValueError(
             f"{folder}: found no two frames with consecutive numbers in their names, and no labeled "
             f"image (--frames and --labels select them). The folder has {found}"
@@ -127,8 +127,10 @@ def _classify(folder: Path, stated: Stated) -> _Series:
     for path, name in collection_names(paths).items():
         groups[name, roles.get(path, ())].append(path)
     series = []
-    for (_, own_roles), members in groups.items():
-        kind = kind_of([folder / path for path in spread(members, LOOKED_AT)], members[0], own_roles)
+    for (name, own_roles), members in groups.items():
+        # In a collection, only the shared words are evidence: `flower.jpg` does not show flow.
+        example = members[0] if name == series_name(members[0]) else Path(name)
+        kind = kind_of([folder / path for path in spread(members, LOOKED_AT)], example, own_roles)
         if kind.name == "other" and own_roles not in ((), ("ignore",)):
             raise ValueError(f"--{own_roles[0]} selects {members[0]}, which {kind.why}")
         if not own_roles and not stated.has("instances") and _is_beside_classes(folder, members[0]):
@@ -205,9 +207,9 @@ def _is_sparse(folder: Path, fit: Fit) -> bool:
 def _unused_series(series: _Series, paired: set[Path], why: str) -> Iterator[str]:
     for kind, paths in series:
         if kind.name == "other":
-            yield f"{series_name(paths[0])}: {kind.why}"
+            yield f"{group_name(paths)}: {kind.why}"
         elif kind.name == "frames" and (left := [path for path in paths if path not in paired]):
-            yield f"{series_name(paths[0])}: {len(left)} of {len(paths)} frames {why}, e.g. {left[0]}"
+            yield f"{group_name(paths)}: {len(left)} of {len(paths)} frames {why}, e.g. {left[0]}"
 
 
 def _scene_changes(folder: Path, pairs: Pairs, bits: int) -> Iterator[Guess]:
@@ -260,7 +262,7 @@ def _rows(
 
 def _guess_of_frames(series: _Series, bits: int | None, stated: Stated) -> Guess:
     frames = [(kind, paths) for kind, paths in series if kind.name == "frames"]
-    names = ", ".join(series_name(paths[0]) for _, paths in frames[:3])
+    names = ", ".join(group_name(paths) for _, paths in frames[:3])
     found = f"{sum(len(paths) for _, paths in frames)} in {names}"
     found += f" and {len(frames) - 3} more series" if len(frames) > 3 else ""
     why = frames[0][0].why + (f"; 16-bit files that use {bits} bits" if bits else "")

@@ -58,6 +58,12 @@ def collection_names(paths: Sequence[Path]) -> dict[Path, str]:
     return names
 
 
+def group_name(paths: Sequence[Path]) -> str:
+    """Return the name of a series, or a pattern such as `images/*.jpg` for a collection."""
+    name = series_name(paths[0])
+    return name if name == series_name(paths[-1]) else paths[0].with_stem("*").as_posix()
+
+
 @lru_cache(maxsize=1 << 16)
 def words(path: Path) -> Counter[str]:
     """Count the numbers and the lowercase words in a path, without its suffix."""
