@@ -9,7 +9,7 @@ from dataclasses import replace
 from semraft.ops.collisions import derive_occlusion
 from semraft.sample import Choose, FlowDataset, FlowSample, Pair, Window
 
-MARGIN_PX = 24
+MARGIN_PX = 16
 """The border that is read around a crop, to find the surfaces that move into it."""
 
 

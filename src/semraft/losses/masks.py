@@ -93,8 +93,11 @@ def occlusion_from_flow(
                 f"valid: the ground truth of pair {index} is sparse, but occlusion can be derived only from "
                 "dense flow: use a forward-backward check instead"
             )
-        arrays = (tensor[index].numpy() for tensor in (*images, vectors, known))
-        occluded[index] = torch.from_numpy(derive_occlusion(*arrays))
+        first, second = (image[index].numpy() for image in images)
+        mask = derive_occlusion(
+            first, second, vectors[index].numpy(), known[index].numpy(), may_be_erased=True
+        )
+        occluded[index] = torch.from_numpy(mask)
     return occluded.to(valid.device)
 
 

@@ -14,7 +14,7 @@ from semraft.sample import required
 
 OCCLUSION_PRIOR = 0.05
 """The cost of predicting a pixel as occluded, in nats. It keeps the head from marking every pixel."""
-COVERED_WEIGHT = 3.0
+COVERED_WEIGHT = 8.0
 """The weight of a covered pixel in the balanced cross-entropy. Larger weights trade precision for recall."""
 
 

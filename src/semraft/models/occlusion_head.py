@@ -8,17 +8,20 @@ from torch.nn import functional as F
 
 from semraft.kernels.conv2d import in_fast_format
 from semraft.models.correlation import in_full_precision
-from semraft.models.encoder import STRIDE, pad_to_multiple
-from semraft.ops.occlusion_evidence import CHANNELS, distance_outside, occlusion_evidence
+from semraft.ops.occlusion_evidence import (
+    COARSE_CHANNELS,
+    FINE_CHANNELS,
+    distance_outside,
+    double_size,
+    occlusion_evidence,
+)
 
-WIDTHS = (12, 16, 24, 32)
-"""The number of channels at full resolution and at 1/2, 1/4 and 1/8 of it."""
-MEAN_EVIDENCE = 0.7
-"""The typical value of an input, which is subtracted from it."""
+WIDTHS = (16, 24, 32)
+"""The number of channels at 1/2, 1/4 and 1/8 of the resolution."""
 INITIAL_LOGIT = -3.0
-"""An untrained head considers about 5 % of the pixels covered."""
-MAX_OUTSIDE_LOGIT = 50.0
-"""The logit rises by 1 for each pixel that the match lies outside the frame, up to this value."""
+"""An untrained head gives a pixel inside the frame a probability of about 5 %."""
+MAX_OUTSIDE = 10.0
+"""The logit rises with `distance_outside` up to this distance, so that leaving need not be learned."""
 
 
 class WarpOcclusionHead(nn.Module):
@@ -30,23 +33,26 @@ class WarpOcclusionHead(nn.Module):
 
     def __init__(self) -> None:
         super().__init__()
-        self.enter = nn.Conv2d(CHANNELS, WIDTHS[0], 1)
+        self.fine = nn.Conv2d(FINE_CHANNELS, WIDTHS[0], 4, stride=2)
+        self.coarse = nn.Conv2d(COARSE_CHANNELS, WIDTHS[0], 1)
         self.down = nn.ModuleList(
             nn.Sequential(
-                nn.Conv2d(fine, coarse, 2, stride=2),
+                nn.Conv2d(narrow, wide, 3, stride=2, padding=1),
                 nn.ReLU(inplace=True),
-                nn.Conv2d(coarse, coarse, 3, padding=1),
+                nn.Conv2d(wide, wide, 3, padding=1),
                 nn.ReLU(inplace=True),
             )
-            for fine, coarse in pairwise(WIDTHS)
+            for narrow, wide in pairwise(WIDTHS)
         )
+        self.context = nn.Conv2d(WIDTHS[-1], WIDTHS[-1], 3, padding=3, dilation=3)
         self.up = nn.ModuleList(
-            nn.Conv2d(coarse, fine, 3, padding=1) for coarse, fine in pairwise(WIDTHS[::-1])
+            nn.Conv2d(wide, narrow, 3, padding=1) for wide, narrow in pairwise(WIDTHS[::-1])
         )
+        self.refine = nn.Conv2d(WIDTHS[0], WIDTHS[0], 3, padding=1)
         for layer in self.modules():
             if isinstance(layer, nn.Conv2d):
                 nn.init.kaiming_normal_(layer.weight)
-        self.classify = nn.Conv2d(WIDTHS[0], 1, 3, padding=1)
+        self.classify = nn.Conv2d(WIDTHS[0], 4, 1)  # One output for each of 2x2 pixels.
 
     def forward(
         self,
@@ -58,13 +64,19 @@ class WarpOcclusionHead(nn.Module):
         height, width = flow.shape[-2:]
         flow = in_full_precision(flow.detach()).contiguous()
         image1, image2 = (image.detach().to(flow.dtype).contiguous() for image in (image1, image2))
-        evidence = (occlusion_evidence(image1, image2, flow) - MEAN_EVIDENCE).to(self.enter.weight.dtype)
-        levels = [self.enter(in_fast_format(pad_to_multiple(evidence, STRIDE)))]
+        fine, coarse = (
+            in_fast_format(maps.to(self.fine.weight.dtype))
+            for maps in occlusion_evidence(image1, image2, flow)
+        )
+        # The uneven padding rounds the size up, like the size of the coarse maps.
+        levels = [self.fine(F.pad(fine, (1, 2, 1, 2))) + self.coarse(coarse)]
         for halve in self.down:
             levels.append(halve(F.relu(levels[-1])))
         x = levels.pop()
+        x = x + F.relu(self.context(x))
         for merge in self.up:
-            x = F.relu(levels.pop() + F.interpolate(merge(x), scale_factor=2.0, mode="bilinear"))
-        prior = INITIAL_LOGIT + distance_outside(flow).clamp(0, MAX_OUTSIDE_LOGIT)
-        logits: Tensor = self.classify(x)[..., :height, :width] + prior
-        return logits[:, 0]
+            finer = levels.pop()
+            x = F.relu(finer + double_size(merge(x), finer))
+        logits = F.pixel_shuffle(self.classify(F.relu(self.refine(x))), 2)[..., :height, :width]
+        prior = INITIAL_LOGIT * (1 - distance_outside(flow).clamp(0.0, MAX_OUTSIDE))
+        return (logits + prior)[:, 0]

@@ -30,11 +30,16 @@ MIN_TEXTURE = 3.0
 """The mean local contrast, in gray levels, above which a region cannot have become a single color."""
 
 
-def derive_occlusion(image1: Image, image2: Image, flow: Flow, valid: Mask) -> Mask:
+def derive_occlusion(
+    image1: Image, image2: Image, flow: Flow, valid: Mask, may_be_erased: bool = False
+) -> Mask:
     """Find the valid pixels of frame 1 that are covered in frame 2 or leave it.
 
     `semraft.losses.occlusion_from_flow` describes the method. Invalid pixels are never marked, and their flow
     has no effect.
+
+    Args:
+        may_be_erased: Also search frame 2 for boxes that an augmentation has filled with one color.
     """
     image1, image2, flow, valid = (np.require(array, None, "CW") for array in (image1, image2, flow, valid))
     places, last, earlier, contested = collisions_numba.land(flow, valid)
@@ -42,7 +47,7 @@ def derive_occlusion(image1: Image, image2: Image, flow: Flow, valid: Mask) -> M
     if not inside.any():
         return valid.copy()
     contrast = _contrast(image1)
-    covered = _painted_over(image2, contrast, places)
+    covered = _painted_over(image2, contrast, places) if may_be_erased else np.zeros_like(valid)
     image1, median_error = _match_colors(image1, image2, flow, inside & ~covered)
 
     # Two surfaces can overlap between the places at which both arrive, so the search includes the neighbors.
@@ -83,11 +88,9 @@ def _mismatched(
     They are covered by something that frame 1 does not show, such as an object that enters the frame.
     """
     height, width = inside.shape
-    tested = inside[::2, ::2]
-    grid = np.arange(0, inside.size, 2 * width, np.int32)[:, None] + np.arange(0, width, 2, np.int32)
-    errors = np.zeros(tested.shape, np.float32)
-    errors[tested] = _errors(image1, image2, flow, grid[tested])
-    wrong = _majority(errors - contrast[::2, ::2] > tolerance)
+    wrong = _majority(collisions_numba.mismatches(image1, image2, flow, inside, contrast, tolerance))
+    if not wrong.any():
+        return np.zeros_like(inside)
     regions = cv2.connectedComponents(wrong.view(np.uint8))[1][wrong]
     wrong[wrong.copy()] = 4 * np.bincount(regions)[regions] >= MIN_REGION_PX
     enlarged = cv2.resize(wrong.view(np.uint8), None, fx=2, fy=2, interpolation=cv2.INTER_NEAREST)

@@ -15,69 +15,99 @@ Images = Float[Tensor, "B 3 H W"]
 Flow = Float[Tensor, "B 2 H W"]
 Map = Float[Tensor, "B 1 H W"]
 
-CHANNELS = 20
-REACHES_PX = (12, 5)
+FINE_CHANNELS = 7
+COARSE_CHANNELS = 21
+MEAN = 0.7
+"""The typical value of a map, which is subtracted from it."""
+COARSE_REACHES_PX = (8, 3)
+FINE_REACH_PX = 2
 """The distances of the neighbors whose flow a pixel tries, one for each round of sharpening."""
 SHARPNESS = 6
 """Competing flows are weighted by their color error to the power of minus this number."""
+RELATIVE_ERROR = 0.1
+"""The expected error of a flow that leaves the frame is one pixel plus this fraction of its length."""
 DAMPING = 10.0
 """The squared image gradient, in gray levels per pixel, below which a Lucas-Kanade step fades out."""
 
 
-def occlusion_evidence(image1: Images, image2: Images, flow: Flow) -> Float[Tensor, "B C H W"]:
-    """Compute `CHANNELS` maps on a signed logarithmic scale, for images in 0..255 and a flow in pixels."""
-    image1 = _match_exposure(image1, _sample(image2, flow))
-    gray1, gray2 = image1.mean(1, keepdim=True), image2.mean(1, keepdim=True)
-    first_error = _error(image1, image2, flow)
-    sharp = flow
-    for reach_px in REACHES_PX:
-        sharp = _borrow(image1, image2, _align(gray1, gray2, sharp), reach_px)
-    warped = _sample(image2, sharp)
-    change = warped - image1
-    error = change.abs().mean(1, keepdim=True)
-    maps = [
-        first_error,
-        error,
-        _blur(error),
-        (change - _blur(change)).abs().mean(1, keepdim=True),
-        _edges(gray1),
-        _edges(warped.mean(1, keepdim=True)),
-        _length(sharp - flow),
-        _length(flow) / 4,
-        distance_outside(flow).clamp(-4, 16),
-        distance_outside(sharp).clamp(-4, 16),
-        *_deformation(flow),
-        *_deformation(sharp),
-        *_competition(flow, first_error),
-        *_competition(sharp, error),
+def occlusion_evidence(
+    image1: Images, image2: Images, flow: Flow
+) -> tuple[Float[Tensor, "B C H W"], Float[Tensor, "B D h w"]]:
+    """Compute maps at full and at half resolution, for images in 0..255 and a flow in pixels.
+
+    The maps have a signed logarithmic scale. The half resolution is rounded up.
+    """
+    small1, small2 = _halve(image1), _halve(image2)
+    small_flow = _halve(flow) / 2
+    gain = _exposure_gain(small1, _sample(small2, small_flow))
+    image1, small1 = gain * image1, gain * small1
+
+    small_sharp = small_flow
+    for reach_px in COARSE_REACHES_PX:
+        small_sharp = _align(small1, small2, _borrow(small1, small2, small_sharp, reach_px))
+    coarse = [
+        *_describe(small1, small2, small_flow),
+        *_describe(small1, small2, small_sharp),
+        *_competition(small1, small2, small_flow),
+        *_competition(small1, small2, small_sharp),
+        _length(small_sharp - small_flow),
     ]
-    values = torch.cat(maps, dim=1)
-    return values.sign() * (1 + values.abs()).log()
+
+    sharp = _borrow(image1, image2, double_size(2 * small_sharp, flow), FINE_REACH_PX)
+    return _compress(_describe(image1, image2, sharp)), _compress(coarse)
 
 
 def distance_outside(flow: Flow) -> Map:
-    """Compute how far each match lies outside the frame, in pixels. It is negative inside."""
+    """Compute the signed distance of each match beyond the frame's border, in expected errors of the flow."""
     height, width = flow.shape[-2:]
     x, y = target(flow)
-    return torch.maximum(torch.maximum(-x, x - (width - 1)), torch.maximum(-y, y - (height - 1)))[:, None]
+    distance_px = torch.maximum(torch.maximum(-x, x - (width - 1)), torch.maximum(-y, y - (height - 1)))
+    return distance_px[:, None] / (1 + RELATIVE_ERROR * _length(flow))
 
 
-def _match_exposure(image: Images, reference: Images) -> Images:
-    """Scale each color channel to the reference, with little weight on the pixels that differ most."""
+def double_size(values: Float[Tensor, "B C h w"], like: Float[Tensor, "B D H W"]) -> Float[Tensor, "B C H W"]:
+    """Enlarge maps by exactly 2, and drop the last row or column if the size of `like` is odd."""
+    height, width = like.shape[-2:]
+    return F.interpolate(values, scale_factor=2.0, mode="bilinear")[..., :height, :width]
+
+
+def _describe(image1: Images, image2: Images, flow: Flow) -> list[Map]:
+    """Compute the warping error, the edges of both frames, and the geometry of the flow."""
+    warped = _sample(image2, flow)
+    edges1, edges2 = (torch.cat(_gradients(_gray(image)), dim=1) for image in (image1, warped))
+    strength1, strength2 = _length(edges1), _length(edges2)
+    return [
+        _gray((warped - image1).abs()),
+        strength1,
+        strength2,
+        8 * _length(edges1 - edges2) / (strength1 + strength2 + 1),
+        distance_outside(flow).clamp(-2, 2),
+        *_deformation(flow),
+    ]
+
+
+def _compress(maps: list[Map]) -> Float[Tensor, "B C H W"]:
+    return torch.cat([values.sign() * (1 + values.abs()).log() - MEAN for values in maps], dim=1)
+
+
+def _exposure_gain(image: Images, reference: Images) -> Float[Tensor, "B 3 1 1"]:
+    """Estimate the factor from each color channel to the reference, with little weight on outliers."""
+    gain = torch.ones_like(image[..., :1, :1])
     for _ in range(2):
-        weight = 1 / (2 + (image - reference).abs().mean(1, keepdim=True))
+        weight = 1 / (2 + _gray((gain * image - reference).abs()))
         wanted = (weight * (reference + 1)).mean((2, 3), keepdim=True)
-        image = image * (wanted / (weight * (image + 1)).mean((2, 3), keepdim=True))
-    return image
+        gain = wanted / (weight * (image + 1)).mean((2, 3), keepdim=True)
+    return gain
 
 
-def _align(gray1: Map, gray2: Map, flow: Flow) -> Flow:
+def _align(image1: Images, image2: Images, flow: Flow) -> Flow:
     """Correct the flow by up to a pixel with a damped Lucas-Kanade step."""
-    warped = _sample(gray2, flow)
+    gray1 = _gray(image1)
+    warped = _sample(_gray(image2), flow)
     dx, dy = _gradients((gray1 + warped) / 2)
     dt = gray1 - warped
     products = torch.cat([dx * dx, dx * dy, dy * dy, dx * dt, dy * dt], dim=1)
-    xx, xy, yy, xt, yt = _blur(_blur(products)).split(1, dim=1)
+    xx, xy, yy, xt, yt = _blur(products).split(1, dim=1)
     xx, yy = xx + DAMPING, yy + DAMPING
     step = torch.cat([yy * xt - xy * yt, xx * yt - xy * xt], dim=1) / (xx * yy - xy * xy)
     return flow + step.clamp(-1, 1)
@@ -93,12 +123,13 @@ def _borrow(image1: Images, image2: Images, flow: Flow, reach_px: int) -> Flow:
     return total / weights
 
 
-def _competition(flow: Flow, error: Map) -> tuple[Map, Map, Map]:
+def _competition(image1: Images, image2: Images, flow: Flow) -> tuple[Map, Map, Map]:
     """Compare each pixel with all pixels that land on its match.
 
     Returns:
         The excess of arriving pixels, the distance from the best match's flow, and the excess color error.
     """
+    error = _error(image1, image2, flow)
     cost = (error + _blur(error)) / 2
     weight = (1 + cost / 4) ** -3
     sent = torch.cat([torch.ones_like(cost), weight, weight * cost, weight * flow], dim=1)
@@ -147,7 +178,7 @@ def _clamped_target(flow: Flow) -> tuple[Float[Tensor, "B H W"], Float[Tensor, "
 
 
 def _error(image1: Images, image2: Images, flow: Flow) -> Map:
-    return (_sample(image2, flow) - image1).abs().mean(1, keepdim=True)
+    return _gray((_sample(image2, flow) - image1).abs())
 
 
 def _match_weight(error: Map) -> Map:
@@ -180,3 +211,11 @@ def _edges(gray: Map) -> Map:
 
 def _length(vectors: Flow) -> Map:
     return vectors.square().sum(1, keepdim=True).sqrt()
+
+
+def _gray(image: Images) -> Map:
+    return image.mean(1, keepdim=True)
+
+
+def _halve(values: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C h w"]:
+    return F.avg_pool2d(F.pad(values, (0, 1, 0, 1), mode="replicate"), 2)

@@ -57,7 +57,7 @@ def select(places, chosen):
     pixels = np.empty(places.size, np.int32)
     count = 0
     for pixel in range(places.size):
-        if places[pixel] >= 0 and chosen[places[pixel]]:
+        if places[pixel] >= 0 and chosen[np.uint32(places[pixel])]:
             pixels[count] = pixel
             count += 1
     return pixels[:count]
@@ -81,6 +81,24 @@ def color_changes(image1, image2, flow, pixels):
             lower = _lerp(image2[bottom, left, channel], image2[bottom, right, channel], across)
             changes[number, channel] = _lerp(upper, lower, down) - np.float32(image1[row, column, channel])
     return changes
+
+
+@exact_kernel
+def mismatches(image1, image2, flow, inside, contrast, tolerance):
+    """Test in every second row and column whether the color error exceeds `tolerance` plus the contrast."""
+    height, width = inside.shape
+    wrong = np.zeros(((height + 1) // 2, (width + 1) // 2), np.bool_)
+    for half_row in range(wrong.shape[0]):
+        for half_column in range(wrong.shape[1]):
+            row, column = np.uint32(2 * half_row), np.uint32(2 * half_column)
+            if inside[row, column]:
+                x = np.uint32(np.float32(column) + flow[row, column, 0] + 0.5)
+                y = np.uint32(np.float32(row) + flow[row, column, 1] + 0.5)
+                error = 0
+                for channel in range(3):
+                    error += abs(np.int64(image2[y, x, channel]) - np.int64(image1[row, column, channel]))
+                wrong[half_row, half_column] = error > tolerance + contrast[row, column]
+    return wrong
 
 
 @exact_kernel
