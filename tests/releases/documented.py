@@ -30,7 +30,7 @@ def documented_names(root: Path) -> set[str]:
                     # A sentence often gives the full path of one name, and only the last part of the next.
                     package = path.rpartition(".")[0]
                     names |= {path, *(f"{package}.{name}" for name in re.findall(r"`(\w+)[`(]", line))}
-    return {name for name in names if _is_name_of_a_module(name)}
+    return {name for name in names - {"semraft.__file__"} if _is_name_of_a_module(name)}
 
 
 def _definitions(module):

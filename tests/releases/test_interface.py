@@ -100,6 +100,9 @@ def test_python_names_and_signatures(commit):
 
 def command_lines(flags):
     """Yield command lines that, together, give every flag each of its values."""
+    if "--model.freeze" in flags and len(flags) > 1:  # It contradicts a value of --model.batch-norm.
+        flags = dict(flags)
+        yield from command_lines({"--model.freeze": flags.pop("--model.freeze")})
     switches = [flag for flag, values in flags.items() if values == [""]]
     negated = [flag for flag in switches if flag.removeprefix("--").rpartition(".")[2].startswith("no-")]
     for turn in range(max(2, *map(len, flags.values()), 0)):

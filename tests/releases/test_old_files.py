@@ -14,16 +14,21 @@ import torch
 import semraft
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
+from semraft.drive.calibration.camera_file import read_camera
+from semraft.report.drive_index import read_summary
 from semraft.studies.study import load_stored_study
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.releases.history import FIFTH, RELEASES, has_commit, run_at_commit
+from tests.releases.history import RELEASES, has_commit, run_at_commit
 from tests.releases.write_files import (
     ADAPT,
+    CAMERA_JOB,
     DRIVE_JOB,
+    HEADS,
     JOB,
     JOB_FRAMES,
     PLAIN_FLOW,
     STEPS,
+    head_outputs,
     made_up_images,
     made_up_labels,
     prepare_built_in_studies,
@@ -191,7 +196,7 @@ def test_a_stopped_job_starts_again_and_ends_as_a_new_one(written, capsys):
 
 @pytest.mark.parametrize("written", RELEASES[3:], indirect=True)
 def test_a_finished_job_stays_finished(written, capsys):
-    jobs = {"job-finished": JOB, "job-drive": DRIVE_JOB}
+    jobs = {"job-finished": JOB, "job-drive": DRIVE_JOB, "job-camera": CAMERA_JOB}
     for folder in filter(Path.exists, map(Path, jobs)):
         before = {file: file.read_bytes() for file in folder.glob("[!.]*")}
         run(f"predict {written}/drive --out {folder} {jobs[folder.name]}")
@@ -215,7 +220,7 @@ def test_the_tables_of_a_restarted_job_keep_their_rows_and_columns(written):
         ]
 
 
-@pytest.mark.parametrize("written", [FIFTH], indirect=True)
+@pytest.mark.parametrize("written", RELEASES[4:], indirect=True)
 def test_a_trajectory_and_depth_files_keep_their_form(written):
     run(f"predict {written}/drive --out new {DRIVE_JOB}")
     old, new = (np.loadtxt(f"{folder}/drive_trajectory.txt") for folder in ("job-drive", "new"))
@@ -226,7 +231,7 @@ def test_a_trajectory_and_depth_files_keep_their_form(written):
     assert (new.shape, new.dtype) == (old.shape, old.dtype)
 
 
-@pytest.mark.parametrize("written", [FIFTH], indirect=True)
+@pytest.mark.parametrize("written", RELEASES[4:], indirect=True)
 def test_a_pickled_stream_result_has_every_attribute():
     old, new = pickle.loads(Path("result.pickle").read_bytes()), stream_result()
     assert old.objects[0].box == new.objects[0].box
@@ -237,7 +242,7 @@ def test_a_pickled_stream_result_has_every_attribute():
         assert [name for name in names if not hasattr(stored, name)] == []
 
 
-@pytest.mark.parametrize("written", [FIFTH], indirect=True)
+@pytest.mark.parametrize("written", RELEASES[4:], indirect=True)
 @pytest.mark.parametrize("stage", ["copied", "stopped"])
 def test_a_folder_of_adapt_resumes_and_keeps_its_files(written, stage, monkeypatch):
     """A run records the absolute path of its targets, so the folder is not taken from the copy."""
@@ -249,3 +254,28 @@ def test_a_folder_of_adapt_resumes_and_keeps_its_files(written, stage, monkeypat
     assert all(file.read_bytes() == content for file, content in before.items())
     assert [line["step"] for line in training_lines(f"adapt-{stage}")][-1] == 2
     assert len(rows_of(targets / "pairs.csv")) == JOB_FRAMES - 1
+
+
+@pytest.mark.parametrize("written", RELEASES[5:], indirect=True)
+def test_a_camera_file_keeps_its_values_and_their_sources():
+    camera = read_camera(Path("camera.yaml"))
+    assert camera.size == (64, 96)
+    assert camera.intrinsics[0, 0] == pytest.approx(48)  # Half the width, at 90 degrees.
+    assert (camera.focal_certainty.source, camera.height_certainty.source) == ("stated", "assumed")
+
+
+@pytest.mark.parametrize("written", RELEASES[5:], indirect=True)
+def test_the_page_of_a_drive_is_read_for_the_index():
+    summary = read_summary(Path("job-camera/drive_report.html"))
+    assert summary.pairs == JOB_FRAMES - 1
+
+
+@pytest.mark.parametrize("written", RELEASES[5:], indirect=True)
+@pytest.mark.parametrize("head", HEADS)
+def test_a_head_predicts_the_same_logits_and_its_run_resumes(head):
+    with np.load(f"{head}.npz") as stored:
+        for name, values in head_outputs(head).items():
+            np.testing.assert_allclose(values, stored[name], atol=1e-3, err_msg=name)
+    assert last_checkpoint(head)["step"] < 3
+    run(f"train --resume {head}")
+    assert [line["step"] for line in training_lines(head)] == [1, 2, 3]

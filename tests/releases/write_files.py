@@ -19,6 +19,7 @@ from unittest.mock import Mock, patch
 
 import cv2
 import numpy as np
+import torch
 from torch.optim.optimizer import register_optimizer_step_post_hook
 
 import semraft
@@ -33,6 +34,9 @@ HAS_JOBS = HAS_LABELS and semraft.__version__ != "0.2.0"
 """Whether `semraft predict` writes tables and keeps its progress."""
 HAS_DRIVES = HAS_JOBS and semraft.__version__ != "0.3.0"
 """Whether the commit has trajectories, depth files and `semraft adapt`."""
+HAS_CAMERAS = HAS_DRIVES and semraft.__version__ != "0.4.0"
+"""Whether the commit has camera files and the page of a drive."""
+HEADS = ("decoder", "decoder-down", "occlusion")
 STEPS = 5
 TINY = (
     "--data.crop 64 64 --data.validation-pairs 2 --data.workers 0 --optim.batch 1 --num-updates 1 "
@@ -44,6 +48,7 @@ PLAIN_FLOW = "--weights finished/checkpoints/last.pt --num-updates 1 --start zer
 JOB = "--objects cars.txt --fast --workers 1 --frames-per-s 10 --formats npy objects pairs"
 JOB_FRAMES = 5
 DRIVE_JOB = f"{JOB} trajectory depth colmap"
+CAMERA_JOB = f"{JOB} report --camera camera.yaml"
 ADAPT = "--objects cars.txt --steps 2 --device cpu"
 STUDY_FILE = """\
 from dataclasses import replace
@@ -150,17 +155,20 @@ def write_drive() -> None:
 
 def write_jobs() -> None:
     """Write the jobs `job-finished/` and `job-stopped/`, which is stopped after two pairs."""
-    from semraft.sequence.job import Job
+    if HAS_CAMERAS:
+        owner, method = import_module("semraft.sequence.publisher").Publisher, "publish"
+    else:
+        owner, method = import_module("semraft.sequence.job").Job, "_publish"
 
-    def publish_two(job: Job, *arguments: object) -> None:
+    def publish_two(job, *arguments: object) -> None:
         if job.progress.done == 2:
             raise KeyboardInterrupt
         publish(job, *arguments)
 
     write_drive()
     run(f"predict drive --out job-finished {JOB}")
-    publish = Job._publish
-    with patch.object(Job, "_publish", publish_two):
+    publish = getattr(owner, method)
+    with patch.object(owner, method, publish_two):
         run(f"predict drive --out job-stopped {JOB}", exit_code=1)
 
 
@@ -189,10 +197,33 @@ def small_adaptation() -> Iterator[None]:
 
 def write_adaptations() -> None:
     """Write two folders of `semraft adapt`, one stopped before its targets and one in the training."""
+    step = "refine_frames" if HAS_CAMERAS else "write_targets"
     with small_adaptation():
-        with patch("semraft.adaptation.adapt.write_targets", side_effect=KeyboardInterrupt):
+        with patch(f"semraft.adaptation.adapt.{step}", side_effect=KeyboardInterrupt):
             run(f"adapt drive --out adapt-copied {ADAPT}", exit_code=1)
         run_and_stop(f"adapt drive --out adapt-stopped {ADAPT}")
+
+
+def head_outputs(head: str) -> dict[str, np.ndarray]:
+    """Return the flow and the head's logits from the last checkpoint of the run `head`."""
+    images = torch.from_numpy(made_up_images()).permute(0, 3, 1, 2).float()
+    with torch.no_grad():
+        prediction = semraft.load(f"{head}/checkpoints/last.pt", device="cpu")(images[:1], images[1:], 1)
+    logits = prediction.occlusion if head == "occlusion" else prediction.segmentation1
+    return {"flow": prediction.flows[-1].numpy(), "logits": logits.numpy()}
+
+
+def write_heads() -> None:
+    """Write a stopped run for each head, and what its checkpoint predicts."""
+    for head in HEADS:
+        run_and_stop(f"train world-{head} {WORLD} --optim.steps 3 --output {head}")
+        np.savez(f"{head}.npz", **head_outputs(head))
+
+
+def write_camera_and_page() -> None:
+    """Write a camera file with a stated lens and an assumed height, and a drive's page that uses it."""
+    run("calibrate drive --field-of-view 90 --frames-per-s 10 --out camera.yaml")
+    run(f"predict drive --out job-camera {CAMERA_JOB}")
 
 
 def use_old_source() -> None:
@@ -233,6 +264,9 @@ def main() -> None:
         run(f"predict drive --out job-drive {DRIVE_JOB}")
         Path("result.pickle").write_bytes(pickle.dumps(stream_result()))
         write_adaptations()
+    if HAS_CAMERAS:
+        write_camera_and_page()
+        write_heads()
 
 
 if __name__ == "__main__":

@@ -31,6 +31,8 @@ else:
     import write_files
 
 Parameter = inspect.Parameter
+EXAMPLES = {"data.augment-by-dataset": ["world:brightness=0.2"]}
+"""Values for the options whose syntax does not follow from their type."""
 
 
 def public_names(file: Path) -> tuple[list[str], list[str]]:
@@ -154,7 +156,7 @@ def flags_of(name: str, hint: Any, default: Any) -> dict[str, list[str]]:
             return {f"--{name}": [""]}
         group, dot, last = name.rpartition(".")
         return {f"--{name}": [""], f"--{group}{dot}no-{last}": [""]}
-    return {f"--{name}": [text or "''" for text in example_values(hint, default)]}
+    return {f"--{name}": EXAMPLES.get(name) or [text or "''" for text in example_values(hint, default)]}
 
 
 def command_line() -> dict[str, dict[str, list[str]]]:
@@ -245,6 +247,7 @@ def predicted_files() -> dict[str, Any]:
     runs = ["frames", "frames/000000.png frames/000001.png", f"frames --formats {every}"]
     runs += ["frames --formats npy confidence warped objects pairs"] * write_files.HAS_JOBS
     runs += ["frames --formats trajectory depth colmap"] * write_files.HAS_DRIVES
+    runs += ["frames --formats report"] * write_files.HAS_CAMERAS
     for number, options in enumerate(runs):
         write_files.run(f"predict {options} --fast --out flow{number}")
     return {
