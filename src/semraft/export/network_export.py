@@ -119,6 +119,8 @@ def export_network(
         raise ValueError(f"{option('opset')} applies only to ONNX: omit it, or write an .onnx file")
     if network.heads and not heads:
         warn(f"the graph leaves out the heads ({', '.join(network.heads)}): {option('heads')} exports them")
+    if size is None:
+        inform(f"tracing the network for all frame sizes, which can take minutes; {option('size')} is faster")
     wrapped = FlowOfFrames(network, num_updates, heads).eval()
     # An odd number of rows and columns at 1/8 resolution tests how the coarser levels round their size.
     frames = [torch.from_numpy(image)[None] for image in made_pair(*size or (136, 168))]
@@ -128,11 +130,10 @@ def export_network(
         try:
             write_graph(_trace(wrapped, size), out, kind, wrapped.outputs, opset or OPSET)
         except RuntimeError as error:
-            if (backbone := wrapped.model.backbone) is None:
-                raise
-            remedy = "try the other format" if size else f"fix the frame size with {option('size')}"
+            remedy = "try the other format" if size else f"try a fixed frame size with {option('size')}"
+            cause = error.__cause__ if isinstance(error.__cause__, Exception) else error
             raise ValueError(
-                f"torch cannot export the backbone {backbone.name} ({describe_error(error)}): {remedy}"
+                f"torch cannot export the network ({describe_error(cause)}): {remedy}"
             ) from error
         found = _run_graph(out, kind, frames)
     if heads and (height := getattr(network.decoder, "training_height", 0)):

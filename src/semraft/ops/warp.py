@@ -100,10 +100,7 @@ def _blend(
         blended: Tensor = warp_numba.blend(image, x, y)
         return blended
     height, width = image.shape[-2:]
-    if torch.compiler.is_exporting():  # A power of two would fix the frame size of the graph.
-        rows, columns = height, width
-    else:
-        rows, columns = (1 << size.bit_length() for size in (height, width))
+    rows, columns = (1 << size.bit_length() for size in (height, width))
     grid = torch.stack([(2 * x + 1) / columns - 1, (2 * y + 1) / rows - 1], dim=-1)
     padded = F.pad(image, (0, columns - width, 0, rows - height))
     return F.grid_sample(padded, grid, align_corners=False)
