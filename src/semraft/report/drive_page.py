@@ -53,7 +53,7 @@ def write_drive_page(
         camera: The lines that describe the camera.
         notes: Further warnings about the input.
         objects: The description of the labels, if there are any.
-        scale_warning: Why the speeds and distances are unreliable, if they are. Backticks enclose commands.
+        scale_warning: Why the speeds and distances are unreliable, if they are.
     """
     is_timed = bool(rows["is_timed"].all())
     times = _continuous_times(rows)

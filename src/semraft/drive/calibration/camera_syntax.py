@@ -63,7 +63,7 @@ def parse_document(text: str) -> dict[str, Any]:
     try:
         if text.lstrip().startswith("<"):
             document = _parse_xml(text)
-        elif re.search(r"(?m)^\s*camera matrix\s*$", text):
+        elif "camera matrix" in map(str.strip, text.splitlines()):
             document = _parse_ini(text)
         else:
             document = _parse_yaml(text)

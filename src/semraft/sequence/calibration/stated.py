@@ -119,11 +119,7 @@ def describe_uncertain_scale(camera: Camera) -> str:
     ]
     if not reasons or camera.measured_scale_std is not None:
         return ""
-    return (
-        f"All speeds and distances may be far too low or too high, because {' and '.join(reasons)}. One "
-        "speedometer reading corrects them: run `semraft calibrate VIDEO --known-speed SECONDS KM_H`, and "
-        "pass the resulting file to `semraft predict` with `--camera`."
-    )
+    return f"All speeds and distances may be far too low or too high, because {' and '.join(reasons)}."
 
 
 def describe_assumed(camera: Camera) -> str:

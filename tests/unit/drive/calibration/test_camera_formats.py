@@ -79,6 +79,7 @@ FILES = {
     "target": f"{ROS}board_width: 9\nsquare_size: 0.025\navg_reprojection_error: 0.2\npixel_format: rgb8",
     "kalibr": KALIBR,
     "ini": INI,
+    "ini with carriage returns": INI.replace("\n", "\r"),
     "whole sensor": message(roi=roi(0, 0, 0, 0), binning_x=0, binning_y=0, P=[0] * 12),
     "roi": message(1280, 720, K + np.outer([318, 180, 0], [0, 0, 1]), roi=roi(318, 180, 640, 360)),
     "unequal binning": message(1280, 360, np.array([[1000, 0, 644.5], *K[1:]]), binning_x=2, binning_y=1),
