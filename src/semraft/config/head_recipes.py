@@ -6,12 +6,13 @@ from semraft.config.run import Head, ModelConfig, OptimConfig, RunConfig, change
 Described = dict[str, tuple[str, RunConfig]]
 """The description and the configuration of each recipe, by name."""
 
-HEAD_LR = 3e-3
+HEAD_LR = 5e-3
 SEGMENTATION = "segmentation:1,balance=0.5,dice=1"
 OCCLUSION = "occlusion:1,mask=flow,balanced=true"
 TEMPORAL = "temporal-consistency:10,along=truth"
 """Along the true flow, the loss cannot bend the flow to fit wrong classes, and it needs no iterations."""
-LABEL_WARP = "label-warp:share=0.4,where=things,ramp=1000"
+LABEL_WARP = "label-warp:share=0.4,where=things,measure-after=500,ramp=1000"
+"""The term waits until an occlusion head has learned a usable mask."""
 
 CAMVID = with_terms(
     RunConfig(
@@ -35,10 +36,10 @@ CAMVID = with_terms(
             ),
         ),
         model=ModelConfig(weights="small", heads=("segmentation",), freeze=("flow",)),
-        optim=OptimConfig(steps=1600, batch=2, head_lr=HEAD_LR, head_optimizer="muon", weight_decay=0.05),
+        optim=OptimConfig(steps=1200, batch=2, head_lr=HEAD_LR, head_optimizer="muon", weight_decay=0.05),
         validation_updates=8,
         validate_start=False,
-        validate_every=800,
+        validate_every=600,
         checkpoint_every=100,
         log_every=50,
     ),
@@ -52,7 +53,7 @@ ON_LABELS: Described = {
     ),
     "camvid-backbone": (
         "camvid with the features of DINOv2, which are more accurate and slower",
-        changed(CAMVID, model={"backbone": "facebook/dinov2-small"}, optim={"steps": 500}),
+        changed(CAMVID, model={"backbone": "facebook/dinov2-small"}, optim={"steps": 400}),
     ),
     "camvid-temporal": (
         "reduce a decoder's flicker with the temporal loss; needs a checkpoint of camvid as --weights",
@@ -78,6 +79,14 @@ def on_viper(base: RunConfig) -> Described:
 
     # A decoder that has not learned its classes would satisfy this loss with a single class.
     temporal = f"{TEMPORAL},mask=flow,ramp=2000"
+    alone = changed(
+        with_heads(("warp-occlusion",), OCCLUSION),
+        data={"validation": ("viper",)},
+        model={"freeze": ("flow",)},
+        optim={"steps": 2000, "batch": 2},
+        validate_start=False,
+        validate_every=1000,
+    )
     return {
         "viper-segmentation": (
             "viper-baseline with a segmentation decoder for both frames",
@@ -105,13 +114,30 @@ def on_viper(base: RunConfig) -> Described:
         ),
         "viper-occlusion-head": (
             "add an occlusion head to a RAFT and train it on VIPER; the flow stays the same",
-            changed(
-                with_heads(("warp-occlusion",), OCCLUSION),
-                data={"validation": ("viper",)},
-                model={"freeze": ("flow",)},
-                optim={"steps": 2000, "batch": 2},
-                validate_start=False,
-                validate_every=1000,
-            ),
+            alone,
+        ),
+        "occlusion-head": (
+            "add an occlusion head to a RAFT and train it on synthetic scenes; the flow stays the same",
+            _on_synthetic_scenes(alone),
         ),
     }
+
+
+def _on_synthetic_scenes(config: RunConfig) -> RunConfig:
+    """Train without files. Small drives have only thin covered regions, so `shapes` adds wide ones."""
+    return changed(
+        config,
+        data={
+            "train": "world:1,shapes:2",
+            "validation": ("world",),
+            "validation_pairs": 10,
+            "world": {"size": (160, 320)},
+            "crop": (160, 192),
+            "augment": {"min_log2_scale": -0.3, "max_log2_scale": 1.0, "eraser_probability": 0.2},
+        },
+        model={"weights": "small"},
+        optim={"steps": 600},
+        num_updates=8,
+        validation_updates=12,
+        log_every=25,
+    )

@@ -202,8 +202,8 @@ def unlike_validation(model: FlowNetwork, num_updates: int, precision: str, star
     first = "" if start == model.validation_start else f" and {option('start', start)}"
     last = "" if finish == model.validation_finish else f" and {option('finish', finish)}"
     return (
-        f"scored with {num_updates} iterations{first}{last} in {precision}; its validation uses "
-        f"{model.validation_updates} in {model.validation_precision} and gives different numbers"
+        f"scored with {num_updates} iterations{first}{last} in {precision}; its weights default to "
+        f"{model.validation_updates} in {model.validation_precision}, which gives different numbers"
     )
 
 

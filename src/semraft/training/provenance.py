@@ -14,6 +14,7 @@ from semraft.data.loader import training_batches
 from semraft.data.mixture import sample_address
 from semraft.models.tensor_files import digest_of
 from semraft.sample import FlowDataset
+from semraft.sample.samples import DERIVED_FIELDS
 
 ADDRESSES = 1000
 """Number of samples whose dataset and pair enter the fingerprint `sample_order`."""
@@ -50,7 +51,7 @@ def fingerprints(
         f"{number} {field}": value
         for number, (batch, _) in enumerate(first)
         for field in batch.__slots__
-        if isinstance(value := getattr(batch, field), Tensor)
+        if field not in DERIVED_FIELDS and isinstance(value := getattr(batch, field), Tensor)
     }
     return {
         "initial_weights": digest_of(weights),
