@@ -1,6 +1,7 @@
 """The four stages in which RAFT's authors train it (Teed and Deng, ECCV 2020).
 
 The settings come from train_standard.sh, core/datasets.py and core/utils/augmentor.py in their repository.
+Unlike there, crops of sparse data are placed uniformly instead of favoring the bottom and the sides.
 """
 
 import math

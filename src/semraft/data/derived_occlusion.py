@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from semraft.ops.collisions import derive_occlusion
 from semraft.sample import Choose, FlowDataset, FlowSample, Pair, Window
+from semraft.storage.user_code import PluginError
 
 MARGIN_PX = 16
 """The border that is read around a crop, to find the surfaces that move into it."""
@@ -20,10 +21,7 @@ def with_derived_occlusion(dataset: FlowDataset) -> FlowDataset:
         ValueError: The ground truth is sparse.
     """
     if dataset.sparse:
-        raise ValueError(
-            f"mask=flow needs dense ground-truth flow, but the flow of dataset {dataset.name!r} is sparse: "
-            "use mask=forward-backward, or train on other data"
-        )
+        raise ValueError(_describe_sparse(dataset))
     return replace(dataset, provides=dataset.provides | {"occluded_by_flow"})
 
 
@@ -42,5 +40,14 @@ def read_with_occlusion(
         return Window(top, left, bottom - top, right - left)
 
     wider, frame = dataset.read_part(pair, choose_wider)
+    if wider.sparse:  # A custom dataset may declare this only in its samples.
+        raise PluginError(_describe_sparse(dataset))
     occluded = derive_occlusion(wider.image1, wider.image2, wider.flow, wider.valid)
     return replace(wider, occluded_by_flow=occluded).part(inner[-1]), frame
+
+
+def _describe_sparse(dataset: FlowDataset) -> str:
+    return (
+        f"mask=flow needs dense ground-truth flow, but the flow of dataset {dataset.name!r} is sparse: "
+        "use mask=forward-backward, or train on other data"
+    )

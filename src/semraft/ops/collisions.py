@@ -94,7 +94,11 @@ def _mismatched(
     regions = cv2.connectedComponents(wrong.view(np.uint8))[1][wrong]
     wrong[wrong.copy()] = 4 * np.bincount(regions)[regions] >= MIN_REGION_PX
     enlarged = cv2.resize(wrong.view(np.uint8), None, fx=2, fy=2, interpolation=cv2.INTER_NEAREST)
-    return np.asarray(enlarged[:height, :width] > 0)
+    found: Mask = inside & (enlarged[:height, :width] > 0)
+    # The enlarged outline includes pixels that were not tested.
+    pixels = np.flatnonzero(found).astype(np.int32)
+    found.flat[pixels] = _errors(image1, image2, flow, pixels) > tolerance / 2
+    return found
 
 
 def _painted_over(image2: Image, contrast1: np.ndarray, places: Pixels) -> Mask:

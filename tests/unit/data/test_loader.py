@@ -458,7 +458,8 @@ def test_collate_stacks_every_field() -> None:
     assert samples[0].instances2 is not None
     assert batch.instances2[0, 5, 9] == samples[0].instances2[5, 9]
     assert batch.valid.dtype == torch.bool
-    assert all(getattr(batch, field.name) is not None for field in dataclasses.fields(batch))
+    missing = [field.name for field in dataclasses.fields(batch) if getattr(batch, field.name) is None]
+    assert missing == ["occluded_by_flow"]
 
 
 def test_collate_gives_none_for_what_any_sample_lacks() -> None:

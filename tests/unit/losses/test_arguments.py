@@ -25,7 +25,7 @@ def arguments_of(name):
     labels[0, 5:17, 9:30], labels[1, 2:14, 14:33] = 10, 8
     values = {
         "flows": [normal(B, 2, H, W)],
-        **{key: normal(B, 2, H, W) for key in ("flow_gt", "transformed_flow")},
+        **{key: normal(B, 2, H, W) for key in ("flow", "flow_gt", "transformed_flow")},
         **{key: (128 + 40 * normal(B, 3, H, W)).clamp(0, 255).round() for key in ("image1", "image2")},
         **{key: normal(B, H, W) > -1 for key in ("valid", "mask", "occluded")},
         **{"labels1": labels, "segments1": labels, "labels2": labels.roll(2, dims=2)},
@@ -33,6 +33,8 @@ def arguments_of(name):
         **{key: normal(B, 12, H, W) for key in ("logits1", "logits2")},
         **{key: normal(B, 6, H // 8, W // 8) for key in ("features1", "features2")},
     }
+    if name == "occlusion_from_flow":  # Scattered gaps would be sparse ground truth.
+        values["valid"] = labels == 0
     parameters = inspect.signature(getattr(losses, name)).parameters
     return {key: values[key] for key in parameters if key in values}
 

@@ -206,10 +206,12 @@ def test_masks_by_name() -> None:
 def test_defaults_of_the_command_line_are_those_of_the_functions() -> None:
     for name, term in TERMS.items():
         function = getattr(losses, name.replace("-", "_"), None)
-        if function is None:  # semantic-v1 has no options.
+        if function is None:  # The function of semantic-v1 has another name.
             continue
         parameters = inspect.signature(function).parameters
         for option, own in own_options(term).items():
+            if option in ("along", "balanced"):  # These select the inputs or another function.
+                continue
             renamed = {"fit_gradient": "gradient"}.get(option, option)
             assert parameters[renamed].default == own.default, (name, option)
 
