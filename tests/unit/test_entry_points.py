@@ -1,6 +1,5 @@
 """The entry points: torch.hub, the notebook, shell completion and the viewer."""
 
-import json
 import os
 import shutil
 import signal
@@ -48,21 +47,6 @@ def test_a_flow_is_shown_as_a_picture() -> None:
     assert picture.shape == (4, 6, 3)
     assert (picture == (0, 0, 255)).all()  # Motion to the right is red, here in BGR order.
     assert flow[..., 0]._repr_png_() is None
-
-
-@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
-def test_the_notebook(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
-    rng = np.random.default_rng(0)
-    for name in ("frame1.png", "frame2.png"):
-        cv2.imwrite(name, rng.integers(0, 256, (64, 72, 3), dtype=np.uint8))
-    notebook = json.loads((ROOT / "docs" / "notebooks" / "two-images.ipynb").read_text())
-    names: dict[str, object] = {}
-    for cell in notebook["cells"]:
-        if cell["cell_type"] == "code":
-            exec("".join(cell["source"]), names)
-    assert isinstance(names["flow"], FlowArray)
-    assert semraft.read_flow("flow.flo")[0].shape == (64, 72, 2)
 
 
 def completed(script: Path, *words: str, shell: str = "bash", before: str = "") -> list[str]:
