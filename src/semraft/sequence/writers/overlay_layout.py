@@ -28,7 +28,7 @@ WIDE_ASPECT = 1.8
 """Two panels of wider frames are stacked, and others lie side by side."""
 DIFFERENCE_FRAC = 0.2
 """The difference that has the brightest color, as a fraction of the flow that has the full color."""
-LINES_PER_PANEL = 22
+LINES_PER_PANEL = 16
 """A line of text is as high as a panel's shorter side divided by this."""
 MIN_LINE_PX = 16
 
