@@ -120,7 +120,7 @@ def export_network(
     if network.heads and not heads:
         warn(f"the graph leaves out the heads ({', '.join(network.heads)}): {option('heads')} exports them")
     if size is None:
-        inform(f"tracing the network for all frame sizes, which can take minutes; {option('size')} is faster")
+        inform("tracing the network for all frame sizes, which can take minutes")
     wrapped = FlowOfFrames(network, num_updates, heads).eval()
     # An odd number of rows and columns at 1/8 resolution tests how the coarser levels round their size.
     frames = [torch.from_numpy(image)[None] for image in made_pair(*size or (136, 168))]
