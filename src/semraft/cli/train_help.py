@@ -27,7 +27,7 @@ USUAL = {
         *("optim.steps", "optim.batch", "optim.micro-batch", "optim.learning-rate", "optim.weight-decay"),
         *("optim.clip-norm", "optim.ema", "optim.head-lr", "num-updates", "validation-updates"),
     ),
-    "losses": (*("loss.terms", "loss.gamma", "loss.normalize", "loss.occluded", "loss.combine"),),
+    "losses": (*("loss.terms", "loss.gamma", "loss.normalize", "loss.occluded"),),
     "network": (
         *("model.weights", "model.arch", "model.heads", "model.conditioning", "model.batch-norm"),
         *("model.backbone", "model.freeze", "model.recompute"),

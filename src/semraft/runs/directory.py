@@ -12,7 +12,6 @@ from typing import Any, Protocol, runtime_checkable
 
 from semraft.config import changed, load_config, to_json
 from semraft.notices import option
-from semraft.runs.pair_scores import forget_pair_scores
 from semraft.runs.schema import StepLine
 from semraft.storage.atomic import append_line as append_line
 from semraft.storage.atomic import write_text as write_text
@@ -48,6 +47,8 @@ def create_run(run: Path, config: str) -> None:
     If the folder holds a run with the same configuration and no checkpoint, its records are removed and the
     run starts again.
     """
+    from semraft.runs.pair_scores import forget_pair_scores  # NumPy would slow down `semraft --help`.
+
     require_new_run(run, config)
     (run / CHECKPOINTS).mkdir(parents=True, exist_ok=True)
     records = (run / name for name in (METRICS, PER_SAMPLE, SKIPPED, HEALTH, PULSE, VERDICT, WEIGHTS))
