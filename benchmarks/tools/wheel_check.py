@@ -61,8 +61,11 @@ def build(place: Path) -> Path:
     return built
 
 
-def check(python: str, url: str) -> str:
-    """Install semraft from a URL, train, run the README's example drive, and return a table row."""
+def check(python: str, url: str, wheel: Path) -> str:
+    """Install semraft from a URL, train, run the README's example drive, and return a table row.
+
+    The extras are only resolved, from the wheel.
+    """
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
     with tempfile.TemporaryDirectory() as place:
 
@@ -75,12 +78,12 @@ def check(python: str, url: str) -> str:
         programs = Path(place, "env", "bin")
         constraints = f"--constraint={ROOT / 'constraints.txt'}"
         install = [str(programs / "pip"), "install", "-q", "--only-binary=:all:", constraints]
-        run(*install, "--no-compile", f"semraft @ {url}")
+        run(*install, "--no-compile", url)
         versions = run(str(programs / "python"), "-c", VERSIONS)
         for arguments in [TRAIN.split(), *readme_commands("data synthesize")]:
             run(str(programs / "semraft"), *arguments)
         run(str(programs / "python"), "-c", readme_block("semraft.Stream"))
-        run(*install, "--dry-run", f"semraft[{EXTRAS}] @ {url}")
+        run(*install, "--dry-run", f"{wheel}[{EXTRAS}]")
         written = ", ".join(sorted({path.suffix for path in Path(place, "flow").glob("[!.]*")}))
         return f"| {versions} | {written} | {EXTRAS.replace(',', ', ')} |"
 
@@ -91,7 +94,7 @@ def main() -> None:
         wheel = build(Path(place))
         for python in sys.argv[1:]:
             for url in (wheel.as_uri(), f"git+{ROOT.as_uri()}"):
-                print(check(python, url), flush=True)
+                print(check(python, url, wheel), flush=True)
 
 
 if __name__ == "__main__":
