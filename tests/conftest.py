@@ -1,5 +1,6 @@
 """Fixtures for all tests, and the hooks that report a test run's progress."""
 
+import os
 import re
 import warnings
 from collections.abc import Iterator
@@ -33,6 +34,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if "first_calls" in (config.getoption("jaxtyping_packages") or ""):
+        first_calls.limit_checks()
     if config.getoption("numprocesses", None):
         config.pluginmanager.register(Progress(config))
 
@@ -73,6 +76,14 @@ def no_unusable_gpu() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         if not torch.cuda.is_available():
             patch.setenv("CUDA_VISIBLE_DEVICES", "")
+        yield
+
+
+@pytest.fixture(autouse=True, scope="session")
+def no_waiting_for_the_disk() -> Iterator[None]:
+    """Skip fsync, which takes milliseconds per file and matters only in a power cut. Subprocesses keep it."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "fsync", os.fstat)  # It also rejects a closed file.
         yield
 
 

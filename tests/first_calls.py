@@ -4,19 +4,51 @@ Checking every call takes as long as the training itself, so only `make test-all
 """
 
 import inspect
-import sys
 from collections import Counter
 from collections.abc import Callable
-from functools import cache, partial
+from dataclasses import is_dataclass
+from functools import cache, partial, wraps
 from typing import Any, ParamSpecArgs, ParamSpecKwargs
 
+import jaxtyping
 from beartype import BeartypeConf, beartype
+from jaxtyping import jaxtyped
 
 CHECKED_CALLS = 5
 """The number of calls per function that are checked in each test."""
 
 _calls: Counter[str] = Counter()
-_unchecked: list[Any] = []
+
+
+def limit_checks() -> None:
+    """Replace the decorator that jaxtyping's import hook puts on semraft's functions and classes."""
+    jaxtyping.jaxtyped = lambda typechecker: partial(_in_first_calls, typechecker=typechecker)
+
+
+def check_again() -> None:
+    """Enable the checks of all functions again, as at the start of a test."""
+    _calls.clear()
+
+
+def _in_first_calls(function: Any, typechecker: Callable[..., Any]) -> Any:
+    if inspect.isclass(function):
+        if is_dataclass(function) and "__init__" in vars(function):
+            function.__init__ = _in_first_calls(function.__init__, typechecker)
+        return function
+    name = f"{function.__module__}:{function.__qualname__}"
+    if _calls[name] >= CHECKED_CALLS:  # A nested function is decorated whenever its definition runs.
+        return function
+    with_checks = jaxtyped(function, typechecker=typechecker)
+
+    @wraps(function)
+    def counted(*arguments: Any, **options: Any) -> Any:
+        __tracebackhide__ = True
+        if jaxtyping.config.jaxtyping_disable or _calls[name] >= CHECKED_CALLS:
+            return function(*arguments, **options)
+        _calls[name] += 1
+        return with_checks(*arguments, **options)
+
+    return counted
 
 
 def checked(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -25,23 +57,16 @@ def checked(function: Callable[..., Any]) -> Callable[..., Any]:
     jaxtyping passes two stubs for each function of semraft. The first has the annotations of the arguments,
     and returns `Any`. The second also has the return annotation, and returns the function's result.
     """
-    name = f"{function.__module__}:{function.__qualname__}"
     return_hint = function.__annotations__.get("return", Any)
     signature = cache(partial(inspect.signature, function))  # Most functions are never called.
 
-    def counted(*arguments: Any, **options: Any) -> None:
-        _calls[name] += 1
-        if _calls[name] > 2 * CHECKED_CALLS:  # Properties and nested functions cannot be left unchecked.
-            return
-        # The command-line options are derived from the annotations.
-        if _calls[name] == 2 * CHECKED_CALLS and not name.startswith("semraft.cli"):
-            _leave_unchecked(function)
+    def check_call(*arguments: Any, **options: Any) -> None:
         if return_hint is Any:
             _check_arguments(signature().bind(*arguments, **options))
         else:
             _check(function(*arguments, **options), return_hint)
 
-    return counted
+    return check_call
 
 
 def _check_arguments(call: inspect.BoundArguments) -> None:
@@ -76,22 +101,3 @@ def _build_check(hint: Any) -> Callable[[Any], Any]:
 
 _shared_check = cache(_build_check)
 """Building a check takes milliseconds, so each hint has one for all functions."""
-
-
-def check_again() -> None:
-    """Enable the checks of all functions again, as at the start of a test."""
-    _calls.clear()
-    while _unchecked:
-        _unchecked.pop().__no_type_check__ = False
-
-
-def _leave_unchecked(function: Callable[..., Any]) -> None:
-    """Make jaxtyping call a function without checks, if the function can be found by its name."""
-    found: Any = sys.modules[function.__module__]
-    for part in function.__qualname__.split("."):
-        found = getattr(found, part, None)
-    found = getattr(found, "__func__", found)  # Unwrap a class method.
-    # Skip the outermost function, because `typing.get_type_hints` would find no types on it.
-    while found := getattr(found, "__wrapped__", None):
-        found.__no_type_check__ = True
-        _unchecked.append(found)

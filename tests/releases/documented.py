@@ -8,6 +8,9 @@ from importlib import import_module
 from pathlib import Path
 from pkgutil import resolve_name
 
+INTERNAL_TYPES = ("Backbone",)
+"""Types in stable signatures that the reference declares internal."""
+
 
 def stable_table(root: Path) -> list[str]:
     """Return `module.name` for each name in the table of docs/reference/python.md."""
@@ -66,7 +69,7 @@ def with_their_types(names):
         value = waiting.pop()
         waiting += value if isinstance(value, list) else typing.get_args(value)
         value = typing.get_origin(value) or value
-        if not _is_ours(value) or value in found:
+        if not _is_ours(value) or value in found or value.__name__ in INTERNAL_TYPES:
             continue
         found.add(value)
         try:

@@ -23,7 +23,7 @@ def has_commit(commit: str) -> bool:
         return False
 
 
-def run_at_commit(commit: str, script: str, folder: Path) -> None:
+def run_at_commit(commit: str, script: str, folder: Path, *arguments: str) -> None:
     """Run a script of this directory in `folder`, with the semraft package of an earlier commit."""
     source = SOURCES / commit
     source.mkdir(parents=True, exist_ok=True)
@@ -32,7 +32,7 @@ def run_at_commit(commit: str, script: str, folder: Path) -> None:
     # At these sizes, optimizing the Numba kernels takes longer than it saves.
     variables = {"PYTHONPATH": str(source / "src"), "OMP_NUM_THREADS": "1", "NUMBA_OPT": "0"}
     done = subprocess.run(
-        [sys.executable, str(Path(__file__).with_name(script))],
+        [sys.executable, str(Path(__file__).with_name(script)), *arguments],
         cwd=folder,
         env=os.environ | variables,
         capture_output=True,

@@ -114,9 +114,16 @@ def command_lines(flags):
         yield words
 
 
-@pytest.mark.parametrize(
-    ("commit", "command"), [(commit, command) for commit in FROZEN for command in FROZEN[commit]["commands"]]
-)
+def distinct_commands():
+    """Yield each release's commands, unless a later release has frozen the same flags and values."""
+    for place, commit in enumerate(RELEASES):
+        for command, flags in FROZEN[commit]["commands"].items():
+            later = [FROZEN[other]["commands"][command] for other in RELEASES[place + 1 :]]
+            if not any(flags.items() <= others.items() for others in later):
+                yield commit, command
+
+
+@pytest.mark.parametrize(("commit", "command"), list(distinct_commands()))
 def test_flags_and_their_values_are_parsed(commit, command, monkeypatch):
     parsed = []
     record = functools.wraps(main.COMMANDS[command])(lambda *arguments, **options: parsed.append(options))

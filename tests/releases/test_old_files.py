@@ -38,15 +38,30 @@ from tests.releases.write_files import (
 )
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+def files_of(kind, releases=RELEASES):
+    """Run a test on the files of "training" or of "prediction" that each of these releases writes.
+
+    The runs of 0.1.0 pass through every conversion, and those of the last release have every field. Training
+    with the releases between them is therefore left to `make test-all`.
+    """
+    slow = RELEASES[2:-1] if kind == "training" else ()
+    cases = [
+        pytest.param((commit, kind), id=commit, marks=pytest.mark.slow if commit in slow else ())
+        for commit in releases
+    ]
+    return pytest.mark.parametrize("written", cases, indirect=True)
+
+
+@pytest.fixture
 def written(request, tmp_path_factory):
     """The folder that `write_files.py` filled at one commit."""
-    if not has_commit(request.param):
-        pytest.skip(f"commit {request.param} is not in this checkout's git history")
-    folder = tmp_path_factory.getbasetemp() / request.param
-    if not folder.exists():  # pytest sets the fixture up again for a test with its own parameters.
+    commit, kind = request.param
+    if not has_commit(commit):
+        pytest.skip(f"commit {commit} is not in this checkout's git history")
+    folder = tmp_path_factory.getbasetemp() / f"{commit}-{kind}"
+    if not folder.exists():  # All tests share it.
         folder.mkdir()
-        run_at_commit(request.param, "write_files.py", folder)
+        run_at_commit(commit, "write_files.py", folder, kind)
     return folder
 
 
@@ -64,11 +79,13 @@ def training_lines(folder):
     return [line for line in lines if line["split"] == "train"]
 
 
+@files_of("training")
 def test_a_checkpoint_predicts_the_same_flow():
     flow = semraft.predict(semraft.load("finished/checkpoints/last.pt"), *made_up_images(), 1)
     np.testing.assert_allclose(flow, np.load("flow.npy"), atol=1e-3)
 
 
+@files_of("training")
 def test_a_stopped_run_ends_as_the_uninterrupted_one():
     """The losses agree up to rounding only if weights, optimizer state and sample order are all restored."""
     assert 0 < last_checkpoint("stopped")["step"] < STEPS - 1
@@ -80,6 +97,7 @@ def test_a_stopped_run_ends_as_the_uninterrupted_one():
     assert resumed == pytest.approx(uninterrupted, rel=1e-2)
 
 
+@files_of("training")
 def test_a_finished_run_is_extended():
     before = training_lines("finished")
     run("train --resume finished --extend 1")
@@ -88,12 +106,14 @@ def test_a_finished_run_is_extended():
     assert added["step"] == last_checkpoint("finished")["step"] == STEPS + 1
 
 
+@files_of("training")
 def test_a_run_is_repeated_from_its_configuration():
     run("train --from finished --output again --optim.steps 1")
     first, again = training_lines("finished")[0], training_lines("again")[0]
     assert again["flow_loss"] == pytest.approx(first["flow_loss"], rel=1e-2)
 
 
+@files_of("training")
 def test_runs_are_diagnosed_and_reported():
     found = json.loads(run("diagnose stopped --against finished --json"))
     assert Path(found["page"]).is_file()
@@ -101,6 +121,7 @@ def test_runs_are_diagnosed_and_reported():
     assert "viper-semantic-v1" in Path("report.html").read_text()
 
 
+@files_of("training")
 def test_a_study_finishes_its_stopped_run_and_repeats_none(monkeypatch):
     run_jobs_in_this_process(monkeypatch)
 
@@ -117,7 +138,7 @@ def test_a_study_finishes_its_stopped_run_and_repeats_none(monkeypatch):
     assert (len(summary["runs"]), summary["missing"]) == (4, [])
 
 
-@pytest.mark.parametrize("written", RELEASES[1:], indirect=True)
+@files_of("training", RELEASES[1:])
 def test_the_built_in_studies_have_the_same_protocols():
     """A study rejects a folder whose variants have other settings, so it could not be resumed."""
     started = {file.parent.name for file in Path("built-in").glob("*/study.json")}
@@ -143,6 +164,7 @@ def assert_same_pairs(name, root, split):
             np.testing.assert_array_equal(getattr(sample, field), getattr(expected, field), field)
 
 
+@files_of("training")
 def test_a_pack_is_read_whole_and_its_run_resumes():
     for split in ("train", "val"):
         assert_same_pairs("viper", "pack", split)
@@ -150,7 +172,7 @@ def test_a_pack_is_read_whole_and_its_run_resumes():
     assert [line["step"] for line in training_lines("on-pack")] == [1, 2, 3]
 
 
-@pytest.mark.parametrize("written", RELEASES[1:], indirect=True)
+@files_of("training", RELEASES[1:])
 def test_pairs_csv_and_classes_csv_are_read_whole_and_their_run_resumes():
     for split in ("train", "val"):
         assert_same_pairs("files", "viper", split)
@@ -158,7 +180,7 @@ def test_pairs_csv_and_classes_csv_are_read_whole_and_their_run_resumes():
     assert [line["step"] for line in training_lines("on-files")] == [1, 2, 3]
 
 
-@pytest.mark.parametrize("written", RELEASES[2:], indirect=True)
+@files_of("prediction", RELEASES[2:])
 def test_a_folder_of_labels_is_read_whole():
     run("predict frames --fast --objects frames --out with-objects")
     assert len(list(Path("with-objects").glob("*.flo"))) == 2
@@ -169,7 +191,7 @@ def test_a_folder_of_labels_is_read_whole():
     np.testing.assert_array_equal(sample.instances2, instances)
 
 
-@pytest.mark.parametrize("written", RELEASES[2:], indirect=True)
+@files_of("prediction", RELEASES[2:])
 def test_a_folder_of_predictions_is_written_again_with_the_same_flow():
     before = semraft.read_flow("flow/000001.flo")[0]
     run(f"predict frames --out flow {PLAIN_FLOW}")
@@ -180,7 +202,7 @@ def rows_of(table):
     return list(csv.DictReader(Path(table).read_text().splitlines()))
 
 
-@pytest.mark.parametrize("written", RELEASES[3:], indirect=True)
+@files_of("prediction", RELEASES[3:])
 def test_a_stopped_job_starts_again_and_ends_as_a_new_one(written, capsys):
     """A job is recognized by the path of its input, so the frames are not taken from the copy."""
     assert len(rows_of("job-stopped/drive_pairs.csv")) == 2
@@ -194,7 +216,7 @@ def test_a_stopped_job_starts_again_and_ends_as_a_new_one(written, capsys):
     assert not old_progress.exists()
 
 
-@pytest.mark.parametrize("written", RELEASES[3:], indirect=True)
+@files_of("prediction", RELEASES[3:])
 def test_a_finished_job_stays_finished(written, capsys):
     jobs = {"job-finished": JOB, "job-drive": DRIVE_JOB, "job-camera": CAMERA_JOB}
     for folder in filter(Path.exists, map(Path, jobs)):
@@ -206,7 +228,7 @@ def test_a_finished_job_stays_finished(written, capsys):
         assert {file: file.read_bytes() for file in folder.glob("[!.]*")} == before
 
 
-@pytest.mark.parametrize("written", RELEASES[3:], indirect=True)
+@files_of("prediction", RELEASES[3:])
 def test_the_tables_of_a_restarted_job_keep_their_rows_and_columns(written):
     kept = {"pairs": ("name", "frame", "time_s"), "objects": ("name", "id", "left", "top", "right", "bottom")}
     before = {table: rows_of(f"job-finished/drive_{table}.csv") for table in kept}
@@ -220,7 +242,7 @@ def test_the_tables_of_a_restarted_job_keep_their_rows_and_columns(written):
         ]
 
 
-@pytest.mark.parametrize("written", RELEASES[4:], indirect=True)
+@files_of("prediction", RELEASES[4:])
 def test_a_trajectory_and_depth_files_keep_their_form(written):
     run(f"predict {written}/drive --out new {DRIVE_JOB}")
     old, new = (np.loadtxt(f"{folder}/drive_trajectory.txt") for folder in ("job-drive", "new"))
@@ -231,7 +253,7 @@ def test_a_trajectory_and_depth_files_keep_their_form(written):
     assert (new.shape, new.dtype) == (old.shape, old.dtype)
 
 
-@pytest.mark.parametrize("written", RELEASES[4:], indirect=True)
+@files_of("prediction", RELEASES[4:])
 def test_a_pickled_stream_result_has_every_attribute():
     old, new = pickle.loads(Path("result.pickle").read_bytes()), stream_result()
     assert old.objects[0].box == new.objects[0].box
@@ -242,7 +264,7 @@ def test_a_pickled_stream_result_has_every_attribute():
         assert [name for name in names if not hasattr(stored, name)] == []
 
 
-@pytest.mark.parametrize("written", RELEASES[4:], indirect=True)
+@files_of("prediction", RELEASES[4:])
 @pytest.mark.parametrize("stage", ["copied", "stopped"])
 def test_a_folder_of_adapt_resumes_and_keeps_its_files(written, stage, monkeypatch):
     """A run records the absolute path of its targets, so the folder is not taken from the copy."""
@@ -256,7 +278,7 @@ def test_a_folder_of_adapt_resumes_and_keeps_its_files(written, stage, monkeypat
     assert len(rows_of(targets / "pairs.csv")) == JOB_FRAMES - 1
 
 
-@pytest.mark.parametrize("written", RELEASES[5:], indirect=True)
+@files_of("prediction", RELEASES[5:])
 def test_a_camera_file_keeps_its_values_and_their_sources():
     camera = read_camera(Path("camera.yaml"))
     assert camera.size == (64, 96)
@@ -264,13 +286,13 @@ def test_a_camera_file_keeps_its_values_and_their_sources():
     assert (camera.focal_certainty.source, camera.height_certainty.source) == ("stated", "assumed")
 
 
-@pytest.mark.parametrize("written", RELEASES[5:], indirect=True)
+@files_of("prediction", RELEASES[5:])
 def test_the_page_of_a_drive_is_read_for_the_index():
     summary = read_summary(Path("job-camera/drive_report.html"))
     assert summary.pairs == JOB_FRAMES - 1
 
 
-@pytest.mark.parametrize("written", RELEASES[5:], indirect=True)
+@files_of("training", RELEASES[5:])
 @pytest.mark.parametrize("head", HEADS)
 def test_a_head_predicts_the_same_logits_and_its_run_resumes(head):
     with np.load(f"{head}.npz") as stored:

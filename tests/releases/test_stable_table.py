@@ -33,7 +33,7 @@ def test_the_citation_and_the_changelog_name_this_version():
 
 
 def test_the_method_has_a_higher_revision_than_in_the_last_release():
-    """Every release counts as a new method, because robust fits amplify rounding too much to compare results."""
+    """Every release counts as a new method, because results differ too much by processor to compare."""
     if not has_commit(RELEASES[-1]):
         pytest.skip("the last release is not in this checkout's git history")
     command = ["git", "grep", "-h", "^METHOD_REVISION", RELEASES[-1], "--", "src"]

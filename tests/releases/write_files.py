@@ -1,4 +1,4 @@
-"""Write runs, a study and a pack into the working directory, with whichever semraft is importable.
+"""Write the files of `training` or of `prediction` into the working directory, with the importable semraft.
 
 `history.run_at_commit` runs this script with an earlier commit, so it uses only what every commit offers.
 """
@@ -9,6 +9,7 @@ import io
 import os
 import pickle
 import signal
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
 from dataclasses import replace
@@ -44,7 +45,7 @@ TINY = (
     "--device cpu --precision float32"
 )
 WORLD = f"{TINY} --data.world.size 64 72 --data.world.scenes 4 --optim.steps {STEPS} --health-every {STEPS}"
-PLAIN_FLOW = "--weights finished/checkpoints/last.pt --num-updates 1 --start zero --finish none"
+PLAIN_FLOW = "--precision float32 --num-updates 1 --start zero --finish none"
 JOB = "--objects cars.txt --fast --workers 1 --frames-per-s 10 --formats npy objects pairs"
 JOB_FRAMES = 5
 DRIVE_JOB = f"{JOB} trajectory depth colmap"
@@ -242,10 +243,8 @@ def use_old_source() -> None:
             setattr(module, name, getattr(value, "py_func", value))
 
 
-def main() -> None:
-    """Write everything that `test_old_files.py` reads."""
-    use_old_source()
-    gc.set_threshold(100_000)  # As in tests/__init__.py, which a script does not import.
+def write_training_files() -> None:
+    """Write runs, studies and datasets."""
     run(f"train world-semantic-v1 {WORLD} --output finished")
     run_and_stop(f"train world-semantic-v1 {WORLD} --output stopped")
     np.save("flow.npy", semraft.predict(semraft.load("finished/checkpoints/last.pt"), *made_up_images(), 1))
@@ -256,8 +255,13 @@ def main() -> None:
     if not IS_FIRST_COMMIT:
         run_and_stop(f"train files-semantic {on_data} --data.root viper --output on-files")
         prepare_built_in_studies()
-    if HAS_LABELS:
-        write_labels_and_flow()
+    if HAS_CAMERAS:
+        write_heads()
+
+
+def write_prediction_files() -> None:
+    """Write labels, predictions, jobs and adaptations."""
+    write_labels_and_flow()
     if HAS_JOBS:
         write_jobs()
     if HAS_DRIVES:
@@ -266,7 +270,14 @@ def main() -> None:
         write_adaptations()
     if HAS_CAMERAS:
         write_camera_and_page()
-        write_heads()
+
+
+def main() -> None:
+    """Write the kind of files that the command line names, for `test_old_files.py`."""
+    use_old_source()
+    gc.set_threshold(100_000)  # As in tests/__init__.py, which a script does not import.
+    with patch("os.fsync"):  # As in tests/conftest.py.
+        {"training": write_training_files, "prediction": write_prediction_files}[sys.argv[1]]()
 
 
 if __name__ == "__main__":
