@@ -6,6 +6,7 @@ import resource
 import signal
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -23,15 +24,20 @@ from semraft.storage import atomic
 from semraft.storage.atomic import append_line, atomic_write, write_bytes, write_text
 
 
-@pytest.fixture
+@contextmanager
 def small_disk() -> Iterator[None]:
-    """Limit files to 4000 bytes, so that a write fails midway as it does on a full disk."""
+    """Limit files to 4000 bytes, so that a write fails midway as it does on a full disk.
+
+    As a fixture, the limit would also hit pytest's own output when that goes to a file.
+    """
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
     handler = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
     resource.setrlimit(resource.RLIMIT_FSIZE, (4000, before[1]))
-    yield
-    resource.setrlimit(resource.RLIMIT_FSIZE, before)
-    signal.signal(signal.SIGXFSZ, handler)
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, before)
+        signal.signal(signal.SIGXFSZ, handler)
 
 
 FLOW = np.arange(40 * 60 * 2, dtype=np.float32).reshape(40, 60, 2)
@@ -68,19 +74,20 @@ WRITERS: dict[str, Callable[[Path], object]] = {
 
 @pytest.mark.extended
 @pytest.mark.parametrize("name", WRITERS)
-def test_nothing_stays_of_a_file_that_the_disk_has_no_room_for(
-    tmp_path: Path, small_disk: None, name: str
-) -> None:
+def test_nothing_stays_of_a_file_that_the_disk_has_no_room_for(tmp_path: Path, name: str) -> None:
     (tmp_path / name).write_text("old")
-    with pytest.raises(OSError, match=rf"{name} can't be written: .* \(the disk at .* has .* MB free\)"):
+    with (
+        small_disk(),
+        pytest.raises(OSError, match=rf"{name} can't be written: .* \(the disk at .* has .* MB free\)"),
+    ):
         WRITERS[name](tmp_path / name)
     assert [path.name for path in tmp_path.iterdir()] == [name]
     assert (tmp_path / name).read_text() == "old"
 
 
-def test_a_line_is_appended_whole_or_not_at_all(tmp_path: Path, small_disk: None) -> None:
+def test_a_line_is_appended_whole_or_not_at_all(tmp_path: Path) -> None:
     append_line(tmp_path / "a.jsonl", {"step": 1})
-    with pytest.raises(OSError, match=r"a\.jsonl can't be written"):
+    with small_disk(), pytest.raises(OSError, match=r"a\.jsonl can't be written"):
         append_line(tmp_path / "a.jsonl", {"step": 2, "text": "x" * 9000})
     assert (tmp_path / "a.jsonl").read_text() == '{"step": 1}\n'
 
