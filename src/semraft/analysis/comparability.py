@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from semraft.analysis.runs import Run
+from semraft.analysis.study_file import machine_fields
 from semraft.analysis.variants import comparable, differences
 
 FINGERPRINTS = {
@@ -87,6 +88,8 @@ def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> No
     for run in runs:
         refuse_extended(run)
         for field, expected in protocol.items():
+            if field in machine_fields(run.config):
+                continue
             # A run records the value that `auto` was resolved to.
             if field in run.config and expected != "auto" and run.config[field] != expected:
                 raise ValueError(

@@ -51,12 +51,12 @@ def _miniature(config: RunConfig) -> RunConfig:
             },
         },
         model={"arch": "auto", "weights": "small", "recompute": "nothing"},
-        optim={"steps": 100, "batch": 1, "learning_rate": 5e-5, "ema": 0.9},
+        optim={"steps": 90, "batch": 1, "learning_rate": 5e-5, "ema": 0.9},
         num_updates=3,
         validation_updates=3,
         log_every=10,
-        health_every=20,
-        validate_every=25,
+        health_every=18,
+        validate_every=30,
         validate_start=False,
     )
 

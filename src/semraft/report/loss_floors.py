@@ -48,7 +48,8 @@ class LossFloor(NamedTuple):
         if self.value <= self.floor:
             return f"{start}; {reached} already, so even exact flow would not lower the loss."
         fall_pct = 100 * (self.value - self.floor) / max(abs(self.value), abs(self.floor))
-        return f"{start}; {reached}, so exact flow would lower the loss by {fall_pct:.0f} %."
+        only = "only " if self.floor >= NEAR_FRAC * self.value else ""
+        return f"{start}; {reached}, so exact flow would lower the loss by {only}{fall_pct:.0f} %."
 
 
 def loss_floors(groups: Mapping[str, Sequence[Run]]) -> Iterator[LossFloor]:
@@ -67,7 +68,7 @@ def loss_floors(groups: Mapping[str, Sequence[Run]]) -> Iterator[LossFloor]:
             ]
             if len(steps) == 1 and term == V1:
                 curves = _from_training_log(runs, *curves)
-            chart = make_chart(f"{term} loss of {variant}", "step", "loss", curves, (), MAX_ITERATION_POINTS)
+            chart = make_chart(f"{term} loss of {variant}", "step", "", curves, (), MAX_ITERATION_POINTS)
             late = slice(len(steps) // 2, None)
             yield LossFloor(variant, term, float(floors[late].mean()), float(values[late].mean()), chart)
 

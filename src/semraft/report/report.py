@@ -280,14 +280,8 @@ def _validation_curves(
         name: [from_start(run) if table.split in run.splits else run for run in group]
         for name, group in groups.items()
     }
-    ends = np.array(
-        [
-            0,
-            max(
-                step for group in groups.values() for run in group for step in run.logged.get(table.split, ())
-            ),
-        ]
-    )
+    steps = [step for group in groups.values() for run in group for step in run.logged.get(table.split, ())]
+    ends = np.array([0, max(steps)])
     starts = [row for row in table.rows if row.is_initial and metric in row.metrics]
     levels = [Curve(row.variant, row.color, ends, np.full(2, row.metrics[metric])) for row in starts]
     return [*step_curves(groups, table.split, metric), *levels]

@@ -121,8 +121,6 @@ class Study:
         """Return the contents of study.json: the shared protocol and the fields in which variants differ."""
         tables = {variant: settings_of(config) for variant, config in self.variants.items()}
         left_out = (*NAMES, *PLACES, *(["model.weights"] if self.start else []))
-        if all(map(machine_fields, tables.values())):
-            left_out += machine_fields(tables[self.base])
         of_base = {name: value for name, value in tables[self.base].items() if name not in left_out}
         protocol = {
             name: value for name, value in of_base.items() if all(t[name] == value for t in tables.values())

@@ -28,7 +28,6 @@ def test_a_study_resumes_with_micro_batches_unless_it_trains_batch_norm(tmp_path
         return
     job, *_ = runner.prepare(smaller, tmp_path)
     assert training_command(job)[4:] == ["--resume", str(job.run), "--optim.micro-batch", "1"]
-    assert "optim.micro_batch" not in json.loads((tmp_path / "study.json").read_text())["protocol"]
 
 
 def test_seeds_with_different_micro_batches_are_one_variant(tmp_path):
@@ -38,6 +37,8 @@ def test_seeds_with_different_micro_batches_are_one_variant(tmp_path):
         config["model"]["batch_norm"] = "freeze"
         config["optim"]["micro_batch"] = number
         path.write_text(json.dumps(config))
+    described = json.loads((study / "study.json").read_text())
+    (study / "study.json").write_text(json.dumps(described | {"protocol": {"optim.micro_batch": 1}}))
     _, summary = summarize_study(study)
     assert summary["variants"] == {"base": [0, 1], "other": [0, 1]}
     assert "micro_batch" not in summary["verdict"]["text"]
