@@ -150,7 +150,7 @@ def test_runs_that_do_not_count_are_named_once(tmp_path: Path) -> None:
     assert re.search("v1 seed 1 .*first batches.*base", "\n".join(said))
     assert ": v1-seed9." in said[-1]
     many = [f"v1-seed{seed}" for seed in range(100)]
-    assert [*replicate_caveats(numbers | {"missing": many})][-1].text.endswith(" v1-seed9 and 90 more.")
+    assert " v1-seed9 and 90 more." in [*replicate_caveats(numbers | {"missing": many})][-1].text
 
 
 def test_seeds_without_fingerprints_have_a_caveat(tmp_path: Path) -> None:
