@@ -88,14 +88,15 @@ def print_times(root: Path) -> None:
     )
     plain = semraft.open_dataset("viper", root)
     datasets = {"forward-backward": plain, "flow": with_derived_occlusion(plain)}
-    state = initial_state(config, torch.device("cpu"))
+    configs = {mask: with_terms(config, f"label-warp:1,mask={mask}") for mask in datasets}
+    states = {mask: initial_state(configs[mask], torch.device("cpu")) for mask in datasets}
 
     def load(mask: str, number: int) -> FlowSample:
         return training_sample(number, 0, [datasets[mask]], [1.0], config.data).sample
 
     def step(mask: str, number: int) -> None:
         batch = semraft.collate([load(mask, number)])
-        training_step(state, batch, with_terms(config, f"label-warp:1,mask={mask}"))
+        training_step(states[mask], batch, configs[mask])
 
     time_in_turns({f"loading, mask={mask}": partial(load, mask) for mask in datasets}, PAIRS)
     time_in_turns({f"step, mask={mask}": partial(step, mask) for mask in datasets}, 3)
