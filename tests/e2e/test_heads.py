@@ -81,3 +81,15 @@ def test_a_network_conditioned_on_labels(tmp_path: Path) -> None:
     assert (refused.returncode, refused.stderr.count("Traceback")) == (2, 0)
     assert "conditioned on ground-truth labels" in refused.stderr
     assert not (tmp_path / "flow").exists()
+
+
+@pytest.mark.slow
+def test_two_processes_train_only_the_decoder_as_one(tmp_path: Path) -> None:
+    """Each process has a batch of one pair. Muon amplifies rounding, so the losses are compared."""
+    options = [*SMALL, "--data.train", "world", "--data.validation", "world", "--optim.steps", "4"]
+    runs = tmp_path / "one", tmp_path / "two"
+    semraft("train", "camvid", *options, "--out", str(runs[0]))
+    on_two_processes("train", "camvid", *options, "--out", str(runs[1]))
+    one, two = ([line["total_loss"] for line in lines(run) if line["split"] == "train"] for run in runs)
+    assert len(one) == 2
+    assert two == pytest.approx(one, rel=AS_ONE)

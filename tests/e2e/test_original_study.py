@@ -69,7 +69,9 @@ def write_archives(downloads):
 
 def shrink(study):
     variants = {
-        name: replace(config, num_updates=config.num_updates // 6, validate_start=study.name == "overfit")
+        name: replace(
+            config, num_updates=max(1, config.num_updates // 6), validate_start=study.name == "overfit"
+        )
         for name, config in study.variants.items()
     }
     return replace(study, variants=variants, seeds=study.seeds[:1], start=study.start and shrink(study.start))

@@ -243,7 +243,7 @@ def apart(one: Path, other: Path, part: str = "") -> float:
         (["train", "no-such-recipe"], 2, "semraft recipes"),
         (["train", "world-base", "--sed", "3"], 2, "--seed"),
         (["train", "world-base", "--max-minutes", "soon"], 2, "--max-minutes is 'soon'"),
-        (["train", "--resume", "nowhere"], 2, "no config.json"),
+        (["train", "--resume", "nowhere"], 2, "nowhere is not a run"),
         (["train", "--resume", "--max-minutes", "5"], 2, "--resume needs"),
         (["train", "--from", "--profile"], 2, "--from needs"),
         (["train", "viper-baseline", "--data.root", "nowhere"], 2, "nowhere"),
@@ -277,7 +277,7 @@ def test_a_wrong_call_ends_the_process_without_a_traceback() -> None:
     assert (done.returncode, done.stdout) == (2, "")
     (line,) = done.stderr.splitlines()
     assert line.startswith("semraft train: ")
-    assert "no config.json" in line
+    assert "nowhere is not a run" in line
 
 
 def test_a_reader_that_has_had_enough_ends_it_quietly() -> None:

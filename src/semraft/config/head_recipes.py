@@ -9,7 +9,7 @@ Described = dict[str, tuple[str, RunConfig]]
 HEAD_LR = 5e-3
 SEGMENTATION = "segmentation:1,balance=0.5,dice=1"
 OCCLUSION = "occlusion:1,mask=flow,balanced=true"
-TEMPORAL = "temporal-consistency:10,along=truth"
+TEMPORAL = "temporal-consistency:{weight},along=truth"
 """Along the true flow, the loss cannot bend the flow to fit wrong classes, and it needs no iterations."""
 LABEL_WARP = "label-warp:share=0.4,where=things,measure-after=500,ramp=1000"
 """The term waits until an occlusion head has learned a usable mask."""
@@ -58,9 +58,9 @@ ON_LABELS: Described = {
     "camvid-temporal": (
         "reduce a decoder's flicker with the temporal loss; needs a checkpoint of camvid as --weights",
         changed(
-            with_terms(CAMVID, f"{TEMPORAL},mask=none,ramp=30"),
+            with_terms(CAMVID, TEMPORAL.format(weight=20) + ",mask=none,ramp=30"),
             data={"augment": {"still_motion_px": 16.0}},
-            optim={"steps": 300, "head_lr": 5e-4},
+            optim={"steps": 200, "head_lr": 1e-3},
         ),
     ),
     "files-segmentation": (
@@ -78,7 +78,7 @@ def on_viper(base: RunConfig) -> Described:
         return changed(with_terms(base, *terms), model={"heads": heads}, optim=optim)
 
     # A decoder that has not learned its classes would satisfy this loss with a single class.
-    temporal = f"{TEMPORAL},mask=flow,ramp=2000"
+    temporal = TEMPORAL.format(weight=10) + ",mask=flow,ramp=2000"
     alone = changed(
         with_heads(("warp-occlusion",), OCCLUSION),
         data={"validation": ("viper",)},

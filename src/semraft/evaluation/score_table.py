@@ -2,7 +2,7 @@
 
 from semraft.evaluation.evaluate import Evaluation
 from semraft.evaluation.head_scores import CLASS_NAMES
-from semraft.metrics import COVERED_F1, METRICS, MIOU, metric_name
+from semraft.metrics import CONSISTENCY, COVERED_F1, METRICS, MIOU, metric_name
 from semraft.runs.scores import head_texts
 from semraft.sample.datasets import count_text
 
@@ -98,6 +98,8 @@ def _head_lines(evaluation: Evaluation) -> list[str]:
     if pooled := [f"{key} {score:.1f}" for key, score in metrics.items() if key.startswith("occlusion_f1")]:
         lines.append(f"    Pooled over all pixels, which may leave the frame: {', '.join(pooled)}")
     if MIOU in metrics:
+        named = [f"{key} {metrics[key]:.1f}" for key in (MIOU, CONSISTENCY) if key in metrics]
+        lines.append(f"    As named in logs and JSON files: {', '.join(named)}")
         lines += ["", f"  {'class':16}{'IoU, %':>7}"]
         for name in CLASS_NAMES:
             iou = metrics.get(metric_name("iou_pct", name))

@@ -67,7 +67,7 @@ def predictor_with(
         images = sample.image1, sample.image2
         if sample.valid.any() and all(is_segmented_unchanged(model, image, settings) for image in images):
             return predict_pair(sample, HEAD_OUTPUTS)
-        found = predict_pair(sample, ("occlusion",))
+        found = predict_pair(sample, ["occlusion"])
         return replace(found, labels1=segment(sample.image1), labels2=segment(sample.image2))
 
     def predict_pair(sample: FlowSample, outputs: Collection[HeadOutput]) -> Estimate:

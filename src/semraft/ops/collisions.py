@@ -41,7 +41,9 @@ def derive_occlusion(
     Args:
         may_be_erased: Also search frame 2 for boxes that an augmentation has filled with one color.
     """
-    image1, image2, flow, valid = (np.require(array, None, "CW") for array in (image1, image2, flow, valid))
+    image1, image2, flow, valid = (
+        np.require(array, None, ("C", "W")) for array in (image1, image2, flow, valid)
+    )
     places, last, earlier, contested = collisions_numba.land(flow, valid)
     inside = places.reshape(valid.shape) >= 0
     if not inside.any():
@@ -60,7 +62,8 @@ def derive_occlusion(
     tolerance = MISMATCH_FLOOR + MISMATCH_FACTOR * median_error
     covered |= _mismatched(image1, image2, flow, inside, contrast, tolerance)
     covered |= _majority(covered)
-    return valid & (covered | ~inside)
+    occluded: np.ndarray = valid & (covered | ~inside)
+    return occluded
 
 
 def _losers(

@@ -107,7 +107,7 @@ def _align(image1: Images, image2: Images, flow: Flow) -> Flow:
     dx, dy = _gradients((gray1 + warped) / 2)
     dt = gray1 - warped
     products = torch.cat([dx * dx, dx * dy, dy * dy, dx * dt, dy * dt], dim=1)
-    xx, xy, yy, xt, yt = _blur(products).split(1, dim=1)
+    xx, xy, yy, xt, yt = torch.split(_blur(products), 1, dim=1)
     xx, yy = xx + DAMPING, yy + DAMPING
     step = torch.cat([yy * xt - xy * yt, xx * yt - xy * xt], dim=1) / (xx * yy - xy * xy)
     return flow + step.clamp(-1, 1)
@@ -134,7 +134,7 @@ def _competition(image1: Images, image2: Images, flow: Flow) -> tuple[Map, Map, 
     weight = (1 + cost / 4) ** -3
     sent = torch.cat([torch.ones_like(cost), weight, weight * cost, weight * flow], dim=1)
     arrived = _sample(_splat(sent, flow), flow)
-    count, weights, costs, flows = arrived.split([1, 1, 1, 2], dim=1)
+    count, weights, costs, flows = torch.split(arrived, [1, 1, 1, 2], dim=1)
     inside = (-distance_outside(flow)).clamp(0, 1)
     return (
         inside * 4 * (count - 1),

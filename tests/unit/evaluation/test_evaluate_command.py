@@ -101,7 +101,7 @@ def test_a_checkpoint_is_scored_as_its_run_validated_it(
     epes = {name: of[str(path)].metrics["epe"] for name, of in found.items()}
     assert epes["as-validated"] == epes["bfloat16" if native else "float32"]
     assert epes["bfloat16"] != epes["float32"]
-    assert ("its validation uses 2 in bfloat16" in table(found["as-validated"])) is not native
+    assert ("its weights default to 2 in bfloat16" in table(found["as-validated"])) is not native
     assert found["as-validated"][str(path)].to_json()["precision"] == ("bfloat16" if native else "float32")
     assert scored(root, "refuse")["zero"].to_json()["precision"] is None
 
@@ -170,7 +170,7 @@ def test_settings_that_differ_from_the_run_are_reported(tmp_path: Path) -> None:
     config = RunConfig(model=ModelConfig(arch="tiny"), precision="float32", validation_updates=2)
     initial_state(config, torch.device("cpu")).save(path, config)
     found = scored(root, "refuse", str(path), num_updates=3)
-    why = "scored with 3 iterations in float32; its validation uses 2 in float32"
+    why = "scored with 3 iterations in float32; its weights default to 2 in float32"
     assert why in table(found)
     assert why in found[str(path)].to_json()["unlike_validation"]
 

@@ -60,7 +60,7 @@ def _suits_file_size(frames: int, container: InputContainer, stream: av.VideoStr
     """Return whether so many frames would about fill the file, judging by its first frames."""
     packets = (one for one in read_packets(container) if one is not None and one.stream_index == stream.index)
     following = next(islice(packets, PROBED_PACKETS, None), None)
-    if following is None or not following.pos:
+    if following is None or not following.pos or not container.size:
         return False
     expected = PROBED_PACKETS * container.size / following.pos
     return expected / MAX_COUNT_RATIO <= frames <= expected * MAX_COUNT_RATIO

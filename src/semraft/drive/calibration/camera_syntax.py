@@ -82,7 +82,7 @@ def _to_dict(items: Iterable[tuple[str, Any]]) -> dict[str, Any]:
     return entries
 
 
-class _Loader(yaml.BaseLoader):
+class _Loader(yaml.BaseLoader):  # type: ignore[misc]
     """Reads all values as text, and thereby ignores OpenCV's tags."""
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:

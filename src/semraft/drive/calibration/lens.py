@@ -19,8 +19,8 @@ MAX_TURN_STD = 0.3
 MAX_STD = 0.2
 """The lens is undetermined if the combined relative standard deviation exceeds this value."""
 MIN_TURN_DEG = (10.0, 20.0)
-"""A turn must exceed half the field of view, clipped to this range. A gentler bend hardly constrains the
-focal length: the two halves of a real bend of 13 degrees give values that differ by 30 %."""
+"""A turn must exceed a third of the field of view, clipped to this range. A gentler bend hardly constrains
+the focal length: the two halves of a real bend of 13 degrees give values that differ by 30 %."""
 MAX_RESIDUAL_PX = 1.0
 """The maximum median reprojection error. A larger error indicates a scene that is not rigid."""
 K_RANGE = (-0.6, 0.25)
@@ -34,7 +34,8 @@ def is_usable(fit: LensFit, side_px: float) -> bool:
     """Return whether a turn gives a well-determined and plausible lens."""
     focal = np.exp(fit.lens[0]) / side_px
     is_possible = FOCAL_RANGE[0] < focal < FOCAL_RANGE[1] and K_RANGE[0] < fit.lens[1] < K_RANGE[1]
-    min_turn_deg = np.clip(np.degrees(np.arctan(0.5 / focal)), *MIN_TURN_DEG)
+    field_of_view_deg = 2 * np.degrees(np.arctan(0.5 / focal))
+    min_turn_deg = np.clip(field_of_view_deg / 3, *MIN_TURN_DEG)
     is_determined = fit.turned_deg > min_turn_deg and _stds(fit)[0] < MAX_TURN_STD
     return bool(is_possible and is_determined and fit.residual_px < MAX_RESIDUAL_PX)
 

@@ -1,0 +1,36 @@
+"""Draw the outputs of a network with both heads, for a synthetic validation scene.
+
+    python -m benchmarks.tools.heads_picture RUN
+
+docs/heads.md has the command that trains RUN.
+"""
+
+import sys
+
+import numpy as np
+from benchmarks.tools.pictures import colors, gray, save
+
+import semraft
+from semraft.ops.classes import CLASSES
+
+
+def draw(weights: str, index: int = 0) -> None:
+    sample = semraft.open_dataset("world", split="val", size=(160, 320))[index]
+    found = semraft.inference.estimate(semraft.load(weights), sample.image1, sample.image2, None)
+    palette = np.zeros((256, 3), np.uint8)
+    palette[: len(CLASSES)] = [entry.color for entry in CLASSES]
+    tiles = {
+        "image 1": sample.image1,
+        "predicted flow": colors(found.flows[-1], sample),
+        "predicted classes": palette[found.labels1],
+        "predicted occlusion": gray(found.occluded1),
+        "image 2": sample.image2,
+        "ground-truth flow": colors(sample.flow, sample),
+        "ground-truth classes": palette[sample.labels1],
+        "ground-truth occlusion": gray(sample.occluded1),
+    }
+    save("heads.jpg", tiles, 4, 320)
+
+
+if __name__ == "__main__":
+    draw(sys.argv[1])
