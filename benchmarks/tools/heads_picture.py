@@ -8,26 +8,30 @@ docs/heads.md has the command that trains RUN.
 import sys
 
 import numpy as np
-from benchmarks.tools.pictures import colors, gray, save
+from benchmarks.tools.pictures import colors, save
 
 import semraft
 from semraft.ops.classes import CLASSES
 
 
+def mark(image: np.ndarray, mask: np.ndarray) -> np.ndarray:
+    return np.where(mask[..., None], np.array([255, 160, 0], np.uint8), image // 2)
+
+
 def draw(weights: str, index: int = 0) -> None:
     sample = semraft.open_dataset("world", split="val", size=(160, 320))[index]
-    found = semraft.inference.estimate(semraft.load(weights), sample.image1, sample.image2, None)
+    found = semraft.estimate(semraft.load(weights), sample.image1, sample.image2)
     palette = np.zeros((256, 3), np.uint8)
     palette[: len(CLASSES)] = [entry.color for entry in CLASSES]
     tiles = {
         "image 1": sample.image1,
         "predicted flow": colors(found.flows[-1], sample),
         "predicted classes": palette[found.labels1],
-        "predicted occlusion": gray(found.occluded1),
+        "predicted occlusion": mark(sample.image1, found.occluded1),
         "image 2": sample.image2,
         "ground-truth flow": colors(sample.flow, sample),
         "ground-truth classes": palette[sample.labels1],
-        "ground-truth occlusion": gray(sample.occluded1),
+        "ground-truth occlusion": mark(sample.image1, sample.occluded1),
     }
     save("heads.jpg", tiles, 4, 320)
 

@@ -23,6 +23,7 @@ from semraft.models.weights import build_model
 from tests.e2e.needs import needs_stand_in
 from tests.e2e.test_training import ONE_THREAD, lines, semraft, weights
 from tests.releases.write_files import small_adaptation
+from tests.unit.sequence.drives import drive_frames, write_folder
 
 pytestmark = [pytest.mark.extended, needs_stand_in]
 SMALL = (
@@ -90,6 +91,32 @@ def test_terms_and_heads_give_the_same_values_on_another_device(told: Told, tmp_
             {name: one.pop(name) for name in shares}, abs=0.1
         )
         assert other == pytest.approx(one, rel=1e-4, abs=1e-6)
+
+
+@pytest.mark.parametrize("precision", ["bfloat16", pytest.param("float16", marks=pytest.mark.slow)])
+def test_the_recipe_with_both_heads_trains_and_predicts_in_half_precision(told, precision, tmp_path):
+    command = ("train", "viper-heads", *SMALL, "--data.train", "world", "--data.validation", "world")
+    command += ("--weights", "small", "--optim.steps", "2", "--data.workers", "0", "--no-validate-start")
+    semraft(*command, "--device", "cpu", "--precision", "float32", "--out", str(tmp_path / "here"))
+    frames = sorted(map(str, write_folder(tmp_path / "frames", drive_frames()[:3]).iterdir()))
+    run = str(tmp_path / "there")
+    in_half = ("--device", "standin", "--precision", precision)
+    predict = ("predict", *frames[:2], "--weights", run, "--formats", "labels", "occlusion")
+    semraft_there(told, (*command, *in_half, "--out", run), (*predict, *in_half, "--out", f"{run}-out"))
+    here, there = lines(tmp_path / "here")[0], lines(tmp_path / "there")[0]
+    for name in ("segmentation_loss", "occlusion_loss"):
+        assert there[name] == pytest.approx(here[name], rel=0.1)
+    assert len(list((tmp_path / "there-out").rglob("*_occlusion.png"))) == 1
+    shapes = told(
+        f"""
+        import semraft
+
+        stream = semraft.Stream(semraft.load({run!r}, device="standin"))
+        *_, result = (stream.push(semraft.read_image(frame)) for frame in {frames})
+        print(json.dumps([result.flow.shape[:2], result.labels2.shape]))
+        """
+    )
+    assert shapes[0] == shapes[1]
 
 
 def test_float16_scales_its_gradients_and_resumes_exactly(told: Told, tmp_path: Path) -> None:

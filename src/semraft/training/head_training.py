@@ -16,6 +16,8 @@ from semraft.sample import DamagedFile, FlowBatch, FlowDataset, spread
 
 MEASURED_FRAMES = 5
 """Number of frames per dataset whose height is read."""
+MIN_TEMPORAL_RAMP = 300
+"""A new decoder needs about this many steps to learn its classes."""
 
 
 def supervised_heads(config: RunConfig, weights: Mapping[str, float] | None = None) -> set[Head]:
@@ -89,13 +91,22 @@ def check_head_training(config: RunConfig, datasets: Sequence[FlowDataset]) -> N
 
 
 def head_warnings(config: RunConfig, model: FlowNetwork) -> list[str]:
-    """Warn of each new head that the run leaves untrained."""
-    return [
+    """Warn of each new head that the run leaves untrained, or that the temporal loss may collapse."""
+    supervised = supervised_heads(config)
+    warnings = [
         f"the head {head} keeps its random weights, because no loss term supervises it: add "
         f"{'occlusion' if 'occlusion' in given_by([head]) else 'segmentation'}:1 to {option('loss.terms')}"
         for head in model.untrained_heads
-        if head not in supervised_heads(config)
+        if head not in supervised
     ]
+    ramps = [chosen.ramp for chosen in config.loss.terms if chosen.name == "temporal-consistency"]
+    is_new = "segmentation" in supervised.intersection(model.untrained_heads)
+    if is_new and any(ramp < MIN_TEMPORAL_RAMP for ramp in ramps):
+        warnings.append(
+            "the decoder is new, so the temporal loss may suppress its rare classes: train it without that "
+            f"loss first and pass the run as {option('model.weights')}, or give the term ramp=2000"
+        )
+    return warnings
 
 
 def record_frame_height(

@@ -16,6 +16,7 @@ from semraft.distributed import OutOfTime
 from semraft.models import hub
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model, inference_settings
+from semraft.training.head_training import head_warnings
 from semraft.training.loop import train
 from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import training_step
@@ -106,6 +107,21 @@ def test_an_untrained_head_is_reported_in_training_and_when_it_is_loaded(tmp_pat
         run = train(config, tmp_path / "run")
     with pytest.warns(UserWarning, match="segmentation .* untrained"):
         semraft.load(run)
+
+
+def test_the_temporal_loss_on_a_new_decoder_is_reported():
+    config = RECIPES["camvid-temporal"].config
+    model = build_model(config.model, config.seed)
+    (warning,) = head_warnings(config, model)
+    assert "the decoder is new" in warning
+    assert head_warnings(RECIPES["viper-temporal"].config, model) == []
+    model.untrained_heads = ()
+    assert head_warnings(config, model) == []
+
+
+def test_a_missing_backbone_folder_is_not_looked_up_on_the_hub(tmp_path):
+    with pytest.raises(ValueError, match="the folder does not exist"):
+        build_model(changed(ALONE, model={"backbone": str(tmp_path / "missing")}).model, 0)
 
 
 @pytest.mark.parametrize(("term", "named"), [("census:1", "nothing"), ("segmentation:share=1", "weight")])
