@@ -276,3 +276,8 @@ def test_commands_of_a_page_are_understood(page: Path) -> None:
         except SystemExit as ended:  # Raised for --help and for parser errors.
             code = int(ended.code or 0)
         assert code == 0, f"semraft {' '.join(command)}"
+
+
+def test_every_prediction_names_its_output():
+    predictions = [words for page in PAGES for words in commands_of(page) if words[:1] == ["predict"]]
+    assert [words for words in predictions if not {"--out", "--overlay", "--help"} & set(words)] == []

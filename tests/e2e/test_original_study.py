@@ -1,5 +1,6 @@
 """docs/how-to/run-the-original-study.md, on tiny archives with the layout of the real ones."""
 
+import html
 import json
 import re
 import shlex
@@ -21,6 +22,7 @@ from semraft.experiments.catalog import STUDIES
 from semraft.models.weights import build_model
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.test_docs import DOCS, commands_of
+from tests.unit.sequence.drives import drive_frames, write_folder
 
 pytestmark = pytest.mark.extended
 
@@ -184,3 +186,12 @@ def test_the_table_of_recipes_is_true():
             config = RECIPES[f"{name}-{variant}"].config
             assert (config.optim.weight_decay, config.loss.gamma) == (float(weight_decay), float(gamma))
             assert (config.optim.steps, config.optim.batch, config.data.crop) == (100_000, 6, (288, 960))
+
+
+def test_the_reports_command_compares_two_versions(toy, monkeypatch):
+    monkeypatch.chdir(toy.parent)
+    write_folder(toy.parent / "VIDEO", drive_frames()[:3])
+    page = html.unescape((toy / "study" / "report.html").read_text())
+    command = re.search("<code>semraft (predict .*?)</code>", page)[1]
+    assert main.run(shlex.split(command)) == 0
+    assert (toy.parent / "comparison.mp4").stat().st_size > 0

@@ -184,7 +184,7 @@ def _describe_side_effects(by_metric: dict[str, dict[str, Any]], metric: str) ->
     if largest is not None:
         parts.append(f"Largest cost: {_describe_briefly(largest)}.")
     elif any(entry["interval"] for entry in searched):
-        parts.append("No other region is significantly worse.")
+        parts.append(f"No {'other ' if region else ''}region is significantly worse.")
     return " ".join(parts)
 
 

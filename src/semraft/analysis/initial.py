@@ -115,7 +115,8 @@ def _clauses(changes: Sequence[Mapping[str, Any]], is_everyone: bool) -> Iterato
             details = [", ".join(f"{entry['variant']} {end}" for entry, end in zip(own, ends, strict=True))]
         if undecided := [entry["variant"] for entry in own if entry["interval"] and entry["reason"]]:
             names = list_words(undecided) if len(undecided) <= MAX_LISTED else f"{len(undecided)} of them"
-            details.append("not significant" + ("" if len(undecided) == len(own) else f" for {names}"))
+            who = "" if len(undecided) == len(own) else f" for {names}"
+            details.append(f"the change from the start is not significant{who}")
         elif not all(entry["interval"] for entry in own):
             details.append("significance not tested")
         verb = f"ends {outcome} than it" if is_all or len(own) == 1 else f"end {outcome} than they"

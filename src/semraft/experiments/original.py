@@ -87,8 +87,8 @@ VIPER_MINI = Study(
     base="base",
     seeds=SEEDS,
     may_differ=_OF_HEADS,
-    note="This is the original study in miniature, with small synthetic frames and few steps. Its result "
-    "does not predict the full study, which needs VIPER, KITTI and a GPU.",
+    note="This is the original study in miniature, with few steps on generated frames in VIPER's layout. "
+    "Its result does not predict the full study, which needs the real VIPER, KITTI and a GPU.",
     next_command="semraft study run viper --data.root viper=data/viper,kitti=data/kitti2015 "
     "--weights raft-things",
 )

@@ -205,10 +205,6 @@ def _blur(values: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C H W"]:
     return (rows[..., :-2] + rows[..., 1:-1] + rows[..., 2:]) / 9
 
 
-def _edges(gray: Map) -> Map:
-    return _length(torch.cat(_gradients(gray), dim=1))
-
-
 def _length(vectors: Flow) -> Map:
     return vectors.square().sum(1, keepdim=True).sqrt()
 

@@ -176,7 +176,7 @@ def iteration_charts(losses: Mapping[str, Sequence[Curve]], marks: Sequence[Mark
         if chart := make_chart(
             f"{loss} at each iteration", "step", loss, curves, marks, MAX_ITERATION_POINTS
         ):
-            yield chart._replace(unit=f"faint: iteration 1, solid: iteration {len(curves)}")
+            yield chart._replace(unit=f"by training step; faint: iteration 1, solid: iteration {len(curves)}")
 
 
 def make_chart(

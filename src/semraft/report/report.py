@@ -218,7 +218,7 @@ def _against_command(runs: Sequence[Run], numbers: dict[str, Any]) -> str:
     for variant, reference in numbers["against"].items():
         if all(each in weights and weights[each].is_file() for each in (variant, reference)):
             options = ("--weights", weights[variant], "--against", weights[reference])
-            return shell_command("semraft", "predict", "VIDEO", *options)
+            return shell_command("semraft", "predict", "VIDEO", *options, "--overlay", "comparison.mp4")
     return ""
 
 
