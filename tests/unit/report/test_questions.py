@@ -38,7 +38,9 @@ def study(tmp_path):
     for run in (study / "runs").iterdir():
         gains = 0.29 + int(run.name[-1]) / 100 + np.linspace(-0.2, 0.2, 10)
         epes = 3 - gains * (V1 in run.name)
-        write_pair_scores(run, 200, make_rows(epes.tolist(), [f"s/{number:03d}" for number in range(10)]))
+        ids = [f"s/{number:03d}" for number in range(10)]
+        write_pair_scores(run, 200, make_rows(epes.tolist(), ids))
+        write_pair_scores(run, 400, make_rows([3 + 0.5 * (V1 in run.name)] * 10, ids))
         write_lines(run / "metrics.jsonl", [{"step": 200, "split": SPLIT, **make_scores(epes.mean())}], "a")
     return study
 
