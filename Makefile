@@ -77,7 +77,7 @@ test-extended: setup
 
 test-all: setup
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[dev,ray]'
-	$(PYTEST) --jaxtyping-packages=semraft,beartype.beartype -m 'slow or not slow' --hypothesis-profile default
+	$(PYTEST) --check-every-call -m 'slow or not slow' --hypothesis-profile default
 
 # The scripts of docs/how-to/slurm.md on a real SLURM of one node. Needs root and `apt-get install slurm-wlm iproute2`.
 # The namespaces keep the daemons on loopback and end them with the tests. Without a second address, glibc

@@ -30,11 +30,12 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--check-every-call", action="store_true", help="check types and shapes in every call")
     parser.addoption("--update-golden", action="store_true", help="rewrite the golden files")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if "first_calls" in (config.getoption("jaxtyping_packages") or ""):
+    if not config.getoption("check_every_call"):
         first_calls.limit_checks()
     if config.getoption("numprocesses", None):
         config.pluginmanager.register(Progress(config))

@@ -176,7 +176,10 @@ def interrupted(command: list[str], run: Path, number: signal.Signals, whom: str
         code = launcher.wait(timeout=PATIENCE_S)
         took_s = time.monotonic() - began_s
         for pid in everyone:
-            assert not Path(f"/proc/{pid}").exists(), f"{pid} outlived the training"
+            # The workers of a killed process need a moment to notice it, and init must then reap them.
+            while Path(f"/proc/{pid}").exists():
+                assert time.monotonic() - began_s < PATIENCE_S, f"{pid} outlived the training"
+                time.sleep(0.05)
         log.seek(0)
         return code, log.read(), took_s
 

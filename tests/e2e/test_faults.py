@@ -103,10 +103,8 @@ def test_a_rollback_drops_the_faulty_term(tmp_path: Path) -> None:
 def test_two_processes_go_back_together(tmp_path: Path) -> None:
     run = tmp_path / "run"
     options = [*SHORT, "--optim.steps", "60", "--altered", "v1-weight@25", "--when-worse", "drop-term"]
-    done = on_two_processes("train", "fault-v1-weight", *options, "--output", str(run), check=False)
-    assert done.returncode != 0
-    assert f"`semraft train --resume {run}`" in done.stderr
-    on_two_processes("train", "--resume", str(run))
+    done = on_two_processes("train", "fault-v1-weight", *options, "--output", str(run))
+    assert "without semantic-v1" in done.stderr
     assert verdict(run)["state"] == "healthy"
     assert len((run / "rollbacks.jsonl").read_text().splitlines()) == 1
     assert len((run / "pulse.jsonl").read_text().splitlines()) == 60
