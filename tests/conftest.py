@@ -35,8 +35,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if not config.getoption("check_every_call"):
-        first_calls.limit_checks()
+    if "first_calls" in (config.getoption("jaxtyping_packages") or ""):
+        first_calls.limit_checks(every_call=config.getoption("check_every_call"))
     if config.getoption("numprocesses", None):
         config.pluginmanager.register(Progress(config))
 

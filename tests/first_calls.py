@@ -4,6 +4,7 @@ Checking every call takes as long as the training itself, so only `make test-all
 """
 
 import inspect
+import math
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import is_dataclass
@@ -20,9 +21,10 @@ CHECKED_CALLS = 5
 _calls: Counter[str] = Counter()
 
 
-def limit_checks() -> None:
+def limit_checks(every_call: bool = False) -> None:
     """Replace the decorator that jaxtyping's import hook puts on semraft's functions and classes."""
-    jaxtyping.jaxtyped = lambda typechecker: partial(_in_first_calls, typechecker=typechecker)
+    limit = math.inf if every_call else CHECKED_CALLS
+    jaxtyping.jaxtyped = lambda typechecker: partial(_in_first_calls, typechecker=typechecker, limit=limit)
 
 
 def check_again() -> None:
@@ -30,20 +32,22 @@ def check_again() -> None:
     _calls.clear()
 
 
-def _in_first_calls(function: Any, typechecker: Callable[..., Any]) -> Any:
+def _in_first_calls(function: Any, typechecker: Callable[..., Any], limit: float) -> Any:
     if inspect.isclass(function):
         if is_dataclass(function) and "__init__" in vars(function):
-            function.__init__ = _in_first_calls(function.__init__, typechecker)
+            function.__init__ = _in_first_calls(function.__init__, typechecker, limit)
+        return function
+    if function.__name__ == "find_spec":  # A check imports modules, which would call an import hook again.
         return function
     name = f"{function.__module__}:{function.__qualname__}"
-    if _calls[name] >= CHECKED_CALLS:  # A nested function is decorated whenever its definition runs.
+    if _calls[name] >= limit:  # A nested function is decorated whenever its definition runs.
         return function
     with_checks = jaxtyped(function, typechecker=typechecker)
 
     @wraps(function)
     def counted(*arguments: Any, **options: Any) -> Any:
         __tracebackhide__ = True
-        if jaxtyping.config.jaxtyping_disable or _calls[name] >= CHECKED_CALLS:
+        if jaxtyping.config.jaxtyping_disable or _calls[name] >= limit:
             return function(*arguments, **options)
         _calls[name] += 1
         return with_checks(*arguments, **options)
