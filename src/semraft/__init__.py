@@ -1,4 +1,4 @@
-"""RAFT optical flow that knows the objects, for driving video."""
+"""RAFT optical flow with object awareness, for driving video."""
 
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
