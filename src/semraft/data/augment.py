@@ -114,8 +114,9 @@ def resize(sample: FlowSample, crop: tuple[int, int]) -> FlowSample:
     changes: dict[str, Any] = {
         name: _resize(getattr(sample, name), crop, cv2.INTER_LINEAR) for name in ("image1", "image2")
     }
-    frame1 = ("flow", "valid", "valid_noc", "labels1", "instances1", "moving1", *_occlusion_masks(sample))
-    frame2 = ("backward_flow", "backward_valid", "labels2", "instances2", "occluded2")
+    masks = _occlusion_masks(sample)
+    frame1 = ("flow", "valid", "valid_noc", "labels1", "class_ids1", "instances1", "moving1", *masks)
+    frame2 = ("backward_flow", "backward_valid", "labels2", "class_ids2", "instances2", "occluded2")
     for flow, valid, names in (("flow", "valid", frame1), ("backward_flow", "backward_valid", frame2)):
         known = {name: getattr(sample, name) for name in names if getattr(sample, name) is not None}
         taken = {name: _resize(array, crop, cv2.INTER_NEAREST_EXACT) for name, array in known.items()}
@@ -147,7 +148,13 @@ def erase(sample: FlowSample, erased: Bool[np.ndarray, "H W"]) -> FlowSample:
     image2 = sample.image2.copy()
     image2[erased] = np.rint(sample.image2.mean((0, 1)))
     changes: dict[str, Any] = {"image2": image2}
-    hidden_values = {"labels2": IGNORE_LABEL, "instances2": 0, "backward_flow": 0, "backward_valid": False}
+    hidden_values = {
+        "labels2": IGNORE_LABEL,
+        "class_ids2": IGNORE_LABEL,
+        "instances2": 0,
+        "backward_flow": 0,
+        "backward_valid": False,
+    }
     for name, nothing in hidden_values.items():
         if getattr(sample, name) is not None:
             changes[name] = getattr(sample, name).copy()

@@ -17,13 +17,13 @@ from torch import Tensor
 
 from semraft.data.checks.sample_checks import LAYOUTS
 from semraft.sample import OPTIONAL_FIELDS, FlowBatch, FlowSample
-from semraft.sample.samples import DERIVED_FIELDS
+from semraft.sample.samples import CLASS_FIELDS, DERIVED_FIELDS
 
 ALIGNED_BYTES = 64
 """Fields start at multiples of this size, because devices require aligned reads."""
 BYTES_PER_PIXEL = {name: np.dtype(kind).itemsize * prod(shape) for name, (kind, *shape) in LAYOUTS.items()}
 """The size of each field of a sample."""
-BYTES_PER_PIXEL |= dict.fromkeys(DERIVED_FIELDS, 1)
+BYTES_PER_PIXEL |= dict.fromkeys((*DERIVED_FIELDS, *CLASS_FIELDS.values()), 1)
 
 
 class Place(NamedTuple):

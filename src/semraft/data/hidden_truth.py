@@ -57,11 +57,12 @@ def pictures_only(dataset: FlowDataset) -> FlowDataset:
     labels.
     """
     return dataclasses.replace(
-        dataset, hide=_pictures_of, sparse=False, provides=frozenset({"labels1", "labels2"})
+        dataset, hide=_pictures_of, sparse=False, provides=frozenset({"labels1", "labels2"}), classes=()
     )
 
 
 def _pictures_of(sample: FlowSample) -> FlowSample:
+    sample = sample.without_class_ids()
     ignored = np.full(sample.valid.shape, IGNORE_LABEL, np.uint8)
     fields: dict[str, Any] = dict.fromkeys(OPTIONAL_FIELDS) | {"labels1": ignored, "labels2": ignored}
     flow, valid = np.zeros_like(sample.flow), np.zeros_like(sample.valid)

@@ -27,6 +27,7 @@ from semraft.data import shared_memory
 from semraft.data.augment import Resize, augment, draw_window, hide_outside, resize
 from semraft.data.block import Block, block_bytes, block_of, is_pinned_for
 from semraft.data.derived_occlusion import read_with_occlusion
+from semraft.data.labels.native_classes import to_target_classes
 from semraft.data.mixture import REPLACEMENT, block_shares, sample_address
 from semraft.data.still_motion import move_still
 from semraft.notices import option
@@ -40,7 +41,7 @@ from semraft.sample import (
     Window,
     WrongSize,
 )
-from semraft.sample.samples import DERIVED_FIELDS
+from semraft.sample.samples import CLASS_FIELDS, DERIVED_FIELDS
 from semraft.storage.user_code import PluginError
 
 CPU = torch.device("cpu")
@@ -132,10 +133,14 @@ def _augmented(
         part, frame = read_with_occlusion(dataset, pair, choose)
     else:
         part, frame = dataset.read_part(pair, choose)
+    if not dataset.target_classes:
+        part = part.without_class_ids()
     sample = augment(part, frame, drawn[-1], changes, config.crop, generator, resized)
     if changes.still_motion_px and (dataset.stills or pair.is_still):
         sample = hide_outside(move_still(sample, changes.still_motion_px, generator))
-    return sample if dataset.hide is None else dataset.hide(sample)
+    if dataset.hide is not None:
+        sample = dataset.hide(sample)
+    return to_target_classes(sample, dataset) if dataset.target_classes else sample
 
 
 def training_batches(
@@ -215,7 +220,10 @@ def usable_workers(datasets: Sequence[FlowDataset], config: DataConfig, samples:
 def _common_fields(datasets: Sequence[FlowDataset]) -> tuple[str, ...]:
     """Return the optional fields that all datasets have, so that every batch supports the same losses."""
     names = OPTIONAL_FIELDS + DERIVED_FIELDS
-    return tuple(name for name in names if all(name in dataset.provides for dataset in datasets))
+    shared = tuple(name for name in names if all(name in dataset.provides for dataset in datasets))
+    if all(dataset.target_classes for dataset in datasets):
+        shared += tuple(CLASS_FIELDS[name] for name in shared if name in CLASS_FIELDS)
+    return shared
 
 
 class _Loaded(NamedTuple):

@@ -76,14 +76,17 @@ class Augment:
         rng = np.random.default_rng(int(torch.randint(2**62, ())))
         frame, crop = sample.valid.shape, (self.crop[0], self.crop[1])
         window = draw_window(frame, crop, self.config, rng)
-        return augment(sample.part(window), frame, window, self.config, crop, rng, resize)
+        return augment(sample.without_class_ids().part(window), frame, window, self.config, crop, rng, resize)
 
 
 def with_transform(dataset: FlowDataset, transform: Transform) -> FlowDataset:
     """Return a dataset that applies `transform` to every sample that it reads."""
     # A partial rather than a closure, because spawned loader workers receive it pickled.
-    return replace(dataset, read=partial(_read_transformed, dataset.read, transform), read_window=None)
+    return replace(
+        dataset, read=partial(_read_transformed, dataset.read, transform), read_window=None, classes=()
+    )
 
 
 def _read_transformed(read: Callable[[Pair], FlowSample], transform: Transform, pair: Pair) -> FlowSample:
-    return transform(read(pair))
+    # A transform that does not know the class ids would leave them misaligned with the images.
+    return transform(read(pair).without_class_ids())

@@ -6,6 +6,7 @@ semraft's common classes, with 255 for ignored pixels. Instance id 0 means no in
 docs/reference/conventions.md has the details.
 """
 
+from semraft.sample.classes import ClassList, NamedClass
 from semraft.sample.datasets import (
     AnyTable,
     Choose,
@@ -47,6 +48,7 @@ __all__ = [
     "OPTIONAL_FIELDS",
     "AnyTable",
     "Choose",
+    "ClassList",
     "DamagedFile",
     "Estimate",
     "Flow",
@@ -59,6 +61,7 @@ __all__ = [
     "LabelTable",
     "Labels",
     "Mask",
+    "NamedClass",
     "Origin",
     "OwnTable",
     "Pair",

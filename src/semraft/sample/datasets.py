@@ -10,6 +10,7 @@ from typing import Literal, NamedTuple
 
 import numpy as np
 
+from semraft.sample.classes import ClassList
 from semraft.sample.samples import FlowSample, Window
 from semraft.storage.records import DamagedFile
 
@@ -36,7 +37,8 @@ class SourceClass(NamedTuple):
     id: int
     name: str
     color: tuple[int, int, int]
-    common: int
+    common: int | None
+    """It is 255 for void pixels, and None for a class without a common class, such as the background."""
 
 
 class OwnTable(NamedTuple):
@@ -192,6 +194,11 @@ class FlowDataset:
     stills: bool = False
     """Whether all samples are still images: `image2` is `image1`, no flow is valid, and only frame 1 has
     labels. In a dataset that also has pairs, `Pair.is_still` identifies the still images."""
+    classes: ClassList = ()
+    """The native classes, which `class_ids1` and `class_ids2` of a sample refer to. It is empty if the labels
+    have only the common classes."""
+    target_classes: ClassList = ()
+    """The classes that the training loader converts the labels to, if a decoder has its own list."""
 
     def __len__(self) -> int:
         return len(self.pairs)

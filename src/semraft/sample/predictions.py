@@ -9,6 +9,7 @@ import torch
 from jaxtyping import Float
 
 from semraft.geometry.types import Scene
+from semraft.sample.classes import ClassList
 from semraft.sample.samples import Flow, Labels, Mask, map_fields, required
 
 
@@ -117,3 +118,5 @@ class Estimate:
     """The independently moving pixels of frame 1. It is None unless the geometry refined the flow."""
     scene: Scene | None = None
     """The result of the post-processing "rigid", whose flow is the last of `flows`."""
+    classes: ClassList = ()
+    """The classes that the ids in `labels1` and `labels2` refer to. Empty means the common classes."""

@@ -72,6 +72,8 @@ class FlowSample:
         occluded2: The pixels of frame 2 that are not visible in frame 1.
         moving1: The pixels of frame 1 that belong to independently moving objects.
         occluded_by_flow: Like `occluded1`, but derived from the flow by the training loader for `mask=flow`.
+        class_ids1: The labels of frame 1 as positions in `FlowDataset.classes`, with 255 for void pixels.
+        class_ids2: The same for frame 2.
     """
 
     id: str
@@ -93,18 +95,26 @@ class FlowSample:
     occluded2: Mask | None = None
     moving1: Mask | None = None
     occluded_by_flow: Mask | None = None
+    class_ids1: Labels | None = None
+    class_ids2: Labels | None = None
 
     def part(self, window: Window) -> "FlowSample":
         """Crop every array to a window without copying. The occlusion masks are not updated."""
         return map_fields(self, np.ndarray, window.of)
 
+    def without_class_ids(self) -> "FlowSample":
+        """Return the sample with only the common classes."""
+        return dataclasses.replace(self, class_ids1=None, class_ids2=None)
+
 
 DERIVED_FIELDS = ("occluded_by_flow",)
 """The masks that the training loader computes on request. No dataset reads or stores them."""
+CLASS_FIELDS = {"labels1": "class_ids1", "labels2": "class_ids2"}
+"""For each field of common labels, the field that holds the same labels as ids of a list of classes."""
 OPTIONAL_FIELDS = tuple(
     field.name
     for field in dataclasses.fields(FlowSample)
-    if field.default is None and field.name not in DERIVED_FIELDS
+    if field.default is None and field.name not in (*DERIVED_FIELDS, *CLASS_FIELDS.values())
 )
 """The annotations that a dataset may lack. Its `provides` lists the ones that it has."""
 
@@ -129,6 +139,9 @@ class FlowBatch:
     occluded2: Bool[torch.Tensor, "B H W"] | None = None
     moving1: Bool[torch.Tensor, "B H W"] | None = None
     occluded_by_flow: Bool[torch.Tensor, "B H W"] | None = None
+    class_ids1: Int64[torch.Tensor, "B H W"] | None = None
+    """The labels of frame 1 as ids of the decoder's classes. It is None if these are the common classes."""
+    class_ids2: Int64[torch.Tensor, "B H W"] | None = None
     _trusted: dict[float, Bool[torch.Tensor, "B H W"]] = dataclasses.field(
         default_factory=dict, init=False, repr=False, compare=False
     )

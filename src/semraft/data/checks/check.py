@@ -3,7 +3,7 @@
 import dataclasses
 import hashlib
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
@@ -16,12 +16,14 @@ from jaxtyping import Int64
 from semraft.data.checks import alignment, alignment_errors
 from semraft.data.checks.alignment import Alignment
 from semraft.data.checks.alignment_errors import Sums
+from semraft.data.checks.ignored_pixels import count_labeled, ignored_warning
 from semraft.data.frames.scene_change import is_scene_change
-from semraft.data.labels.class_table import COMMON
+from semraft.data.labels.class_table import COMMON, COMMON_NAMES
 from semraft.data.labels.label_tables import contradiction, count_ids, label_files
-from semraft.data.labels.taxonomy import CLASSES, classes_of, read_source_ids, table_name
+from semraft.data.labels.taxonomy import classes_of, read_source_ids, table_name
 from semraft.limits import usable_cores
 from semraft.notices import option
+from semraft.ops.class_lists import has_own_classes
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Pair, Problem, WrongSize, spread
 from semraft.sample.datasets import count_text
 
@@ -61,7 +63,7 @@ class Report:
     image_sizes: dict[str, int]
     class_frac: dict[str, float] | None
     source_class_frac: dict[str, float] | None
-    """Pixel fraction of each class in the label table. None for a packed dataset, whose labels are mapped."""
+    """Pixel fraction of each class in the label table, or of a pack that has classes of its own."""
     label_table: AnyTable | None
     """The table that was used to read the label files."""
     doubtful_table: str
@@ -78,7 +80,9 @@ class Report:
     stills: int = 0
     """The number of still images among `pairs`."""
     all_labels_ignored: bool = False
-    """Whether label files were read, and none of their pixels has a common class."""
+    """Whether label files were read, and none of their pixels has a class."""
+    mostly_ignored: str = ""
+    """A warning if most pixels of the label files are ignored, and empty otherwise."""
 
     @property
     def sound(self) -> bool:
@@ -170,7 +174,11 @@ def check_dataset(
     if 2 * len(misfits) < len(tested):
         problems += misfits
     table = dataset.label_table
-    source_names = {entry.name: entry.id for entry in classes_of(table)} if table else {}
+    if table:
+        source_names = [(entry.name, entry.id) for entry in classes_of(table)]
+    else:
+        source_names = [(entry.name, number) for number, entry in enumerate(dataset.classes)]
+        source_names.append(("ignored", IGNORE_LABEL))
     roles = (dataset.roles_of(pair) for pair in dataset.pairs)
     return Report(
         dataset=dataset.name,
@@ -180,7 +188,7 @@ def check_dataset(
         provides=tuple(sorted(dataset.provides)),
         problems=tuple(problems),
         image_sizes=dict(sizes.most_common()),
-        class_frac=_shares(sums.get("labels"), COMMON),
+        class_frac=_shares(sums.get("labels"), COMMON.items()),
         source_class_frac=_shares(sums.get("source_ids"), source_names),
         label_table=table,
         doubtful_table=contradiction(count_ids(label_files(dataset, LABEL_FILES)), table),
@@ -189,6 +197,7 @@ def check_dataset(
         scene_changes=tuple(scene_changes),
         stills=sum(pair.is_still for pair in dataset.pairs),
         all_labels_ignored=sums.get("usable_labels") == 0,
+        mostly_ignored=ignored_warning(sums.get("usable_labels", 0), sums.get("label_pixels", 0)),
         # A synthetic pair has no files, but it always has flow.
         has_flow_files=not dataset.pairs or any("flow" in some or not some for some in roles),
     )
@@ -221,10 +230,12 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
     if sample.labels1 is not None:
         sums["labels"] = np.bincount(sample.labels1.ravel(), minlength=256)
     if roles := dataset.roles_of(pair) & {"labels1", "labels2"}:
-        sums["usable_labels"] = sum(int(np.sum(getattr(sample, role) != IGNORE_LABEL)) for role in roles)
+        sums["usable_labels"], sums["label_pixels"] = count_labeled(sample, roles)
     if dataset.label_table is not None and dataset.origin is None and "labels1" in pair.files:
         ids = read_source_ids(pair.files["labels1"], dataset.label_table)
         sums["source_ids"] = np.bincount(ids.ravel(), minlength=256)
+    elif has_own_classes(dataset.classes) and sample.class_ids1 is not None:
+        sums["source_ids"] = np.bincount(sample.class_ids1.ravel(), minlength=256)
     if test_alignment and not pair.is_still:
         beside = {}
         for place, other in (("before", number - 1), ("after", number + 1)):
@@ -243,11 +254,16 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
     return _Measured(f"{width}x{height}", magnitude_max_px, frames, sums, scene_change)
 
 
-def _shares(counts: Int64[np.ndarray, " 256"] | None, names: Mapping[str, int]) -> dict[str, float] | None:
-    """Return the fraction of the pixels that have each named id, or None if there are no counts."""
+def _shares(
+    counts: Int64[np.ndarray, " 256"] | None, names: Iterable[tuple[str, int]]
+) -> dict[str, float] | None:
+    """Return the fraction of the pixels of each name, given its ids, or None if there are no counts."""
     if counts is None:
         return None
-    return {name: int(counts[label]) / int(counts.sum()) for name, label in names.items()}
+    pixels = Counter[str]()
+    for name, label in names:
+        pixels[name] += int(counts[label])
+    return {name: count / int(counts.sum()) for name, count in pixels.items()}
 
 
 def _flow_statistics(sums: Sums, longest_px: float) -> FlowStatistics | None:
@@ -270,7 +286,7 @@ def _flow_statistics(sums: Sums, longest_px: float) -> FlowStatistics | None:
 def as_text(report: Report) -> str:
     """Format the report as text, and list the first `MAX_NAMED` problems.
 
-    Classes are listed by the dataset's names, each with its common class. A pack has only common classes.
+    Classes are listed by the dataset's names, each with its common class.
     """
     return "\n".join(_lines(report))
 
@@ -300,13 +316,14 @@ def _lines(report: Report) -> Iterator[str]:
         )
     if report.label_table is not None and report.source_class_frac is not None:
         yield f"classes of frame 1 by {table_name(report.label_table)}, and the common class of each:"
-        for entry in classes_of(report.label_table):
-            if share := report.source_class_frac[entry.name]:
-                common = "ignored" if entry.common == IGNORE_LABEL else CLASSES[entry.common].name
-                yield f"  {entry.name:20} {share:7.2%}  {common}"
-    elif report.class_frac is not None:
-        yield "common classes of frame 1:"
-        yield from (f"  {name:20} {share:7.2%}" for name, share in report.class_frac.items() if share)
+        for name, common in {entry.name: entry.common for entry in classes_of(report.label_table)}.items():
+            if share := report.source_class_frac[name]:
+                yield f"  {name:20} {share:7.2%}  {COMMON_NAMES[common] or '-'}"
+    elif shares := report.source_class_frac or report.class_frac:
+        yield f"{'' if report.source_class_frac else 'common '}classes of frame 1:"
+        yield from (f"  {name:20} {share:7.2%}" for name, share in shares.items() if share)
+    if report.mostly_ignored and not report.all_labels_ignored:
+        yield f"warning: {report.mostly_ignored}"
     if (test := report.alignment) is not None:
         yield f"alignment ({test.pairs} pairs): flow {test.verdict}: {test.reason}"
         if test.labels_verdict is not None:

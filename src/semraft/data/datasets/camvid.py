@@ -10,7 +10,6 @@ from itertools import zip_longest
 from pathlib import Path
 
 from semraft.data.datasets import pairs
-from semraft.data.labels.taxonomy import read_labels
 from semraft.sample import FlowDataset, LabelTable, Pair
 
 SUFFIXES = (".png", ".jpg", ".jpeg")
@@ -45,7 +44,7 @@ def index(root: Path, split: str, label_table: LabelTable = "camvid") -> FlowDat
             files["image2"] = frames[following]
         scene = f"camvid/{split}/{stem.partition('_')[0]}"
         candidates.append(Pair(id=f"{split}/{stem}", scene=scene, files=files))
-    read = partial(pairs.read_frames, fields={"labels1": partial(read_labels, table=label_table)})
+    read = partial(pairs.read_frames, label_table=label_table)
     return pairs.make_dataset("camvid", split, candidates, listing, read, label_table=label_table)
 
 

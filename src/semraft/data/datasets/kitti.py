@@ -13,7 +13,7 @@ import numpy as np
 from semraft.data.datasets import pairs
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import holds_ids, read_mask
-from semraft.data.labels.taxonomy import kitti_instances, read_labels
+from semraft.data.labels.taxonomy import kitti_instances
 from semraft.notices import warn
 from semraft.sample import Choose, DamagedFile, FlowDataset, LabelTable, Pair
 
@@ -89,9 +89,8 @@ def _holds_colors(folder: Path) -> bool:
 
 def _read(pair: Pair, choose: Choose, label_table: LabelTable) -> pairs.Fields:
     """Read a window of a pair, and check that flow_noc is a subset of flow_occ."""
-    labels = functools.partial(read_labels, table=label_table)
-    readers: pairs.Readers = {"moving1": read_mask, "labels1": labels, "instances1": kitti_instances}
-    arrays, part = pairs.read_frames(pair, choose, "kitti", readers)
+    readers: pairs.Readers = {"moving1": read_mask, "instances1": kitti_instances}
+    arrays, part = pairs.read_frames(pair, choose, "kitti", readers, label_table=label_table)
     if path := pair.files.get("valid_noc"):
         flow, valid = read_flow(path, "kitti", part)
         if alone := int((valid & ~arrays["valid"]).sum()):

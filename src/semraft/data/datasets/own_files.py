@@ -27,10 +27,11 @@ from semraft.data.datasets.pairs import (
 from semraft.data.files.arrays import read_mask_file, validity_key
 from semraft.data.files.channels import CHANNELS, Channels, alpha_holds_ids, join_channels, read_samples
 from semraft.data.files.pictures import holds_ids, read_ids
-from semraft.data.labels.class_table import read_classes, stuff_of
+from semraft.data.labels.class_table import as_public, read_own_table, stuff_of
 from semraft.data.labels.label_images import all_hold_ids, identify_classes
 from semraft.data.labels.label_tables import LOOKED_AT
-from semraft.data.labels.taxonomy import classes_of, common_ids, read_source_ids
+from semraft.data.labels.native_classes import label_fields, native_classes
+from semraft.data.labels.taxonomy import read_source_ids
 from semraft.notices import option
 from semraft.sample import (
     AnyTable,
@@ -94,6 +95,9 @@ def index(root: Path, split: str, label_table: LabelTable | None = None) -> Flow
     sparse = any(row.storage.sparse for row in rows.values())
     dataset = make_dataset("files", split, pairs, new_listing(), read, sparse=sparse)
     stated = {name: settings for name, storage in storages.items() if (settings := storage.stated())}
+    if table is not None:
+        dataset = replace(dataset, classes=native_classes(table))
+        table = as_public(table)
     classes = table[1 : None if table.channel else -1] if isinstance(table, OwnTable) else table
     return replace(dataset, provides=fields, label_table=table, reading=repr((classes, stated)))
 
@@ -107,7 +111,7 @@ def _label_table(root: Path, name: LabelTable | None, label_files: Sequence[Path
                 "classes: `semraft data describe` writes one, or name a public table with "
                 f"{option('label_table')} ({option('data.label_table')} in training)"
             )
-        return read_classes(root / CLASSES_FILE, label_files)
+        return read_own_table(root / CLASSES_FILE, label_files)
     if name == "virtual-kitti-colours":
         return name
     guess = identify_classes(label_files, table=name)
@@ -144,7 +148,7 @@ def _read(
     for labels, instances in (("labels1", "instances1"), ("labels2", "instances2")):
         if table is not None and labels in files:
             ids = read_source_ids(files[labels], table, part)
-            arrays[labels] = common_ids(classes_of(table))[ids]
+            arrays |= label_fields(labels, ids, table)
             if instances in files:
                 arrays[instances][np.isin(ids, stuff_of(table))] = 0
     arrays |= placeholders(fields - files.keys(), arrays["valid"].shape)

@@ -18,6 +18,8 @@ import numpy as np
 
 from semraft.data.files.formats import Encoding, read_flow
 from semraft.data.files.pictures import decode_image, read_image, whole
+from semraft.data.labels.native_classes import label_fields, native_classes
+from semraft.data.labels.taxonomy import read_source_ids
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
 from semraft.sample import (
@@ -32,6 +34,7 @@ from semraft.sample import (
     Problem,
     Window,
 )
+from semraft.sample.samples import CLASS_FIELDS
 from semraft.storage.records import read_bytes
 
 Listing = Callable[[Path], Mapping[str, int]]
@@ -117,6 +120,7 @@ def read_frames(
     encoding: Encoding | None = None,
     fields: Readers = MappingProxyType({}),
     bits: int | None = None,
+    label_table: LabelTable | None = None,
 ) -> Fields:
     """Read a window of a pair: both images, the flow, its validity, and further fields.
 
@@ -127,6 +131,7 @@ def read_frames(
         encoding: The encoding of the flow file, if its format does not determine it.
         fields: Readers for further fields. Each is used only if the pair has a file for it.
         bits: The number of bits that 16-bit frames use.
+        label_table: The table with which the label files are read.
 
     Raises:
         DamagedFile: If a file is corrupt or holds the wrong kind of data.
@@ -146,6 +151,9 @@ def read_frames(
         flow, valid = np.zeros((*image1.shape[:2], 2), np.float32), np.zeros(image1.shape[:2], bool)
     image2 = image1 if pair.is_still else read_image(pair.files["image2"], part, bits)
     others = {role: fields[role](path, part=part) for role, path in pair.files.items() if role in fields}
+    for role in CLASS_FIELDS:
+        if label_table and role in pair.files:
+            others |= label_fields(role, read_source_ids(pair.files[role], label_table, part), label_table)
     return {"image1": image1, "image2": image2, "flow": flow, "valid": valid, **others}, part
 
 
@@ -212,6 +220,7 @@ def make_dataset(
         read_window=read_window,
         label_table=label_table if "labels1" in provides else None,
         stills=bool(pairs) and all(pair.is_still for pair in pairs),
+        classes=native_classes(label_table) if label_table and "labels1" in provides else (),
     )
 
 

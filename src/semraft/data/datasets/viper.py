@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from semraft.data.datasets import pairs
-from semraft.data.labels.taxonomy import read_labels, viper_instances
+from semraft.data.labels.taxonomy import viper_instances
 from semraft.notices import warn
 from semraft.sample import FlowDataset, LabelTable, Pair
 
@@ -82,11 +82,8 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
                 if its_offset == offset:
                     files[role] = folder / kind / sequence / f"{stem}.png"
         candidates.append(Pair(id=name, scene=f"viper/{split}/{sequence}", files=files))
-    fields: pairs.Readers = {
-        **dict.fromkeys(("labels1", "labels2"), partial(read_labels, table=label_table)),
-        **dict.fromkeys(("instances1", "instances2"), viper_instances),
-    }
-    reads = partial(pairs.read_frames, fields=fields)
+    fields: pairs.Readers = dict.fromkeys(("instances1", "instances2"), viper_instances)
+    reads = partial(pairs.read_frames, fields=fields, label_table=label_table)
     return pairs.make_dataset("viper", split, candidates, listing, reads, label_table=label_table)
 
 

@@ -11,7 +11,7 @@ import numpy as np
 
 from semraft.data.datasets import pairs
 from semraft.data.files.formats import read_flow
-from semraft.data.labels.taxonomy import read_labels, virtual_kitti_instances
+from semraft.data.labels.taxonomy import virtual_kitti_instances
 from semraft.sample import Choose, DamagedFile, FlowDataset, LabelTable, Pair
 from semraft.storage.records import read_text
 
@@ -40,10 +40,7 @@ The forward flow of frame i leads to frame i + 1, and the last frame has none. T
 leads to frame i - 1, and the first frame has none.
 """
 
-READERS: pairs.Readers = {
-    **dict.fromkeys(("labels1", "labels2"), functools.partial(read_labels, table=LABEL_TABLE)),
-    **dict.fromkeys(("instances1", "instances2"), virtual_kitti_instances),
-}
+READERS: pairs.Readers = dict.fromkeys(("instances1", "instances2"), virtual_kitti_instances)
 
 
 def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDataset:
@@ -105,7 +102,7 @@ def _home(root: Path, content: str, archive: str) -> Path | None:
 
 def _read(pair: Pair, choose: Choose) -> pairs.Fields:
     files = pair.files
-    arrays, part = pairs.read_frames(pair, choose, "virtual-kitti", READERS)
+    arrays, part = pairs.read_frames(pair, choose, "virtual-kitti", READERS, label_table=LABEL_TABLE)
     if "backward_flow" in files:
         backward = read_flow(files["backward_flow"], "virtual-kitti", part)
         arrays["backward_flow"], arrays["backward_valid"] = backward

@@ -26,10 +26,10 @@ from semraft.storage.records import Count, DamagedFile, parse_json, validate_sch
 
 LARGEST_FILE = 2**30
 """Maximum size in bytes of an image file inside a pack."""
-OF_A_FRAME = ("image", "labels", "instances")
+OF_A_FRAME = ("image", "labels", "instances", "class_ids")
 """The fields that are stored per frame. A frame's `labels` are `labels1` or `labels2` of a pair."""
 _KINDS = {name: LAYOUTS[name] for name in ("flow", "valid", *OPTIONAL_FIELDS)}
-_KINDS |= {name: LAYOUTS[f"{name}1"] for name in OF_A_FRAME}
+_KINDS |= {name: LAYOUTS.get(f"{name}1", LAYOUTS["labels1"]) for name in OF_A_FRAME}
 """The dtype and the number of channels of each packed array, by name."""
 
 

@@ -1,11 +1,12 @@
 """The file `classes.csv`, which lists the classes of custom label files and the common class of each.
 
 Columns:
-    name: The name of the class.
+    name: The name of the class. Rows with the same name are one class.
     id, color: The number or the color (`#804080` or `128 64 128`) in the label files. The columns `red`,
         `green` and `blue` can replace `color`.
     channel: The color channel that holds the id, if the label files are RGB images.
-    common: One of the common classes, or `ignored`.
+    common: One of the common classes, `ignored` for void pixels, or empty for a class that has no common
+        class, such as the background.
     thing, moves: `yes` or `no`; by default as for the common class. Only things have instances.
 """
 
@@ -18,6 +19,7 @@ from semraft.data.files.channels import CHANNELS
 from semraft.data.files.table_rows import Row, keyword, read_rows
 from semraft.data.labels.label_images import needs_colors
 from semraft.data.labels.taxonomy import CLASSES, classes_of, stuff_ids
+from semraft.ops.class_lists import BLACK, require_capacity
 from semraft.ops.classes import THINGS, Color
 from semraft.sample import IGNORE_LABEL, AnyTable, OwnTable, SourceClass
 from semraft.storage.atomic import write_text
@@ -28,7 +30,8 @@ COLUMNS = ("id", "color", "name", "common", "thing", "moves", "channel", *_RGB)
 COMMON = {entry.name: entry.id for entry in CLASSES} | {"ignored": IGNORE_LABEL}
 IDS = (*range(254), 255)
 """The ids that a class can have. Ids have 8 bits, and 254 is reserved for unknown values."""
-_NAMES = {number: name for name, number in COMMON.items()}
+COMMON_NAMES: dict[int | None, str] = {None: "", **{number: name for name, number in COMMON.items()}}
+"""The content of the column `common` for each value of `SourceClass.common`."""
 _BY_KEYWORD = {keyword(name): number for name, number in COMMON.items()}
 _READ_BY_NAME: tuple[IdTable, ...] = ("label-ids", "train-ids", "viper-ids")
 """Public tables that replace a `classes.csv` with the same content. The result is part of a dataset's
@@ -37,6 +40,25 @@ fingerprint, so adding a table here would keep existing runs from resuming."""
 
 def read_classes(path: Path, label_files: Sequence[Path] = ()) -> AnyTable:
     """Read a `classes.csv`. If it equals the table of Cityscapes or VIPER, return the name of that table.
+
+    See `read_own_table` for the arguments.
+    """
+    return as_public(read_own_table(path, label_files))
+
+
+def as_public(table: AnyTable) -> AnyTable:
+    """Return the name of the public table that gives the same common labels, or else the table itself."""
+    if not isinstance(table, OwnTable) or table.by_color or table.channel:
+        return table
+    return next((public for public in _READ_BY_NAME if _mapping(public) == _mapping(table)), table)
+
+
+def _mapping(table: AnyTable) -> tuple[dict[int, int | None], set[int]]:
+    return {entry.id: entry.common for entry in classes_of(table)}, set(stuff_of(table))
+
+
+def read_own_table(path: Path, label_files: Sequence[Path] = ()) -> OwnTable:
+    """Read a `classes.csv`.
 
     Args:
         label_files: A sample of the label files. If the table has both ids and colors, they decide which of
@@ -49,26 +71,29 @@ def read_classes(path: Path, label_files: Sequence[Path] = ()) -> AnyTable:
     channel = _read_channel(rows)
     has_ids = any(row.get("id") for row in rows)
     by_color = not has_ids or (not channel and all(map(_color_text, rows)) and needs_colors(label_files))
-    if not has_ids and len(rows) > len(IDS):
-        raise ValueError(f"{path}: has {len(rows)} colors, but at most {len(IDS)} classes are supported")
-    classes, stuff, seen = [], [], dict[object, str]()
+    require_capacity(len(rows), str(path))
+    classes = []
+    stuff = []
+    places: dict[object, str] = {}
+    commons: dict[str, int | None] = {}
     for number, row in enumerate(rows):
         common = _read_common(row)
         color = _read_color(row) if by_color or _color_text(row) else (0, 0, 0)
         name = unescape_formula(row.values["name"])
         entry = SourceClass(_read_id(row) if has_ids else IDS[number], name, color, common)
-        for key in (entry.name, entry.id if has_ids else color):
-            if key in seen:
-                raise row.fault(f"{key} already appears in {seen[key]}: each class must have one row")
-            seen[key] = row.place
+        key = entry.id if has_ids else color
+        if key in places:
+            raise row.fault(f"{key} already appears in {places[key]}: each id or color must have one row")
+        places[key] = row.place
+        if commons.setdefault(name, common) != common:
+            raise row.fault(
+                f"{name!r} has another common class in a row above: rows with one name are one class, so "
+                "change the name or the common class"
+            )
         classes.append(entry)
         is_thing = row.flag("thing")
         if not (common in THINGS if is_thing is None else is_thing):
             stuff.append(entry.id)
-    mapping = {entry.id: entry.common for entry in classes}, set(stuff)
-    for public in () if by_color or channel else _READ_BY_NAME:
-        if mapping == ({entry.id: entry.common for entry in classes_of(public)}, set(stuff_of(public))):
-            return public
     return OwnTable(str(path), tuple(classes), by_color, tuple(stuff), channel)
 
 
@@ -89,16 +114,21 @@ def _read_channel(rows: Sequence[Row]) -> str:
     return found
 
 
-def _read_common(row: Row) -> int:
+def _read_common(row: Row) -> int | None:
     name = row.values.get("common", "")
     if keyword(name) not in _BY_KEYWORD:
-        what = f"has the unknown common class {name!r}" if name else "has no common class"
-        raise row.fault(f"{row.values['name']!r} {what}: write one of {', '.join(COMMON)}")
+        # Any other word is more likely a misspelled common class.
+        if keyword(name) in ("", "none", "background", keyword(row.values["name"])):
+            return None
+        raise row.fault(
+            f"{row.values['name']!r} has the unknown common class {name!r}: leave the cell empty for a class "
+            f"of your own, or write one of {', '.join(COMMON)}"
+        )
     common, moves = _BY_KEYWORD[keyword(name)], row.flag("moves")
     if common != IGNORE_LABEL and moves not in (None, common in THINGS):
         raise row.fault(
             f"{row.values['name']!r} can{'' if moves else 'not'} move, but is {name}: the losses treat only "
-            f"{', '.join(_NAMES[entry] for entry in THINGS)} as moving, so change common or moves"
+            f"{', '.join(COMMON_NAMES[entry] for entry in THINGS)} as moving, so change common or moves"
         )
     return common
 
@@ -132,14 +162,19 @@ def _read_color(row: Row) -> Color:
 def write_classes(
     path: Path, classes: Iterable[SourceClass], by_color: bool, unsure: Iterable[int] = (), channel: str = ""
 ) -> None:
-    """Write a `classes.csv`. The common class of the ids in `unsure` is left for the user to fill in."""
+    """Write a `classes.csv`. The ids in `unsure` get no common class."""
     unsure = set(unsure)
+    classes = [entry._replace(common=None) if entry.id in unsure else entry for entry in classes]
+    # Without a common class, only the table can give a class the color that the user knows it by.
+    adds_colors = not by_color and any(entry.common is None for entry in classes)
+    adds_colors &= any(entry.color != BLACK for entry in classes)
     rows: list[list[str | int]] = [["color" if by_color else "id", "name", "common", "thing", "moves"]]
-    for entry in classes:
-        key = "#" + bytes(entry.color).hex() if by_color else entry.id
-        common = "" if entry.id in unsure else _NAMES[entry.common]
-        thing = "" if entry.id in unsure else "yes" if entry.common in THINGS else "no"
-        rows.append([key, entry.name, common, thing, thing])
+    colors = ["#" + bytes(entry.color).hex() for entry in classes]
+    for entry, color in zip(classes, colors, strict=True):
+        thing = "" if entry.common is None else "yes" if entry.common in THINGS else "no"
+        rows.append([color if by_color else entry.id, entry.name, COMMON_NAMES[entry.common], thing, thing])
     if channel:
         rows = [[*rows[0], "channel"], *([*row, channel] for row in rows[1:])]
+    if adds_colors:
+        rows = [[*row, color] for row, color in zip(rows, ["color", *colors], strict=True)]
     write_text(path, format_csv(rows))

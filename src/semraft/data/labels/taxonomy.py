@@ -142,10 +142,13 @@ def stuff_ids(classes: Iterable[SourceClass]) -> tuple[int, ...]:
 
 @cache
 def common_ids(classes: tuple[SourceClass, ...]) -> UInt8[np.ndarray, " 256"]:
-    """Return a lookup table from a dataset's ids to the common ids. Unknown ids map to 254."""
+    """Return a lookup table from a dataset's ids to the common ids.
+
+    Classes without a common class map to 255, and unknown ids to 254.
+    """
     table = np.full(256, _UNKNOWN, np.uint8)
     for entry in classes:
-        table[entry.id] = entry.common
+        table[entry.id] = IGNORE_LABEL if entry.common is None else entry.common
     table.flags.writeable = False
     return table
 

@@ -239,11 +239,11 @@ def test_classes_of_ones_own(tmp_path: Path) -> None:
     ("line", "message"),
     [
         ("4,,lake,water,,", "line 6: 'lake' .* 'water'.*road, sidewalk"),
-        ("4,,lake,,,", "line 6: 'lake'.*no common class"),
+        ("4,,lake,raod,,", "line 6: 'lake'.*'raod'.*leave the cell empty"),
         ("4,,dog,vegetation,,yes", "'dog' can .*vegetation"),
         ("4,,bus,car,,no", "'bus' cannot .*car"),
         ("3,,lake,terrain,,", "line 6: 3 .* line 2"),
-        ("4,,lawn,terrain,,", "line 6: lawn .* line 2"),
+        ("4,,lawn,road,,", "line 6: 'lawn' has another common class"),
         ("254,,lake,terrain,,", "id is '254'.* 253.* 255"),
         ("4,,lake,terrain,perhaps,", "thing is 'perhaps'.*yes, no"),
         ("4,#12,lake,terrain,,", "color is '#12'"),
@@ -262,7 +262,7 @@ def test_label_files_have_up_to_255_colours(tmp_path: Path) -> None:
     write_image(tmp_path / "a.png", np.full((2, 3, 3), (0, 0, 254), np.uint8))
     assert (read_labels(tmp_path / "a.png", read_classes(tmp_path / "classes.csv")) == 7).all()
     (tmp_path / "classes.csv").write_text("\n".join(lines))
-    with pytest.raises(ValueError, match="has 256 colors"):
+    with pytest.raises(ValueError, match="has 256 classes"):
         read_classes(tmp_path / "classes.csv")
 
 
