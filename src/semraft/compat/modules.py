@@ -1,4 +1,4 @@
-"""The import hook that offers the module paths and names in `compat.table`.
+"""The import hook that offers the module paths and names in `compat.table`, and accepts old pickles.
 
 An old path gives the same module object as the new one, so classes compare equal and a patched attribute is
 seen under both names. Nothing is imported until an old path or name is requested.
@@ -15,6 +15,7 @@ from pkgutil import resolve_name
 from types import CodeType, ModuleType
 from typing import Any, cast
 
+from semraft.compat.pickles import accept_old_pickles
 from semraft.compat.table import MOVED_MODULES, OLD_MEMBERS, OLD_NAMES
 
 
@@ -56,8 +57,11 @@ def _star_names(module: ModuleType) -> list[str]:
     return [name for name, new in _old_names()[module.__name__].items() if ":" in new or "." not in new]
 
 
-class _OldNamesLoader(Loader):
-    """Load a module with its regular loader, and then add its old names. A removed module has no loader."""
+class _CompatibleLoader(Loader):
+    """Load a module with its regular loader, and then add what old programs and pickles need.
+
+    A removed module has no loader.
+    """
 
     def __init__(self, loader: Loader | None) -> None:
         self.loader = loader
@@ -69,6 +73,9 @@ class _OldNamesLoader(Loader):
         if self.loader is not None:
             cast(ModuleSpec, module.__spec__).loader = module.__loader__ = self.loader
             self.loader.exec_module(module)
+        accept_old_pickles(module)
+        if module.__name__ not in _old_names():
+            return
         for old, new in OLD_MEMBERS.get(module.__name__, {}).items():
             class_name, member = old.split(".")
             owner = getattr(module, class_name)
@@ -84,20 +91,21 @@ class MovedModuleFinder(MetaPathFinder, Loader):
     def find_spec(
         self, fullname: str, path: Iterable[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """Return a spec for an old path, or for a module that has old names."""
+        """Return a spec for an old path, or for a module of semraft."""
         if not fullname.startswith("semraft."):
             return None
         if (current := current_path(fullname)) != fullname:
             found = find_spec(current)
             return found and ModuleSpec(fullname, self, origin=found.origin, loader_state=current)
-        if fullname not in _old_names():
-            return None
         finders = (finder for finder in sys.meta_path if not isinstance(finder, MovedModuleFinder))
         specs = (
             finder.find_spec(fullname, None if path is None else list(path), target) for finder in finders
         )
-        spec = next(filter(None, specs), None) or ModuleSpec(fullname, None, is_package=True)
-        spec.loader = _OldNamesLoader(spec.loader)
+        spec = next(filter(None, specs), None)
+        if fullname not in _old_names() and (spec is None or spec.loader is None):
+            return spec
+        spec = spec or ModuleSpec(fullname, None, is_package=True)
+        spec.loader = _CompatibleLoader(spec.loader)
         return spec
 
     def get_code(self, fullname: str) -> CodeType:

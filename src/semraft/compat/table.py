@@ -46,31 +46,7 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.scene_types": "semraft.geometry.types",
     "semraft.sequence.motions": "semraft.drive.objects.motions",
     "semraft.drive.motions": "semraft.drive.objects.motions",
-    "semraft.sequence.steps": "semraft.sequence.pairs.steps",
-    "semraft.sequence.tasks": "semraft.sequence.pairs.tasks",
-    "semraft.sequence.pinhole": "semraft.sequence.pairs.pinhole",
-    "semraft.sequence.clock": "semraft.sequence.pairs.clock",
-    "semraft.sequence.job": "semraft.sequence.jobs.job",
-    "semraft.sequence.job_options": "semraft.sequence.jobs.job_options",
-    "semraft.sequence.clips": "semraft.sequence.jobs.clips",
-    "semraft.sequence.identity": "semraft.sequence.jobs.identity",
-    "semraft.sequence.resume": "semraft.sequence.jobs.resume",
-    "semraft.sequence.finished": "semraft.sequence.jobs.finished",
-    "semraft.sequence.older_keys": "semraft.compat.job_keys",
-    "semraft.sequence.publisher": "semraft.sequence.jobs.publisher",
-    "semraft.sequence.summary": "semraft.sequence.jobs.summary",
-    "semraft.sequence.parallel": "semraft.sequence.scheduling.parallel",
-    "semraft.sequence.recordings": "semraft.sequence.scheduling.recordings",
-    "semraft.sequence.workers": "semraft.sequence.scheduling.workers",
-    "semraft.sequence.meter": "semraft.sequence.scheduling.meter",
-    "semraft.sequence.disk": "semraft.sequence.scheduling.disk",
-    "semraft.sequence.outputs": "semraft.sequence.writers.outputs",
     "semraft.sequence.overlay": "semraft.sequence.writers.overlay",
-    "semraft.sequence.captions": "semraft.sequence.writers.captions",
-    "semraft.sequence.contact_sheet": "semraft.sequence.writers.contact_sheet",
-    "semraft.sequence.tables": "semraft.sequence.writers.tables",
-    "semraft.sequence.trajectory": "semraft.sequence.writers.trajectory",
-    "semraft.sequence.logbook": "semraft.sequence.writers.logbook",
     # Paths of the first release.
     "semraft.recipes": "semraft.compat.recipes",
     "semraft.cli.__main__": "semraft.__main__",
@@ -289,3 +265,18 @@ OLD_MEMBERS: dict[str, dict[str, str]] = {
     },
 }
 """Maps the current path of a module to the old methods and properties of its classes, and their new names."""
+
+INSERTED_FIELDS: dict[tuple[str, int], tuple[str, ...]] = {
+    ("DataConfig", 20): ("train_split", "validate_on_train", "augment_by_dataset"),
+    ("DataConfig", 22): ("augment_by_dataset",),
+    ("Evaluation", 10): ("training_overlap", "zero_flow_epe", "photometric_errors", "objects", "fast"),
+    ("Evaluation", 16): ("start", "common_settings"),
+    ("FlowBatch", 16): ("occluded_by_flow",),
+    ("OptimConfig", 9): ("micro_batch",),
+    ("RunConfig", 20): ("clearml_project", "kernels", "deterministic"),
+    ("WorldConfig", 5): ("clear_interval_s",),
+}
+"""Maps a dataclass and its number of fields in an old pickle to the fields that were inserted since.
+
+Fields that were appended need no entry.
+"""

@@ -1,7 +1,7 @@
 """The frames and frame pairs of an input, and what is known about that input."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
@@ -35,16 +35,6 @@ class FramePair:
     """The time on the input's own clock, such as Unix time, from which `time_s` counts."""
     file2: Path | None = None
     """The file of frame 2, or None for a video."""
-
-
-def _restore_pair(pair: FramePair, state: list[object]) -> None:
-    """Restore a pickled pair. The fields that its release did not have get their defaults."""
-    for at, one in enumerate(fields(pair)):
-        object.__setattr__(pair, one.name, state[at] if at < len(state) else one.default)
-
-
-# In early versions of Python 3.11, `dataclass` would overwrite a method of this name.
-FramePair.__setstate__ = _restore_pair  # type: ignore[attr-defined]
 
 
 @dataclass(slots=True)
