@@ -3,13 +3,20 @@
 from dataclasses import replace
 
 from semraft.notices import inform
-from semraft.sample import FlowDataset, Pair
+from semraft.sample import OPTIONAL_FIELDS, FlowDataset, Pair
+
+KNOWN_ROLES = frozenset({"image1", "image2", "flow", "valid", "invalid", *OPTIONAL_FIELDS})
+"""The roles whose meaning is known. A plugin's file with another role may hold labels."""
 
 
 def labeled_only(dataset: FlowDataset) -> FlowDataset:
-    """Drop the pairs without a label file, for a run whose only loss is the segmentation."""
-    kept = tuple(pair for pair in dataset.pairs if dataset.roles_of(pair) & {"labels1", "labels2"})
+    """Drop the pairs without a label file, for a run whose losses all need labels."""
+    kept = tuple(pair for pair in dataset.pairs if _may_have_labels(dataset.roles_of(pair)))
     return _restrict(dataset, kept, "have no labels")
+
+
+def _may_have_labels(roles: set[str]) -> bool:
+    return bool(roles & {"labels1", "labels2"} or roles - KNOWN_ROLES)
 
 
 def without_stills(dataset: FlowDataset) -> FlowDataset:

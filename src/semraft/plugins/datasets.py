@@ -7,6 +7,7 @@ from typing import Any
 import numpy as np
 
 from semraft.data.checks.sample_checks import find_sample_fault
+from semraft.data.stills import has_one_frame
 from semraft.notices import option
 from semraft.plugins.loading import Plugin, import_plugin
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, FlowSample, Pair
@@ -102,6 +103,8 @@ def _normalize(sample: FlowSample, pair: Pair, dataset: str, sparse: bool) -> Fl
         for name in ("image1", "image2", "flow", "valid", *OPTIONAL_FIELDS)
         if (array := getattr(sample, name)) is not None
     }
+    if pair.is_still and has_one_frame(sample):
+        arrays["image2"] = arrays["image1"]  # Evaluation recognizes a still image by this identity.
     for flow, valid in (("flow", "valid"), ("backward_flow", "backward_valid")):
         if flow in arrays and valid in arrays:
             arrays[flow] = np.where(arrays[valid][..., None], arrays[flow], np.float32(0))

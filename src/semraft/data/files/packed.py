@@ -7,6 +7,7 @@ pack by its manifest and opens it with `index`.
     PACK/manifest.json    the pairs, the problems of unusable pairs, and the source; written last
     PACK/packing.json     the source and the options; exists only while the pack is incomplete
     PACK/frames/..., PACK/pairs/...    the arrays (see `packed_arrays`), named after the source files
+    PACK/samples/...      the arrays of pairs that list no file for each frame, named by number
 """
 
 import hashlib
@@ -23,6 +24,7 @@ import numpy as np
 from semraft.data.datasets.pairs import SamplePart, new_listing, placeholders, read_whole
 from semraft.data.files.packed_arrays import OF_A_FRAME, PackedFile, Stored, to_bytes
 from semraft.data.files.pictures import has_16_bits
+from semraft.data.stills import has_one_frame
 from semraft.sample import OPTIONAL_FIELDS, Choose, FlowDataset, FlowSample, Origin, Pair, Problem, Window
 from semraft.storage.atomic import write_bytes, write_text
 from semraft.storage.records import Count, DamagedFile, read_json, validate_schema
@@ -257,7 +259,12 @@ def _pack_pair(
     if not pair.files:
         raise ValueError(f"{dataset.name} has no files to pack: its scenes are synthetic")
     roles = ("image1",) if pair.is_still else ROLES
-    paths = {role: _place(pair, role, root, dataset.provides) for role in roles}
+    has_frame_files = _has_frame_files(pair)
+    if has_frame_files:
+        paths = {role: _place(pair, role, root, dataset.provides) for role in roles}
+    else:
+        paths = {role: Path("samples", dataset.split, f"{number:07}.{role}.pack") for role in roles}
+    copies_files = images == "files" and has_frame_files
     is_packed, is_sparse = all((out / path).exists() for path in paths.values()), dataset.sparse
     try:
         if not is_packed:
@@ -270,6 +277,11 @@ def _pack_pair(
             raise
         return Problem(pair.id, error.path, "damaged", error.reason)
     if not is_packed:
+        if pair.is_still and not has_one_frame(sample):
+            raise ValueError(
+                f"{dataset.name}: {pair.id} is listed as a still image, but it has a second frame or valid "
+                "flow: create its Pair with still=False"
+            )
         contents: dict[str, dict[str, Stored]] = {role: {} for role in paths}
         for field in ("image1", "image2", "flow", "valid", *OPTIONAL_FIELDS):
             if (array := getattr(sample, field)) is None:
@@ -278,7 +290,7 @@ def _pack_pair(
             name, role = (field[:-1], f"image{field[-1]}") if is_of_frame else (field, "flow")
             if role not in paths:
                 continue
-            file = pair.files[field].read_bytes() if name == "image" and images == "files" else b""
+            file = pair.files[field].read_bytes() if name == "image" and copies_files else b""
             # A pack does not record how many bits a 16-bit frame uses, so it stores the decoded pixels.
             contents[role][name] = file if file and not has_16_bits(file) else array
         height, width = sample.valid.shape
@@ -286,14 +298,22 @@ def _pack_pair(
             if not (out / path).exists():
                 (out / path).parent.mkdir(parents=True, exist_ok=True)
                 write_bytes(out / path, to_bytes((height, width), contents[role]))
+    # As in the fingerprint of the original dataset, pixels stand in for a missing file.
+    image1 = pair.files["image1"].read_bytes() if "image1" in pair.files else dataset[number].image1.tobytes()
     return {
         "id": pair.id,
         "scene": pair.scene,
         "files": {role: (str(path), (out / path).stat().st_size) for role, path in paths.items()},
         "sizes": pair.sizes(),
-        "image1_sha256": hashlib.sha256(pair.files["image1"].read_bytes()).hexdigest(),
+        "image1_sha256": hashlib.sha256(image1).hexdigest(),
         "sparse": is_sparse,
     }
+
+
+def _has_frame_files(pair: Pair) -> bool:
+    """Return whether each frame has a file of its own, by which pairs can share it."""
+    frames = {"image1"} if pair.is_still else {"image1", "image2"}
+    return len({pair.files[role] for role in frames & pair.files.keys()}) == len(frames)
 
 
 def _place(pair: Pair, role: str, root: Path, provides: frozenset[str]) -> Path:
