@@ -182,7 +182,7 @@ def test_the_listings_show_the_parts_of_a_plugin_named_as_a_module(call, monkeyp
     [
         ("import semraft\n", "import no_such_module\n", "no_such_module"),
         ("def length(inputs,", "def length(inputs,,", "SyntaxError"),
-        ('{"length":', '{"census":', "'census' is already"),
+        ('{"shifted":', '{"world":', "'world' is already"),
         ('{"mynet":', '{"small":', "'small' is already defined"),
         ("semraft.Term(values=length)", "length", "semraft.Term"),
         ("(values=length)", "(values=length, needs=('label',))", "labels1"),

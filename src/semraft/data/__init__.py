@@ -66,7 +66,7 @@ DATASETS: dict[str, Callable[..., FlowDataset]] = {
 }
 """The index function of each dataset. It takes the root and the split, or for the datasets in MADE a
 configuration and the split. The first line of its docstring describes the dataset in listings."""
-
+_BUILT_IN = dict(DATASETS)
 
 WITH_IDS = ("viper", "kitti", "kitti-2012", "camvid", "files")
 """The datasets whose label files hold ids that can follow one of several label tables."""
@@ -113,10 +113,11 @@ def open_dataset(
         return replace(dataset, name=name)
     if name not in DATASETS:
         raise ValueError(describe_missing("dataset", name, (), list(DATASETS)))
-    splits = ("train", "val", "test") if name in WITH_TEST_SPLIT else ("train", "val")
+    index = DATASETS[name]
+    is_built_in = index is _BUILT_IN.get(name)  # A plugin may use the same name.
+    splits = ("train", "val", "test") if is_built_in and name in WITH_TEST_SPLIT else ("train", "val")
     if split not in splits:
         raise ValueError(f"split: expected {' or '.join(map(repr, splits))}, got {split!r} for {name}")
-    index = DATASETS[name]
     if name in MADE:
         return index(world if name == "world" else shapes or ShapesConfig(), split)
     root = None if root is None else Path(root).expanduser()
@@ -130,8 +131,10 @@ def open_dataset(
                 f"{root} is a packed dataset with mapped labels: pass the label table to `semraft data pack`"
             )
         dataset = packed.index(name, root, split)
-    else:
+    elif is_built_in:
         dataset = index(root, split, *([label_table] if label_table and name in WITH_IDS else []))
+    else:
+        dataset = index(root, split)
     if not dataset.pairs and not may_be_empty:
         why = "its folders exist, but no file is named like a first frame or a flow"
         if dataset.problems:

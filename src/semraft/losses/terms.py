@@ -55,12 +55,19 @@ def check_terms(
                 f"have: use {option('loss.occluded', 'keep')}, or train on other data"
             )
     names = [chosen.name for chosen in config.terms]
+    name_of_scalar: dict[str, str] = {}
     for chosen in config.terms:
         if chosen.name not in TERMS:
             raise ValueError(f"unknown loss term {chosen.name!r}: choose from {', '.join(TERMS)}")
         if names.count(chosen.name) > 1:
             raise ValueError(f"loss term {chosen.name!r} is given twice")
         term = TERMS[chosen.name]
+        other = name_of_scalar.setdefault(term.scalar, chosen.name)
+        if other != chosen.name:
+            raise ValueError(
+                f"loss terms {other!r} and {chosen.name!r} are both logged as {term.scalar}: give the "
+                "plugin's term another `scalar`"
+            )
         check_options(term, chosen)
         for dataset, given in provides.items():
             missing = [need for need in term.needed_fields(chosen) if need not in given]

@@ -8,7 +8,6 @@ from typing import Any
 from torch import Tensor, nn
 
 from semraft.losses.auxiliary_term import Term, TermInputs, own_options
-from semraft.losses.terms import TERMS
 from semraft.models.custom import CustomNetwork
 from semraft.plugins.loading import Plugin
 from semraft.sample import OPTIONAL_FIELDS, Prediction
@@ -25,7 +24,7 @@ def checked_term(plugin: Plugin, name: str, term: object) -> Term:
             f"{entry}: {what} must be a semraft.Term(values=FUNCTION, ...), got {type(term).__name__}"
         )
     scalar = term.scalar or f"{name.replace('-', '_')}_loss"
-    if scalar in (*_OWN_SCALARS, *(other.scalar for other in TERMS.values())) or not scalar.endswith("_loss"):
+    if scalar in _OWN_SCALARS or not scalar.endswith("_loss"):
         raise PluginError(f"{entry}: {what} needs a unique `scalar` that ends in _loss, got {scalar!r}")
     outputs = tuple(field.name for field in fields(Prediction) if field.default is None)
     for argument, given, known in (("needs", term.needs, OPTIONAL_FIELDS), ("heads", term.heads, outputs)):

@@ -52,12 +52,14 @@ def require_parts(config: RunConfig, recorded: Sequence[PluginRecord] = ()) -> N
     """Raise a ValueError if a part of a configuration is neither built in nor from an active plugin.
 
     Args:
-        recorded: The plugins of the run that is resumed or repeated.
+        recorded: The plugins of the run that is resumed or repeated. A built-in part never stands in for one
+            of their parts that has the same name.
     """
     from semraft.data import kind_of  # It imports torch, which a diagnosis does not need.
 
+    recorded_parts = {part for plugin in recorded for part in plugin["parts"]}
     for kind, name in parts_of(config):
-        known = dict(registries()[kind])
+        known = {} if f"{KINDS[kind]} {name}" in recorded_parts else dict(registries()[kind])
         for plugin in active_plugins():
             known |= plugin.parts[kind]
         if name not in known and not (kind == "DATASETS" and kind_of(name) in known):

@@ -5,11 +5,14 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
+from semraft.notices import warn
 from semraft.plugins.loading import KINDS, Plugin, Plugins, as_sources, import_plugin, registries
 from semraft.storage.user_code import PluginError
 
 _NAME = re.compile(r"[a-z][\w-]*")
 """The form of a part's name. Commas, colons and equal signs separate values on the command line."""
+_RESERVED = {"DATASETS": ("files", "shapes", "world"), "ARCHITECTURES": ("auto", "large", "small", "tiny")}
+"""The names that options and weight files give a fixed meaning. A further one would break plugins."""
 
 _active: list[Plugin] = []
 
@@ -28,12 +31,14 @@ def has_parts(plugin: Plugin) -> bool:
 def use_plugins(plugins: Plugins) -> Iterator[None]:
     """Make the loss terms, datasets and architectures of plugins available inside a `with` block.
 
+    A part with the name of a built-in one replaces it, with a warning.
+
     Args:
         plugins: A path, a module name or a module, or a sequence of them. Active plugins are skipped.
 
     Raises:
         PluginError: A plugin cannot be imported, defines no part or an invalid part, or uses a name that is
-            already taken.
+            reserved or taken by another plugin.
     """
     with ExitStack() as stack:
         for source in as_sources(plugins):
@@ -69,9 +74,17 @@ def _register(plugin: Plugin, kind: str, name: Any, part: object, stack: ExitSta
             "digits, - and _"
         )
     registry: dict[str, Any] = CUSTOM_ARCHITECTURES if kind == "ARCHITECTURES" else built_in
-    if name in built_in or name in registry or (kind, name) == ("ARCHITECTURES", "auto"):
-        owner = next((other.name for other in _active if name in other.parts[kind]), "semraft")
-        raise PluginError(f"{where}: {KINDS[kind]} {name!r} is already defined by {owner}: rename it")
+    owner = next((other.name for other in _active if name in other.parts[kind]), "")
+    if owner or name in _RESERVED.get(kind, ()):
+        raise PluginError(
+            f"{where}: {KINDS[kind]} {name!r} is already defined by {owner or 'semraft'}: rename it"
+        )
     check = {"TERMS": checked_term, "DATASETS": PluginIndex, "ARCHITECTURES": checked_architecture}
-    registry[name] = check[kind](plugin, name, part)
-    stack.callback(registry.pop, name)
+    checked = check[kind](plugin, name, part)
+    if name in built_in:
+        warn(f"{where}: the plugin's {KINDS[kind]} {name!r} replaces the built-in one: rename it to use both")
+    if name in registry:
+        stack.callback(registry.update, {name: registry[name]})
+    else:
+        stack.callback(registry.pop, name)
+    registry[name] = checked

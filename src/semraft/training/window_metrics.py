@@ -8,7 +8,7 @@ from torch import Tensor
 from semraft.config import LossConfig, RunConfig
 from semraft.distributed import all_gather_objects, mean_over_processes
 from semraft.losses.auxiliary_term import option_values
-from semraft.losses.motion import motion_model_by_class
+from semraft.losses.motion import MOTION_MODEL, motion_model_by_class
 from semraft.losses.objective import changing_weights, term_inputs
 from semraft.losses.reduction import refinement_sum
 from semraft.losses.terms import TERMS
@@ -95,8 +95,8 @@ def motion_by_class(prediction: Prediction, batch: FlowBatch, config: LossConfig
     The result is empty if the configuration does not use that term.
     """
     for chosen in config.terms:
-        if chosen.name == "motion-model":
-            term = TERMS[chosen.name]
+        term = TERMS[chosen.name]
+        if term is MOTION_MODEL:
             inputs = term_inputs(chosen, prediction, batch, batch.trusted(config.max_flow_px))
             model = option_values(term, chosen)["plane_model"]
             found = motion_model_by_class(prediction.flow.detach(), inputs.segments1, inputs.acting, model)
