@@ -28,7 +28,7 @@ from semraft.training.micro_batches import (
     split_batch,
 )
 from semraft.training.state import TrainingState
-from semraft.training.step import predict, seeded_step
+from semraft.training.step import loss_function_of, predict, seeded_step
 
 ROUNDING = 1e-4
 """The relative difference between two sums in float32 that still counts as rounding."""
@@ -40,7 +40,7 @@ def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) 
     A mistake in a plugin is then reported before the run's folder is written.
 
     Raises:
-        PluginError: A part of a plugin failed, or the network's flow has no gradient.
+        PluginError: A part of a plugin failed, or the trained flow or the loss has no gradient.
         ValueError: A loss term needs an output that the network does not return.
     """
     if all(part.startswith("dataset") for plugin in state.plugins for part in plugin["parts"]):
@@ -52,11 +52,16 @@ def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) 
     with explaining_full_memory(config, device), seeded_step(config.seed, state.step, device):
         prediction = predict(state, parts[0], config)
         _require_outputs(prediction, model.arch, config)
-        total = objective(prediction, parts[0], config.loss).total
+        total = loss_function_of(config)(prediction, parts[0], config.loss).total
     is_custom = isinstance(model, CustomNetwork)
     where = model.location if isinstance(model, CustomNetwork) else CodeLocation(state.plugins[0]["name"])
-    if not prediction.flow.requires_grad:
+    if not config.model.has_frozen_flow and not prediction.flow.requires_grad:
         raise PluginError(f"{where}: the flow of network {model.arch!r} has no gradient: is it detached?")
+    if not total.requires_grad:
+        raise PluginError(
+            f"{where}: the flow is frozen and no loss term has a gradient: compute the term from the outputs "
+            "that its `heads` lists, without argmax or detach"
+        )
     try:
         gradients_of(total, [parameter for parameter in model.parameters() if parameter.requires_grad])
     except Exception:  # An error that has another cause recurs in the backward pass.

@@ -66,8 +66,7 @@ def training_step(
     # Only a plugin may draw from the global generators. Seeding them makes its dropout resume exactly.
     seeded = seeded_step(config.seed, state.step, device) if state.plugins else nullcontext()
     with explaining_full_memory(config, device), seeded:
-        usual = partial(objective, with_flow_loss=False) if config.model.has_frozen_flow else objective
-        prediction, losses = _run_micro_batches(sums, batch, loss_function or usual)
+        prediction, losses = _run_micro_batches(sums, batch, loss_function or loss_function_of(config))
     with exact_float32(device):
         measured = sums.finish_shares()
         gradients = sums.finish()
@@ -85,6 +84,11 @@ def training_step(
     if ending is not StopReason.NOT_FINITE:
         move_weights(state, result, config)
     return result
+
+
+def loss_function_of(config: RunConfig) -> Callable[..., Objective]:
+    """Return the function that computes a run's losses. With frozen flow it omits the flow loss."""
+    return partial(objective, with_flow_loss=False) if config.model.has_frozen_flow else objective
 
 
 def _run_micro_batches(
