@@ -73,7 +73,8 @@ def _frame_loss(
     if not dice:
         return loss
     overlaps = zeros.scatter_add(1, targets, of_target.exp() * is_known)
-    predicted = (log_probabilities.exp() @ is_known[..., None])[..., 0]
+    with torch.autocast(logits.device.type, enabled=False):  # A count of pixels overflows in float16.
+        predicted = (log_probabilities.exp() @ is_known[..., None])[..., 0]
     return loss + dice * masked_mean(1 - 2 * overlaps / (predicted + counts).clamp(min=1), counts > 0)
 
 
