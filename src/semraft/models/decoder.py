@@ -64,7 +64,8 @@ class UNetDecoder(nn.Module):
         levels = [x + self.enter(x)]
         for blocks in self.down:
             # Averaging aliases less than a stride, and aliasing makes the classes flicker in a video.
-            x = F.avg_pool2d(levels[-1], 2, ceil_mode=True)
+            # With count_include_pad, onnxruntime 1.22 to 1.24 would count the cells beyond the border.
+            x = F.avg_pool2d(levels[-1], 2, ceil_mode=True, count_include_pad=False)
             levels.append(x + blocks(x))
         x = levels.pop()
         for merge in self.up:
