@@ -20,6 +20,8 @@ NUM_STAGES = 3
 """Number of feature maps that the decoder reads."""
 PATCH_PX = 16
 """Images are resized so that a patch of a vision transformer covers this many of their pixels."""
+TRIAL_SIZES = ((64, 64), (72, 104))
+"""The image sizes that a new backbone must accept. The second has an odd number of patches on each side."""
 IMAGENET = {"image_mean": [0.485, 0.456, 0.406], "image_std": [0.229, 0.224, 0.225]}
 """The normalization of a model that has no preprocessor_config.json."""
 _BASIC_BLOCKS = {"layer_type": "basic", "hidden_sizes": [64, 128, 256, 512]}
@@ -35,7 +37,8 @@ class Backbone(nn.Module):
     """Computes feature maps of images in -1..1. It is never trained, and stays in evaluation mode.
 
     Args:
-        description: JSON text with the model's `name`, its `config`, `image_mean` and `image_std`.
+        description: JSON text with the model's `name`, its `config`, `image_mean` and `image_std`, and
+            optionally the `channels` of its outputs.
         network: The pretrained model. By default it is built from the description, with random weights.
 
     Raises:
@@ -57,7 +60,7 @@ class Backbone(nn.Module):
         except (json.JSONDecodeError, KeyError, TypeError) as error:
             raise ValueError(f"the description of the decoder's backbone is corrupt: {error}") from error
         self.register_buffer("description", torch.tensor(list(description.encode()), dtype=torch.uint8))
-        self.channels: list[int] = list(self.network.channels)
+        self.channels: list[int] = list(described.get("channels") or self.network.channels)
         self.patch_px = _patch_size(self.network.config)
         self.requires_grad_(False).eval()
 
@@ -75,7 +78,8 @@ def load_backbone(name: str) -> Backbone:
     """Load a pretrained backbone by its name on Hugging Face, or from a folder.
 
     Raises:
-        ValueError: The model cannot be loaded, or `transformers` does not offer it as a backbone.
+        ValueError: The model cannot be loaded, `transformers` does not offer it as a backbone, or it accepts
+            only some image sizes.
     """
     return hub.load_from_hub(name, PURPOSE, partial(_load, name))
 
@@ -98,7 +102,24 @@ def _load(name: str, transformers: Any, place: str) -> Backbone:
         processor, _ = transformers.ImageProcessingMixin.get_image_processor_dict(place)
     normalization = {key: processor.get(key) or default for key, default in IMAGENET.items()}
     stored = {key: value for key, value in config.to_dict().items() if key not in ("id2label", "label2id")}
-    return Backbone(json.dumps({"name": name, "config": stored, **normalization}), network)
+    described = {"name": name, "config": stored, **normalization}
+    channels = _measure_channels(Backbone(json.dumps(described), network))
+    return Backbone(json.dumps({**described, "channels": channels}), network)
+
+
+@torch.no_grad()
+def _measure_channels(backbone: Backbone) -> list[int]:
+    """Run a backbone at TRIAL_SIZES and return the widths of its outputs, which some families misreport."""
+    for height, width in TRIAL_SIZES:
+        try:
+            shapes = [stage.shape for stage in backbone(torch.zeros(1, 3, height, width))]
+            channels = [count for _, count, _, _ in shapes]
+        except Exception as error:  # Each family fails in its own way.
+            raise ValueError(
+                f"the backbone {backbone.name} gives no feature maps for {width}x{height} pixels: "
+                "use one that accepts any size, such as facebook/dinov2-small or microsoft/resnet-18"
+            ) from error
+    return channels
 
 
 def _build(settings: dict[str, Any]) -> Any:
@@ -124,4 +145,5 @@ def _configure(transformers: Any, name: str, settings: dict[str, Any]) -> tuple[
 
 def _patch_size(config: Any) -> int:
     """Return the side of a plain vision transformer's patches in pixels, or 0 for a pyramid of stages."""
-    return 0 if hasattr(config, "depths") else int(getattr(config, "patch_size", 0))
+    size: Any = 0 if hasattr(config, "depths") else getattr(config, "patch_size", 0)
+    return int(size[0] if isinstance(size, list | tuple) else size)
