@@ -1,18 +1,27 @@
-"""Describe what differs between two variants, and find the control that isolates the effect of labels.
+"""Find the control that isolates the effect of labels, and state what the comparison with it shows.
 
-A variant that adds a label loss together with a photometric loss says nothing about labels. Its control is
-the variant with the same settings, apart from those that use labels.
+A variant's control keeps everything that the variant does without labels. V1 still smooths the flow if all
+pixels have one class, so its control is V1 with `labels=none`. A term that warps the labels then does
+nothing, so its control is the run without that term.
 """
 
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from semraft.analysis.conclusion import MAX_LISTED, describe_change, judged, list_words
+from semraft.analysis.conclusion import OUTCOMES, describe_change, judged
 from semraft.analysis.paired_effects import compare_variant
 from semraft.analysis.runs import Run
-from semraft.analysis.variants import Counted, differences, short_setting
+from semraft.analysis.variants import Counted, differences
+from semraft.analysis.wording import HEAD_SETTINGS, describe_difference, heads_of, terms_of
 from semraft.config.run import DECODERS, OCCLUSION_HEADS
-from semraft.config.term import LABEL_TERMS
+from semraft.config.term import LABEL_TERMS, ONLY_LABEL_TERMS, WITHOUT_CLASSES
+
+LABEL_CLAIMS = {
+    "better": "The labels help",
+    "worse": "The labels do harm",
+    "undecided": "No effect of the labels is shown",
+}
+"""What each outcome of the comparison with a control means."""
 
 
 def explain_results(results: Sequence[dict[str, Any]], counted: Counted, base: str) -> list[dict[str, Any]]:
@@ -29,10 +38,9 @@ def explain_results(results: Sequence[dict[str, Any]], counted: Counted, base: s
         result["control"] = control = find_control(run, other, {reference: other} | same_seed)
         if control is None:
             result["labels"] = (
-                f"The result of {name} cannot be credited to the labels: no variant differs from it only "
-                "in the labels."
+                f"A gain of {name} cannot be credited to the labels: no variant repeats it without them."
             )
-        elif control != reference or _terms(other) != _terms(same_seed.get(base, other)):
+        elif control != reference or terms_of(other) != terms_of(same_seed.get(base, other)):
             pairs = [(own, counted[control][k]) for k, own in counted[name].items() if k in counted[control]]
             for entry in compare_variant(name, control, split, pairs, [result["metric"]]):
                 tested.setdefault(split, []).append((result, entry))
@@ -44,30 +52,6 @@ def explain_results(results: Sequence[dict[str, Any]], counted: Counted, base: s
     return [entry for found in tested.values() for _, entry in found]
 
 
-def describe_difference(run: Run, reference: Run) -> str:
-    """Describe the settings in which a run differs from its reference, as in "has optim.steps 600"."""
-    own, other = _terms(run), _terms(reference)
-    parts = []
-    for verb, source, names in (
-        ("adds", run, [name for name in own if name not in other]),
-        ("drops", reference, [name for name in other if name not in own]),
-    ):
-        if names:
-            terms = list_words([name + _use_of_labels(source, name) for name in names])
-            parts.append(f"{verb} the loss {'terms' if len(names) > 1 else 'term'} {terms}")
-    changed = [(own[name], other[name]) for name in own if own[name] != other.get(name, own[name])]
-    parts += [f"has {short_setting(new)} instead of {short_setting(old)}" for new, old in changed]
-    fields = differences([run, reference])
-    others = [
-        f"has {field} {short_setting(new)} instead of {short_setting(old)}"
-        for field, (new, old) in fields.items()
-        if field not in ("recipe", "loss.terms")
-    ]
-    if len(others) > MAX_LISTED + 1:
-        others[MAX_LISTED:] = [f"differs in {len(others) - MAX_LISTED} more settings"]
-    return list_words([*parts, *others]) or "has the same settings"
-
-
 def changes_labels(run: Run, reference: Run) -> bool:
     """Return whether two runs use labels differently."""
     return _with_labels(run) != _with_labels(reference)
@@ -76,7 +60,7 @@ def changes_labels(run: Run, reference: Run) -> bool:
 def find_control(run: Run, reference: Run, candidates: Mapping[str, Run]) -> str | None:
     """Return the candidate that uses labels as `reference` does, and equals `run` in everything else."""
     ignored = {"recipe", "loss.terms", "model.heads", "model.backbone", "model.conditioning"}
-    ignored |= {"optim.head_lr", "optim.head_optimizer"}
+    ignored |= HEAD_SETTINGS
     for name, other in candidates.items():
         fields = differences([run, other]).keys() - ignored
         if not (changes_labels(other, reference) or fields) and _equal_without_labels(run, other):
@@ -85,17 +69,16 @@ def find_control(run: Run, reference: Run, candidates: Mapping[str, Run]) -> str
 
 
 def describe_control(comparison: dict[str, Any], control_gain: float | None) -> str:
-    """State what a variant's comparison with its control shows about labels, or "" if nothing was tested.
+    """State what a variant's comparison with its control shows about labels.
 
     `control_gain` is the control's difference from its own reference, if it is significantly better.
     """
     variant, control, state = (comparison[name] for name in ("variant", "against", "state"))
     if not comparison["interval"]:
-        return ""
+        why = OUTCOMES[comparison["reason"]]
+        return f"A gain of {variant} cannot be credited to the labels: the test against {control} has {why}."
     relation = f"is {state} than" if state != "undecided" else "shows no significant difference from"
-    claim = {"better": "The labels help", "worse": "The labels do harm"}.get(
-        state, "No effect of the labels is shown"
-    )
+    claim = LABEL_CLAIMS[state]
     is_minor = state == "worse" or abs(comparison["difference"]) < abs(control_gain or 0)
     if control_gain and state != "better" and is_minor:
         claim = f"The control {control} explains the gain, not the labels"
@@ -103,49 +86,40 @@ def describe_control(comparison: dict[str, Any], control_gain: float | None) -> 
     return f"{claim}: {variant} {relation} {control}, which differs only in the labels ({change})."
 
 
-def _terms(run: Run) -> dict[str, dict[str, Any]]:
-    return {term["name"]: term for term in run.config.get("loss.terms", ())}
-
-
 def _is_label_term(run: Run, name: str) -> bool:
     """Return whether a term is computed from labels. A run records this for the terms of its plugins."""
-    return name in LABEL_TERMS or name in run.environment.get("label_terms", ())
+    reads_labels = name in LABEL_TERMS or name in run.environment.get("label_terms", ())
+    return reads_labels and terms_of(run)[name].get("labels") != "none"
 
 
 def _label_options(term: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the options by which a term that needs no labels selects its pixels with labels."""
+    """Return the options by which a term selects its pixels with labels."""
     by_labels = {
-        "where": term.get("where", "all") not in ("all", "unsupervised"),
-        "mask": term.get("mask") == "same-label",
+        "where": term.get("where", "all") not in WITHOUT_CLASSES,
+        "mask": term.get("mask") == "same-label" and term.get("labels") != "none",
     }
     return {name: term[name] for name, is_used in by_labels.items() if is_used}
 
 
-def _use_of_labels(run: Run, name: str) -> str:
-    if _is_label_term(run, name):
-        return " (uses labels)"
-    return " (labels only select its pixels)" if _label_options(_terms(run)[name]) else " (no labels)"
-
-
 def _with_labels(run: Run) -> tuple[Any, ...]:
     """Return the settings of a run that use labels."""
-    terms = {n: t if _is_label_term(run, n) else _label_options(t) for n, t in _terms(run).items()}
-    decoders = [head for head in run.config.get("model.heads", ()) if head in DECODERS]
+    terms = {n: t if _is_label_term(run, n) else _label_options(t) for n, t in terms_of(run).items()}
+    decoders = [head for head in heads_of(run) if head in DECODERS]
     used = {name: term for name, term in terms.items() if term}
     return used, decoders, run.config.get("model.conditioning")
 
 
 def _equal_without_labels(one: Run, two: Run) -> bool:
-    """Return whether two runs have the same terms and heads, apart from those that use labels."""
+    """Return whether two runs would have the same terms and heads if all pixels had one class."""
     first, second = (
-        {n: t for n, t in _terms(run).items() if not _is_label_term(run, n)} for run in (one, two)
+        {name: term for name, term in terms_of(run).items() if name not in ONLY_LABEL_TERMS}
+        for run in (one, two)
     )
-    heads = [
-        [head for head in run.config.get("model.heads", ()) if head in OCCLUSION_HEADS] for run in (one, two)
-    ]
+    heads = [[head for head in heads_of(run) if head in OCCLUSION_HEADS] for run in (one, two)]
     if first.keys() != second.keys() or heads[0] != heads[1]:
         return False
-    ignored = {
-        name: dict.fromkeys([*_label_options(first[name]), *_label_options(second[name])]) for name in first
-    }
-    return all(first[name] | ignored[name] == second[name] | ignored[name] for name in first)
+    for name, term in first.items():
+        ignored = dict.fromkeys(["labels", "boundary", *_label_options(term), *_label_options(second[name])])
+        if term | ignored != second[name] | ignored:
+            return False
+    return True

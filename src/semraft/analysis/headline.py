@@ -1,9 +1,17 @@
-"""The answer of a comparison in one sentence."""
+"""The answer of a comparison in brief: whether the variants help, and whether the labels do."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from semraft.analysis.conclusion import METRIC, describe_outcomes, list_words, with_unit
+from semraft.analysis.conclusion import (
+    MAX_LISTED,
+    METRIC,
+    describe_change,
+    describe_outcomes,
+    list_words,
+    with_unit,
+)
+from semraft.analysis.controls import LABEL_CLAIMS
 from semraft.analysis.metric_names import metric_label
 from semraft.analysis.variants import lower_is_better
 from semraft.metrics import CONSISTENCY, COVERED, COVERED_F1, MIOU
@@ -25,7 +33,8 @@ def headline(numbers: Mapping[str, Any]) -> str:
         results = [result for result in verdict["results"] if result["split"] == split]
         splits.setdefault("; ".join([describe_outcomes(results), *_reservations(results)]), []).append(split)
     when = f" at step {numbers['step']}" if numbers["step"] else ""
-    return _sentence([f"on {list_words(names)}{when}, {text}" for text, names in splits.items()])
+    outcomes = _sentence([f"on {list_words(names)}{when}, {text}" for text, names in splits.items()])
+    return " ".join([outcomes, *_about_labels(numbers)])
 
 
 def main_metric(metrics: Mapping[str, float | None], deciding: str) -> str | None:
@@ -46,6 +55,30 @@ def _reservations(results: Sequence[Mapping[str, Any]]) -> Iterator[str]:
         yield f"{best['variant']} has the best mean, but its gain is less certain"
     if all(result["from_initial"] == "worse" for result in better):
         yield "the initial weights have a better mean"
+
+
+def _about_labels(numbers: Mapping[str, Any]) -> Iterator[str]:
+    """Yield what the tests against the controls show, and name the gains that have no such test."""
+    tests = [entry for entry in numbers["controls"] if entry["interval"]]
+    for state, claim in LABEL_CLAIMS.items():
+        if found := [entry for entry in tests if entry["state"] == state]:
+            yield f"{claim}: {_describe_tests(found, names_split=len(numbers['splits']) > 1)}."
+    tested = {(entry["variant"], entry["split"]) for entry in tests}
+    gains = [r for r in numbers["verdict"]["results"] if r["state"] == "better" and r["labels"]]
+    if names := list(dict.fromkeys(r["variant"] for r in gains if (r["variant"], r["split"]) not in tested)):
+        subject = list_words(names) if len(names) <= MAX_LISTED else f"{len(names)} variants"
+        yield f"Without a test against a control, the gain of {subject} cannot be credited to the labels."
+
+
+def _describe_tests(tests: Sequence[dict[str, Any]], names_split: bool) -> str:
+    """Describe comparisons with controls that have the same outcome."""
+    if len(tests) > MAX_LISTED:
+        return f"this is the result of {len(tests)} comparisons with a control"
+    clauses = []
+    for test in tests:
+        where = f" on {test['split']}" if names_split else ""
+        clauses.append(f"{describe_outcomes([test])}{where} ({describe_change(test)})")
+    return "; ".join(clauses)
 
 
 def _describe_scores(numbers: Mapping[str, Any]) -> Iterator[str]:

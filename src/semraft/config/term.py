@@ -14,6 +14,10 @@ LABEL_TERMS = (
     *("label-warp", "label-distance", "signed-distance", "segmentation", "temporal-consistency"),
 )
 """The built-in terms that are computed from labels. Reports need this list without importing torch."""
+ONLY_LABEL_TERMS = ("label-warp", "label-distance", "signed-distance", "segmentation", "temporal-consistency")
+"""The terms that have nothing to teach if all pixels have one class. The others then still shape the flow."""
+WITHOUT_CLASSES = ("all", "unsupervised")
+"""The values of the option `where` that need no labels."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -52,8 +56,9 @@ class TermConfig:
     (`flow`), by the forward-backward check, by the occlusion head (`predicted`), or by differing labels at
     the same position (`same-label`). `auto` is `exact` for terms that sample frame 2, `same-label` for V1,
     and `none` for the others."""
-    labels: Literal["truth", "decoder"] = "truth"
-    """The source of the labels: the ground truth or the network's segmentation decoder."""
+    labels: Literal["truth", "decoder", "none"] = "truth"
+    """The source of the labels: the ground truth or the network's segmentation decoder. `none` treats all
+    pixels as one class, which is the control that shows whether a term's effect comes from the labels."""
     boundary: Literal["class", "instance"] = "class"
     """Whether segments are bounded by classes or by object instances."""
     options: dict[str, str | int | float] = field(default_factory=dict)
@@ -67,6 +72,11 @@ class TermConfig:
             require(is_unset, f"{option} {name}", getattr(self, name), "the default if share is set")
         require(math.isfinite(self.weight), f"{option} weight", self.weight, "a number")
         require_range(self, f"{option} ", 0, math.inf, "measure_after", "measure_again", "ramp")
+        if self.labels == "none":
+            expected = "labels, because the term does nothing without them: its control is a run without it"
+            require(self.name not in ONLY_LABEL_TERMS, f"{option} labels", self.labels, expected)
+            expected = f"{' or '.join(WITHOUT_CLASSES)} with labels=none"
+            require(self.where in WITHOUT_CLASSES, f"{option} where", self.where, expected)
 
 
 def parse_term(text: str) -> TermConfig:

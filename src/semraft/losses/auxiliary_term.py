@@ -126,6 +126,8 @@ class Term:
         needs += of_mask.get(self.mask_of(config), [])
         if config.labels == "decoder":
             needs = [name for name in needs if not name.startswith("labels")]
+        elif config.labels == "none":
+            needs = [name for name in needs if not name.startswith(("labels", "instances"))]
         return tuple(dict.fromkeys(needs))
 
     def needed_heads(self, config: TermConfig) -> tuple[str, ...]:
@@ -187,8 +189,11 @@ def option_values(term: Term, config: TermConfig) -> dict[str, Any]:
 
 def check_options(term: Term, config: TermConfig) -> None:
     """Raise a ValueError if an option of a term is unknown or invalid, or if two exclude each other."""
+    supported = {*COMMON_OPTIONS, *term.place}
+    if config.labels == "none" and {"labels1", "labels2"} & {*term.needs}:
+        supported.add("labels")  # Every term on labels needs a control, and a plugin may not declare it.
     for field in fields(TermConfig):
-        if field.name in COMMON_OPTIONS or field.name in term.place:
+        if field.name in supported:
             continue
         if getattr(config, field.name) != field.default:
             raise _no_such_option(term, config.name, field.name)

@@ -163,7 +163,7 @@ def term_inputs(
     trusted: Bool[Tensor, "B H W"],
     flows: Flows | None = None,
 ) -> TermInputs:
-    """Collect the inputs of a term, with labels from the data or from the decoder (option `labels`).
+    """Collect the inputs of a term, with the labels that the option `labels` selects.
 
     Args:
         flows: The result of `stack_unless_cpu(prediction.flows)`, if it has already been computed.
@@ -172,6 +172,9 @@ def term_inputs(
         logits = required(prediction.segmentation1), required(prediction.segmentation2)
         labels1, labels2 = (of_frame.detach().argmax(dim=1) for of_frame in logits)
         batch = replace(batch, labels1=labels1, labels2=labels2, instances1=None, instances2=None)
+    elif config.labels == "none":
+        zeros = torch.zeros_like(batch.valid, dtype=torch.int64)
+        batch = replace(batch, labels1=zeros, labels2=zeros, instances1=zeros, instances2=zeros)
     return TermInputs(
         prediction=prediction,
         batch=batch,

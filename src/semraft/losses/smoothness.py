@@ -150,7 +150,7 @@ SEMANTIC_V1 = Term(
     about="first-order smoothness of the flow inside classes (the original study's loss)",
     source="the original study",
     needs=("labels1",),
-    place=("mask",),
+    place=("mask", "labels"),
     mask="same-label",
     has_fixed_mask=True,
 )

@@ -8,10 +8,13 @@ import shutil
 
 import pytest
 
-from semraft.analysis.controls import describe_difference, find_control
+from semraft.analysis.controls import find_control
 from semraft.analysis.runs import load_run
+from semraft.analysis.wording import HEAD_WORDS, TERM_WORDS, describe_difference
 from semraft.config import changed, with_terms
+from semraft.config.run import HEADS
 from semraft.config.term import LABEL_TERMS
+from semraft.experiments.catalog import STUDIES
 from semraft.losses.terms import TERMS
 from semraft.report.report import write_report
 from semraft.runs.find import find_runs
@@ -19,6 +22,7 @@ from tests.unit.analysis.fake_runs import make_config, make_environment, make_ru
 
 CENSUS, LABELS = "census:1,where=unsupervised", "signed-distance:1"
 TERMS_OF = {"base": (), "census": (CENSUS,), "both": (CENSUS, LABELS)}
+TERMS_OF |= {"v1": ("semantic-v1:1",), "control": ("semantic-v1:1,labels=none",)}
 NOISE = (0.0, 0.02, -0.02)
 
 
@@ -84,7 +88,7 @@ def test_a_claim_about_labels_rests_on_the_control(tmp_path, both, claim):
     assert [(entry["variant"], entry["against"]) for entry in summary["controls"]] == [("both", "census")]
     for shown in (text, header):
         assert claim in shown
-        assert re.search(r"adds .* census \(no labels\) and signed-distance", shown)
+        assert re.search(r"adds a photometric loss .* and a loss that aligns the class", shown)
 
 
 def test_a_missing_control_and_a_missing_start_are_reported(tmp_path):
@@ -123,7 +127,62 @@ def test_a_control_may_differ_only_in_what_uses_labels(tmp_path):
     }
     assert find_control(both, base, others) is None
     assert find_control(both, base, others | {"census": run("census", CENSUS)}) == "census"
-    assert "optim.steps 800 instead of 400" in describe_difference(others["longer"], base)
+    assert "number of steps from 400 to 800" in describe_difference(others["longer"], base)
+
+
+@pytest.mark.parametrize(
+    ("effects", "claim"),
+    [
+        ({"control": -0.3}, "No effect of the labels"),
+        ({"control": 0.0}, "The labels help"),
+        ({"control": -0.6}, "The labels do harm"),
+        ({}, "v1 cannot be credited to the labels"),
+    ],
+)
+def test_the_answer_says_whether_v1_helps_and_whether_the_labels_do(tmp_path, effects, claim):
+    *_, summary = report(plant(tmp_path, 2.5, base=0.0, v1=-0.3, **effects))
+    of_v1, of_labels = summary["verdict"]["headline"].split(". ")
+    assert re.search("v1 (is|and control are) better than base", of_v1)
+    assert claim in of_labels
+    assert [entry["against"] for entry in summary["controls"]] == list(effects)
+
+
+def test_an_unfinished_control_credits_nothing_to_the_labels(tmp_path):
+    study = plant(tmp_path, 2.5, base=0.0, v1=-0.3, control=0.0)
+    shutil.rmtree(study / "runs" / "control-seed2")
+    assert "cannot be credited" in report(study)[-1]["verdict"]["headline"]
+
+
+@pytest.mark.parametrize(
+    ("term", "candidate", "expected"),
+    [
+        ("semantic-v1:1", "semantic-v1:0.5,labels=none", None),
+        ("semantic-v1:1,normalize=valid", "semantic-v1:1,labels=none", None),
+        ("smoothness:1,boundary=instance,mask=same-label", "smoothness:1,labels=none", "candidate"),
+        ("label-warp:1", "smoothness:1,labels=none", "base"),
+    ],
+)
+def test_a_control_keeps_what_a_term_does_without_labels(tmp_path, term, candidate, expected):
+    runs = {
+        name: load_run(make_run(tmp_path / name, config=with_terms(make_config(), *terms)))
+        for name, terms in {"base": (), "run": (term,), "candidate": (candidate,)}.items()
+    }
+    assert find_control(runs["run"], runs["base"], runs) == expected
+
+
+@pytest.mark.parametrize("study", ["viper-mini", "viper-next"])
+def test_each_card_has_its_own_words_and_no_name_of_a_setting(tmp_path, study):
+    base, *others = (
+        load_run(make_run(tmp_path / name, config=config)) for name, config in STUDIES[study].variants.items()
+    )
+    cards = {describe_difference(run, base) for run in others}
+    assert len(cards) == len(others)
+    assert not re.search(r"[-_.=:]|muon", " ".join(cards))
+
+
+def test_every_term_and_head_has_words():
+    assert TERM_WORDS.keys() == TERMS.keys()
+    assert HEAD_WORDS.keys() == set(HEADS)
 
 
 def test_the_list_of_label_terms_matches_the_terms():

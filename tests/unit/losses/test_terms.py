@@ -30,6 +30,21 @@ def test_groups_of_classes() -> None:
     assert {names[c] for c in set(names) - {*PLANAR, *RIGID}} == {"vegetation", "sky"}
 
 
+def test_a_term_that_does_not_declare_the_option_has_a_control_that_needs_no_labels(monkeypatch) -> None:
+    monkeypatch.setitem(TERMS, "mine", replace(TERMS["semantic-v1"], place=()))
+    check_terms(LossConfig(terms=(parse_term("mine:1,labels=none"),)), {"unlabeled": frozenset()})
+    with pytest.raises(ValueError, match="labels1"):
+        check_terms(LossConfig(terms=(parse_term("mine:1"),)), {"unlabeled": frozenset()})
+
+
+@pytest.mark.parametrize(
+    ("term", "named"), [("smoothness:1,where=car", "where"), ("label-warp:1", "control")]
+)
+def test_a_control_that_would_do_nothing_is_rejected(term: str, named: str) -> None:
+    with pytest.raises(ValueError, match=named):
+        parse_term(f"{term},labels=none")
+
+
 def test_regions() -> None:
     labels = torch.tensor([[[0, 6, 7], [8, 10, 255]]])
     trusted = torch.tensor([[[True, False, False], [True, True, False]]])
