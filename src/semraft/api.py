@@ -24,6 +24,7 @@ from semraft.config import (
 from semraft.config.data import IdTable, Split
 from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import RECIPES
+from semraft.config.superseded import announce_successor
 from semraft.data.checks.requirements import refuse_doubtful_table
 from semraft.data.torch_data import Transform, with_transform
 from semraft.evaluation import evaluate_command
@@ -78,7 +79,7 @@ def train(
         ...     "world-base",
         ...     "runs/first",
         ...     data={"world": {"size": (64, 96)}, "crop": (64, 96), "validation_pairs": 2, "workers": 0},
-        ...     loss={"terms": ["semantic-v1:0.5"]},
+        ...     loss={"terms": ["semantic-v1:1,normalize=valid"]},
         ...     optim={"steps": 2, "batch": 1},
         ... )
         step 2: world-val EPE ...
@@ -89,6 +90,9 @@ def train(
     if isinstance(model := options.get("model"), Mapping) and model.get("weights"):
         options["model"] = {"arch": "auto", **model}  # The recipe's architecture applies to random weights.
     config = _apply_options(base, options)
+    recipe = RECIPES.get(recipe_or_config) if isinstance(recipe_or_config, str) else None
+    if not resume:
+        announce_successor(f"the recipe {base.recipe}", recipe.superseded_by if recipe else "", [config])
     if output is None and resume and source is not None:
         output = source
     run = Path(output or config.output or f"runs/{config.recipe}-seed{config.seed}").expanduser()

@@ -48,10 +48,21 @@ def _parser_words(command: str, function: Callable[..., object]) -> list[str]:
         from semraft.config.recipes import RECIPES
         from semraft.experiments.catalog import STUDIES
 
-        names = [*RECIPES]
-        own = ["resume", "extend", "peak", "from", "profile", "json", "max-minutes", "validate-only"]
+        names = [name for name, recipe in RECIPES.items() if not recipe.superseded_by]
+        own = [
+            "resume",
+            "extend",
+            "peak",
+            "from",
+            "profile",
+            "json",
+            "max-minutes",
+            "validate-only",
+            "print-config",
+        ]
         if command == "study run":
-            names, own = [*STUDIES], [field.name.replace("_", "-") for field in fields(RunOptions)[1:]]
+            names = [name for name, study in STUDIES.items() if not study.superseded_by]
+            own = [field.name.replace("_", "-") for field in fields(RunOptions)[1:]]
         return [*names, *(f"--{name}" for name in own + [option.name for option in options_of(RunConfig())])]
     names = []
     for parameter in inspect.signature(function).parameters.values():

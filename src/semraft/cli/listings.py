@@ -3,7 +3,7 @@
 import shutil
 import textwrap
 from collections.abc import Mapping, Sequence
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 import tyro
 
@@ -11,10 +11,19 @@ from semraft.cli.options import Json, print_table
 from semraft.config.purpose import Purpose, purpose_of
 from semraft.config.recipes import RECIPES
 
-All = Annotated[bool, tyro.conf.arg(help="Also describe the experiments, which are otherwise only named.")]
+All = Annotated[bool, tyro.conf.arg(help="List every entry, including experiments and superseded names.")]
 
-Rows = Mapping[str, tuple[Purpose, str]]
-"""The purpose and the description of each recipe or study, by name."""
+
+class Entry(NamedTuple):
+    """A recipe or a study in a listing."""
+
+    purpose: Purpose
+    about: str
+    superseded_by: str
+
+
+USUAL_GROUPS = (Purpose.ORIGINAL, Purpose.START, Purpose.OWN_DATA, Purpose.PUBLIC_DATA)
+"""The groups that are listed without `--all`. Together they fit on one screen."""
 
 ORIGINAL_RECIPES = (
     "viper-baseline",
@@ -42,30 +51,44 @@ def recipes(json: Json = False, all: All = False) -> None:
     if json:
         print_table({name: recipe.about for name, recipe in every.items()}, json)
         return
-    rows = {name: (purpose_of(r.config, r.experiment), r.about) for name, r in every.items()}
-    print_groups(original_first(rows, ORIGINAL_RECIPES), all)
+    entries = {
+        name: Entry(purpose_of(recipe.config, recipe.experiment), recipe.about, recipe.superseded_by)
+        for name, recipe in every.items()
+    }
+    advice = "For overfitting and for Virtual KITTI with V1, see `semraft study list`."
+    print_groups(entries, ORIGINAL_RECIPES, all, advice)
 
 
-def original_first(rows: Rows, names: Sequence[str]) -> Rows:
-    """Move the entries with these names to the group of the original study, in the given order."""
-    original = {name: (Purpose.ORIGINAL, rows[name][1]) for name in names}
-    return original | {name: row for name, row in rows.items() if name not in original}
+def print_groups(
+    entries: Mapping[str, Entry], original: Sequence[str], everything: bool, advice: str
+) -> None:
+    """Print names and their descriptions under one heading per purpose.
 
-
-def print_groups(rows: Rows, describe_experiments: bool = True) -> None:
-    """Print names and their descriptions under one heading per purpose."""
-    blocks = []
-    for purpose in Purpose:
-        group = {name: about for name, (found, about) in rows.items() if found is purpose}
-        if not group:
-            continue
-        if describe_experiments or purpose not in (Purpose.EXPERIMENT, Purpose.FAULT):
-            indent = max(map(len, group)) + 4
-            entries = [_wrap(about, f"  {name}".ljust(indent)) for name, about in group.items()]
-            blocks.append("\n".join([f"{purpose.value}:", *entries]))
+    Args:
+        original: The names in the group of the original study, in their order.
+        everything: Print all groups, instead of the usual ones and a closing line with `advice`.
+    """
+    groups: dict[Purpose, dict[str, str]] = {purpose: {} for purpose in Purpose}
+    for name in dict.fromkeys([*original, *entries]):
+        entry = entries[name]
+        if entry.superseded_by:
+            groups[Purpose.SUPERSEDED][name] = f"{entry.about}; use {entry.superseded_by}"
         else:
-            blocks.append(f"{purpose.value} (--all describes them):\n{_wrap(', '.join(group), '  ')}")
+            groups[Purpose.ORIGINAL if name in original else entry.purpose][name] = entry.about
+    shown = list(Purpose) if everything else USUAL_GROUPS
+    blocks = [_format_group(purpose, groups[purpose]) for purpose in shown if groups[purpose]]
+    if not everything:
+        hidden = len(entries) - sum(len(groups[purpose]) for purpose in shown)
+        blocks.append(
+            f"{_wrap(advice, '')}\n--all lists {hidden} more, such as experiments and superseded names."
+        )
     print("\n\n".join(blocks))
+
+
+def _format_group(purpose: Purpose, descriptions: Mapping[str, str]) -> str:
+    indent = max(map(len, descriptions)) + 4
+    lines = [_wrap(about, f"  {name}".ljust(indent)) for name, about in descriptions.items()]
+    return "\n".join([f"{purpose.value}:", *lines])
 
 
 def _wrap(text: str, prefix: str) -> str:

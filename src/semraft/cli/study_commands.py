@@ -14,12 +14,13 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.analysis.study_file import STUDY, read_study
-from semraft.cli.listings import All, original_first, print_groups
+from semraft.cli.listings import All, Entry, print_groups
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
 from semraft.config import RunConfig
 from semraft.config.data import DataConfig, parse_roots
 from semraft.config.purpose import purpose_of
+from semraft.config.superseded import announce_successor
 from semraft.notices import warn
 from semraft.plugins.registry import use_plugins
 from semraft.studies.study import START, Study, load_stored_study, load_study, override, started_variants
@@ -64,17 +65,36 @@ def run(arguments: Sequence[str]) -> int:
 
     found = STUDIES.get(options.study) or load_study(Path(options.study))
     folder = Path(options.out or f"studies/{found.name}")
-    stored = read_study(folder) if options.study in STUDIES and started_variants(folder) else {}
-    # A built-in study may have had other variants in the version that began it.
-    if stored.get("name") == found.name and stored["variants"] - found.variants.keys():
-        warn(f"{folder} holds an earlier version of the study {found.name}, which is continued")
-        found = load_stored_study(folder)
+    if options.study in STUDIES and started_variants(folder):
+        found = _as_begun(found, folder, options.only)
     with use_plugins(found.plugins):  # An option may name an architecture that a plugin defines.
         study = override(found, lambda config: run_config(config, overrides, f"study run {found.name}"))
+    announce_successor(f"the study {study.name}", study.superseded_by, study.variants.values())
     failed = _run(resolve_plugins(study, folder), folder, options)
     if study.next_command and not failed:
         print(f"next: {study.next_command}")
     return 1 if failed else 0
+
+
+def _as_begun(study: Study, folder: Path, only: str) -> Study:
+    """Return a built-in study as the version that began it defined it, if that version had other variants.
+
+    Resuming therefore never starts days of training for a new variant, unless `only` asks for that variant.
+    """
+    stored = read_study(folder)
+    begun = set(stored["variants"])
+    asks_for_more = only and not all(fnmatch.filter(begun, pattern) for pattern in only.split(","))
+    if stored["name"] != study.name or begun == set(study.variants) or asks_for_more:
+        return study
+    added = ", ".join(name for name in study.variants if name not in begun)
+    without = f" without {added}" if added else ""
+    warn(f"{folder} holds an earlier version of the study {study.name}, which is continued{without}")
+    return replace(
+        load_stored_study(folder),
+        optional=tuple(name for name in study.optional if name in begun),
+        next_command=study.next_command,
+        superseded_by=study.superseded_by,
+    )
 
 
 def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
@@ -169,18 +189,21 @@ def shipped(json: Json = False, all: All = False) -> None:
             "runs": (len(study.variants) - len(study.optional)) * len(study.seeds),
             "steps": max(config.optim.steps for config in study.variants.values()),
             "optional": list(study.optional),
+            "superseded_by": study.superseded_by,
         }
         for name, study in STUDIES.items()
     }
     described = {
-        name: (
+        name: Entry(
             purpose_of(study.variants[study.base], study.experiment),
             f"{study.about} ({len(study.variants) - len(study.optional)} variants x "
             f"{counted(len(study.seeds), 'seed')})",
+            study.superseded_by,
         )
         for name, study in STUDIES.items()
     }
     if json:
         print_table(rows, json)
     else:
-        print_groups(original_first(described, [study.name for study in ORIGINAL_STUDIES]), all)
+        advice = "The original study needs --data.root, and at full size --weights, such as raft-things."
+        print_groups(described, [study.name for study in ORIGINAL_STUDIES], all, advice)

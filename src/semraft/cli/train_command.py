@@ -13,7 +13,8 @@ from semraft.cli import fast_imports
 from semraft.cli.listings import ORIGINAL_RECIPES
 from semraft.cli.options import run_config
 from semraft.cli.train_help import train_help
-from semraft.config import RunConfig, load_config
+from semraft.config import RunConfig, load_config, to_json
+from semraft.config.superseded import announce_successor
 from semraft.runs.find import is_run
 from semraft.storage.quoting import shell_command
 
@@ -34,7 +35,10 @@ def train(arguments: Sequence[str]) -> None:
     if arguments[0] == "--help-all":
         print(train_help("RECIPE", RunConfig(), True))
         return
-    first, rest = arguments[0], [word for word in arguments[1:] if word != "--validate-only"]
+    words = [word for word in arguments if word not in ("--validate-only", "--print-config")]
+    if not words:
+        raise ValueError(f"{arguments[0]} needs a recipe, which `semraft recipes` lists, or --from RUN")
+    first, *rest = words
     validate_only = "--validate-only" in arguments
     if validate_only and first == "--resume":
         raise ValueError("--validate-only scores initial weights: use --from RUN instead of --resume RUN")
@@ -67,6 +71,7 @@ def train(arguments: Sequence[str]) -> None:
         raise ValueError("--extend requires --resume RUN; for a new run, set --optim.steps")
     else:
         named = first
+        successor = ""
         if first == "--from":
             source = Path(rest.pop(0))
             named = f"--from {source}"
@@ -75,12 +80,15 @@ def train(arguments: Sequence[str]) -> None:
             base = dataclasses.replace(base, output="")
         elif recipe := (RECIPES | ALTERED_RECIPES).get(first):
             base = recipe.config
+            successor = recipe.superseded_by
         else:
-            raise ValueError(f"unknown recipe {first!r}: `semraft recipes` lists all recipes")
+            raise ValueError(f"unknown recipe {first!r}: `semraft recipes --all` lists all recipes")
         if {"-h", "--help", "--help-all"} & set(rest):
             print(train_help(named, base, "--help-all" in rest))
             return
         config = run_config(base, rest, f"train {first}")
+        if is_main:
+            announce_successor(f"the recipe {first}", successor, [config])
         run, resume = Path(config.output or f"runs/{config.recipe}-seed{config.seed}"), False
     if first in ("--resume", "--from"):
         earlier = run if first == "--resume" else source.parent if source.is_file() else source
@@ -88,6 +96,9 @@ def train(arguments: Sequence[str]) -> None:
             from semraft.plugins.records import recorded_plugins, require_parts
 
             require_parts(config, recorded_plugins(earlier))
+    if "--print-config" in arguments:
+        print(to_json(config), end="")
+        return
     if profiled:
         _profile(config, as_json)
         return
@@ -153,7 +164,7 @@ examples:
   semraft train viper-v1 --data.root viper=data/viper --weights raft-things
         Fine-tune RAFT on VIPER with the semantic loss of the original study.
 
-recipes of the original study (`semraft recipes` describes all recipes):
+recipes of the original study (`semraft recipes` describes them and others):
 {recipes}
 
 options:
@@ -167,6 +178,7 @@ options:
                     the planned last step.
   --peak RATE       The highest rate of that cycle. Default: the previous peak.
   --max-minutes M   Save a checkpoint after M minutes and exit with code 75.
+  --print-config    Print the configuration as JSON, without training.
   --validate-only   Score the initial weights, without training.
   --profile         Time the parts of a step, without training. Accepts --json.
 

@@ -11,6 +11,7 @@ from typing import Any, Literal, NamedTuple
 
 from semraft.cli.spellings import RUN_OPTIONS
 from semraft.config import RunConfig, TermConfig, term_text
+from semraft.config.superseded import HEAD_SUCCESSORS
 
 USUAL = {
     "data": (
@@ -81,7 +82,9 @@ def options_of(config: Any, prefix: str = "") -> Iterator[Option]:
         about, hint = abouts[field.name], hints[field.name]
         of_item = typing.get_args(hint)[0] if typing.get_origin(hint) is tuple else hint
         if typing.get_origin(of_item) is Literal:
-            about += f" Choices: {', '.join(map(str, typing.get_args(of_item)))}."
+            hidden = HEAD_SUCCESSORS if name == "model.heads" else ()
+            choices = [str(choice) for choice in typing.get_args(of_item) if choice not in hidden]
+            about += f" Choices: {', '.join(choices)}."
         elif hint is bool:
             about += f" Disable it with --{prefix}no-{field.name.replace('_', '-')}."
         yield Option(name, _typed(value), about)

@@ -48,7 +48,7 @@ CAMVID = with_terms(
 
 ON_LABELS: Described = {
     "camvid": (
-        "add a segmentation decoder to a RAFT and train it on CamVid; the flow stays the same",
+        "train a segmentation decoder on CamVid; the flow stays the same",
         CAMVID,
     ),
     "camvid-backbone": (
@@ -56,7 +56,7 @@ ON_LABELS: Described = {
         changed(CAMVID, model={"backbone": "facebook/dinov2-small"}, optim={"steps": 400}),
     ),
     "camvid-temporal": (
-        "reduce a decoder's flicker with the temporal loss; needs a checkpoint of camvid as --weights",
+        "reduce a decoder's flicker; needs --weights of camvid",
         changed(
             with_terms(CAMVID, TEMPORAL.format(weight=20) + ",mask=none,ramp=30"),
             data={"augment": {"still_motion_px": 16.0}},
@@ -64,7 +64,7 @@ ON_LABELS: Described = {
         ),
     ),
     "files-segmentation": (
-        "add a segmentation decoder to a RAFT and train it on your labeled images; the flow stays the same",
+        "train a segmentation decoder on your labeled images, with your own classes",
         changed(CAMVID, data={"train": "files", "validation": ("files",)}),
     ),
 }
@@ -101,7 +101,7 @@ def on_viper(base: RunConfig) -> Described:
             with_heads(("segmentation", "warp-occlusion"), SEGMENTATION, temporal, OCCLUSION),
         ),
         "viper-warp-flow": (
-            "viper-baseline with label warping, masked by the occlusion of the ground-truth flow",
+            "viper-baseline with label warping, masked by the ground-truth flow",
             with_terms(base, f"{LABEL_WARP},mask=flow"),
         ),
         "viper-warp-backward": (
@@ -113,11 +113,11 @@ def on_viper(base: RunConfig) -> Described:
             with_heads(("warp-occlusion",), OCCLUSION, f"{LABEL_WARP},mask=predicted"),
         ),
         "viper-occlusion-head": (
-            "add an occlusion head to a RAFT and train it on VIPER; the flow stays the same",
+            "train an occlusion head on VIPER; the flow stays the same",
             alone,
         ),
         "occlusion-head": (
-            "add an occlusion head to a RAFT and train it on synthetic scenes; the flow stays the same",
+            "train an occlusion head on synthetic scenes; the flow stays the same",
             _on_synthetic_scenes(alone),
         ),
     }

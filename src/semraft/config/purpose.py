@@ -15,6 +15,7 @@ class Purpose(Enum):
     PRETRAINING = "Pre-train on synthetic scenes"
     EXPERIMENT = "Experiments"
     FAULT = "Experiments with injected faults"
+    SUPERSEDED = "Superseded"
 
 
 def purpose_of(config: RunConfig, experiment: bool = False) -> Purpose:
@@ -33,4 +34,4 @@ def purpose_of(config: RunConfig, experiment: bool = False) -> Purpose:
         return Purpose.OWN_DATA
     if datasets - {"world", "shapes"}:
         return Purpose.PUBLIC_DATA
-    return Purpose.PRETRAINING if "shapes" in datasets else Purpose.START
+    return Purpose.PRETRAINING if "shapes" in datasets and not config.model.has_frozen_flow else Purpose.START

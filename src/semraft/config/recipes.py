@@ -21,6 +21,7 @@ from semraft.config import (
     with_terms,
 )
 from semraft.config.raft_stages import CHAIRS, KITTI, SINTEL, THINGS
+from semraft.config.superseded import RECIPE_SUCCESSORS
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,8 +34,12 @@ class Recipe:
     """Whether `semraft recipes` lists it under "Experiments". Other recipes are grouped by their data."""
     fine_tunes: bool = False
     """Whether the recipe expects trained weights. A run from random weights then prints a warning."""
+    superseded_by: str = ""
+    """What to use instead. The recipe then names it when it is run, and is listed only with `--all`."""
 
 
+ORIGINAL_V1 = "semantic-v1:1,normalize=valid"
+"""The semantic smoothness loss with the original study's ratio to the flow loss."""
 V1 = TermConfig(name="semantic-v1", weight=0.5)
 """The semantic smoothness loss of the original study, at about half of its original strength. That study used
 the same weight, but averaged its flow loss over the two components."""
@@ -79,7 +84,7 @@ def _and_v1(name: str, about: str, config: RunConfig, suffix: str = "semantic-v1
     with_v1 = changed(config, loss={"terms": (*config.loss.terms, V1)})
     return {
         name: Recipe(about, config),
-        v1_name: Recipe(f"{name} with semantic smoothness V1 at weight 0.5", with_v1),
+        v1_name: Recipe(f"{name} with V1 at half its original strength", with_v1),
     }
 
 
@@ -211,34 +216,31 @@ def _divergence_recipes() -> dict[str, Recipe]:
 
 
 def _study_recipes() -> dict[str, Recipe]:
-    like_viper = "with the settings of viper-baseline"
     recipes: dict[str, Recipe] = {}
     for name, train, description in (
         ("viper", "viper", "VIPER, as the original study did"),
-        ("virtual-kitti", "virtual-kitti", f"Virtual KITTI without Scene02, {like_viper}"),
-        (
-            "viper+virtual-kitti",
-            "viper:0.5,virtual-kitti:0.5",
-            f"VIPER and Virtual KITTI mixed 50:50, {like_viper}",
-        ),
+        ("virtual-kitti", "virtual-kitti", "Virtual KITTI without Scene02"),
+        ("viper+virtual-kitti", "viper:0.5,virtual-kitti:0.5", "VIPER and Virtual KITTI mixed 50:50"),
     ):
         base = changed(STUDY, data={"train": train, "validation": (*name.split("+"), "kitti")})
         overfit = changed(base, data={"train_pairs": 100}, optim={"steps": 5000}, validate_every=1000)
-        what = f"fine-tune RAFT for 100,000 steps on {description}; needs --model.weights"
+        what = f"fine-tune on {description}; needs --weights"
         few = f"overfit 100 pairs of {name.replace('+', ' and ')} as a check of the setup"
-        recipes |= _and_v1(f"{name}-baseline", what, base) | _and_v1(f"{name}-overfit-100", few, overfit)
+        recipes |= _marked(_and_v1(f"{name}-baseline", what, base), experiment="+" in name)
+        recipes |= _marked(_and_v1(f"{name}-overfit-100", few, overfit), experiment=True)
     second_stage = changed(
         STUDY,
         data={"train": "virtual-kitti", "train_split": "all", "validation": ("kitti",)},
         loss={"gamma": 0.8},
         optim={"weight_decay": 1e-4},
     )
-    return recipes | _and_v1(
+    continued = _and_v1(
         "viper-then-virtual-kitti-baseline",
         "the original study's second stage: 100,000 steps on all five scenes of Virtual KITTI; needs a "
         "checkpoint of viper-baseline as --model.weights",
         second_stage,
     )
+    return recipes | _marked(continued, experiment=True)
 
 
 def _next_step_recipes() -> dict[str, Recipe]:
@@ -256,7 +258,7 @@ def _next_step_recipes() -> dict[str, Recipe]:
             "viper-baseline with 6 instead of 12 iterations in training", changed(viper, num_updates=6)
         ),
         "viper-decoder": Recipe(
-            "viper-baseline with the plain decoder; viper-segmentation learns far faster",
+            "viper-baseline with the plain decoder",
             _variant(viper, decoder, heads=("decoder",)),
         ),
         "viper-decoder-down": Recipe(
@@ -285,8 +287,8 @@ def _next_step_recipes() -> dict[str, Recipe]:
 def _head_recipes() -> dict[str, Recipe]:
     """Build the recipes with V1 at its original strength, the U-Net decoder and masks from the true flow."""
     viper = changed(STUDY, data={"train": "viper"})
-    about = "viper-baseline with semantic smoothness V1 at the original study's strength"
-    recipes = {"viper-v1": Recipe(about, with_terms(viper, "semantic-v1:1,normalize=valid"))}
+    about = "viper-baseline with the semantic loss V1 at its original strength"
+    recipes = {"viper-v1": Recipe(about, with_terms(viper, ORIGINAL_V1))}
     described = head_recipes.on_viper(viper) | head_recipes.ON_LABELS
     return recipes | {name: Recipe(*entry) for name, entry in described.items()}
 
@@ -306,7 +308,7 @@ def _files_recipes() -> dict[str, Recipe]:
         checkpoint_every=250,
     )
     terms = along_the_flow(0.4, 0.2, "where=things,mask=forward-backward,ramp=200")
-    what = "fine-tune RAFT on your own files; needs --data.root and --model.weights"
+    what = "fine-tune RAFT on your own files; needs --data.root and --weights"
     return {
         "files-base": Recipe(what, base),
         "files-semantic": Recipe(
@@ -373,12 +375,11 @@ def _unsupervised_recipes(base: RunConfig) -> dict[str, Recipe]:
     census, signed_distance = f"census:1,{visible}", f"signed-distance:2,{visible}"
     return {
         "files-frames": Recipe(
-            "fine-tune the included weights on your frames, without ground-truth flow (census loss)",
+            "fine-tune the included weights on your frames, without ground-truth flow",
             with_terms(unsupervised, census),
         ),
         "files-unsupervised": Recipe(
-            "fine-tune the included weights on your frames and labels, without ground-truth flow (census and "
-            "signed-distance losses)",
+            "files-frames with a signed-distance loss on your labels",
             with_terms(unsupervised, census, signed_distance),
         ),
     }
@@ -416,18 +417,16 @@ RECIPES = assign_recipe_names(
         ),
         "chairs": Recipe("RAFT's first stage: FlyingChairs from scratch", CHAIRS),
         "things": Recipe(
-            "RAFT's second stage: FlyingThings3D; needs the first stage's checkpoint as --model.weights",
+            "RAFT's second stage: FlyingThings3D; needs --weights of chairs",
             THINGS,
             fine_tunes=True,
         ),
         "sintel": Recipe(
-            "RAFT's third stage: Sintel, KITTI, HD1K and FlyingThings3D; needs --model.weights of things",
+            "RAFT's third stage: a mixture with Sintel; needs --weights of things",
             SINTEL,
             fine_tunes=True,
         ),
-        "kitti": Recipe(
-            "RAFT's last stage: KITTI 2015; needs --model.weights of sintel", KITTI, fine_tunes=True
-        ),
+        "kitti": Recipe("RAFT's last stage: KITTI 2015; needs --weights of sintel", KITTI, fine_tunes=True),
         **_marked(_idea_recipes() | _movers_recipes() | _few_truths_recipes(), experiment=True),
         **_marked(_divergence_recipes(), experiment=True, fine_tunes=True),
         **_marked(
@@ -440,3 +439,4 @@ RECIPES = assign_recipe_names(
         },
     }
 )
+RECIPES |= {name: replace(RECIPES[name], superseded_by=new) for name, new in RECIPE_SUCCESSORS.items()}

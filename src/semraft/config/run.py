@@ -72,8 +72,7 @@ class ModelConfig:
     `everything` that fits in the free memory."""
     heads: tuple[Head, ...] = ()
     """Additional output heads. `segmentation` is a U-Net that segments both frames, and `warp-occlusion`
-    finds occluded pixels from the flow and its warping error. The plain heads `decoder`, `decoder-down` and
-    `occlusion` read only RAFT's features or hidden state, and learn far more slowly."""
+    finds occluded pixels from the flow and its warping error."""
     conditioning: Conditioning = "none"
     """Feed the labels of both frames to the context. `truth` uses ground-truth labels, which inference then
     needs too, and `decoder` uses predicted labels. At initialization the labels have no effect."""
@@ -123,7 +122,7 @@ class LossConfig:
     """Whether the flow loss includes pixels that are occluded in frame 2. `leave-out` needs ground-truth
     occlusion. Auxiliary terms are not affected, because they have separate masks."""
     terms: tuple[TermConfig, ...] = ()
-    """Auxiliary loss terms, for example `semantic-v1:0.5 signed-distance:share=0.4,where=things,ramp=200`.
+    """Auxiliary loss terms, for example `semantic-v1:1,normalize=valid census:share=0.4,where=things`.
     They replace the terms of the recipe."""
     combine: Literal["sum", "gate", "project"] = "sum"
     """What to do with a term's gradient when it opposes the flow loss's gradient: `sum` keeps it, `gate`

@@ -120,6 +120,7 @@ STUDIES = {
         ),
         _study(
             name="demo",
+            superseded_by="viper-mini",
             about="adapt the included weights to darker and faster scenes without their ground truth, with "
             "V1, census, and census with labels",
             question="Can RAFT adapt to darker, faster scenes without ground truth, and do labels help?",
@@ -133,8 +134,8 @@ STUDIES = {
         ),
         _study(
             name="world",
-            about="fine-tune the included weights without ground truth on moving objects, with V1 and with "
-            "signed-distance and census losses; too few seeds for a verdict",
+            about="fine-tune the included weights without ground truth on moving objects, with V1 at half "
+            "strength and with signed-distance and census losses; too few seeds for a verdict",
             question="Does an auxiliary loss improve the flow of moving objects that have no ground truth?",
             metric="epe_moving",
             variants={
@@ -206,6 +207,7 @@ STUDIES = {
         ),
         _study(
             name="overfit",
+            superseded_by="viper-overfit",
             about="the original study's first check: base and V1 on up to 100 VIPER pairs, with the error on "
             "those pairs; needs --data.root and --model.weights",
             question="Does the error on the training pairs fall with both losses?",
@@ -217,6 +219,7 @@ STUDIES = {
         ),
         _study(
             name="origin",
+            superseded_by="viper",
             about="base against V1 at about half its original strength, on VIPER, Virtual KITTI and a "
             "mixture of both; about 24 GPU hours per run; needs --data.root and --model.weights",
             question="Does semantic smoothness V1 improve RAFT when fine-tuning on synthetic driving data?",
@@ -234,6 +237,7 @@ STUDIES = {
         ),
         _study(
             name="origin-next",
+            superseded_by="viper-next",
             about="like viper-next, but with the plain heads, which learn slowly, and only with masks from "
             "the network; needs --data.root and --model.weights",
             question="Which of the original study's next steps improve RAFT on VIPER?",
@@ -246,6 +250,7 @@ STUDIES = {
         ),
         _study(
             name="origin-iterations",
+            superseded_by="viper-iterations",
             about="V1 on VIPER, trained with 6, 12 and 18 iterations; needs --data.root and --model.weights",
             question="Does the number of iterations in training change the accuracy with V1?",
             variants={f"iterations-{n}": _recipe("viper-semantic-v1", num_updates=n) for n in (12, 6, 18)},
@@ -255,6 +260,7 @@ STUDIES = {
         ),
         _study(
             name="origin-sequential",
+            superseded_by="viper-then-virtual-kitti",
             about="the original study's two stages: base on VIPER, then base and V1 on Virtual KITTI; about "
             "24 GPU hours per run; needs --data.root and --model.weights",
             question="Does semantic smoothness V1 improve RAFT on Virtual KITTI after training on VIPER?",

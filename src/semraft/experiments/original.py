@@ -1,9 +1,9 @@
 """The original study on VIPER, its miniature, and its next steps (docs/how-to/run-the-original-study.md)."""
 
-from semraft.config import RunConfig, changed
-from semraft.config.recipes import RECIPES
+from semraft.config import RunConfig, changed, with_terms
+from semraft.config.recipes import ORIGINAL_V1, RECIPES
 from semraft.experiments.faults.altered_recipes import with_original_bugs
-from semraft.studies.study import Study
+from semraft.studies.study import START, Study
 
 SEEDS = (0, 42, 1234)
 """The seeds of the original study."""
@@ -12,7 +12,6 @@ _BASE = RECIPES["viper-baseline"].config
 _V1 = RECIPES["viper-v1"].config
 _BASE_AS_IT_WAS, _V1_AS_IT_WAS = with_original_bugs(_BASE)
 _OF_HEADS = ("loss", "model.heads", "optim.head_lr", "optim.head_optimizer")
-_NEEDS = "needs --data.root and --weights"
 _NEXT_STEPS = (
     "6-iterations",
     "segmentation",
@@ -61,12 +60,22 @@ def _miniature(config: RunConfig) -> RunConfig:
     )
 
 
+def _with_v1_and_control(base: RunConfig) -> dict[str, RunConfig]:
+    """Return a base, the base with V1 at its original strength, and V1's control without labels."""
+    return {
+        "base": base,
+        "v1": with_terms(base, ORIGINAL_V1),
+        "v1-no-labels": with_terms(base, f"{ORIGINAL_V1},labels=none"),
+    }
+
+
+_ON_VIPER = _with_v1_and_control(_BASE) | {"v1": _V1}  # These runs record the recipe viper-v1.
+
 VIPER = Study(
     name="viper",
-    about="base against V1 at its original strength, and optionally with the original code's bugs; about 24 "
-    f"GPU hours per run; {_NEEDS}",
-    question="Does the semantic loss V1 improve RAFT's flow after fine-tuning on VIPER?",
-    variants={"base": _BASE, "v1": _V1, "as-it-was-base": _BASE_AS_IT_WAS, "as-it-was": _V1_AS_IT_WAS},
+    about="base, V1 and V1 without labels on VIPER; a GPU day per run",
+    question="Does the semantic loss V1 improve RAFT's flow on VIPER, and do its labels help?",
+    variants={**_ON_VIPER, "as-it-was-base": _BASE_AS_IT_WAS, "as-it-was": _V1_AS_IT_WAS},
     base="base",
     seeds=SEEDS,
     may_differ=("loss", "altered"),
@@ -76,12 +85,10 @@ VIPER = Study(
 
 VIPER_MINI = Study(
     name="viper-mini",
-    about="the study of `make demo`: base, V1 and both heads on small synthetic files in VIPER's layout; "
-    "minutes on a CPU; needs --data.root",
-    question="Do the semantic loss V1 or heads for classes and occlusion improve RAFT's flow?",
+    about="the study of `make demo`: viper in miniature, with both heads; minutes on a CPU",
+    question="Do the semantic loss V1, its labels, or two added heads improve RAFT's flow?",
     variants={
-        "base": _miniature(_BASE),
-        "v1": _miniature(_V1),
+        **{name: _miniature(config) for name, config in _ON_VIPER.items()},
         "heads": _miniature(RECIPES["viper-heads"].config),
     },
     base="base",
@@ -95,8 +102,7 @@ VIPER_MINI = Study(
 
 VIPER_NEXT = Study(
     name="viper-next",
-    about="the next steps: fewer iterations, a segmentation decoder, temporal consistency, and label warping "
-    f"with three kinds of occlusion masks; {_NEEDS}",
+    about="the next steps: a decoder, temporal consistency, label warping and occlusion masks",
     question="Which of the original study's next steps improve RAFT on VIPER?",
     variants={"base": _BASE, **{name: RECIPES[f"viper-{name}"].config for name in _NEXT_STEPS}},
     base="base",
@@ -104,4 +110,60 @@ VIPER_NEXT = Study(
     may_differ=(*_OF_HEADS, "num_updates"),
 )
 
-ORIGINAL_STUDIES = (VIPER, VIPER_MINI, VIPER_NEXT)
+_OVERFIT = changed(RECIPES["viper-overfit-100"].config, data={"validate_on_train": True})
+
+VIPER_OVERFIT = Study(
+    name="viper-overfit",
+    about="check that base and V1 can overfit 100 pairs of VIPER",
+    question="Does the error on the training pairs fall with both losses?",
+    variants={"base": _OVERFIT, "v1": with_terms(_OVERFIT, ORIGINAL_V1)},
+    base="base",
+    seeds=SEEDS[:1],
+)
+
+VIPER_ITERATIONS = Study(
+    name="viper-iterations",
+    about="V1 on VIPER, trained with 6, 12 and 18 iterations",
+    question="Does the number of iterations in training change the accuracy with V1?",
+    variants={f"iterations-{count}": changed(_V1, num_updates=count) for count in (12, 6, 18)},
+    base="iterations-12",
+    seeds=SEEDS,
+    may_differ=("num_updates",),
+)
+
+
+def _on_other_data(name: str, data: str, base: RunConfig, start: Study | None = None) -> Study:
+    """Return the comparison of the study `viper` for another base. `data` describes its training data."""
+    return Study(
+        name=name,
+        about=f"base, V1 and V1 without labels on {data}",
+        question=f"Does the semantic loss V1 improve RAFT's flow on {data}, and do its labels help?",
+        variants=_with_v1_and_control(changed(base, model={"weights": START}) if start else base),
+        base="base",
+        seeds=SEEDS,
+        start=start,
+    )
+
+
+_VIRTUAL_KITTI = RECIPES["viper-then-virtual-kitti-baseline"].config
+"""The original study used these settings on Virtual KITTI, whether or not it had trained on VIPER first."""
+_MIXTURE = RECIPES["viper+virtual-kitti-baseline"].config
+_FIRST_STAGE = Study(
+    name="viper-then-virtual-kitti-start",
+    about="the first stage: base on VIPER",
+    variants={"viper-base": _BASE},
+    base="viper-base",
+    seeds=SEEDS,
+)
+
+ORIGINAL_STUDIES = (
+    VIPER_MINI,
+    VIPER_OVERFIT,
+    VIPER,
+    _on_other_data("virtual-kitti", "Virtual KITTI", _VIRTUAL_KITTI),
+    _on_other_data("viper-then-virtual-kitti", "Virtual KITTI after VIPER", _VIRTUAL_KITTI, _FIRST_STAGE),
+    _on_other_data("viper+virtual-kitti", "a mixture of VIPER and Virtual KITTI", _MIXTURE),
+    VIPER_ITERATIONS,
+    VIPER_NEXT,
+)
+"""The steps of the original study, in the order of the guide."""

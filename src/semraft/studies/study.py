@@ -71,6 +71,8 @@ class Study:
     """A remark that is shown below the answer, such as a limit of the study."""
     next_command: str = ""
     """A command that `semraft study run` suggests after the result."""
+    superseded_by: str = ""
+    """The study to use instead. This study then names it when it is run, and is listed only with `--all`."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "plugins", tuple(as_sources(self.plugins)))
@@ -210,6 +212,7 @@ def load_stored_study(folder: Path) -> Study:
         seeds=seeds,
         may_differ=tuple(settings_of(variants[stored["base"]])),
         start=load_stored_study(folder / START) if "start" in stored else None,
+        note=stored.get("note", ""),
     )
 
 

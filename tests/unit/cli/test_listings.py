@@ -1,4 +1,4 @@
-"""`semraft recipes` and `semraft study list` show every entry once, in groups, with the experiments last."""
+"""`semraft recipes` and `semraft study list` fit on a screen, and show every entry once with `--all`."""
 
 import json
 import re
@@ -20,10 +20,11 @@ from semraft.config.recipes import WORLD
                 "viper-v1": Purpose.ORIGINAL,
                 "world-base": Purpose.START,
                 "files-semantic": Purpose.OWN_DATA,
-                "viper+virtual-kitti-baseline": Purpose.PUBLIC_DATA,
+                "virtual-kitti-baseline": Purpose.PUBLIC_DATA,
                 "pretrain-3": Purpose.PRETRAINING,
-                "world-decoder": Purpose.EXPERIMENT,
+                "world-label-warp": Purpose.EXPERIMENT,
                 "fault-flow-scale": Purpose.FAULT,
+                "viper-semantic-v1": Purpose.SUPERSEDED,
             },
         ),
         (
@@ -32,17 +33,24 @@ from semraft.config.recipes import WORLD
                 "viper": Purpose.ORIGINAL,
                 "smoke": Purpose.START,
                 "files": Purpose.OWN_DATA,
-                "origin": Purpose.PUBLIC_DATA,
                 "divergence-seeds": Purpose.EXPERIMENT,
+                "origin": Purpose.SUPERSEDED,
             },
         ),
     ],
 )
-def test_listings_are_grouped_by_purpose(command, expected, capsys):
+def test_listings_are_grouped_by_purpose(command, expected, capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "100")
     assert run([*command, "--json"]) == 0
     names = list(json.loads(capsys.readouterr().out))
     assert run(command) == 0
-    assert set(names) <= set(re.split(r"[\s,]+", capsys.readouterr().out))
+    usual = capsys.readouterr().out
+    assert len(usual.splitlines()) <= 45
+    assert max(map(len, usual.splitlines())) <= 100
+    listed = re.findall(r"(?m)^  (\S+)", usual)
+    first, *_, superseded = expected
+    assert first in listed
+    assert superseded not in listed
     assert run([*command, "--all"]) == 0
     groups = {
         Purpose(block.partition(":\n")[0]): re.findall(r"(?m)^  (\S+)", block)

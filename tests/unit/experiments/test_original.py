@@ -1,5 +1,7 @@
 """The study `viper` weights V1 against the flow loss as the original study's code did."""
 
+from dataclasses import replace
+
 import pytest
 import torch
 
@@ -48,6 +50,13 @@ def test_v1_has_the_original_ratio_to_the_flow_loss(inputs):
     base, with_v1 = (objective(*inputs, VIPER.variants[name].loss).total for name in ("base", "v1"))
     expected = original_ratio(*inputs, inputs[1].labels1 == inputs[1].labels2)
     assert float(with_v1 / base - 1) == pytest.approx(expected, rel=1e-6)
+
+
+def test_the_control_is_v1_with_one_class(inputs):
+    prediction, batch = inputs
+    base, control = (objective(*inputs, VIPER.variants[name].loss).total for name in ("base", "v1-no-labels"))
+    expected = original_ratio(prediction, replace(batch, labels1=torch.ones_like(batch.labels1)), True)
+    assert float(control / base - 1) == pytest.approx(expected, rel=1e-6)
 
 
 def test_the_variant_with_the_bugs_applies_every_mask_to_every_sample(inputs):

@@ -16,12 +16,12 @@ from pathlib import Path
 import pytest
 
 from semraft.cli import main
-from semraft.config import LossConfig, OptimConfig, RunConfig
+from semraft.config import LossConfig, OptimConfig, RunConfig, with_terms
 from semraft.experiments.catalog import STUDIES
 from semraft.studies import runner
 from semraft.studies.job import Job, is_done, is_running, last_step, run_job
 from semraft.studies.preflight import StudyStopped
-from semraft.studies.study import Study, load_stored_study
+from semraft.studies.study import Study, load_stored_study, started_variants
 from tests.helpers import PATIENCE_S
 
 FAKE = (sys.executable, str(Path(__file__).with_name("fake_training.py")))
@@ -297,6 +297,23 @@ def test_an_earlier_version_of_a_built_in_study_is_continued(tmp_path, monkeypat
         "base-seed0": 6,
         "other-seed0": 6,
     }
+
+
+def test_a_variant_that_a_built_in_study_has_gained_runs_only_on_request(tmp_path, monkeypatch):
+    def started_after(variants, *options):
+        configs = {name: with_terms(STUDY.variants["base"], f"census:{len(name)}") for name in variants}
+        study = replace(STUDY, variants=configs, seeds=(0,), optional=("optional",))
+        monkeypatch.setitem(STUDIES, study.name, study)
+        command = ["study", "run", study.name, "--out", str(tmp_path), "--launcher", shlex.join(FAKE)]
+        assert main.run([*command, *options]) == 0
+        return started_variants(tmp_path)
+
+    monkeypatch.setattr(runner, "report", lambda *arguments: "")
+    earlier = ["base", "v1", "optional"]
+    assert started_after(earlier, "--only", "base") == {"base"}
+    for _ in range(2):
+        assert started_after([*earlier, "control"]) == {"base", "v1"}
+    assert started_after([*earlier, "control"], "--only", "control") == {"base", "v1", "control"}
 
 
 @pytest.mark.parametrize(("only", "said"), [("*", "--data.root kitti=FOLDER"), ("v2", "--only v2")])
