@@ -25,6 +25,7 @@ from semraft.data.datasets import (
     virtual_kitti,
 )
 from semraft.data.files import packed
+from semraft.data.stills import declare_stills
 from semraft.data.synthetic.shapes import shapes_dataset as shapes_scenes
 from semraft.data.synthetic.world import world_dataset
 from semraft.sample import FlowDataset
@@ -134,7 +135,7 @@ def open_dataset(
     elif is_built_in:
         dataset = index(root, split, *([label_table] if label_table and name in WITH_IDS else []))
     else:
-        dataset = index(root, split)
+        dataset = declare_stills(index(root, split))
     if not dataset.pairs and not may_be_empty:
         why = "its folders exist, but no file is named like a first frame or a flow"
         if dataset.problems:

@@ -118,11 +118,15 @@ class Pair:
     files: dict[str, Path]
     indexed_sizes: dict[Path, int] = dataclasses.field(default_factory=dict, compare=False, repr=False)
     """The file sizes in bytes, cached during indexing to avoid a second `stat` call per file."""
+    still: bool | None = None
+    """Whether the entry is a still image. By default, a few samples decide this for a plugin's dataset."""
 
     @property
     def is_still(self) -> bool:
-        """Whether this entry is a still image, which has a file for frame 1 and none for frame 2 or flow."""
-        return "image1" in self.files and self.files.keys().isdisjoint(("image2", "flow"))
+        """The value of `still`, or else whether the only files are frame 1, its labels and its instances."""
+        if self.still is not None:
+            return self.still
+        return self.files.keys() - {"labels1", "instances1"} == {"image1"}
 
     def sizes(self) -> dict[str, int]:
         """Return the size in bytes of the file of each role."""

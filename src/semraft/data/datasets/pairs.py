@@ -149,7 +149,8 @@ def read_frames(
         flow, valid = read_flow(pair.files["flow"], encoding, part)
     else:
         flow, valid = np.zeros((*image1.shape[:2], 2), np.float32), np.zeros(image1.shape[:2], bool)
-    image2 = image1 if pair.is_still else read_image(pair.files["image2"], part, bits)
+    has_one_frame = pair.files.keys().isdisjoint(("image2", "flow"))
+    image2 = image1 if has_one_frame else read_image(pair.files["image2"], part, bits)
     others = {role: fields[role](path, part=part) for role, path in pair.files.items() if role in fields}
     for role in CLASS_FIELDS:
         if label_table and role in pair.files:

@@ -1,0 +1,46 @@
+"""A pickle stays usable when its dataclass gains a field. `tests/releases` opens those of real releases."""
+
+import pickle
+import sys
+from dataclasses import dataclass, field, make_dataclass
+
+import pytest
+
+from semraft.compat.pickles import accept_old_pickles
+from semraft.sample import Pair
+
+LATER = [("number", int, 7), ("cache", dict, field(default_factory=dict))]
+
+
+def release(monkeypatch, added, **options):
+    """Define the class `Record` of this module as one release would."""
+    kind = make_dataclass("Record", [("name", str), *added], **options)
+    kind.__module__ = __name__
+    monkeypatch.setitem(globals(), "Record", kind)
+    accept_old_pickles(sys.modules[__name__])
+    return kind
+
+
+@pytest.mark.parametrize("frozen", [False, True])
+@pytest.mark.parametrize("slots", [False, True])
+def test_new_fields_get_their_defaults(frozen, slots, monkeypatch):
+    content = pickle.dumps(release(monkeypatch, [], frozen=frozen, slots=slots)("old"))
+    later = release(monkeypatch, LATER, frozen=frozen, slots=slots)
+    assert pickle.loads(content) == later("old", 7, {})
+
+
+def test_values_of_a_later_release_are_not_dropped(monkeypatch):
+    content = pickle.dumps(release(monkeypatch, LATER, frozen=True, slots=True)("new"))
+    release(monkeypatch, [], frozen=True, slots=True)
+    with pytest.raises(ValueError, match="later release"):
+        pickle.loads(content)
+
+
+def test_a_subclass_keeps_its_own_fields():
+    @dataclass(frozen=True)
+    class TimedPair(Pair):
+        time_s: float
+
+    pair = TimedPair.__new__(TimedPair)
+    pair.__setstate__(["a", "road", {}, {}, 2.5])
+    assert pair == TimedPair(id="a", scene="road", files={}, time_s=2.5)
