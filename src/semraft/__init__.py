@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
 install_finder()
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 _HOMES = {
     "Augment": "semraft.data.torch_data",
