@@ -31,9 +31,13 @@ if TYPE_CHECKING:
     from semraft.inference.label import label as label
     from semraft.losses.auxiliary_term import Term as Term
     from semraft.metrics import evaluate_flow as evaluate_flow
+    from semraft.models.iterative import IterativeNetwork as IterativeNetwork
     from semraft.models.raft import raft_large as raft_large
     from semraft.models.raft import raft_small as raft_small
     from semraft.models.raft import raft_tiny as raft_tiny
+    from semraft.models.refinement import Refinement as Refinement
+    from semraft.models.sea_raft import sea_raft_m as sea_raft_m
+    from semraft.models.sea_raft import sea_raft_s as sea_raft_s
     from semraft.notices import SemraftWarning as SemraftWarning
     from semraft.objects import Instances as Instances
     from semraft.ops.user_arrays import flow_to_image as flow_to_image
@@ -56,9 +60,11 @@ _HOMES = {
     "FlowDataset": "semraft.sample",
     "FlowSample": "semraft.sample",
     "Instances": "semraft.objects",
+    "IterativeNetwork": "semraft.models.iterative",
     "ObjectOptions": "semraft.config.label_models",
     "Pair": "semraft.sample",
     "Prediction": "semraft.sample",
+    "Refinement": "semraft.models.refinement",
     "Scene": "semraft.geometry.types",
     "SceneOptions": "semraft.geometry.types",
     "SemraftWarning": "semraft.notices",
@@ -84,6 +90,8 @@ _HOMES = {
     "read_flow": "semraft.data.files.formats",
     "read_image": "semraft.data.files.pictures",
     "refine_flow": "semraft.inference",
+    "sea_raft_m": "semraft.models.sea_raft",
+    "sea_raft_s": "semraft.models.sea_raft",
     "segment": "semraft.inference",
     "train": "semraft.api",
     "warp": "semraft.ops.user_arrays",

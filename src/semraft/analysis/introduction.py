@@ -12,6 +12,7 @@ from semraft.analysis.conclusion import MAX_LISTED, counted, list_words
 from semraft.analysis.metric_names import metric_label
 from semraft.analysis.runs import Run
 from semraft.analysis.variants import differences
+from semraft.config.architectures import architecture_of
 from semraft.config.data import parse_mixture
 from semraft.runs.schema import TRAIN_SUFFIX
 
@@ -73,7 +74,7 @@ def _describe_split(run: Run, split: str) -> str:
 
 
 def _describe_start(runs: Sequence[Run], shared: Mapping[str, Any]) -> str:
-    network = f"RAFT {shared.get('model.arch', '')}".rstrip()
+    network = architecture_of(str(shared.get("model.arch", "network"))).title
     weights = {run.config.get("model.weights") or "" for run in runs}
     if all(run.is_flow_frozen for run in runs):
         return f"trains only the heads of a frozen {network}"

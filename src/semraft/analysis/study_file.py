@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
+from semraft.config.architectures import architecture_of
 from semraft.storage.records import Count, DamagedFile, read_json
 from semraft.storage.versions import check_json_format
 
@@ -20,7 +21,6 @@ WITHIN_STUDY = 5
 DEFAULT_METRIC = "epe"
 
 MICRO_BATCH = "optim.micro_batch"
-WITHOUT_BATCH_NORM = ("small", "tiny")
 
 VARIANT = r"[A-Za-z0-9][\w.+-]*"
 """The pattern for the name of a study or variant, which must be a valid file name."""
@@ -71,7 +71,8 @@ def machine_fields(config: Mapping[str, Any]) -> tuple[str, ...]:
         *config.get("model.freeze", ())
     }
     is_frozen = mode == "freeze" or (mode == "auto" and freezes_by_default)
-    return (MICRO_BATCH,) if is_frozen or config.get("model.arch") in WITHOUT_BATCH_NORM else ()
+    has_batch_norm = architecture_of(str(config.get("model.arch"))).has_batch_norm
+    return (MICRO_BATCH,) if is_frozen or not has_batch_norm else ()
 
 
 def start_of(config: Mapping[str, Any]) -> tuple[Any, ...]:

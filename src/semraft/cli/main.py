@@ -92,11 +92,11 @@ def datasets(json: Json = False) -> None:
 
 def architectures(json: Json = False) -> None:
     """List the values of --model.arch."""
+    from semraft.config.architectures import ARCHITECTURES
     from semraft.models.custom import CUSTOM_ARCHITECTURES
-    from semraft.models.raft import ARCHITECTURES
 
-    every = {**ARCHITECTURES, **CUSTOM_ARCHITECTURES}
-    print_table({name: (build.__doc__ or "").split("\n")[0] for name, build in every.items()}, json)
+    built_in = {name: known.about for name, known in ARCHITECTURES.items()}
+    print_table(built_in | {name: build.__doc__ or "" for name, build in CUSTOM_ARCHITECTURES.items()}, json)
 
 
 def completion() -> None:

@@ -12,12 +12,14 @@ import torch
 from jaxtyping import UInt8
 from torch import Tensor
 
+from semraft.config.tensor_names import Layout
 from semraft.inference.api import predict
 from semraft.inference.loading import load
 from semraft.models.custom import CustomNetwork
+from semraft.models.iterative import IterativeNetwork
+from semraft.models.layouts import revert
 from semraft.models.network import FlowNetwork
-from semraft.models.raft import RAFT
-from semraft.models.weights import CHECKPOINT_VERSION, Layout, revert
+from semraft.models.weights import CHECKPOINT_VERSION
 from semraft.notices import inform, option
 from semraft.storage.atomic import write_bytes
 
@@ -30,14 +32,12 @@ def remove_heads(*models: FlowNetwork) -> None:
     """Remove the heads of these networks in place, and report which were removed.
 
     Raises:
-        ValueError: If the flow depends on a head, or a head is part of a custom network.
+        ValueError: If the flow depends on a head.
     """
     heads = dict.fromkeys(head for model in models for head in model.heads)
     for model in models:
-        if isinstance(model, RAFT):
+        if isinstance(model, IterativeNetwork | CustomNetwork):
             model.drop_heads()
-        elif model.heads:
-            raise ValueError(f"the heads of the custom network {model.arch} can be removed only in its code")
     inform(f"dropped heads: {', '.join(heads) or 'none, because the weights have no heads'}")
 
 
@@ -51,7 +51,7 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
     state, others = model.state_dict(), other.state_dict()
     if model.arch != other.arch:
         raise ValueError(
-            f"only weights of the same architecture can be mixed, but got RAFT {model.arch} and {other.arch}"
+            f"only weights of the same architecture can be mixed, but got {model.arch} and {other.arch}"
         )
     if model.conditioning != other.conditioning:
         raise ValueError(
@@ -63,6 +63,7 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
             "networks"
         )
     model = copy.deepcopy(model)
+    model.has_uncertainty = model.has_uncertainty and other.has_uncertainty
     model.untrained_heads = tuple(dict.fromkeys(model.untrained_heads + other.untrained_heads))
     model.load_state_dict(
         {
@@ -107,8 +108,9 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         "precision": model.validation_precision,
         "start": model.validation_start,
         "finish": model.validation_finish,
+        "flow_loss": model.flow_loss,
     }
-    if isinstance(model, CustomNetwork) and model.plugin:
+    if model.plugin:
         notes["plugins"] = json.dumps([model.plugin]) if out.suffix == ".safetensors" else [model.plugin]
     if untrained := list(model.untrained_heads):
         notes["untrained_heads"] = json.dumps(untrained) if out.suffix == ".safetensors" else untrained
@@ -145,15 +147,16 @@ def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:
         return state
     parts = [f"the head {head}" for head in model.heads]
     parts += [] if model.conditioning == "none" else [f"label conditioning ({model.conditioning})"]
-    parts += ["RAFT tiny"] if model.arch == "tiny" else []
-    parts += [f"the custom network {model.arch}"] if isinstance(model, CustomNetwork) else []
+    if model.plugin or isinstance(model, CustomNetwork):
+        parts.append(f"the custom network {model.arch}")
+    elif layout not in model.architecture.layouts:
+        parts.append(model.architecture.title)
     if parts:
         remedy = option("layout", "semraft")
         if len(parts) == len(model.heads):
             remedy += f" or {option('drop_heads')}"
         raise ValueError(f"the {layout} layout has no names for {' and '.join(parts)}: use {remedy}")
-    # The RAFT repository saves and loads the weights of a DataParallel wrapper, which have this prefix.
-    prefix = "module." if layout == "princeton" else ""
+    prefix = model.architecture.layouts[layout].prefix
     return {prefix + name: value for name, value in revert(state, layout, model.arch).items()}
 
 

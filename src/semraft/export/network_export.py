@@ -17,9 +17,10 @@ from semraft.export.conversion import made_pair
 from semraft.extras import install_command
 from semraft.models.encoder import STRIDE
 from semraft.models.heads import given_by
+from semraft.models.inputs import accepts_keywords
+from semraft.models.iterative import IterativeNetwork
 from semraft.models.kernel_choice import describe_error
 from semraft.models.network import FlowNetwork
-from semraft.models.raft import RAFT
 from semraft.notices import inform, option, warn
 from semraft.storage.atomic import write_bytes
 
@@ -43,7 +44,7 @@ class FlowOfFrames(nn.Module):
     With `heads`, it returns a tuple of the flow and the heads' logits, which `outputs` names.
     """
 
-    def __init__(self, model: RAFT, num_updates: int, heads: bool = False) -> None:
+    def __init__(self, model: IterativeNetwork, num_updates: int, heads: bool = False) -> None:
         super().__init__()
         self.model = copy.deepcopy(model).requires_grad_(False)
         self.model.correlation = "all-pairs"  # On-demand correlation uses kernels that can't be exported.
@@ -51,13 +52,14 @@ class FlowOfFrames(nn.Module):
             self.model.drop_heads()  # torch.export would store their weights.
         self.num_updates = num_updates
         self.heads = heads
+        self.skipping = {"with_heads": heads} if accepts_keywords(model.forward, ["with_heads"]) else {}
         self.outputs = ["flow", *(name for name in HEAD_OUTPUTS if heads and name in given_by(model.heads))]
 
     def forward(
         self, image1: UInt8[Tensor, "1 H W 3"], image2: UInt8[Tensor, "1 H W 3"]
     ) -> Tensor | tuple[Tensor, ...]:
         frames = [image.permute(0, 3, 1, 2).float() for image in (image1, image2)]
-        prediction = self.model(*frames, self.num_updates, keep="last", with_heads=self.heads)
+        prediction = self.model(*frames, self.num_updates, keep="last", **self.skipping)
         values: list[Tensor] = [getattr(prediction, name) for name in self.outputs]
         values = [value.permute(0, 2, 3, 1) if value.ndim == 4 else value for value in values]
         return tuple(values) if self.heads else values[0]
@@ -152,12 +154,13 @@ def export_network(
     return float(flow.max())
 
 
-def _require_exportable(model: FlowNetwork, size: tuple[int, int] | None) -> RAFT:
+def _require_exportable(model: FlowNetwork, size: tuple[int, int] | None) -> IterativeNetwork:
     if torch.torch_version.TorchVersion(torch.__version__) < "2.8":  # It cannot trace a dynamic frame size.
         raise ValueError(f"torch {torch.__version__} cannot export the network: upgrade torch")
-    if not isinstance(model, RAFT):
+    if not isinstance(model, IterativeNetwork):
         raise ValueError(
-            f"only RAFT can be exported, not the custom network {model.arch!r}: use torch.export"
+            f"the custom network {model.arch!r} cannot be exported: derive its class from "
+            "semraft.IterativeNetwork, or use torch.export"
         )
     if model.conditioning == "truth":
         raise ValueError(

@@ -24,7 +24,7 @@ from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
 from semraft.inference.segmentation import require_decoder, segment_frame
 from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, require_one_of, resolve_settings
 from semraft.models.custom import as_network
-from semraft.models.raft import MIN_SIZE_PX
+from semraft.models.inputs import MIN_SIZE_PX
 from semraft.notices import warn
 from semraft.objects import AnyObjects, to_instances, to_instances_per_pair
 from semraft.sample import Estimate, Image

@@ -7,11 +7,12 @@ import torch
 
 from semraft import runtime, shipped
 from semraft.config import CorrelationKind
+from semraft.config.architectures import ARCHITECTURES
 from semraft.inference.settings import require_one_of
-from semraft.models.custom import CUSTOM_ARCHITECTURES, as_network, unwrap_module
+from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork, as_network, unwrap_module
 from semraft.models.custom_weights import build_pretrained
+from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, reference_tensor
-from semraft.models.raft import RAFT
 from semraft.models.tensor_files import digest_of
 from semraft.models.weights import load_model
 from semraft.notices import option, warn
@@ -46,7 +47,7 @@ def load(
         device: A device such as "cuda:1", or "auto" for a GPU if there is one. Default: the CPU.
 
     Returns:
-        A `RAFT`, or a `CustomNetwork` whose attribute `module` is the plugin's network.
+        An `IterativeNetwork`, or a `CustomNetwork` whose attribute `module` is a plugin's module.
 
     Raises:
         ValueError: The weights do not exist, belong to an unknown network, or do not match `arch`.
@@ -67,7 +68,7 @@ def load(
         else:
             # Only `plugins` change the default, because the code of an active plugin may call `load()` too.
             model = _default_network() if plugins and source == "" and not arch else load_model(source, arch)
-    if isinstance(model, RAFT):
+    if isinstance(model, IterativeNetwork):
         model.correlation = correlation
     for head in model.untrained_heads:
         warn(
@@ -89,7 +90,7 @@ def choose_network(weights: str = "", arch: str = "", device: str = "auto") -> F
 
 def describe_network(network: FlowNetwork) -> str:
     """Name the weights, the architecture and the device of a network, in one line."""
-    kind = f"RAFT {network.arch}" if isinstance(unwrap_module(network), RAFT) else network.arch
+    kind = network.arch if network.plugin else network.architecture.title
     source = "included weights" if network.source == shipped.DEFAULT else network.source
     return f"{kind}{f' ({source})' if source else ''} on {reference_tensor(network).device}"
 
@@ -127,7 +128,12 @@ def _load_pretrained(arch: str, *, is_default: bool = False) -> FlowNetwork:
         warn(f"the plugin's network {arch!r} has random weights, so {effect}: name a file of its weights")
         if is_default:
             return load_model("")
+    source = f"from the plugin {model.plugin['name'] if model.plugin else arch}"
     # A plugin may return one of semraft's networks, which has its own settings.
-    network = as_network(model.module) if isinstance(unwrap_module(model.module), FlowNetwork) else model
-    network.source = f"from the plugin {model.plugin['name'] if model.plugin else arch}"
-    return network
+    if isinstance(model, CustomNetwork) and isinstance(unwrap_module(model.module), FlowNetwork):
+        model = as_network(model.module)
+    elif isinstance(model, IterativeNetwork) and model.own_arch in ARCHITECTURES:
+        model.arch = model.own_arch
+        model.plugin = None
+    model.source = source
+    return model

@@ -15,9 +15,11 @@ from semraft.config import Precision
 from semraft.geometry.sizes import resize
 from semraft.inference.settings import Start, TopPadding, resolve_start
 from semraft.kernels.conv2d import autocast
+from semraft.models.custom import unwrap_module
 from semraft.models.encoder import STRIDE
+from semraft.models.inputs import MIN_SIZE_PX, accepts_keywords, even_padding
+from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
-from semraft.models.raft import MIN_SIZE_PX, RAFT
 from semraft.notices import warn
 from semraft.ops.bounds import in_frame
 from semraft.ops.occlusion import occlusion_mask
@@ -39,7 +41,8 @@ def is_reentrant(network: FlowNetwork) -> bool:
 
     A custom network may keep the state of a pair in its modules, and a GPU has memory for only one pair.
     """
-    return type(network) is RAFT and reference_tensor(network).device.type == "cpu"
+    is_built_in = isinstance(network, IterativeNetwork) and type(network).__module__.startswith("semraft.")
+    return is_built_in and reference_tensor(network).device.type == "cpu"
 
 
 def network_turn(network: FlowNetwork) -> AbstractContextManager[object]:
@@ -49,9 +52,8 @@ def network_turn(network: FlowNetwork) -> AbstractContextManager[object]:
 
 def padding_of(height: int, width: int, top_padding: TopPadding = "half") -> tuple[int, int, int, int]:
     """Return the left, right, top and bottom padding of an image, as in RAFT's evaluation."""
-    rows, columns = -height % STRIDE, -width % STRIDE
-    top = rows // 2 if top_padding == "half" else 0
-    return columns // 2, columns - columns // 2, top, rows - top
+    left, right, top, bottom = even_padding(height, width)
+    return (left, right, top, bottom) if top_padding == "half" else (left, right, 0, top + bottom)
 
 
 @torch.inference_mode()
@@ -84,7 +86,7 @@ def run_model(
         model.has_default_device = False
         warn('the network runs on the CPU, although there is a GPU: pass device="auto" or "cpu" to `load`')
     height, width = image1.shape[:2]
-    left, _, top, _ = padding = padding_of(height, width, top_padding)
+    left, _, top, _ = padding = padding_of(height, width, "half" if model.pads_evenly else top_padding)
 
     def padded(values: Shaped[torch.Tensor, "*B H W"]) -> Float[torch.Tensor, "*B h w"]:
         here = values.to(parameter.device).to(parameter.dtype)
@@ -125,9 +127,14 @@ def run_model(
         padded(torch.tensor(labels)[None]).long() if is_conditioned and labels is not None else None
         for labels in (labels1, labels2)
     ]
-    skipping = {}
-    if "labels" not in outputs and model.heads:
-        skipping = {"with_decoder": False} if outputs else {"with_heads": False}
+    shortcuts: dict[str, Any] = {}
+    inner = unwrap_module(model)
+    if (
+        "labels" not in outputs
+        and model.heads
+        and accepts_keywords(inner.forward, ("with_decoder", "with_heads"))
+    ):
+        shortcuts = {"with_decoder": False} if outputs else {"with_heads": False}
     with evaluation_mode(model), autocast(parameter.device, precision):
         prediction: Prediction = model(
             *images,
@@ -136,7 +143,7 @@ def run_model(
             labels1=classes[0],
             labels2=classes[1],
             keep=keep,
-            **skipping,
+            **shortcuts,
         )
         if backward:
             prediction.backward_flow = model.backward_flow(

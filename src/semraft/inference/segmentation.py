@@ -11,8 +11,8 @@ from semraft.inference.network import network_turn, padding_of
 from semraft.inference.settings import Settings, working_size
 from semraft.kernels.conv2d import autocast
 from semraft.models.custom import unwrap_module
+from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
-from semraft.models.raft import RAFT
 from semraft.notices import option
 from semraft.ops.classes import CLASSES
 from semraft.sample import IGNORE_LABEL, Image, Labels
@@ -64,7 +64,7 @@ def is_segmented_unchanged(network: FlowNetwork, image: Image, settings: Setting
 def class_probabilities(network: FlowNetwork, image: Image, settings: Settings) -> ClassScores:
     """Run the decoder on one frame. Black bars are cropped, because they would shift its normalization."""
     model = unwrap_module(network)
-    assert isinstance(model, RAFT)
+    assert isinstance(model, IterativeNetwork)
     parameter = reference_tensor(model)
     small = shrink(image, decoder_size(model, image.shape, settings))
     rows, columns = find_picture(small, small)

@@ -9,8 +9,8 @@ from jaxtyping import Float32
 from semraft import runtime
 from semraft.config import Precision
 from semraft.geometry.sizes import reduced_size
+from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork, reference_tensor
-from semraft.models.raft import MIN_SIZE_PX
 from semraft.notices import option
 
 TopPadding = Literal["half", "none"]

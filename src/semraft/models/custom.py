@@ -1,7 +1,7 @@
 """An adapter that lets semraft train and evaluate any flow network."""
 
 import inspect
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from typing import Any, Literal, cast
 
@@ -11,15 +11,20 @@ from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 from torch.optim.swa_utils import AveragedModel
 
+from semraft.config import Head
 from semraft.models.correlation import in_full_precision
-from semraft.models.network import FlowNetwork, check_call
+from semraft.models.heads import make_head
+from semraft.models.inputs import check_call, reject_keywords
+from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import PREFIXES, plain_name, unwrap_state_dict
 from semraft.notices import option
 from semraft.sample import Prediction
 from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, locate, report_errors
 
-CUSTOM_ARCHITECTURES: dict[str, Callable[[], "CustomNetwork"]] = {}
+CUSTOM_ARCHITECTURES: dict[str, Callable[[], FlowNetwork]] = {}
 """The architectures of the active plugins (`semraft.plugins.use_plugins`), by name."""
+HEAD_PREFIX = "semraft_occlusion_head."
+"""The prefix of the added head in a state dict. The module may have an `occlusion_head` of its own."""
 
 
 class CustomNetwork(FlowNetwork):
@@ -29,7 +34,8 @@ class CustomNetwork(FlowNetwork):
     Each flow has shape (B, 2, H, W) and is in pixels. The number of flows need not equal `num_updates`.
 
     The state dict has the keys of the module without wrappers such as torch.compile, so that the weights of
-    a checkpoint load into the module without semraft.
+    a checkpoint load into the module without semraft. Only the tensors of an added occlusion head, which
+    begin with `HEAD_PREFIX`, are not the module's.
 
     Args:
         module: The network. It is available as the attribute `module`.
@@ -61,6 +67,7 @@ class CustomNetwork(FlowNetwork):
         labels1: Int64[Tensor, "B H W"] | None = None,
         labels2: Int64[Tensor, "B H W"] | None = None,
         keep: Literal["all", "last"] | int = "all",
+        **unknown: object,
     ) -> Prediction:
         """Call the module and check its output. The arguments are as for `RAFT`, and labels are ignored.
 
@@ -68,6 +75,7 @@ class CustomNetwork(FlowNetwork):
             ValueError: The images differ in shape, `num_updates` is below 1, or an initial flow is given.
             PluginError: The module raised an exception or returned something other than flows.
         """
+        reject_keywords(unknown)
         check_call(image1, image2, num_updates)
         if flow_init is not None:
             raise ValueError(
@@ -78,10 +86,39 @@ class CustomNetwork(FlowNetwork):
         with report_errors(self.location, f"network {self.arch!r}", plugin_file=self._plugin_file):
             output = self.module(*images, num_updates)
         prediction = self._to_prediction(output, image1)
+        if self.heads:
+            prediction.occlusion = self.occlusion_head(image1, image2, prediction.flow.detach())
         if keep == "all":
             return prediction
-        *earlier, last = prediction.flows
-        return replace(prediction, flows=[last] if keep == "last" else [*earlier[keep - 1 : keep], last])
+
+        def select(values: list[Tensor]) -> list[Tensor]:
+            *earlier, last = values
+            return [last] if keep == "last" else [*earlier[keep - 1 : keep], last]
+
+        mixtures = prediction.mixtures and select(prediction.mixtures)
+        return replace(prediction, flows=select(prediction.flows), mixtures=mixtures)
+
+    @property
+    def heads(self) -> tuple[Head, ...]:
+        """The names of the heads that semraft has added to the module."""
+        return ("warp-occlusion",) if hasattr(self, "occlusion_head") else ()
+
+    def add_occlusion_head(self, seed: int) -> None:
+        """Add the head `warp-occlusion` if it is missing. It reads only the frames and their flow."""
+        if not self.heads:
+            self.occlusion_head = make_head("warp-occlusion", 0, 0, seed)
+
+    def drop_heads(self) -> "CustomNetwork":
+        """Remove the head that semraft has added."""
+        if self.heads:
+            del self.occlusion_head
+        self.untrained_heads = ()
+        return self
+
+    def train_heads(self, fields: Collection[str]) -> None:
+        """Enable the gradients of the added head only if a loss reads the occlusion."""
+        if self.heads:
+            self.occlusion_head.requires_grad_("occlusion" in fields)
 
     def _to_prediction(self, output: object, image: Float[Tensor, "B 3 H W"]) -> Prediction:
         """Check the module's output and convert it to a prediction with flows of at least float32."""
@@ -111,17 +148,32 @@ class CustomNetwork(FlowNetwork):
         return PluginError(f"{self.location}: network {self.arch!r} returned {found}; expected {expected}")
 
     def state_dict(self, *arguments: Any, **options: Any) -> Any:
-        return unwrap_module(self.module).state_dict(*arguments, **options)
+        state = unwrap_module(self.module).state_dict(*arguments, **options)
+        if self.heads:
+            self.occlusion_head.state_dict(destination=state, prefix=options.get("prefix", "") + HEAD_PREFIX)
+        return state
 
     def load_state_dict(
         self, state_dict: Mapping[str, Any], strict: bool = True, assign: bool = False
     ) -> Any:
         """Load weights that were saved with any wrappers, or inside a checkpoint of other training code."""
-        own = {plain_name(name): name for name in self.state_dict()}
-        if state_dict.keys() != set(own.values()):
-            found = unwrap_state_dict(state_dict, [max(own, key=len)] if own else [])
-            state_dict = {own.get(name, name): value for name, value in found.items()}
-        return unwrap_module(self.module).load_state_dict(state_dict, strict, assign)
+        of_head = {name: value for name, value in state_dict.items() if str(name).startswith(HEAD_PREFIX)}
+        if of_head or self.heads:
+            self.add_occlusion_head(seed=0)
+            renamed = {name.removeprefix(HEAD_PREFIX): value for name, value in of_head.items()}
+            self.occlusion_head.load_state_dict(renamed, strict, assign)
+            state_dict = {name: value for name, value in state_dict.items() if name not in of_head}
+        module = unwrap_module(self.module)
+        return module.load_state_dict(with_names_of(module, state_dict), strict, assign)
+
+
+def with_names_of(module: nn.Module, state_dict: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Find a module's weights in a checkpoint, and give them the module's own names."""
+    own = {plain_name(name): name for name in module.state_dict()}
+    if state_dict.keys() == set(own.values()):
+        return state_dict
+    found = unwrap_state_dict(state_dict, [max(own, key=len)] if own else [])
+    return {own.get(name, name): value for name, value in found.items()}
 
 
 def unwrap_module(module: nn.Module) -> nn.Module:

@@ -7,13 +7,16 @@ import torch
 from torch import Tensor
 
 from semraft.config import ModelConfig
-from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork
-from semraft.models.raft import ARCHITECTURES
+from semraft.config.architectures import ARCHITECTURES
+from semraft.models.custom import CUSTOM_ARCHITECTURES, with_names_of
+from semraft.models.iterative import IterativeNetwork
+from semraft.models.layouts import add_extras, extras_of
+from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
 from semraft.storage.user_code import PluginError, PluginRecord, describe_change, describe_missing
 
 
-def build_custom(arch: str, recorded: Sequence[PluginRecord] = ()) -> CustomNetwork:
+def build_custom(arch: str, recorded: Sequence[PluginRecord] = ()) -> FlowNetwork:
     """Build the network of an active plugin, with a warning if the plugin differs from the `recorded` one."""
     if arch not in CUSTOM_ARCHITECTURES:
         known = [*ARCHITECTURES, *CUSTOM_ARCHITECTURES]
@@ -24,13 +27,16 @@ def build_custom(arch: str, recorded: Sequence[PluginRecord] = ()) -> CustomNetw
     return model
 
 
-def load_custom(arch: str, state: Mapping[str, Any], recorded: Sequence[PluginRecord] = ()) -> CustomNetwork:
+def load_custom(arch: str, state: Mapping[str, Any], recorded: Sequence[PluginRecord] = ()) -> FlowNetwork:
     """Build the network of an active plugin and load a state dict into it strictly.
 
     Raises:
         PluginError: See `build_custom`; or the state dict does not fit the network or is not finite.
     """
     model = build_custom(arch, recorded)
+    if isinstance(model, IterativeNetwork):
+        state = with_names_of(model, state)
+        add_extras(model, extras_of(state))
     try:
         model.load_state_dict(state)
     except RuntimeError as error:
@@ -42,7 +48,7 @@ def load_custom(arch: str, state: Mapping[str, Any], recorded: Sequence[PluginRe
     return model
 
 
-def build_pretrained(arch: str) -> tuple[CustomNetwork, bool]:
+def build_pretrained(arch: str) -> tuple[FlowNetwork, bool]:
     """Build the network of an active plugin, and find out whether the plugin gives it trained weights.
 
     The network is built with two seeds. It is untrained if most of its values depend on the seed.
@@ -57,13 +63,17 @@ def build_pretrained(arch: str) -> tuple[CustomNetwork, bool]:
     return model, 2 * random <= sum(first.numel() for first, _ in pairs)
 
 
-def reject_raft_options(config: ModelConfig) -> None:
-    """Raise a ValueError if the configuration of a custom network sets an option that only RAFT has."""
-    default = ModelConfig()
+def reject_iterative_options(config: ModelConfig) -> None:
+    """Raise a ValueError if the configuration of a plain module needs the module's features or encoders."""
     # `correlation` and `recompute` change no result, and are ignored.
-    for name in ("heads", "conditioning", "freeze"):
-        if getattr(config, name) != getattr(default, name):
+    unsupported: dict[str, set[str]] = {
+        "heads": {*config.heads} - {"warp-occlusion"},
+        "conditioning": {config.conditioning} - {"none"},
+        "freeze": {*config.freeze} - {"flow"},
+    }
+    for name, values in unsupported.items():
+        if values:
             raise ValueError(
-                f"{option(f'model.{name}')} applies only to RAFT, but the architecture is {config.arch!r}: "
-                "remove the option, or start from a recipe that does not set it"
+                f"{option(f'model.{name}', min(values))} needs the inner parts of network {config.arch!r}: "
+                "derive its class from semraft.IterativeNetwork, or use options and a recipe without it"
             )

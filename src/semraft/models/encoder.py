@@ -133,10 +133,10 @@ class BottleneckBlock(nn.Module):
 
 
 class Encoder(nn.Module):
-    """A stem at 1/2 resolution, stages of two blocks, and a 1x1 projection (RAFT, section 3.1, appendix A).
+    """A stem at 1/2 resolution, stages of blocks, and a 1x1 projection (RAFT, section 3.1, appendix A).
 
     `widths` gives the channels of the stem and of each stage. The last two stages halve the resolution, and
-    earlier stages keep it.
+    earlier stages keep it. `depths` gives the number of blocks in each stage, which is two by default.
     """
 
     def __init__(
@@ -145,14 +145,17 @@ class Encoder(nn.Module):
         widths: tuple[int, ...],
         out_channels: int,
         norm: Norm,
+        depths: tuple[int, ...] | None = None,
+        image_channels: int = 3,
     ) -> None:
         super().__init__()
-        self.stem = Convolution(3, widths[0], 7, stride=2)
+        self.stem = Convolution(image_channels, widths[0], 7, stride=2)
         self.stem_norm = make_norm(norm, widths[0])
         self.stages = nn.Sequential()
         for stage, (in_channels, channels) in enumerate(pairwise(widths)):
             stride = 2 if stage >= len(widths) - 3 else 1
-            blocks = block(in_channels, channels, stride, norm), block(channels, channels, 1, norm)
+            blocks = [block(in_channels, channels, stride, norm)]
+            blocks += [block(channels, channels, 1, norm) for _ in range(1, depths[stage] if depths else 2)]
             self.stages.append(nn.Sequential(*blocks))
         self.project = Convolution(widths[-1], out_channels, 1)
         for module in self.modules():
@@ -160,7 +163,7 @@ class Encoder(nn.Module):
             if isinstance(module, nn.Conv2d) and not module.weight.is_meta:
                 nn.init.kaiming_normal_(module.weight, mode="fan_out", nonlinearity="relu")
 
-    def forward(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
+    def forward(self, image: Float[Tensor, "B _ H W"]) -> Float[Tensor, "B C h w"]:
         x = conv_norm_relu(image, self.stem, self.stem_norm)
         features: Tensor = self.project(self.stages(x))
         return features

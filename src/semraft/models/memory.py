@@ -11,6 +11,7 @@ from torch.nn.modules.batchnorm import _BatchNorm
 from torch.utils.checkpoint import checkpoint
 
 from semraft.config import Recompute
+from semraft.config.architectures import architecture_of
 from semraft.kernels.conv2d import computed_in
 
 RecomputeMode = Literal["nothing", "ends", "everything"]
@@ -22,14 +23,6 @@ VOLUME_FRAC = 1 / 4
 """Fraction of the free memory for a stored correlation volume and its gradient."""
 DETERMINISTIC_FRAC = 3 / 4
 """Fraction of the total memory that is assumed to be free when deterministic algorithms are enabled."""
-KEPT_BYTES_PX: dict[RecomputeMode, dict[str, tuple[int, int]]] = {
-    "nothing": {"large": (3450, 290), "small": (1490, 95), "tiny": (450, 95)},
-    "ends": {"large": (90, 230), "small": (65, 95), "tiny": (55, 55)},
-}
-"""Bytes per pixel that a float32 training step stores for its backward pass: once, and per iteration.
-
-Correlation volumes are not included. Half precision needs about half as much.
-"""
 
 
 def free_bytes(device: torch.device) -> int | None:
@@ -61,16 +54,17 @@ def choose_recompute(
 
     On a CPU, `auto` recomputes the encoders and the upsampling, which takes 7 % more time and needs a third
     of the memory. On other devices it recomputes as little as possible while the stored activations fit
-    into KEPT_FRAC of the free memory.
+    into KEPT_FRAC of the free memory. It recomputes nothing in an architecture that is not built in.
     """
     if kind != "auto" or not torch.is_grad_enabled():
         return "nothing" if kind == "auto" else kind
+    if not (kept_bytes_px := architecture_of(arch).kept_bytes_px):
+        return "nothing"
     if images.device.type == "cpu":
         return "ends"
     free, pixels = free_bytes(images.device), images[:, 0].numel()
     of_float32 = computed_in(images).itemsize / 4
-    for again, of_arch in KEPT_BYTES_PX.items():
-        ends, refinement = of_arch[arch]
+    for again, (ends, refinement) in kept_bytes_px.items():
         if free is None or of_float32 * pixels * (ends + num_updates * refinement) <= KEPT_FRAC * free:
             return again
     return "everything"
@@ -94,7 +88,7 @@ def maybe_checkpoint(model: nn.Module, again: bool, function: Callable[..., Any]
         function,
         *arguments,
         use_reentrant=False,
-        preserve_rng_state=False,
+        preserve_rng_state=getattr(model, "plugin", None) is not None,  # Only a plugin may use dropout.
         context_fn=lambda: (nullcontext(), FrozenRunningStats(model)),
     )
 

@@ -11,14 +11,16 @@ from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
 from semraft.config import Conditioning, Head
+from semraft.config.architectures import Architecture, FlowLoss
 from semraft.sample import Prediction, required
+from semraft.storage.user_code import PluginRecord
 
 
 class FlowNetwork(nn.Module):
-    """A flow network as semraft uses it: `RAFT`, or any other module inside a `CustomNetwork`.
+    """A flow network as semraft uses it: an `IterativeNetwork`, or another module in a `CustomNetwork`.
 
     A subclass implements `forward(image1, image2, num_updates, flow_init, labels1, labels2, keep)` as
-    documented for `RAFT`. The other methods describe a network without heads.
+    documented for `IterativeNetwork`. The other methods describe a network without heads.
 
     Attributes:
         arch: Name of the architecture, as given to `--model.arch`.
@@ -33,11 +35,17 @@ class FlowNetwork(nn.Module):
         untrained_heads: The heads that a run has added but has not trained, whose output is meaningless.
         initial_settings: In a run with frozen flow, the inference settings of the initial weights. Its
             checkpoints keep them, so that they predict the same flow by default.
+        plugin: The record of the plugin that defines the architecture, if one does.
+        pads_evenly: Whether the weights expect half of the padding on each side of an image.
+        has_uncertainty: Whether a prediction has `mixtures` and an `uncertainty`.
     """
 
     source, has_default_device = "", False
     untrained_heads: tuple[Head, ...] = ()
     initial_settings: dict[str, Any] | None = None
+    plugin: PluginRecord | None = None
+    pads_evenly = False
+    has_uncertainty = False
 
     def __init__(self, arch: str) -> None:
         super().__init__()
@@ -65,6 +73,16 @@ class FlowNetwork(nn.Module):
         """
         swapped: Prediction = self.forward(image2, required(image1), num_updates, flow_init)
         return swapped.flow
+
+    @property
+    def architecture(self) -> Architecture:
+        """The record of the network's architecture."""
+        return Architecture(title=self.arch)
+
+    @property
+    def flow_loss(self) -> FlowLoss:
+        """The supervised loss that suits the network's outputs."""
+        return "laplace-mixture" if self.has_uncertainty else "l1"
 
     @property
     def heads(self) -> tuple[Head, ...]:
@@ -98,17 +116,6 @@ class FlowNetwork(nn.Module):
                 if isinstance(module, _BatchNorm):
                     module.eval()
         return self
-
-
-def check_call(image1: Tensor, image2: Tensor, num_updates: int) -> None:
-    """Raise a ValueError for arguments that no network accepts."""
-    if image1.shape != image2.shape:
-        raise ValueError(
-            f"image1 and image2 differ in shape: {tuple(image1.shape)} and {tuple(image2.shape)}; "
-            "resize or crop them to one size"
-        )
-    if num_updates < 1:
-        raise ValueError(f"num_updates is {num_updates}, but at least one iteration is needed")
 
 
 def reference_tensor(model: nn.Module) -> Tensor:

@@ -13,7 +13,7 @@ WRAPPERS = ("model", "state_dict", "model_state_dict", "model_state", "net", "ne
 PREFIXES = ("_orig_mod.", "_checkpoint_wrapped_module.", "_fsdp_wrapped_module.")
 """What torch.compile and other wrappers insert into the names of tensors, at any depth."""
 RAFT_ANCHORS = ("context_encoder.", "cnet.")
-"""In every layout of RAFT, some names begin with one of these."""
+"""In every layout of RAFT and SEA-RAFT, some names begin with one of these."""
 
 
 def unwrap_state_dict(source: Mapping[str, Any], anchors: Collection[str] = RAFT_ANCHORS) -> dict[str, Any]:
@@ -74,7 +74,7 @@ def _only(keys: list[Any]) -> Any:
     return keys[0]
 
 
-def shorten(keys: Any) -> str:
-    """List the first eight names in sorted order, and count the rest."""
+def shorten(keys: Any, count: int = 8) -> str:
+    """List the first `count` names in sorted order, and count the rest."""
     listed = sorted(map(str, keys))
-    return ", ".join(listed[:8]) + (f" and {len(listed) - 8} more" if len(listed) > 8 else "")
+    return ", ".join(listed[:count]) + (f" and {len(listed) - count} more" if len(listed) > count else "")

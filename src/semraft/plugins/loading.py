@@ -107,9 +107,9 @@ def import_plugin(source: PluginSource, what: str = "importing the plugin") -> P
 
 def registries() -> dict[str, dict[str, Any]]:
     """Return the registries of the built-in loss terms, datasets and architectures."""
+    from semraft.config.architectures import ARCHITECTURES
     from semraft.data import DATASETS
     from semraft.losses.terms import TERMS
-    from semraft.models.raft import ARCHITECTURES
 
     return {"TERMS": TERMS, "DATASETS": DATASETS, "ARCHITECTURES": ARCHITECTURES}
 

@@ -9,6 +9,10 @@ from torch import Tensor, nn
 
 from semraft.losses.auxiliary_term import Term, TermInputs, own_options
 from semraft.models.custom import CustomNetwork
+from semraft.models.heads import is_of_head
+from semraft.models.inputs import accepts_keywords
+from semraft.models.iterative import IterativeNetwork
+from semraft.models.network import FlowNetwork
 from semraft.plugins.loading import Plugin
 from semraft.sample import OPTIONAL_FIELDS, Prediction
 from semraft.storage.user_code import PluginError, PluginRecord, locate, report_errors
@@ -52,8 +56,8 @@ def checked_term(plugin: Plugin, name: str, term: object) -> Term:
     return replace(term, values=values, scalar=scalar, about=term.about or _summary(function, plugin))
 
 
-def checked_architecture(plugin: Plugin, name: str, build: object) -> Callable[[], CustomNetwork]:
-    """Return a function that builds a plugin's network inside a `CustomNetwork`."""
+def checked_architecture(plugin: Plugin, name: str, build: object) -> Callable[[], FlowNetwork]:
+    """Return a function that builds a plugin's network. A plain module gets a `CustomNetwork`."""
     entry, what = plugin.locate_entry("ARCHITECTURES", name), f"architecture {name!r}"
     if isinstance(build, nn.Module) or not callable(build):
         raise PluginError(
@@ -61,16 +65,32 @@ def checked_architecture(plugin: Plugin, name: str, build: object) -> Callable[[
             f"of {type(build).__name__}"
         )
 
-    def build_network() -> CustomNetwork:
+    def build_network() -> FlowNetwork:
         with report_errors(entry, f"building {what}"):
             module = build()
         if not isinstance(module, nn.Module):
             raise PluginError(f"{entry}: {what} returned {type(module).__name__}; expected a torch.nn.Module")
         record = PluginRecord(name=plugin.name, sha256=plugin.sha256, parts=[f"architecture {name}"])
-        return CustomNetwork(module, name, record)
+        if not isinstance(module, IterativeNetwork) or not _has_full_signature(module):
+            return CustomNetwork(module, name, record)
+        for child, part in module.named_children():
+            is_head = type(part).__module__.startswith("semraft.models.") and is_of_head(f"{child}.")
+            if not is_head and child in dir(IterativeNetwork()):
+                raise PluginError(f"{entry}: {what} has a module `{child}`, which is reserved: rename it")
+        module.own_arch = module.own_arch or module.arch
+        module.arch = name
+        module.plugin = record
+        if not hasattr(module, "module"):  # Programs read every plugin's network from this attribute.
+            vars(module)["module"] = module
+        return module
 
     build_network.__doc__ = _summary(build, plugin)
     return build_network
+
+
+def _has_full_signature(network: IterativeNetwork) -> bool:
+    """Return whether a network takes all arguments of the base class. Its own `forward` may take only three."""
+    return accepts_keywords(network.forward, ("flow_init", "labels1", "labels2", "keep", "with_flow"))
 
 
 def _summary(function: object, plugin: Plugin) -> str:

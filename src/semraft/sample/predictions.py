@@ -3,10 +3,11 @@
 import dataclasses
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import NamedTuple, NoReturn
 
+import numpy as np
 import torch
-from jaxtyping import Float
+from jaxtyping import Float, Float32
 
 from semraft.geometry.types import Scene
 from semraft.sample.classes import ClassList
@@ -45,6 +46,9 @@ class Prediction:
         backward_flow: The final flow from frame 2 to frame 1. Training adds it if a loss term needs it.
         still: The output for frame 1 paired with itself. Training adds it if a loss term needs it.
         viewed: The output for a transformed crop. Training adds it if a loss term needs it.
+        mixtures: For each flow, the two logits and two log scales that `losses.laplace_mixture` reads.
+        uncertainty: The expected absolute error of each component of the last flow, in pixels. SEA-RAFT's
+            is at least 1 px.
     """
 
     flows: list[Float[torch.Tensor, "B 2 H W"]]
@@ -56,11 +60,23 @@ class Prediction:
     backward_flow: Float[torch.Tensor, "B 2 H W"] | None = None
     still: "Prediction | None" = None
     viewed: "Viewed | None" = None
+    mixtures: list[Float[torch.Tensor, "B 4 H W"]] | None = None
+    uncertainty: Float[torch.Tensor, "B H W"] | None = None
+
+    def __getitem__(self, index: object) -> NoReturn:
+        """Explain the result to a program that expects the list or the tuple of RAFT's own code."""
+        raise TypeError(
+            "the network returns a Prediction: read model(image1, image2, num_updates=N).flow for the final "
+            "flow, or .flows for the flow of each iteration"
+        )
 
     def detached(self) -> "Prediction":
         """Return a copy that is detached from the autograd graph, without `still` and `viewed`."""
         flows = [flow.detach() for flow in self.flows]
-        return map_fields(self, torch.Tensor, torch.Tensor.detach, flows=flows, still=None, viewed=None)
+        mixtures = self.mixtures and [mixture.detach() for mixture in self.mixtures]
+        return map_fields(
+            self, torch.Tensor, torch.Tensor.detach, flows=flows, mixtures=mixtures, still=None, viewed=None
+        )
 
     @property
     def flow(self) -> Float[torch.Tensor, "B 2 H W"]:
@@ -77,6 +93,8 @@ def join_predictions(parts: Sequence[Prediction]) -> Prediction:
     for field in dataclasses.fields(first):
         if isinstance(getattr(first, field.name), torch.Tensor):
             setattr(joined, field.name, torch.cat([getattr(part, field.name) for part in parts]))
+    if first.mixtures is not None:
+        joined.mixtures = _join_flows([required(part.mixtures) for part in parts])
     if first.still is not None:
         joined.still = join_predictions([required(part.still) for part in parts])
     if first.viewed is not None:
@@ -120,3 +138,6 @@ class Estimate:
     """The result of the post-processing "rigid", whose flow is the last of `flows`."""
     classes: ClassList = ()
     """The classes that the ids in `labels1` and `labels2` refer to. Empty means the common classes."""
+    uncertainty: Float32[np.ndarray, "_ _"] | None = None
+    """The expected absolute error of each component of the network's own last flow, before any
+    post-processing, in pixels. Only a network with the loss `laplace-mixture` predicts it."""

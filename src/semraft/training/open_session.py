@@ -13,6 +13,7 @@ from tqdm import tqdm
 
 from semraft import distributed, runtime
 from semraft.config import RunConfig, load_config, to_json
+from semraft.config.architectures import architecture_of
 from semraft.config.recipes import RECIPES
 from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
@@ -22,9 +23,8 @@ from semraft.evaluation.validate import Validation
 from semraft.extras import install_command
 from semraft.losses.shares import never_acting
 from semraft.losses.terms import TERMS
-from semraft.models.custom import CustomNetwork
+from semraft.models.custom import HEAD_PREFIX, CustomNetwork
 from semraft.models.heads import given_by, is_of_head
-from semraft.models.raft import RAFT
 from semraft.notices import inform, option, warn
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.runs import directory
@@ -230,10 +230,10 @@ def _begin(
 
 def _weights_without_heads(state: TrainingState) -> dict[str, torch.Tensor]:
     """Return the weights that all variants of one seed share."""
-    is_raft = isinstance(state.model, RAFT)
-    return {
-        name: value for name, value in state.model.state_dict().items() if not (is_raft and is_of_head(name))
-    }
+    weights: dict[str, torch.Tensor] = state.model.state_dict()
+    if isinstance(state.model, CustomNetwork):
+        return {name: value for name, value in weights.items() if not name.startswith(HEAD_PREFIX)}
+    return {name: value for name, value in weights.items() if not is_of_head(name)}
 
 
 def _checked_config(
@@ -260,7 +260,7 @@ def _add_setup(
         warn(f"{' and '.join(idle)} never acts: {measured}")
     record["warnings"] += _weights_warnings(config, validation) + _freeze_warnings(config)
     record["warnings"] += head_warnings(config, state.model)
-    if isinstance(state.model, CustomNetwork):
+    if not state.model.architecture.builder:
         record["warnings"].append(
             f"network {state.model.arch!r} is not RAFT: the checks of correlation_abs_max, hidden_abs_max "
             "and inactive_context_pct are skipped"
@@ -287,7 +287,7 @@ def _weights_warnings(config: RunConfig, validation: Validation) -> list[str]:
             f"{config.recipe} is a fine-tuning recipe, but it starts from random weights: give "
             f"{option('model.weights')} with a file or a name such as raft-things"
         ]
-    if config.model.arch in ("large", "small"):
+    if architecture_of(config.model.arch).layouts:  # It has public weights.
         return [
             f"starts from random weights; to fine-tune, give {option('model.weights')} with a file or a name"
         ]

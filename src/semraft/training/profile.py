@@ -20,7 +20,6 @@ from semraft import runtime
 from semraft.config import RunConfig
 from semraft.data.loader import training_batches
 from semraft.models.kernel_choice import use_kernels
-from semraft.models.raft import RAFT
 from semraft.training import run_data
 from semraft.training.plugin_checks import try_plugin_parts
 from semraft.training.state import initial_state, resolve_config
@@ -174,8 +173,7 @@ def _range(event: FunctionEvent | None, names: set[str]) -> str:
 @contextmanager
 def heads_named(model: torch.nn.Module) -> Iterator[None]:
     """Record the forward pass of each head as a profiler range inside a `with` block."""
-    parts = (model.occlusion_head, model.decoder) if isinstance(model, RAFT) else ()
-    heads = [head for head in parts if head is not None]
+    heads = [head for name, head in model.named_children() if name in ("occlusion_head", "decoder")]
     for head in heads:
         vars(head)["forward"] = record_function("heads")(head.forward)
     try:

@@ -10,11 +10,13 @@ import torch
 from torch import nn
 
 from semraft.config import RunConfig, TermConfig
+from semraft.config.architectures import ARCHITECTURES
 from semraft.distributed import StopReason
 from semraft.experiments.faults.as_it_was import objective_as_it_was, resize_as_it_was
 from semraft.experiments.faults.fault_config import FaultConfig, fault_of
 from semraft.experiments.faults.faulty_batches import faulty_batches
-from semraft.models.raft import ARCHITECTURES, RAFT
+from semraft.models.raft import RAFT
+from semraft.models.sea_raft import SeaRAFT
 from semraft.notices import option, warn
 from semraft.sample import FlowBatch
 from semraft.training import loop
@@ -107,7 +109,7 @@ def inject(fault: FaultConfig, config: RunConfig, state: TrainingState) -> RunCo
     elif fault.kind == "batch-norm" and state.model.batch_norm_is_frozen:
         state.model.batch_norm_is_frozen = False
         state.model.train()
-    elif fault.kind == "half-overflow" and step == fault.step and isinstance(state.model, RAFT):
+    elif fault.kind == "half-overflow" and step == fault.step and isinstance(state.model, RAFT | SeaRAFT):
         # Prepend the hook, so that the monitor's hooks see the overflow.
         state.model.update_block.motion_encoder.register_forward_pre_hook(_through_half, prepend=True)
     return replace(config, loss=loss, optim=optim)

@@ -25,7 +25,9 @@ from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import term_values
 from semraft.losses.terms import TERMS
 from semraft.metrics import SPEED_EDGES_PX, SPEEDS, measure, metric_name, pool
+from semraft.models.heads import is_of_head
 from semraft.models.raft import RAFT
+from semraft.models.sea_raft import SeaRAFT
 from semraft.ops.classes import CLASSES
 from semraft.ops.fetch import copy_to_cpu
 from semraft.runtime import widen
@@ -36,16 +38,24 @@ STEPS_PER_TERM = 60
 MODULES = {
     "feature_encoder": "encoder",
     "context_encoder": "context",
+    "initial_state": "context",
     "update_block": "update",
+    "flow_head": "update",
     "mask_head": "upsampler",
-    "module": "network",  # A custom network is treated as one module.
 }
-"""Maps the first component of a parameter name to its module in the statistics. Heads are left out, because
-the losses do not share them."""
+"""Maps the first component of a parameter name to its module in the statistics."""
+OTHER_MODULE = "network"
+"""The module of all other parameters, which a plugin's network has."""
+MODULE_NAMES = tuple(dict.fromkeys([*MODULES.values(), OTHER_MODULE]))
 SMALLEST = 1e-20
 """The lower limit of a norm that is used as a divisor."""
 PLACES = ("boundary", "interior", "static", "moving")
 """The regions whose EPE is recorded in addition to the classes."""
+
+
+def module_of(parameter: str) -> str | None:
+    """Return a parameter's module in the statistics. Heads have none, because no losses share them."""
+    return None if is_of_head(parameter) else MODULES.get(parameter.split(".")[0], OTHER_MODULE)
 
 
 def has_statistics(config: RunConfig, step: int) -> bool:
@@ -79,16 +89,20 @@ class ActivationRanges:
         self.spent_s = 0.0
         self._largest: dict[str, Tensor] = {}
         self._hooks: list[RemovableHandle] = []
-        if not isinstance(model, RAFT):
+        if not isinstance(model, RAFT | SeaRAFT):
             return
         update = model.update_block
         self._channels = update.channels
         seen: dict[str, tuple[nn.Module, Callable[..., Tensor]]] = {
             "correlation_abs_max": (update.motion_encoder, lambda inputs, _: _abs_max(inputs[0])),
-            "hidden_abs_max": (update, lambda _, outputs: _abs_max(outputs[0])),
-            # A channel is inactive only if it is in all micro-batches, so the largest values are kept.
-            "context": (model.context_encoder, lambda _, encoded: encoded.detach().amax((0, 2, 3), True)),
         }
+        if isinstance(model, RAFT):  # Only RAFT bounds its hidden state and rectifies its context.
+            seen["hidden_abs_max"] = (update, lambda _, outputs: _abs_max(outputs[0]))
+            # A channel is inactive only if it is in all micro-batches, so the largest values are kept.
+            seen["context"] = (
+                model.context_encoder,
+                lambda _, encoded: encoded.detach().amax((0, 2, 3), True),
+            )
         self._hooks = [
             module.register_forward_hook(partial(self._see, name, value))
             for name, (module, value) in seen.items()
@@ -147,7 +161,7 @@ def gradient_statistics(gradients: StepGradients, names: Sequence[str]) -> dict[
         names: The names of the trainable parameters, in the order of the gradients.
     """
     assert gradients.loss_scale is not None
-    modules, device = [MODULES.get(name.split(".")[0]) for name in names], gradients.norm.device
+    modules, device = [module_of(name) for name in names], gradients.norm.device
     norms = {}
     for name, found in {"flow": gradients.flow, **gradients.terms}.items():
         shared = [part for module, part in zip(modules, found, strict=True) if module and part is not None]
@@ -158,7 +172,7 @@ def gradient_statistics(gradients: StepGradients, names: Sequence[str]) -> dict[
     for name, found in gradients.terms.items():
         share_pct = 100 * acting[name] / total
         values[f"share_pct_{name}"] = torch.where(total > SMALLEST, share_pct, 0.0)
-        for module in MODULES.values():
+        for module in MODULE_NAMES:
             pairs = [
                 (one, two)
                 for own, one, two in zip(modules, gradients.flow, found, strict=True)
@@ -243,11 +257,11 @@ def _on_each_flow(
 
 
 def shared_weights(model: nn.Module) -> dict[str, Tensor]:
-    """Return a copy of the trainable weights of the modules in MODULES."""
+    """Return a copy of the trainable weights, without the heads."""
     return {
         name: parameter.detach().clone()
         for name, parameter in model.named_parameters()
-        if parameter.requires_grad and name.split(".")[0] in MODULES
+        if parameter.requires_grad and module_of(name)
     }
 
 
@@ -255,8 +269,8 @@ def shared_weights(model: nn.Module) -> dict[str, Tensor]:
 def update_sizes(before: Mapping[str, Tensor], model: nn.Module) -> dict[str, Float[Tensor, ""]]:
     """Return the relative change of each module's weights since `before`: |change| / |weights|."""
     now, values = dict(model.named_parameters()), {}
-    for module in MODULES.values():
-        names = [name for name in before if MODULES[name.split(".")[0]] == module]
+    for module in MODULE_NAMES:
+        names = [name for name in before if module_of(name) == module]
         if names:
             device = before[names[0]].device
             moved = _norm([now[name] - before[name] for name in names], device)

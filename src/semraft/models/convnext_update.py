@@ -1,0 +1,94 @@
+"""SEA-RAFT's update block, in which ConvNeXt blocks take the place of RAFT's recurrent units."""
+
+from collections.abc import Iterable
+from typing import NamedTuple, cast
+
+import torch
+from jaxtyping import Float
+from torch import Tensor, nn
+from torch.nn import functional as F
+
+from semraft.kernels.conv2d import Convolution, Kernel, convolve, prepare, prepare_all
+from semraft.models.update import Kernels, MotionEncoder
+
+INITIAL_SCALE = 1e-6
+
+
+class BlockConstants(NamedTuple):
+    """The prepared weights of a `ConvNeXtBlock`."""
+
+    expand: Kernel
+    from_expanded: Kernel
+    from_input: Kernel
+
+
+class ConvNeXtBlock(nn.Module):
+    """A ConvNeXt block (Liu et al., CVPR 2022), followed by a projection to the hidden state.
+
+    It computes to_hidden(x + scale * contract(gelu(expand(norm(depthwise(x)))))). The last three layers are
+    linear, so `prepare` multiplies them into one matrix, which has a third of the rows of `contract`.
+    """
+
+    def __init__(self, channels: int, hidden_channels: int) -> None:
+        super().__init__()
+        self.depthwise = nn.Conv2d(channels, channels, 7, padding=3, groups=channels)
+        self.norm = nn.LayerNorm(channels, eps=1e-6)
+        self.expand = nn.Linear(channels, 4 * hidden_channels)
+        self.contract = nn.Linear(4 * hidden_channels, channels)
+        self.scale = nn.Parameter(torch.full((channels,), INITIAL_SCALE))
+        self.to_hidden = Convolution(channels, hidden_channels, 1)
+
+    def prepare(self, like: Float[Tensor, "B _ h w"]) -> BlockConstants:
+        """Prepare the weights for all iterations of a pair."""
+        with torch.autocast(like.device.type, enabled=False):
+            scaled = self.to_hidden.weight.flatten(1) * self.scale
+            weight, bias = scaled @ self.contract.weight, scaled @ self.contract.bias
+        return BlockConstants(
+            prepare(self.expand.weight[..., None, None], self.expand.bias, like),
+            prepare(weight[..., None, None], bias, like),
+            self.to_hidden.prepare(like),
+        )
+
+    def forward(self, x: Float[Tensor, "B C h w"], constants: BlockConstants) -> Float[Tensor, "B H h w"]:
+        mixed = self.norm(self.depthwise(x).permute(0, 2, 3, 1)).permute(0, 3, 1, 2)
+        expanded = F.gelu(convolve(mixed, constants.expand))
+        return convolve(x, constants.from_input) + convolve(expanded, constants.from_expanded)
+
+
+class ConvNeXtConstants(NamedTuple):
+    """The values that all iterations of a pair share."""
+
+    context: Tensor
+    kernels: Kernels
+    blocks: list[BlockConstants]
+
+
+class ConvNeXtUpdate(nn.Module):
+    """A motion encoder and two ConvNeXt blocks that read the hidden state, the context and the motion."""
+
+    def __init__(self, motion_encoder: MotionEncoder, hidden_channels: int, context_channels: int) -> None:
+        super().__init__()
+        self.channels = (hidden_channels, context_channels)
+        self.motion_encoder = motion_encoder
+        width = hidden_channels + context_channels + motion_encoder.out_channels
+        self.blocks = nn.ModuleList(ConvNeXtBlock(width, hidden_channels) for _ in range(2))
+
+    def prepare(self, context: Float[Tensor, "B C h w"]) -> ConvNeXtConstants:
+        """Compute the constants of a pair from its context features."""
+        blocks = [block.prepare(context) for block in cast(Iterable[ConvNeXtBlock], self.blocks)]
+        return ConvNeXtConstants(context, prepare_all(self.motion_encoder, context), blocks)
+
+    def forward(
+        self,
+        hidden: Float[Tensor, "B H h w"],
+        constants: ConvNeXtConstants,
+        correlation: Float[Tensor, "B D h w"],
+        flow: Float[Tensor, "B 2 h w"],
+    ) -> Float[Tensor, "B H h w"]:
+        """Return the new hidden state."""
+        motion = self.motion_encoder(correlation, flow, constants.kernels)
+        # In half precision, the encoder appends the flow's remainder, which a layer norm cannot read.
+        motion = motion[:, : self.motion_encoder.out_channels]
+        for block, of_block in zip(self.blocks, constants.blocks, strict=True):
+            hidden = block(torch.cat([hidden, constants.context, motion], dim=1), of_block)
+        return hidden

@@ -1,0 +1,79 @@
+"""Checks of the arguments with which a network is called, and the padding of its images."""
+
+import inspect
+from collections.abc import Callable, Collection
+from typing import Any
+
+import torch
+from torch import Tensor
+
+from semraft.kernels.conv2d import computed_in
+from semraft.models.encoder import STRIDE
+
+MIN_SIZE_PX = 64
+"""Minimum height and width. For smaller images, the coarsest of the four pyramid levels is empty."""
+
+
+def even_padding(height: Any, width: Any) -> tuple[Any, Any, Any, Any]:
+    """Return the left, right, top and bottom padding that centers an image in multiples of 8.
+
+    During an export, the sizes are symbols.
+    """
+    rows, columns = -height % STRIDE, -width % STRIDE
+    return columns // 2, columns - columns // 2, rows // 2, rows - rows // 2
+
+
+def check_call(image1: Tensor, image2: Tensor, num_updates: int) -> None:
+    """Raise a ValueError for arguments that no network accepts."""
+    if image1.shape != image2.shape:
+        raise ValueError(
+            f"image1 and image2 differ in shape: {tuple(image1.shape)} and {tuple(image2.shape)}; "
+            "resize or crop them to one size"
+        )
+    if num_updates < 1:
+        raise ValueError(f"num_updates is {num_updates}, but at least one iteration is needed")
+
+
+def check_inputs(image1: Tensor, image2: Tensor, num_updates: int, flow_init: Tensor | None) -> None:
+    """Raise a ValueError for arguments that no iterative network accepts."""
+    for name, image in (("image1", image1), ("image2", image2)):
+        if not isinstance(image, Tensor) or image.ndim != 4 or image.shape[1] != 3:
+            found = f"{type(image).__name__} of shape {tuple(getattr(image, 'shape', ()))}"
+            raise ValueError(f"{name}: expected a tensor (B, 3, H, W), got {found}")
+    check_call(image1, image2, num_updates)
+    height, width = image1.shape[-2:]
+    if min(height, width) < MIN_SIZE_PX:
+        raise ValueError(
+            f"images are {height} x {width} px, but the minimum is {MIN_SIZE_PX} x {MIN_SIZE_PX}: resize them"
+        )
+    cells = (image1.shape[0], 2, -(-height // STRIDE), -(-width // STRIDE))
+    if flow_init is not None and flow_init.shape != cells:
+        raise ValueError(
+            f"flow_init is {tuple(flow_init.shape)}, expected {cells} (1/8 of the image size, rounded up)"
+        )
+
+
+def reject_keywords(names: Collection[str]) -> None:
+    """Raise a TypeError that shows the right call, for keywords such as those of RAFT's own code."""
+    if names:
+        raise TypeError(
+            f"the network has no argument {' or '.join(names)}: call model(image1, image2, "
+            "num_updates=N).flow for the final flow, or read .flows for the flow of each iteration"
+        )
+
+
+def reject_half_weights(weight: Tensor) -> None:
+    """Raise a ValueError for weights in half precision, which cannot read the float32 correlation."""
+    if weight.dtype.itemsize > 2:
+        return
+    if not torch.is_autocast_enabled(weight.device.type) or computed_in(weight) != weight.dtype:
+        name = str(weight.dtype).removeprefix("torch.")
+        raise ValueError(
+            f'the network was cast to {name}: keep its weights in float32 and pass precision="{name}" to '
+            "`predict`, or call it inside torch.autocast"
+        )
+
+
+def accepts_keywords(forward: Callable[..., Any], names: Collection[str]) -> bool:
+    """Return whether a network's `forward`, which a subclass may have overridden, names these arguments."""
+    return inspect.signature(forward).parameters.keys() >= set(names)

@@ -1,0 +1,400 @@
+"""The base class of iterative flow networks, with the forward pass, the padding and the heads."""
+
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
+from typing import Any, Literal, Self
+
+import torch
+from jaxtyping import Float, Int64
+from torch import Tensor, nn
+from torch.nn import functional as F
+
+from semraft.config import DECODERS, Conditioning, CorrelationKind, Head, Recompute
+from semraft.config.architectures import Architecture, architecture_of
+from semraft.config.run import Encoder
+from semraft.kernels.conv2d import in_fast_format
+from semraft.models.backbone import Backbone
+from semraft.models.conditioning import LabelConditioning, classes_of_labels, classes_of_logits
+from semraft.models.correlation import in_full_precision
+from semraft.models.decoder import UNetDecoder
+from semraft.models.encoder import STRIDE
+from semraft.models.heads import OcclusionHead, SegmentationDecoder, heads_of, make_head
+from semraft.models.inputs import check_inputs, even_padding, reject_half_weights, reject_keywords
+from semraft.models.memory import choose_recompute, maybe_checkpoint
+from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
+from semraft.models.occlusion_head import WarpOcclusionHead
+from semraft.models.refinement import EncodedPair, Refinement, check_refinement, require_shape
+from semraft.notices import option, warn
+from semraft.ops.image_range import describe_range, normalized_range
+from semraft.ops.mixture import expected_error
+from semraft.sample import Prediction, required
+from semraft.storage.user_code import locate, report_errors
+
+
+class IterativeNetwork(FlowNetwork):
+    """The base class of networks that encode two frames at 1/8 resolution and then refine a flow.
+
+    A subclass implements `features` and `refine`. This class checks, scales and pads the images, and owns the
+    heads, so the attributes `decoder`, `occlusion_head` and `label_conditioning` are reserved.
+
+    Args:
+        arch: Name of the architecture. A plugin's network gets its name from the plugin.
+        correlation: The lookup method (see `make_lookup`).
+        recompute: The activations to recompute (see `memory.choose_recompute`). This attribute and
+            `correlation` may be changed at any time, and affect the results only by rounding.
+
+    Attributes:
+        levels: Number of levels of the correlation pyramid, which sets the smallest size of an export.
+        batches_frames: Whether both frames may be encoded as one batch, which batch norm does not allow.
+        refines_from_both_images: Whether `refine` reads the second image, and not only its features.
+        own_arch: The name that the network had before a plugin named it.
+    """
+
+    levels = 4
+    batches_frames = False
+    refines_from_both_images = True
+    own_arch = ""
+
+    def __init__(
+        self, arch: str = "", correlation: CorrelationKind = "auto", recompute: Recompute = "nothing"
+    ) -> None:
+        super().__init__(arch or type(self).__name__)
+        self.occlusion_head: OcclusionHead | WarpOcclusionHead | None = None
+        self.decoder: SegmentationDecoder | UNetDecoder | None = None
+        self.label_conditioning: LabelConditioning | None = None
+        self.correlation = correlation
+        self.recompute = recompute
+        self.validation_updates = self.architecture.validation_updates
+        self._has_checked_range = False
+
+    def features(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
+        """Compute the matching features at 1/8 resolution of padded images in -1..1."""
+        raise NotImplementedError(f"{type(self).__name__} must define features(self, image)")
+
+    def refine(self, pair: EncodedPair) -> Iterator[Refinement]:
+        """Yield the result of each iteration. A flow that precedes the first iteration may come first."""
+        raise NotImplementedError(f"{type(self).__name__} must define refine(self, pair)")
+
+    def forward(
+        self,
+        image1: Float[Tensor, "B 3 H W"],
+        image2: Float[Tensor, "B 3 H W"],
+        num_updates: int | None = None,
+        flow_init: Float[Tensor, "B 2 h w"] | None = None,
+        labels1: Int64[Tensor, "B H W"] | None = None,
+        labels2: Int64[Tensor, "B H W"] | None = None,
+        keep: Literal["all", "last"] | int = "all",
+        *,
+        with_heads: bool = True,
+        with_decoder: bool = True,
+        with_flow: bool = True,
+        features: tuple[Tensor, Tensor] | None = None,
+        **unknown: object,
+    ) -> Prediction:
+        """Predict the flow from image1 to image2 after each of `num_updates` iterations.
+
+        Args:
+            image1: RGB images with values in 0..255, at least 64 x 64 pixels.
+            image2: The second frames, with the same shape.
+            num_updates: Number of flow update iterations. Default: 12, or 4 for SEA-RAFT.
+            flow_init: Initial flow at 1/8 of the size (rounded up), in units of 8 pixels.
+            labels1: Class labels of frame 1. Only a network conditioned on ground-truth labels reads them.
+            labels2: Class labels of frame 2.
+            keep: The iterations to upsample and return: "all", or "last", which is faster. A number, counted
+                from 1, returns that iteration and the last one.
+            with_heads: If False, skip the heads that the flow does not depend on.
+            with_decoder: If False, skip only the decoder in that way.
+            with_flow: If False, only segment the frames. The only flow of the result is then zero.
+            features: The results of `encode` for both frames, if they are known.
+            **unknown: Any other keyword raises a TypeError that shows the right call.
+
+        Raises:
+            ValueError: The sizes differ or are too small, `num_updates` is below 1, or required labels are
+                missing.
+        """
+        reject_keywords(unknown)
+        num_updates = self.architecture.num_updates if num_updates is None else num_updates
+        check_inputs(image1, image2, num_updates, flow_init)
+        self._check_range(image1)
+        if not with_flow:
+            logits1 = self.segment(image1)
+            logits2 = logits1 if image2 is image1 else self.segment(image2)
+            zero = torch.zeros_like(image1[:, :2])
+            return Prediction(flows=[zero], segmentation1=logits1, segmentation2=logits2)
+        padded1, padded2 = self._prepare_images(image1), self._prepare_images(image2)
+        recompute = choose_recompute(self.recompute, self.own_arch or self.arch, padded1, num_updates)
+        encode = partial(maybe_checkpoint, self, recompute != "nothing", self._checked_features)
+        if features is not None:
+            features1, features2 = features
+        elif self.encodes_together(image1.device):
+            features1, features2 = encode(torch.cat([padded1, padded2])).chunk(2)
+        else:
+            features1, features2 = encode(padded1), encode(padded2)
+        prediction = Prediction(flows=[], features1=features1, features2=features2)
+        if self.decoder is not None and ((with_heads and with_decoder) or self.conditioning == "decoder"):
+            logits = self._decode(torch.cat([features1, features2]), torch.cat([padded1, padded2]))
+            prediction.segmentation1, prediction.segmentation2 = self._unpad(logits, image1).chunk(2)
+        pair = EncodedPair(
+            image1=padded1,
+            image2=padded2,
+            features1=features1,
+            features2=features2,
+            num_updates=num_updates,
+            flow_init=flow_init,
+            classes=self.classes(prediction, labels1, labels2),
+            keep=keep,
+            correlation=self.correlation,
+            recompute=recompute,
+        )
+        results = self._kept_refinements(pair, image1)
+        prediction.flows = [result.flow for result in results]
+        if self.has_uncertainty:
+            prediction.mixtures = [required(result.mixture) for result in results]
+            prediction.uncertainty = expected_error(prediction.mixtures[-1])
+        if with_heads and isinstance(self.occlusion_head, WarpOcclusionHead):
+            prediction.occlusion = self.occlusion_head(image1, image2, prediction.flow.detach())
+        elif with_heads:
+            prediction.occlusion = results[-1].occlusion
+        return prediction
+
+    @torch.no_grad()
+    def backward_flow(
+        self,
+        image2: Float[Tensor, "B 3 H W"],
+        prediction: Prediction,
+        num_updates: int,
+        labels1: Int64[Tensor, "B H W"] | None = None,
+        labels2: Int64[Tensor, "B H W"] | None = None,
+        flow_init: Float[Tensor, "B 2 h w"] | None = None,
+        image1: Float[Tensor, "B 3 H W"] | None = None,
+    ) -> Float[Tensor, "B 2 H W"]:
+        """Predict the final flow from image2 to image1 without gradients, given the forward `prediction`.
+
+        The result equals a forward pass with the frames swapped, but the features are reused from
+        `prediction`. Only RAFT works without `image1`.
+        """
+        if image1 is None and self.refines_from_both_images:
+            raise ValueError(f"network {self.arch!r} needs `image1` for the backward flow")
+        padded2 = self._prepare_images(image2)
+        pair = EncodedPair(
+            image1=padded2,
+            image2=self._prepare_images(required(image1)) if self.refines_from_both_images else padded2,
+            features1=required(prediction.features2).detach(),
+            features2=required(prediction.features1).detach(),
+            num_updates=num_updates,
+            flow_init=flow_init,
+            classes=self.classes(prediction, labels1, labels2)[::-1],
+            keep="last",
+            correlation=self.correlation,
+        )
+        return self._kept_refinements(pair, image2)[-1].flow
+
+    def encode(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
+        """Compute the features of RGB images in 0..255. In a video, two pairs can share them."""
+        return self._checked_features(self._prepare_images(images))
+
+    def encodes_together(self, device: torch.device) -> bool:
+        """Return whether both frames are encoded as one batch.
+
+        That keeps a GPU busy and makes an exported graph smaller. A CPU encodes one frame at a time, so that
+        the activations fit its caches.
+        """
+        return self.batches_frames and (device.type != "cpu" or torch.compiler.is_exporting())
+
+    def segment(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B K H W"]:
+        """Predict the class logits of RGB images in 0..255, without any flow.
+
+        Raises:
+            ValueError: The network has no decoder, or the images are too small.
+        """
+        if self.decoder is None:
+            raise ValueError("the network has no decoder: add one with `semraft train files-segmentation`")
+        check_inputs(images, images, 1, None)
+        padded = self._prepare_images(images)
+        return self._unpad(self._decode(self._checked_features(padded), padded), images)
+
+    def _padding(self, images: Tensor) -> tuple[Any, ...]:
+        left, right, top, bottom = even_padding(*images.shape[-2:])
+        return (left, right, top, bottom) if self.pads_evenly else (0, left + right, 0, top + bottom)
+
+    def _prepare_images(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B 3 P Q"]:
+        """Scale images to -1..1, and repeat their edges up to multiples of 8."""
+        reject_half_weights(reference_tensor(self))
+        scaled = 2 * (images / 255) - 1
+        padding = self._padding(images)
+        return in_fast_format(F.pad(scaled, padding, mode="replicate") if any(padding) else scaled)
+
+    def _unpad(self, values: Tensor, images: Tensor) -> Tensor:
+        height, width = images.shape[-2:]
+        left, _, top, _ = self._padding(images)
+        return values[..., top : top + height, left : left + width]
+
+    def _checked_features(self, padded: Tensor) -> Tensor:
+        batch, _, height, width = padded.shape
+        with self._reporting_errors(self.features):
+            features = self.features(padded)
+            require_shape("features", features, (batch, "C", height // STRIDE, width // STRIDE))
+        return in_full_precision(features)
+
+    def _kept_refinements(self, pair: EncodedPair, images: Tensor) -> list[Refinement]:
+        """Run the iterations, and return those that `pair.keep` selects at the size of `images`."""
+        results = []
+        with self._reporting_errors(self.refine):
+            for result in self.refine(pair):
+                check_refinement(result, pair, self.has_uncertainty)
+                parts: list[Any] = [
+                    None if part is None else self._unpad(in_full_precision(part), images) for part in result
+                ]
+                results.append(Refinement(*parts))
+            if not results:
+                raise ValueError("refine yielded nothing: yield a semraft.Refinement after each iteration")
+        if len(results) < pair.num_updates:  # The network has skipped the others itself.
+            return results[-1:] if pair.keep == "last" else results
+        first = pair.num_updates + 1 - len(results)
+        return [result for iteration, result in enumerate(results, first) if pair.keeps(iteration)]
+
+    def _reporting_errors(self, method: object) -> AbstractContextManager[None]:
+        if self.plugin is None:
+            return nullcontext()
+        return report_errors(locate(method), f"network {self.arch!r}", plugin_file=self.plugin["name"])
+
+    def _decode(self, features: Float[Tensor, "B C h w"], images: Float[Tensor, "B 3 P Q"]) -> Tensor:
+        inputs = (features, images) if isinstance(self.decoder, UNetDecoder) else (features,)
+        logits: Tensor = required(self.decoder)(*inputs)
+        return logits
+
+    def _check_range(self, image: Tensor) -> None:
+        """Reject images in -1..1, and warn on the first call about images in 0..1, which may be merely dark.
+
+        The check waits for the device, so on a GPU only the first call is checked.
+        """
+        is_due = image.device.type == "cpu" or (image.is_cuda and not self._has_checked_range)
+        if torch.compiler.is_compiling() or type(image) is not Tensor or not is_due:
+            return
+        found = normalized_range(image)
+        if found == "-1..1":
+            raise ValueError(describe_range("image1", found))
+        if found and not self._has_checked_range:
+            warn(describe_range("image1", found))
+        self._has_checked_range = True
+
+    @property
+    def architecture(self) -> Architecture:
+        """The record of the network's architecture."""
+        return architecture_of(self.own_arch or self.arch)
+
+    def _feature_channels(self) -> int:
+        """Return the number of channels that `features` returns."""
+        with torch.no_grad(), evaluation_mode(self):
+            return self.encode(reference_tensor(self).new_zeros(1, 3, 128, 128)).shape[1]
+
+    def _state_channels(self) -> tuple[int, int] | None:
+        """Return the widths of the hidden state and of the context, in a family that lets others use them.
+
+        Its `refine` applies the head `occlusion` to the first, and adds `label_conditioning` to both.
+        """
+        return None
+
+    def classes(
+        self,
+        prediction: Prediction,
+        labels1: Int64[Tensor, "B H W"] | None,
+        labels2: Int64[Tensor, "B H W"] | None,
+    ) -> list[Float[Tensor, "B K h w"]]:
+        """Return the class maps of both frames for the context, or an empty list without conditioning.
+
+        Raises:
+            ValueError: The network is conditioned on ground-truth labels, and none were given.
+        """
+        if self.conditioning == "none":
+            return []
+        if self.conditioning == "decoder":
+            decoded = prediction.segmentation1, prediction.segmentation2
+            return [classes_of_logits(logits) for logits in decoded if logits is not None]
+        if labels1 is None or labels2 is None:
+            raise ValueError(
+                "the network is conditioned on ground-truth labels "
+                f"({option('model.conditioning', 'truth')}) and needs them for both frames: use data with "
+                f"labels, or train with {option('model.conditioning', 'decoder')}"
+            )
+        return [classes_of_labels(labels1), classes_of_labels(labels2)]
+
+    @property
+    def heads(self) -> tuple[Head, ...]:
+        """The names of the network's heads."""
+        return heads_of(name for name, _ in self.named_parameters())
+
+    def add_heads(self, heads: Sequence[Head], seed: int, backbone: Backbone | None = None) -> Self:
+        """Add the given heads if they are missing, with initial weights determined by `seed`."""
+        hidden_channels, _ = self._state_channels() or (0, 0)
+        for head in heads:
+            if head == "occlusion" and not hidden_channels:
+                raise ValueError(
+                    f"network {self.arch!r} has no hidden state for the head occlusion: use "
+                    f"{option('model.heads', 'warp-occlusion')}"
+                )
+            if head not in self.heads:
+                widths = hidden_channels, self._feature_channels()
+                part = "decoder" if head in DECODERS else "occlusion_head"
+                setattr(self, part, make_head(head, *widths, seed, backbone))
+        return self
+
+    def drop_heads(self) -> Self:
+        """Remove the heads. Raise a ValueError if the flow depends on one of them."""
+        if self.conditioning == "decoder":
+            raise ValueError("the decoder cannot be dropped, because the flow is conditioned on its classes")
+        self.decoder = None
+        self.occlusion_head = None
+        self.untrained_heads = ()
+        return self
+
+    @property
+    def backbone(self) -> Backbone | None:
+        """The decoder's pretrained backbone, if it has one."""
+        return self.decoder.backbone if isinstance(self.decoder, UNetDecoder) else None
+
+    @property
+    def conditioning(self) -> Conditioning:
+        """The source of the classes that the context is conditioned on."""
+        return "none" if self.label_conditioning is None else self.label_conditioning.conditioning
+
+    def condition_on(self, conditioning: Conditioning) -> Self:
+        """Add class conditioning if it is missing. The new layer is zero, so the flow does not change."""
+        if conditioning not in ("none", self.conditioning):
+            if (channels := self._state_channels()) is None:
+                raise ValueError(
+                    f"network {self.arch!r} cannot read classes: omit {option('model.conditioning')}"
+                )
+            self.label_conditioning = LabelConditioning(conditioning, sum(channels))
+        return self
+
+    def freeze_encoder(self, encoder: Encoder) -> None:
+        """Disable the gradients of `feature_encoder` or `context_encoder`."""
+        name = "feature_encoder" if encoder == "features" else "context_encoder"
+        if not isinstance(part := getattr(self, name, None), nn.Module):
+            raise ValueError(
+                f"{option('model.freeze', encoder)} needs the module `{name}`, which network "
+                f"{self.arch!r} does not have: give its encoder that name, or omit the option"
+            )
+        part.requires_grad_(False)
+
+    def train_heads(self, fields: Collection[str]) -> None:
+        """Enable gradients only for the heads that fill one of these fields of a prediction.
+
+        In distributed training, the processes would otherwise wait for the gradients of a head without a
+        loss.
+        """
+        for head, gives in ((self.occlusion_head, "occlusion"), (self.decoder, "segmentation1")):
+            if head is not None:
+                head.requires_grad_(gives in fields)
+        if self.backbone is not None:
+            self.backbone.requires_grad_(False)
+
+    def optional_parameters(self) -> list[nn.Parameter]:
+        """Return the trainable parameters of the heads and of the class conditioning."""
+        if self.plugin:  # Any of its layers may be unused.
+            return super().optional_parameters()
+        added = (self.occlusion_head, self.decoder, self.label_conditioning)
+        parameters = (parameter for part in added if part is not None for parameter in part.parameters())
+        return [parameter for parameter in parameters if parameter.requires_grad]

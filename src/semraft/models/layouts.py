@@ -1,0 +1,156 @@
+"""Recognition and strict checking of state dicts, and their conversion between layouts.
+
+The public layouts differ from semraft's only in their tensor names. Heads and class conditioning exist only
+in semraft's layout and are recognized by their tensors, which must be complete.
+"""
+
+import functools
+from collections.abc import Mapping
+from pkgutil import resolve_name
+from typing import Any, NamedTuple
+
+import torch
+from torch import Tensor
+
+from semraft.config import Conditioning, Head
+from semraft.config.architectures import ARCHITECTURES
+from semraft.config.tensor_names import Layout
+from semraft.models.backbone import Backbone
+from semraft.models.conditioning import conditioning_of
+from semraft.models.heads import INTEGER_TENSORS, backbone_of, heads_of, is_of_head
+from semraft.models.iterative import IterativeNetwork
+from semraft.models.state_dicts import shorten
+from semraft.notices import option
+
+CANDIDATES: tuple[tuple[Layout, str], ...] = (
+    *(("semraft", arch) for arch in ARCHITECTURES),
+    *((layout, arch) for arch, known in ARCHITECTURES.items() for layout in known.layouts),
+)
+MAX_FOREIGN_FRAC = 0.05
+"""If the nearest architecture lacks more of a file's tensors, the file is another network and not damaged."""
+
+
+class Extras(NamedTuple):
+    """The optional components of a network: heads and class conditioning."""
+
+    heads: tuple[Head, ...] = ()
+    conditioning: Conditioning = "none"
+    backbone: str = ""
+    """The description of the decoder's backbone (see `Backbone`)."""
+
+
+PLAIN = Extras()
+
+
+def build_empty_model(arch: str, extras: Extras = PLAIN) -> IterativeNetwork:
+    """Build a built-in network with random weights and the given optional parts."""
+    return add_extras(resolve_name(ARCHITECTURES[arch].builder)(), extras)
+
+
+def add_extras(model: IterativeNetwork, extras: Extras) -> IterativeNetwork:
+    """Add optional parts to a network, ready for their weights to be loaded."""
+    backbone = Backbone(extras.backbone) if extras.backbone else None
+    return model.add_heads(extras.heads, 0, backbone).condition_on(extras.conditioning)
+
+
+def extras_of(state: Mapping[str, Any]) -> Extras:
+    """Determine the optional parts of a network from its state dict in semraft's layout."""
+    return Extras(heads_of(state), conditioning_of(state), backbone_of(state))
+
+
+def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
+    """Recognize a state dict by its names and shapes, and return its architecture and our layout."""
+    if state and not any(isinstance(value, Tensor) for value in state.values()):
+        raise ValueError(f"expected a dictionary of tensors, but its keys are {shorten(state)}")
+    state = {name: value for name, value in state.items() if isinstance(value, Tensor)}
+    found = {(name, value.shape) for name, value in state.items() if not is_of_head(name)}
+
+    def overlap(layout: Layout, arch: str) -> float:
+        expected = expected_shapes(layout, arch).items()
+        return len(found & expected) / len(found | expected)
+
+    layout, arch = max(CANDIDATES, key=lambda candidate: overlap(*candidate))
+    # A safetensors file has each tensor under only one of its names.
+    for alias, name in aliases(layout, arch).items():
+        if (value := state.get(name, state.get(alias))) is not None:
+            state = {name: value, alias: value} | state
+    foreign = {name for name, _ in found - expected_shapes(layout, arch).items()}
+    if not found or len(foreign) > MAX_FOREIGN_FRAC * len(found):
+        raise ValueError(
+            f"the weights match no known RAFT or SEA-RAFT architecture (they have "
+            f"{shorten(foreign or state, 3)}): define their network with {option('plugins')}"
+        )
+    check(state, layout, arch)
+    known = names(layout, arch, extras_of(state) if layout == "semraft" else PLAIN)
+    return arch, {ours: state[theirs] for ours, theirs in known.items()}
+
+
+def revert(state: Mapping[str, Tensor], layout: Layout, arch: str) -> dict[str, Tensor]:
+    """Convert a state dict from semraft's layout to another one. This is the inverse of `convert`."""
+    theirs = {name: state[ours] for ours, name in names(layout, arch).items()}
+    return theirs | {alias: theirs[name] for alias, name in aliases(layout, arch).items()}
+
+
+@functools.cache
+def names(layout: Layout, arch: str, extras: Extras = PLAIN) -> dict[str, str]:
+    """Map semraft's name of every tensor to its name in `layout`."""
+    if layout == "semraft":
+        return {name: name for name in our_shapes(arch, extras)}
+    renamed = {}
+    for ours in our_shapes(arch, extras):
+        theirs = ours
+        for part, replacement in ARCHITECTURES[arch].layouts[layout].renames:
+            theirs = theirs.replace(part, replacement)
+        renamed[ours] = theirs
+    return renamed
+
+
+@functools.cache
+def aliases(layout: Layout, arch: str) -> dict[str, str]:
+    """Map duplicate names to their tensor. The original code registers each shortcut's batch norm twice."""
+    if layout == "semraft" or not (second := ARCHITECTURES[arch].layouts[layout].shortcut_norm):
+        return {}
+    shortcuts = [name for name in names(layout, arch).values() if "downsample.1." in name]
+    return {name.replace("downsample.1.", second): name for name in shortcuts}
+
+
+@functools.cache
+def our_shapes(arch: str, extras: Extras = PLAIN) -> dict[str, torch.Size]:
+    with torch.device("meta"):
+        model = build_empty_model(arch, extras)
+    return {name: tensor.shape for name, tensor in model.state_dict().items()}
+
+
+@functools.cache
+def expected_shapes(layout: Layout, arch: str, extras: Extras = PLAIN) -> dict[str, torch.Size]:
+    shapes = {theirs: our_shapes(arch, extras)[ours] for ours, theirs in names(layout, arch, extras).items()}
+    return shapes | {alias: shapes[name] for alias, name in aliases(layout, arch).items()}
+
+
+def check(state: Mapping[str, Tensor], layout: Layout, arch: str) -> None:
+    """Raise a ValueError unless the state dict has exactly the layout's tensors and equal aliases."""
+    expected = expected_shapes(layout, arch, extras_of(state) if layout == "semraft" else PLAIN)
+    faults = []
+    if missing := expected.keys() - state.keys():
+        faults.append(f"missing {shorten(missing)}")
+    if unexpected := state.keys() - expected.keys():
+        faults.append(f"unexpected {shorten(unexpected)}")
+    for name in sorted(expected.keys() & state.keys()):
+        if state[name].shape != expected[name]:
+            faults.append(f"{name} is {tuple(state[name].shape)}, expected {tuple(expected[name])}")
+        elif not _is_plain(name, state[name]):
+            faults.append(f"{name} is {state[name].dtype}, {state[name].layout}, {state[name].device}")
+    for alias, name in aliases(layout, arch).items():
+        if not faults and not torch.equal(state[alias], state[name]):
+            faults.append(f"{alias} and {name} refer to the same tensor but have different values")
+    if faults:
+        raise ValueError(
+            f"weights of {ARCHITECTURES[arch].title} in the {layout} layout: " + "; ".join(faults)
+        )
+
+
+def _is_plain(name: str, tensor: Tensor) -> bool:
+    """Check that a tensor holds dense real values: integers for counts and indices, and floats otherwise."""
+    is_count = name.endswith(("num_batches_tracked", "position_index", *INTEGER_TENSORS))
+    has_values = tensor.layout == torch.strided and tensor.device.type != "meta" and not tensor.is_quantized
+    return has_values and not tensor.is_complex() and tensor.is_floating_point() != is_count
