@@ -105,6 +105,11 @@ class Term:
     has_fixed_mask: bool = False
     """Whether the pixels that the term counts never depend on the network's output, except through the
     options `mask` and `labels`. Micro-batches then need no additional forward pass to count them."""
+    supervises: bool | None = None
+    """Whether the term gives its heads a target, which a constant output cannot meet. By default it does,
+    unless it reads the classes of both frames and no labels, as a consistency loss does."""
+    skips_unlabeled_frame2: bool = False
+    """Whether the term reads `segmentation2` only if the batch has `labels2`, which can save a pass."""
 
     @property
     def options(self) -> tuple[str, ...]:
@@ -145,18 +150,44 @@ class Term:
 
     def trains_only_features(self, config: TermConfig) -> bool:
         """Return whether the term's gradient reaches only the feature encoder and the decoder behind it."""
-        is_of_decoder = self.heads == DECODED and self.acts_on == "heads"
+        is_of_decoder = _are_decoded(self.heads) and self.acts_on == "heads"
         spares_flow = config.options.get("gradient") == "segmentation" or not self.reads_flow(config)
         return self.acts_on == "features" or is_of_decoder or spares_flow
 
     def reads_flow(self, config: TermConfig) -> bool:
         """Return whether the term needs more of the network than its decoder."""
         ignores_flow = self.acts_on == "heads" or config.options.get("along") == "truth"
-        return not (ignores_flow and self.needed_heads(config) == DECODED)
+        return not (ignores_flow and _are_decoded(self.needed_heads(config)))
 
     def taught_heads(self, config: TermConfig) -> tuple[str, ...]:
         """Return the prediction fields whose heads receive gradients from the term with these options."""
         return () if config.options.get("gradient") == "flow" else self.heads
+
+    @property
+    def is_supervision(self) -> bool:
+        """The value of `supervises`, with its default resolved."""
+        if self.supervises is not None:
+            return self.supervises
+        return not set(DECODED) <= set(self.heads) or any("labels" in name for name in self.needs)
+
+    @property
+    def is_temporal(self) -> bool:
+        """Whether the term only compares the decoded classes of the two frames."""
+        return set(DECODED) <= set(self.heads) and not self.is_supervision
+
+    def learns_from_labels(self, config: TermConfig) -> bool:
+        """Return whether the term trains only the decoder, with the dataset's labels as its target."""
+        has_labels = any("labels" in name for name in self.needed_fields(config))
+        return has_labels and self.is_supervision and _are_decoded(self.heads)
+
+    def reads_unlabeled_frame2(self, config: TermConfig) -> bool:
+        """Return whether the term reads the decoded classes of frame 2 even if that frame has no labels."""
+        return "segmentation2" in self.needed_heads(config) and not self.skips_unlabeled_frame2
+
+
+def _are_decoded(outputs: tuple[str, ...]) -> bool:
+    """Return whether there are outputs, and the decoder fills all of them."""
+    return bool(outputs) and set(outputs) <= set(DECODED)
 
 
 COMMON_OPTIONS = frozenset(

@@ -23,12 +23,12 @@ MIN_TEMPORAL_RAMP = 300
 def supervised_heads(config: RunConfig, weights: Mapping[str, float] | None = None) -> set[Head]:
     """Return the heads that a loss term supervises, during the run or with the weights of one step.
 
-    Temporal consistency does not count, because a constant output satisfies it.
+    A consistency loss does not count, because a constant output satisfies it.
     """
     fields: set[str] = set()
     for chosen in config.loss.terms:
         weight = chosen.weight if weights is None else weights[chosen.name]
-        if weight != 0 and chosen.name != "temporal-consistency":
+        if weight != 0 and TERMS[chosen.name].is_supervision:
             fields.update(TERMS[chosen.name].taught_heads(chosen))
     return {head for head in config.model.heads if given_by([head]) & fields}
 
@@ -41,7 +41,8 @@ def needs_flow(config: RunConfig) -> bool:
 
 def needs_frame2(config: RunConfig, batch: FlowBatch) -> bool:
     """Return whether a step without flow must segment the second frames too."""
-    return batch.labels2 is not None or any(chosen.name != "segmentation" for chosen in config.loss.terms)
+    is_read = any(TERMS[chosen.name].reads_unlabeled_frame2(chosen) for chosen in config.loss.terms)
+    return is_read or batch.labels2 is not None
 
 
 def adapt_to_heads(config: RunConfig, datasets: list[FlowDataset]) -> list[FlowDataset]:
@@ -51,7 +52,9 @@ def adapt_to_heads(config: RunConfig, datasets: list[FlowDataset]) -> list[FlowD
         return datasets  # `check_terms` reports it.
     if supervised_heads(config).isdisjoint(DECODERS):
         datasets = [without_stills(dataset) for dataset in datasets]
-    elif config.model.has_frozen_flow and all(chosen.name == "segmentation" for chosen in terms):
+    elif config.model.has_frozen_flow and all(
+        TERMS[chosen.name].learns_from_labels(chosen) for chosen in terms
+    ):
         datasets = [labeled_only(dataset) for dataset in datasets]
     if any("occluded_by_flow" in TERMS[chosen.name].needed_fields(chosen) for chosen in terms):
         datasets = [with_derived_occlusion(dataset) for dataset in datasets]
@@ -82,10 +85,10 @@ def check_head_training(config: RunConfig, datasets: Sequence[FlowDataset]) -> N
             f"with {frozen} there is no flow loss to compare a term with: give each term a fixed weight, "
             f"and remove {option('loss.combine')} and {option('loss.share_cap')}"
         )
-    is_temporal = any(chosen.name == "temporal-consistency" for chosen in config.loss.terms)
-    if is_temporal and has_only_stills and not is_moved:
+    temporal = [chosen.name for chosen in config.loss.terms if TERMS[chosen.name].is_temporal]
+    if temporal and has_only_stills and not is_moved:
         raise ValueError(
-            f"loss term 'temporal-consistency' needs motion, but {stills[0]} has still images: pass "
+            f"loss term {temporal[0]!r} needs motion, but {stills[0]} has still images: pass "
             f"{option('data.augment.still_motion_px', 16)}, as the recipe camvid-temporal does"
         )
 
@@ -99,7 +102,7 @@ def head_warnings(config: RunConfig, model: FlowNetwork) -> list[str]:
         for head in model.untrained_heads
         if head not in supervised
     ]
-    ramps = [chosen.ramp for chosen in config.loss.terms if chosen.name == "temporal-consistency"]
+    ramps = [chosen.ramp for chosen in config.loss.terms if TERMS[chosen.name].is_temporal]
     is_new = "segmentation" in supervised.intersection(model.untrained_heads)
     if is_new and any(ramp < MIN_TEMPORAL_RAMP for ramp in ramps):
         warnings.append(
