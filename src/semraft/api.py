@@ -21,7 +21,7 @@ from semraft.config import (
     load_config,
     parse_term,
 )
-from semraft.config.data import IdTable, Split
+from semraft.config.data import IdTable, ScoredClasses, Split
 from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import RECIPES
 from semraft.config.superseded import announce_successor
@@ -241,6 +241,7 @@ def evaluate(
     kernels: KernelChoice = "auto",
     json: PathName = "",
     per_sample: PathName = "",
+    classes: ScoredClasses = "auto",
 ) -> Any:
     """Score networks, classical methods or flow files on a dataset, as `semraft evaluate` does.
 
@@ -279,6 +280,8 @@ def evaluate(
         kernels: "plain" computes the correlation with PyTorch's operations.
         json: Write all metrics to this file.
         per_sample: Write one row per pair to this CSV file.
+        classes: The classes on which a decoder is scored. "auto" matches its classes with those of the
+            dataset, and "common" converts both to the twelve common classes.
 
     Returns:
         An `Evaluation`, whose `metrics` holds the pooled scores, such as "epe" in pixels and "fl" in percent,

@@ -89,6 +89,7 @@ METRICS: dict[str, Metric] = {
 }
 """The definition of each metric by its name without a stratum, in the order of the printed tables."""
 
+IOU_PREFIX = "iou_pct_"
 MIOU = "miou_pct"
 CONSISTENCY = "temporal_consistency_pct"
 COVERED_F1 = "covered_f1_pct"
@@ -307,14 +308,14 @@ def label_overlap(predicted: Labels, labels: Labels, class_names: Sequence[str])
     both = table.diagonal()
     either = table.sum(axis=0)[:size] + table.sum(axis=1) - both
     return {
-        metric_name("iou_pct", name): (float(below), 100 * float(above))
+        f"{IOU_PREFIX}{name}": (float(below), 100 * float(above))
         for name, below, above in zip(class_names, either, both, strict=True)
     }
 
 
 def mean_over_classes(scores: Mapping[str, float]) -> dict[str, float]:
     """Average the `iou_pct_CLASS` scores to `miou_pct`. The result is empty if there are no such scores."""
-    classes = [value for name, value in scores.items() if name.startswith("iou_pct_")]
+    classes = [value for name, value in scores.items() if name.startswith(IOU_PREFIX)]
     return {"miou_pct": fsum(classes) / len(classes)} if classes else {}
 
 

@@ -22,7 +22,7 @@ from semraft.cli.options import (
     print_table,
     require_writable,
 )
-from semraft.config.data import Split
+from semraft.config.data import ScoredClasses, Split
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 
 
@@ -56,6 +56,7 @@ def evaluate(
     mask_model: MaskModel = MASK_MODEL,
     reading: ObjectFlags = ObjectReading(),
     kernels: Kernels = "auto",
+    classes: ScoredClasses = "auto",
 ) -> None:
     """Score checkpoints, classical methods or existing flow files on a dataset.
 
@@ -82,6 +83,8 @@ def evaluate(
         objects: The objects that may move: `dataset` for the dataset's labels, masks or detections as for
             `semraft predict`, `detect` to label the frames with a pretrained model, or `decoder` for the
             network's own classes. Implies --finish rigid. By default no labels are used.
+        classes: The classes on which a decoder is scored. `auto` matches its classes with those of the
+            dataset, and `common` converts both to the twelve common classes.
     """
     with fast_imports():
         from semraft import runtime

@@ -31,6 +31,9 @@ FlowEncoding = Literal["kitti", "virtual-kitti", "dsec", "carla", "shift", "rela
 Split = Literal["train", "val", "test"]
 """The splits of a dataset. Only CamVid has a `test` split with ground truth."""
 
+ScoredClasses = Literal["auto", "common"]
+"""The classes on which a decoder is scored: those that it shares with the dataset, or the common classes."""
+
 SAME_FOLDER = {
     "kitti-raw": "kitti-raw-moving",
     "kitti-raw-moving": "kitti-raw",
@@ -225,6 +228,10 @@ class DataConfig:
     """Settings of the dataset `world`."""
     shapes: ShapesConfig = field(default_factory=ShapesConfig)
     """Settings of the dataset `shapes`."""
+    classes: Literal["auto", "common", "native"] = "auto"
+    """The classes that a decoder learns: the twelve `common` classes, or the `native` ones of the training
+    data, such as the 19 of Cityscapes or the names in classes.csv. `auto` is native if a class has no common
+    class, or if the initial decoder already has the native classes."""
 
     @property
     def training_sets(self) -> list[str]:

@@ -27,7 +27,7 @@ from semraft.data import shared_memory
 from semraft.data.augment import Resize, augment, draw_window, hide_outside, resize
 from semraft.data.block import Block, block_bytes, block_of, is_pinned_for
 from semraft.data.derived_occlusion import read_with_occlusion
-from semraft.data.labels.native_classes import to_target_classes
+from semraft.data.labels.native_classes import convert_labels
 from semraft.data.mixture import REPLACEMENT, block_shares, sample_address
 from semraft.data.still_motion import move_still
 from semraft.notices import option
@@ -140,7 +140,9 @@ def _augmented(
         sample = hide_outside(move_still(sample, changes.still_motion_px, generator))
     if dataset.hide is not None:
         sample = dataset.hide(sample)
-    return to_target_classes(sample, dataset) if dataset.target_classes else sample
+    if dataset.target_classes:
+        sample = convert_labels(sample, dataset.classes, dataset.target_classes)
+    return sample
 
 
 def training_batches(

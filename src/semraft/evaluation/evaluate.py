@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, Literal, NamedTuple, TypeVar
 
@@ -16,6 +17,7 @@ import numpy as np
 import torch
 from tqdm import tqdm
 
+from semraft.data.checks.ignored_pixels import ignored_warning
 from semraft.evaluation.head_scores import CLASS_NAMES, HeadScores, score_heads, with_mean_iou
 from semraft.evaluation.photometric import photometric_error
 from semraft.metrics import (
@@ -36,6 +38,7 @@ from semraft.ops.occlusion import forward_backward, out_of_frame
 from semraft.ops.warp import warp
 from semraft.runtime import own_cores
 from semraft.sample import (
+    ClassList,
     DamagedFile,
     Estimate,
     Flow,
@@ -108,6 +111,12 @@ class Evaluation:
     substitutes: tuple[str, ...] = ()
     """What replaced missing ground truth in the scores of the heads: `covered_from_flow` for occlusion masks
     that were derived from the flow, and `consistency_along_prediction` for the predicted flow."""
+    class_names: tuple[str, ...] = ()
+    """The classes on which a decoder was scored. The metric `iou_pct_NAME` is the IoU of each."""
+    class_notes: tuple[str, ...] = ()
+    """How the decoder's classes were matched with those of the dataset, if they differ."""
+    mostly_ignored: str = ""
+    """A warning if the IoU leaves out most pixels because their labels are ignored, or else empty."""
 
     def to_json(self) -> dict[str, Any]:
         """Convert everything except the rows to JSON values. NaN and Inf become null; see `non_finite`."""
@@ -126,6 +135,9 @@ class Evaluation:
             "max_side": self.max_side,
             "stills": self.stills,
             "substitutes": list(self.substitutes),
+            "class_names": list(self.class_names),
+            "class_notes": list(self.class_notes),
+            "mostly_ignored": self.mostly_ignored,
         }
 
 
@@ -203,7 +215,8 @@ def score_pairs(
                 yield sample, found if isinstance(found, Estimate) else Estimate(flows=found)
                 bar.update()
 
-        return Scores(list(_in_background(_score, predictions(), ahead=scorers())), skipped)
+        score = partial(_score, classes=dataset.classes)
+        return Scores(list(_in_background(score, predictions(), ahead=scorers())), skipped)
 
 
 def readers() -> int:
@@ -233,6 +246,7 @@ def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
     errors = [score.photometric_errors for score in scores if score.photometric_errors is not None]
     of_flow, of_zero = (math.fsum(pair[at] for pair in errors) / max(1, len(errors)) for at in (0, 1))
     stills = sum(score.is_still for score in scores)
+    matching = next((score.heads.matching for score in scores if score.heads.matching), None)
     return Evaluation(
         dataset=dataset.name,
         split=dataset.split,
@@ -244,6 +258,9 @@ def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
         photometric_errors=(of_flow, of_zero) if errors and len(errors) + stills == len(scores) else None,
         stills=stills,
         substitutes=tuple(sorted({name for score in scores for name in score.heads.substitutes})),
+        class_names=matching.names if matching else (),
+        class_notes=matching.notes if matching else (),
+        mostly_ignored=ignored_warning([score.heads.label_pixels for score in scores]),
     )
 
 
@@ -299,7 +316,7 @@ class _Score(NamedTuple):
     is_still: bool
 
 
-def _score(predicted: tuple[FlowSample, Estimate]) -> _Score:
+def _score(predicted: tuple[FlowSample, Estimate], classes: ClassList = ()) -> _Score:
     sample, found = predicted
     flows = found.flows
     if (shapes := {flow.shape for flow in flows}) != {sample.flow.shape}:
@@ -314,7 +331,7 @@ def _score(predicted: tuple[FlowSample, Estimate]) -> _Score:
         record |= {"foreground": record["moving"], "background": record["static"]}
     if sample.dataset == "viper":  # The original study scored invalid pixels too, against zero flow.
         record["invalid_as_zero"] = measure(flows[-1], sample.flow, np.ones_like(sample.valid))[ALL]
-    heads = score_heads(sample, found, masks.get("occluded"))
+    heads = score_heads(sample, found, masks.get("occluded"), classes)
     means = {**heads.ratios}
     if sample.labels1 is not None and not is_still(sample):
         length = endpoint_error(flows[-1], np.zeros_like(sample.flow), np.isin(sample.labels1, SKY))

@@ -11,7 +11,7 @@ from torch import nn
 
 from semraft import runtime
 from semraft.config import DataConfig, ShapesConfig, WorldConfig
-from semraft.config.data import IdTable, Split
+from semraft.config.data import IdTable, ScoredClasses, Split
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
 from semraft.data import open_dataset
 from semraft.data.checks.requirements import refuse_doubtful_table, refuse_problems, require_labels
@@ -70,6 +70,7 @@ def score(
     arch: str = "",
     max_side: int | None = None,
     progress: bool = True,
+    classes: ScoredClasses = "auto",
 ) -> dict[str, Evaluation]:
     """Score networks, baselines and a folder of flow files on the same pairs, and list the skipped pairs.
 
@@ -77,6 +78,7 @@ def score(
     """
     require_one_of("start", start, NamedStart)
     require_one_of("finish", finish, Finish)
+    require_one_of("classes", classes, ScoredClasses)
     for name, choice in (("damaged", damaged), ("missing", missing)):
         require_one_of(name, choice, Literal["refuse", "skip"])
     methods = dict(checkpoints) if isinstance(checkpoints, Mapping) else {name: name for name in checkpoints}
@@ -90,6 +92,8 @@ def score(
             refuse_doubtful_table(dataset)
     elif missing == "refuse":
         refuse_problems(dataset, "skip", missing)
+    if classes == "common":
+        dataset = replace(dataset, classes=())
     dataset, indices = _select_pairs(dataset, draw_seeds_of(names), held_out, pairs, len(methods) > 1)
     needs_device = objects or device != "auto" or not set(names) <= set(BASELINES)
     where = runtime.choose_device(device if needs_device else "cpu")

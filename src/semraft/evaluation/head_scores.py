@@ -6,22 +6,24 @@ from dataclasses import dataclass, field
 import numpy as np
 import torch
 
+from semraft.evaluation.class_matching import Matching, match_classes
 from semraft.losses.masks import occlusion_from_flow
 from semraft.metrics import (
     BY_LABELS,
     CONSISTENCY,
+    IOU_PREFIX,
     Ratio,
     covered_scores,
     label_consistency,
     label_overlap,
     mean_over_classes,
-    metric_name,
     occlusion_by_labels,
     occlusion_overlap,
 )
+from semraft.ops.class_lists import COMMON_LIST, has_other_ids, has_own_classes
 from semraft.ops.classes import CLASSES
 from semraft.runs.scores import ALONG_PREDICTION, FROM_FLOW
-from semraft.sample import Estimate, FlowSample, Mask
+from semraft.sample import IGNORE_LABEL, ClassList, Estimate, FlowSample, Mask
 from semraft.sample.datasets import is_still
 
 CLASS_NAMES = tuple(entry.name for entry in CLASSES)
@@ -36,13 +38,19 @@ class HeadScores:
     """The names of the classes that occur in the ground truth."""
     substitutes: set[str] = field(default_factory=set)
     """What replaced missing ground truth: FROM_FLOW, ALONG_PREDICTION, or neither."""
+    matching: Matching | None = None
+    """The classes that were scored, if any."""
+    label_pixels: tuple[int, int] = (0, 0)
+    """The number of scored pixels and of all pixels, in the frames that have any labels."""
 
 
-def score_heads(sample: FlowSample, found: Estimate, occluded: Mask | None) -> HeadScores:
+def score_heads(
+    sample: FlowSample, found: Estimate, occluded: Mask | None, classes: ClassList = ()
+) -> HeadScores:
     """Score the outputs of a network's heads. A score that cannot be measured is left out.
 
     `occluded` is the dataset's mask, or the forward-backward check of its ground truth. If there is neither,
-    the labels of both frames reveal part of the occlusion.
+    the labels of both frames reveal part of the occlusion. `classes` are the native classes of the dataset.
     """
     scores = HeadScores()
     if found.labels1 is None and found.occluded1 is None:
@@ -52,7 +60,7 @@ def score_heads(sample: FlowSample, found: Estimate, occluded: Mask | None) -> H
         if found.occluded1 is not None:
             both = found.occluded1 & sample.valid, occluded & sample.valid
             scores.ratios[BY_LABELS] = occlusion_overlap(*both, sample.flow, sample.valid)["occlusion_f1_pct"]
-    _add_classes(scores, sample, found)
+    _add_classes(scores, sample, found, classes)
     _add_consistency(scores, sample, found, occluded)
     if found.occluded1 is not None:
         _add_occlusion(scores, sample, found.occluded1)
@@ -64,18 +72,29 @@ def with_mean_iou(scores: Mapping[str, float], labeled: Collection[str]) -> dict
 
     A pixel that is predicted as an absent class still lowers the IoU of its true class.
     """
-    absent = {metric_name("iou_pct", name) for name in CLASS_NAMES if name not in labeled}
+    absent = {name for name in scores if name.startswith(IOU_PREFIX)} - {
+        IOU_PREFIX + name for name in labeled
+    }
     kept = {name: value for name, value in scores.items() if name not in absent}
     return kept | mean_over_classes(kept)
 
 
-def _add_classes(scores: HeadScores, sample: FlowSample, found: Estimate) -> None:
-    frames = ((found.labels1, sample.labels1), (found.labels2, sample.labels2))
-    if known := [(own, true) for own, true in frames if own is not None and true is not None]:
-        predicted, labels = map(np.concatenate, zip(*known, strict=True))
-        scores.ratios |= label_overlap(predicted, labels, CLASS_NAMES)
-        counts = np.bincount(labels.ravel(), minlength=len(CLASSES))
-        scores.labeled = {entry.name for entry in CLASSES if counts[entry.id]}
+def _add_classes(scores: HeadScores, sample: FlowSample, found: Estimate, classes: ClassList) -> None:
+    truths = sample.class_ids1, sample.class_ids2
+    if not (classes and (has_other_ids(found.classes) or has_own_classes(classes))):
+        classes = COMMON_LIST
+        truths = sample.labels1, sample.labels2
+    frames = zip((found.labels1, found.labels2), truths, strict=True)
+    known = [(own, true) for own, true in frames if own is not None and true is not None]
+    if not known:
+        return
+    scores.matching = matching = match_classes(found.classes or COMMON_LIST, classes)
+    predicted, labels = map(np.concatenate, zip(*known, strict=True))
+    labels = matching.of_truth.take(labels)
+    scores.ratios |= label_overlap(matching.of_prediction.take(predicted), labels, matching.names)
+    counts = np.bincount(labels.ravel(), minlength=256)[: len(matching.names)]
+    scores.labeled = {name for name, count in zip(matching.names, counts, strict=True) if count}
+    scores.label_pixels = int(counts.sum()), sum(true.size for _, true in known if true.min() != IGNORE_LABEL)
 
 
 def _add_consistency(scores: HeadScores, sample: FlowSample, found: Estimate, occluded: Mask | None) -> None:

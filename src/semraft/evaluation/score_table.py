@@ -1,8 +1,7 @@
 """The table that `semraft evaluate` prints."""
 
 from semraft.evaluation.evaluate import Evaluation
-from semraft.evaluation.head_scores import CLASS_NAMES
-from semraft.metrics import CONSISTENCY, COVERED_F1, METRICS, MIOU, metric_name
+from semraft.metrics import CONSISTENCY, COVERED_F1, IOU_PREFIX, METRICS, MIOU
 from semraft.runs.scores import head_texts
 from semraft.sample.datasets import count_text
 
@@ -100,11 +99,23 @@ def _head_lines(evaluation: Evaluation) -> list[str]:
     if MIOU in metrics:
         named = [f"{key} {metrics[key]:.1f}" for key in (MIOU, CONSISTENCY) if key in metrics]
         lines.append(f"    As named in logs and JSON files: {', '.join(named)}")
-        lines += ["", f"  {'class':16}{'IoU, %':>7}"]
-        for name in CLASS_NAMES:
-            iou = metrics.get(metric_name("iou_pct", name))
-            text = " not in the ground truth" if iou is None else f"{iou:7.1f}"
-            lines.append(f"  {name:16}{text}")
+        lines += ["", *_class_lines(evaluation)]
+    return lines
+
+
+def _class_lines(evaluation: Evaluation) -> list[str]:
+    """Format the IoU of each class, and what a reader must know about the classes."""
+    width = max([16, *(len(name) + 1 for name in evaluation.class_names)])
+    lines = [f"  {'class':{width}}{'IoU, %':>7}"]
+    for name in evaluation.class_names:
+        iou = evaluation.metrics.get(IOU_PREFIX + name)
+        text = " not in the ground truth" if iou is None else f"{iou:7.1f}"
+        lines.append(f"  {name:{width}}{text}")
+    if evaluation.class_notes:
+        lines.append("! The decoder and the labels have different classes:")
+        lines += [f"    {note}" for note in evaluation.class_notes]
+    if evaluation.mostly_ignored:
+        lines.append(f"! {evaluation.mostly_ignored}")
     return lines
 
 

@@ -10,6 +10,7 @@ import torch.distributed
 from torch import nn
 
 from semraft.config import Precision, RunConfig
+from semraft.data.labels.native_classes import convert_labels
 from semraft.distributed import Processes, all_gather_objects, by_all, process_count
 from semraft.evaluation.evaluate import Evaluation, Scores, pair_rows, pooled, score_pairs, write_per_sample
 from semraft.evaluation.geometry import SampleObjects
@@ -19,11 +20,12 @@ from semraft.inference.segmentation import has_decoder, is_segmented_unchanged, 
 from semraft.inference.settings import Finish, Settings, Start, TopPadding, resolve_settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import option
+from semraft.ops.class_lists import has_other_ids
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
 from semraft.runs.pair_scores import write_pair_scores
 from semraft.runs.scores import EPE, PHOTOMETRIC, deciding_score, score_of, zero_flow_name
-from semraft.sample import Estimate, FlowDataset, FlowSample, Image, Labels
+from semraft.sample import ClassList, Estimate, FlowDataset, FlowSample, Image, Labels
 from semraft.sample.datasets import is_still
 from semraft.storage.atomic import atomic_write
 
@@ -63,12 +65,14 @@ def predictor_with(
         if not has_decoder(model):
             return predict_pair(sample, HEAD_OUTPUTS)
         if is_still(sample):
-            return Estimate(flows=[np.zeros_like(sample.flow)], labels1=segment(sample.image1))
+            zero = np.zeros_like(sample.flow)
+            return Estimate(flows=[zero], labels1=segment(sample.image1), classes=model.class_list)
         images = sample.image1, sample.image2
         if sample.valid.any() and all(is_segmented_unchanged(model, image, settings) for image in images):
             return predict_pair(sample, HEAD_OUTPUTS)
         found = predict_pair(sample, ["occlusion"])
-        return replace(found, labels1=segment(sample.image1), labels2=segment(sample.image2))
+        labels1, labels2 = map(segment, images)
+        return replace(found, labels1=labels1, labels2=labels2, classes=model.class_list)
 
     def predict_pair(sample: FlowSample, outputs: Collection[HeadOutput]) -> Estimate:
         padding: TopPadding = "none" if sample.dataset in PADDED_BELOW else "half"
@@ -156,7 +160,7 @@ def validate(
                 before_pair()
                 found = predict(sample)
                 if sample.id in kept:
-                    keep_pair(run / directory.PAIRS / split, sample, found)
+                    keep_pair(run / directory.PAIRS / split, sample, found, validation[split][0].classes)
                 return found
 
             own[split] = score_pairs(
@@ -224,8 +228,13 @@ def share_statistics(model: nn.Module) -> None:
         torch.distributed.broadcast(buffer, 0)
 
 
-def keep_pair(folder: Path, sample: FlowSample, found: Estimate) -> None:
-    """Save a pair and its prediction as FOLDER/ID.npz, so that a report can show it without the dataset."""
+def keep_pair(folder: Path, sample: FlowSample, found: Estimate, classes: ClassList = ()) -> None:
+    """Save a pair and its prediction as FOLDER/ID.npz, so that a report can show it without the dataset.
+
+    The labels are converted from the dataset's `classes` to those of the decoder, so one legend serves both.
+    """
+    if has_other_ids(found.classes):
+        sample = replace(sample, labels1=convert_labels(sample, classes, found.classes).class_ids1)
     folder.mkdir(parents=True, exist_ok=True)
     optional = {
         f"{prefix}{name}": array

@@ -135,8 +135,8 @@ def segment(
         max_side: Reduce a larger image to this longer side, in pixels. The result has the image's size.
 
     Returns:
-        The ids of the common classes as a uint8 array (H, W), with 255 on the black bars of a letterboxed
-        image. If the image is a tensor, an int64 tensor (H, W) or (B, H, W) on its device.
+        The positions in `model.class_names` as a uint8 array (H, W), with 255 on the black bars of a
+        letterboxed image. If the image is a tensor, an int64 tensor (H, W) or (B, H, W) on its device.
 
     Raises:
         ValueError: The network has no decoder, or the image has a wrong type or is smaller than 64 x 64

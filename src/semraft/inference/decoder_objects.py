@@ -20,8 +20,9 @@ from semraft.objects.instances import split_into_parts
 from semraft.objects.labeling.class_names import VEHICLES, common_class
 from semraft.objects.matching import FrameKey
 from semraft.objects.own_vehicle import without_own_vehicle
+from semraft.ops.class_lists import common_lookup, find_class, quote_names
 from semraft.ops.classes import CLASSES, THINGS
-from semraft.sample import Image, Mask
+from semraft.sample import ClassList, Image, Mask
 
 MIN_AREA_FRAC = 0.0005
 """A region that covers a smaller fraction of the frame is not an object."""
@@ -53,7 +54,16 @@ class DecoderSource:
         self._network = network
         self._settings = settings
         self._min_score = MIN_SCORE if options.min_score is None else options.min_score
-        self._wanted = tuple(map(_parse_class, options.object_classes)) or THINGS
+        self._common = common_lookup(network.class_list)
+        things = np.flatnonzero(np.isin(self._common, THINGS)).tolist()
+        if not things:
+            raise ValueError(
+                f"{option('objects', 'decoder')}: none of the classes {quote_names(network.class_list)} is a "
+                f"person or a vehicle; use {option('objects', 'detect')}, or train with one of "
+                f"{', '.join(CLASSES[thing].name for thing in THINGS)} in the column `common` of classes.csv"
+            )
+        named = (_parse_class(name, network.class_list) for name in options.object_classes)
+        self._wanted = [label for labels in named for label in labels] or things
 
     def instances(self, frame: FrameKey, image: Image) -> Instances:
         """Return the objects of a frame."""
@@ -73,20 +83,22 @@ class DecoderSource:
         labels = to_labels(probabilities, probabilities.shape[1:])
         groups = np.zeros_like(labels)
         confidence = np.zeros(labels.shape, np.float32)
-        for number, members in enumerate(_GROUPS, 1):
+        for number, group in enumerate(_GROUPS, 1):
+            members = np.flatnonzero(np.isin(self._common, group))
             is_member = np.isin(labels, members)
             groups[is_member] = number
             confidence[is_member] = sum(probabilities[label][is_member] for label in members)
         ids, _ = split_into_parts(groups)
 
         is_object = ids > 0
-        votes = np.zeros((ids.max(), len(CLASSES)), np.int64)
+        votes = np.zeros((ids.max(), len(probabilities)), np.int64)
         np.add.at(votes, (ids[is_object] - 1, labels[is_object]), 1)
         areas = votes.sum(axis=1)
         classes = votes.argmax(axis=1)
         scores = np.bincount(ids[is_object] - 1, confidence[is_object]) / areas
         is_reliable = (areas >= MIN_AREA_FRAC * ids.size) & (scores >= self._min_score)
-        names = tuple(CLASSES[label].name for label in classes)
+        # The size and the speed that the geometry expects of an object follow from its common name.
+        names = tuple(CLASSES[label].name for label in self._common[classes])
         found = Instances(resize_mask(ids, image.shape), names, scores)
         found = found.select(is_reliable & np.isin(classes, self._wanted))
         return without_own_vehicle(found, fixed)
@@ -95,14 +107,18 @@ class DecoderSource:
         """Report nothing, because the classes are among the outputs."""
 
 
-def _parse_class(name: str) -> int:
-    label = int(name) if name.isdecimal() else common_class(name)
-    if label not in THINGS:
-        raise ValueError(
-            f"{option('object_classes')} {name}: the decoder has no such objects; choose from "
-            f"{', '.join(CLASSES[thing].name for thing in THINGS)}"
-        )
-    return label
+def _parse_class(name: str, classes: ClassList) -> list[int]:
+    """Return the ids of the objects that an id, a class's name or a common class's name stands for."""
+    things = {number: entry for number, entry in enumerate(classes) if entry.common in THINGS}
+    label = int(name) if name.isdecimal() else find_class(classes, name)
+    if label is not None and label in things:
+        return [label]
+    if labels := [number for number, entry in things.items() if entry.common == common_class(name)]:
+        return labels
+    raise ValueError(
+        f"{option('object_classes')} {name}: the decoder has no such objects; choose from "
+        f"{', '.join(entry.name for entry in things.values())}"
+    )
 
 
 def names_decoder(objects: str, *networks: FlowNetwork) -> bool:

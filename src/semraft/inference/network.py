@@ -198,6 +198,7 @@ def to_estimate(prediction: Prediction) -> Estimate:
         occluded1=occluded,
         labels1=labels1,
         labels2=labels2,
+        classes=prediction.classes,
     )
 
 

@@ -14,7 +14,6 @@ from semraft.models.custom import unwrap_module
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.notices import option
-from semraft.ops.classes import CLASSES
 from semraft.sample import IGNORE_LABEL, Image, Labels
 from semraft.scene.bars import find_picture
 
@@ -23,7 +22,6 @@ ClassScores = Float32[np.ndarray, "_ _ _"]
 
 MAX_HEIGHT_RATIO = 1.25
 """Frames that are taller than the decoder's training frames by more than this factor are reduced."""
-_IDS = (*(entry.id for entry in CLASSES), IGNORE_LABEL)
 
 
 def has_decoder(network: FlowNetwork) -> bool:
@@ -75,7 +73,7 @@ def class_probabilities(network: FlowNetwork, image: Image, settings: Settings) 
         images = picture.permute(2, 0, 1)[None].to(parameter.device).to(parameter.dtype)
         logits = model.segment(F.pad(images, padding, mode="replicate"))
         found = logits[0, :, top : top + height, left : left + width].float().softmax(dim=0).cpu()
-    probabilities = np.zeros((len(_IDS), *small.shape[:2]), np.float32)
+    probabilities = np.zeros((len(found) + 1, *small.shape[:2]), np.float32)
     probabilities[:-1, rows, columns] = found.numpy()
     probabilities[-1] = 1
     probabilities[-1, rows, columns] = 0
@@ -87,7 +85,8 @@ def to_labels(scores: ClassScores, size: tuple[int, ...]) -> Labels:
     labels = np.full(size[:2], IGNORE_LABEL, np.uint8)
     best = np.zeros(size[:2], np.float32)
     highest = scores.max(axis=0)
-    for label, score in zip(_IDS, scores, strict=True):
+    ids = (*range(len(scores) - 1), IGNORE_LABEL)
+    for label, score in zip(ids, scores, strict=True):
         if (score == highest).any():
             enlarged = interpolate(score, size)
             np.copyto(labels, label, where=enlarged > best)

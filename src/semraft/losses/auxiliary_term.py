@@ -57,25 +57,33 @@ class TermInputs:
 
     @property
     def labels1(self) -> Int64[Tensor, "B H W"]:
-        """The class ids of frame 1."""
-        return required(self.batch.labels1)
+        """The class ids of frame 1: the decoder's for a term that reads its logits, else the common ids."""
+        return self._choose_ids(self.batch.labels1, self.batch.class_ids1)
 
     @property
     def labels2(self) -> Int64[Tensor, "B H W"]:
         """The class ids of frame 2."""
-        return required(self.batch.labels2)
+        return self._choose_ids(self.batch.labels2, self.batch.class_ids2)
+
+    def _choose_ids(self, common: Tensor | None, of_decoder: Tensor | None) -> Tensor:
+        reads_logits = not set(DECODED).isdisjoint(self.term.heads)
+        return of_decoder if reads_logits and of_decoder is not None else required(common)
 
     @property
     def segments1(self) -> Int64[Tensor, "B H W"]:
         """The segment ids of frame 1, by class or by instance according to the option `boundary`."""
         by_instance = self.config.boundary == "instance"
-        return segment_ids(self.labels1, required(self.batch.instances1) if by_instance else None)
+        return segment_ids(
+            required(self.batch.labels1), required(self.batch.instances1) if by_instance else None
+        )
 
     @property
     def segments2(self) -> Int64[Tensor, "B H W"]:
         """The segment ids of frame 2."""
         by_instance = self.config.boundary == "instance"
-        return segment_ids(self.labels2, required(self.batch.instances2) if by_instance else None)
+        return segment_ids(
+            required(self.batch.labels2), required(self.batch.instances2) if by_instance else None
+        )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -24,6 +24,7 @@ from semraft.losses.reduction import (
     stack_unless_cpu,
 )
 from semraft.losses.terms import TERMS
+from semraft.ops.class_lists import common_lookup, has_other_ids
 from semraft.sample import MAX_FLOW_PX, FlowBatch, Prediction, required, trusted_pixels
 
 Normalize = Literal["valid", "all"]
@@ -171,6 +172,10 @@ def term_inputs(
     if config.labels == "decoder":  # The decoder receives no gradient from this.
         logits = required(prediction.segmentation1), required(prediction.segmentation2)
         labels1, labels2 = (of_frame.detach().argmax(dim=1) for of_frame in logits)
+        if has_other_ids(prediction.classes):
+            batch = replace(batch, class_ids1=labels1, class_ids2=labels2)
+            lookup = labels1.new_tensor(common_lookup(prediction.classes))
+            labels1, labels2 = lookup[labels1], lookup[labels2]
         batch = replace(batch, labels1=labels1, labels2=labels2, instances1=None, instances2=None)
     elif config.labels == "none":
         zeros = torch.zeros_like(batch.valid, dtype=torch.int64)

@@ -154,6 +154,7 @@ SEGMENTATION = Term(
     heads=DECODED,
     acts_on="heads",
     has_fixed_mask=True,
+    skips_unlabeled_frame2=True,
 )
 TEMPORAL_CONSISTENCY = Term(
     values=_temporal_consistency,

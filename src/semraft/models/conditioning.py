@@ -16,7 +16,9 @@ from torch.nn import functional as F
 from semraft.config import Conditioning
 from semraft.kernels.conv2d import Convolution
 from semraft.models.encoder import STRIDE, pad_to_multiple
+from semraft.ops.class_lists import has_other_ids
 from semraft.ops.classes import CLASSES
+from semraft.sample import ClassList
 
 PREFIX = "label_conditioning."
 """The prefix of the conditioning layer's tensors in a state dict."""
@@ -58,9 +60,13 @@ def classes_of_labels(labels: Int64[Tensor, "B H W"]) -> Float[Tensor, "B K h w"
     return torch.cat([_cells((labels == entry.id)[:, None].float()) for entry in CLASSES], dim=1)
 
 
-def classes_of_logits(logits: Float[Tensor, "B K H W"]) -> Float[Tensor, "B K h w"]:
-    """Compute the mean class probabilities of every 8x8 block, without gradients."""
-    return _cells(logits.detach().float().softmax(dim=1))
+def classes_of_logits(logits: Float[Tensor, "B N H W"], classes: ClassList = ()) -> Float[Tensor, "B K h w"]:
+    """Compute the mean probability of each common class in every 8x8 block, without gradients."""
+    cells = _cells(logits.detach().float().softmax(dim=1))
+    if not has_other_ids(classes):
+        return cells
+    members = cells.new_tensor([[entry.common == common.id for entry in classes] for common in CLASSES])
+    return F.conv2d(cells, members[..., None, None])
 
 
 def _cells(pixels: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C h w"]:

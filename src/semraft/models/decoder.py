@@ -1,5 +1,7 @@
 """The head `segmentation`: a U-Net on RAFT's matching features, the image and an optional backbone."""
 
+from typing import cast
+
 import torch
 from jaxtyping import Float
 from torch import Tensor, nn
@@ -7,6 +9,7 @@ from torch.nn import functional as F
 
 from semraft.kernels.conv2d import Convolution
 from semraft.models.backbone import Backbone
+from semraft.models.class_outputs import Decoder
 from semraft.ops.classes import CLASSES
 
 WIDTH = 64
@@ -18,7 +21,7 @@ COARSER_LEVELS = 3
 CHANNELS_PER_GROUP = 4
 
 
-class UNetDecoder(nn.Module):
+class UNetDecoder(Decoder):
     """Predicts the class logits of each frame by itself, from five scales between 1/4 and 1/64 resolution.
 
     Matching features are nearly invariant to color, so a shallow branch adds the image's colors and edges.
@@ -51,6 +54,9 @@ class UNetDecoder(nn.Module):
     def training_height(self) -> int:
         """The height of the frames that the decoder was last trained on, in pixels, or 0 if it is unknown."""
         return int(self.frame_height)
+
+    def output_layers(self) -> list[nn.Conv2d]:
+        return [self.classify, cast(nn.Conv2d, self.refine[-1])]
 
     def forward(
         self, features: Float[Tensor, "B C h w"], images: Float[Tensor, "B 3 8*h 8*w"]

@@ -16,6 +16,7 @@ from semraft.config import DECODERS, HEADS, Head
 from semraft.kernels.conv2d import Convolution
 from semraft.models import conditioning
 from semraft.models.backbone import Backbone
+from semraft.models.class_outputs import CLASS_DESCRIPTION, Decoder
 from semraft.models.decoder import UNetDecoder
 from semraft.models.encoder import STRIDE, ResidualBlock
 from semraft.models.occlusion_head import WarpOcclusionHead
@@ -26,8 +27,15 @@ MAX_WIDTH = 128
 FURTHER_STAGES = 2
 """Number of stages of `decoder-down` below 1/8 resolution."""
 HEAD_PREFIXES = ("occlusion_head.", "decoder.")
+OUTPUT_LAYERS = (
+    "decoder.classify.",
+    "decoder.refine.1.",
+    "occlusion_head.classify.",
+    "occlusion_head.layers.2.",
+)
+"""The prefixes of the layers that compute the logits of a head."""
 BACKBONE_DESCRIPTION = "decoder.backbone.description"
-INTEGER_TENSORS = (BACKBONE_DESCRIPTION, "decoder.frame_height")
+INTEGER_TENSORS = (BACKBONE_DESCRIPTION, CLASS_DESCRIPTION, "decoder.frame_height")
 
 
 class OcclusionHead(nn.Module):
@@ -45,7 +53,7 @@ class OcclusionHead(nn.Module):
         return logits
 
 
-class SegmentationDecoder(nn.Module):
+class SegmentationDecoder(Decoder):
     """Predicts per-pixel class logits from the features of a frame at 1/8 resolution.
 
     With `further_stages`, the decoder is a U-Net that halves the resolution that many times and has skip
@@ -63,6 +71,9 @@ class SegmentationDecoder(nn.Module):
         self.down = nn.ModuleList(ResidualBlock(width, width, 2, "none") for _ in range(further_stages))
         self.up = nn.ModuleList(ResidualBlock(width, width, 1, "none") for _ in range(further_stages))
         self.classify = Convolution(width, len(CLASSES), 1)
+
+    def output_layers(self) -> list[nn.Conv2d]:
+        return [self.classify]
 
     def forward(self, features: Float[Tensor, "B C h w"]) -> Float[Tensor, "B K 8*h 8*w"]:
         levels = [self.enter(features)]

@@ -28,7 +28,7 @@ from semraft.models.refinement import EncodedPair, Refinement, check_refinement,
 from semraft.notices import option, warn
 from semraft.ops.image_range import describe_range, normalized_range
 from semraft.ops.mixture import expected_error
-from semraft.sample import Prediction, required
+from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import locate, report_errors
 
 
@@ -121,7 +121,9 @@ class IterativeNetwork(FlowNetwork):
             logits1 = self.segment(image1)
             logits2 = logits1 if image2 is image1 else self.segment(image2)
             zero = torch.zeros_like(image1[:, :2])
-            return Prediction(flows=[zero], segmentation1=logits1, segmentation2=logits2)
+            return Prediction(
+                flows=[zero], segmentation1=logits1, segmentation2=logits2, classes=self.class_list
+            )
         padded1, padded2 = self._prepare_images(image1), self._prepare_images(image2)
         recompute = choose_recompute(self.recompute, self.own_arch or self.arch, padded1, num_updates)
         encode = partial(maybe_checkpoint, self, recompute != "nothing", self._checked_features)
@@ -131,7 +133,7 @@ class IterativeNetwork(FlowNetwork):
             features1, features2 = encode(torch.cat([padded1, padded2])).chunk(2)
         else:
             features1, features2 = encode(padded1), encode(padded2)
-        prediction = Prediction(flows=[], features1=features1, features2=features2)
+        prediction = Prediction(flows=[], features1=features1, features2=features2, classes=self.class_list)
         if self.decoder is not None and ((with_heads and with_decoder) or self.conditioning == "decoder"):
             logits = self._decode(torch.cat([features1, features2]), torch.cat([padded1, padded2]))
             prediction.segmentation1, prediction.segmentation2 = self._unpad(logits, image1).chunk(2)
@@ -311,7 +313,7 @@ class IterativeNetwork(FlowNetwork):
             return []
         if self.conditioning == "decoder":
             decoded = prediction.segmentation1, prediction.segmentation2
-            return [classes_of_logits(logits) for logits in decoded if logits is not None]
+            return [classes_of_logits(logits, self.class_list) for logits in decoded if logits is not None]
         if labels1 is None or labels2 is None:
             raise ValueError(
                 "the network is conditioned on ground-truth labels "
@@ -348,6 +350,11 @@ class IterativeNetwork(FlowNetwork):
         self.occlusion_head = None
         self.untrained_heads = ()
         return self
+
+    @property
+    def class_list(self) -> ClassList:
+        """The classes of the decoder's outputs. The list is empty without a decoder."""
+        return () if self.decoder is None else self.decoder.class_list
 
     @property
     def backbone(self) -> Backbone | None:

@@ -16,11 +16,14 @@ from semraft.config import Conditioning, Head
 from semraft.config.architectures import ARCHITECTURES
 from semraft.config.tensor_names import Layout
 from semraft.models.backbone import Backbone
+from semraft.models.class_outputs import stored_classes
 from semraft.models.conditioning import conditioning_of
 from semraft.models.heads import INTEGER_TENSORS, backbone_of, heads_of, is_of_head
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.state_dicts import shorten
 from semraft.notices import option
+from semraft.ops.class_lists import COMMON_LIST
+from semraft.sample import ClassList
 
 CANDIDATES: tuple[tuple[Layout, str], ...] = (
     *(("semraft", arch) for arch in ARCHITECTURES),
@@ -37,6 +40,7 @@ class Extras(NamedTuple):
     conditioning: Conditioning = "none"
     backbone: str = ""
     """The description of the decoder's backbone (see `Backbone`)."""
+    classes: ClassList = COMMON_LIST
 
 
 PLAIN = Extras()
@@ -50,12 +54,15 @@ def build_empty_model(arch: str, extras: Extras = PLAIN) -> IterativeNetwork:
 def add_extras(model: IterativeNetwork, extras: Extras) -> IterativeNetwork:
     """Add optional parts to a network, ready for their weights to be loaded."""
     backbone = Backbone(extras.backbone) if extras.backbone else None
-    return model.add_heads(extras.heads, 0, backbone).condition_on(extras.conditioning)
+    model.add_heads(extras.heads, 0, backbone)
+    if model.decoder is not None:
+        model.decoder.set_classes(extras.classes)
+    return model.condition_on(extras.conditioning)
 
 
 def extras_of(state: Mapping[str, Any]) -> Extras:
     """Determine the optional parts of a network from its state dict in semraft's layout."""
-    return Extras(heads_of(state), conditioning_of(state), backbone_of(state))
+    return Extras(heads_of(state), conditioning_of(state), backbone_of(state), stored_classes(state))
 
 
 def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:

@@ -12,7 +12,7 @@ from torch.nn.modules.batchnorm import _BatchNorm
 
 from semraft.config import Conditioning, Head
 from semraft.config.architectures import Architecture, FlowLoss
-from semraft.sample import Prediction, required
+from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import PluginRecord
 
 
@@ -88,6 +88,16 @@ class FlowNetwork(nn.Module):
     def heads(self) -> tuple[Head, ...]:
         """The names of the network's built-in heads."""
         return ()
+
+    @property
+    def class_list(self) -> ClassList:
+        """The name, color and common class of each output of the decoder. It is empty without a decoder."""
+        return ()
+
+    @property
+    def class_names(self) -> tuple[str, ...]:
+        """The names of the decoder's classes, in the order of their ids."""
+        return tuple(entry.name for entry in self.class_list)
 
     @property
     def conditioning(self) -> Conditioning:

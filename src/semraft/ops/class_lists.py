@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from itertools import count
+from typing import Any
 
 import numpy as np
 from jaxtyping import UInt8
@@ -42,6 +43,11 @@ def palette_of(classes: ClassList) -> UInt8[np.ndarray, "256 3"]:
     return np.array([entry.color for entry in classes] + [BLACK] * (256 - len(classes)), np.uint8)
 
 
+def has_other_ids(classes: ClassList) -> bool:
+    """Return whether the ids of a list differ from the common ids. An empty list stands for these."""
+    return classes not in ((), COMMON_LIST)
+
+
 def has_own_classes(classes: ClassList) -> bool:
     """Return whether a list has a class that the common classes cannot express."""
     return any(entry.common is None for entry in classes)
@@ -53,6 +59,11 @@ def find_class(classes: ClassList, name: str) -> int | None:
     if name in names:
         return names.index(name)
     return next((number for number, other in enumerate(names) if _plain(other) == _plain(name)), None)
+
+
+def missing_from(classes: ClassList, others: ClassList) -> ClassList:
+    """Return those of `others` whose names are not in a list."""
+    return tuple(entry for entry in others if find_class(classes, entry.name) is None)
 
 
 def background_of(classes: ClassList) -> int | None:
@@ -70,6 +81,13 @@ def quote_names(classes: Iterable[NamedClass]) -> str:
     names = [repr(entry.name) for entry in classes]
     more = f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else ""
     return ", ".join(names[:MAX_NAMED]) + more
+
+
+def class_records(classes: ClassList) -> list[dict[str, Any]]:
+    """Describe each class for a JSON file by its id, its name and its color."""
+    return [
+        {"id": number, "name": entry.name, "color": list(entry.color)} for number, entry in enumerate(classes)
+    ]
 
 
 def require_capacity(number: int, subject: str) -> None:
@@ -112,7 +130,7 @@ def join_lists(lists: Iterable[ClassList]) -> ClassList:
     """Return the classes of the first list, followed by those of the others that have new names."""
     joined: ClassList = ()
     for classes in lists:
-        joined += tuple(entry for entry in classes if find_class(joined, entry.name) is None)
+        joined += missing_from(joined, classes)
     require_capacity(len(joined), "the training data")
     return with_distinct_colors(joined)
 

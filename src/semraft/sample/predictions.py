@@ -46,6 +46,7 @@ class Prediction:
         backward_flow: The final flow from frame 2 to frame 1. Training adds it if a loss term needs it.
         still: The output for frame 1 paired with itself. Training adds it if a loss term needs it.
         viewed: The output for a transformed crop. Training adds it if a loss term needs it.
+        classes: The class of each channel of the segmentations. Empty means the common classes.
         mixtures: For each flow, the two logits and two log scales that `losses.laplace_mixture` reads.
         uncertainty: The expected absolute error of each component of the last flow, in pixels. SEA-RAFT's
             is at least 1 px.
@@ -60,6 +61,7 @@ class Prediction:
     backward_flow: Float[torch.Tensor, "B 2 H W"] | None = None
     still: "Prediction | None" = None
     viewed: "Viewed | None" = None
+    classes: ClassList = ()
     mixtures: list[Float[torch.Tensor, "B 4 H W"]] | None = None
     uncertainty: Float[torch.Tensor, "B H W"] | None = None
 
@@ -89,7 +91,7 @@ def join_predictions(parts: Sequence[Prediction]) -> Prediction:
     first = parts[0]
     if len(parts) == 1:
         return first
-    joined = Prediction(flows=_join_flows([part.flows for part in parts]))
+    joined = Prediction(flows=_join_flows([part.flows for part in parts]), classes=first.classes)
     for field in dataclasses.fields(first):
         if isinstance(getattr(first, field.name), torch.Tensor):
             setattr(joined, field.name, torch.cat([getattr(part, field.name) for part in parts]))

@@ -154,10 +154,16 @@ class Stream:
         if isinstance(objects, str):
             source = open_network_objects(network, settings, objects, None, object_options, not independent)
         self._steps = Steps(network, options, settings, source, outputs=options.head_outputs)
+        self._class_names = network.class_names
         self._frames = 0
         self._clock = Clock(frames_per_s)
         self._latest: _Frame | None = None
         self._was_rejected = False
+
+    @property
+    def class_names(self) -> tuple[str, ...]:
+        """The name of each id in `labels1` and `labels2`. It is empty if the network has no decoder."""
+        return self._class_names
 
     def push(
         self, frame: AnyImage, objects: AnyObjects | None = None, *, time_s: float | None = None

@@ -16,7 +16,6 @@ from semraft.losses.terms import TERMS
 from semraft.models.encoder import STRIDE
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
-from semraft.ops.classes import CLASSES
 from semraft.sample import FlowBatch, Prediction
 
 LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]], Objective]
@@ -41,12 +40,12 @@ def counts_need_network(config: LossConfig) -> bool:
     return not all(TERMS[chosen.name].counts_from_batch(chosen) for chosen in config.terms)
 
 
-def blank_prediction(batch: FlowBatch) -> Prediction:
+def blank_prediction(batch: FlowBatch, num_classes: int) -> Prediction:
     """Return one iteration of zeros, which is enough to count the pixels that the batch alone selects."""
     pairs, _, height, width = batch.flow.shape
     zero = batch.flow.new_zeros(())
     features = zero.expand(pairs, 1, height // STRIDE, width // STRIDE)
-    logits = zero.expand(pairs, len(CLASSES), height, width)
+    logits = zero.expand(pairs, num_classes, height, width)
     return Prediction(
         flows=[torch.zeros_like(batch.flow)],
         features1=features,

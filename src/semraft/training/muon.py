@@ -11,7 +11,7 @@ import torch
 from jaxtyping import Float
 from torch import Tensor
 
-from semraft.ops.classes import CLASSES
+from semraft.models.heads import OUTPUT_LAYERS
 
 MOMENTUM = 0.9
 ITERATIONS = 5
@@ -21,9 +21,9 @@ UPDATE_RMS = 0.2
 """The root mean square of an update. It is typical of AdamW, so one learning rate suits both."""
 
 
-def is_hidden_matrix(parameter: Tensor) -> bool:
+def is_hidden_matrix(name: str, parameter: Tensor) -> bool:
     """Return whether Muon suits a parameter. It does not suit biases, norms and the output layers."""
-    return parameter.ndim > 1 and len(parameter) > len(CLASSES)
+    return parameter.ndim > 1 and not name.startswith(OUTPUT_LAYERS)
 
 
 def orthogonalize(matrix: Float[Tensor, "M N"]) -> Float[Tensor, "M N"]:

@@ -26,6 +26,7 @@ from semraft.losses.terms import TERMS
 from semraft.models.custom import HEAD_PREFIX, CustomNetwork
 from semraft.models.heads import given_by, is_of_head
 from semraft.notices import inform, option, warn
+from semraft.ops.class_lists import class_records, has_other_ids
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.runs import directory
 from semraft.runs.lock import LOCK, lock_run
@@ -34,6 +35,7 @@ from semraft.storage.quoting import shell_command
 from semraft.storage.records import read_json
 from semraft.training import run_data
 from semraft.training.clearml_tracker import ClearMLSession, check_credentials
+from semraft.training.decoder_classes import label_warnings, settle_classes
 from semraft.training.gradient_sums import NoShare
 from semraft.training.head_training import head_warnings, record_frame_height
 from semraft.training.micro_batches import warn_of_batch_norm
@@ -138,12 +140,14 @@ def _prepare(
         state.restore(run, device, leads=False)
         state.forget_terms(term.name for term in asked.loss.terms if term not in config.loss.terms)
         _require_finished_extension(run, asked, state.step)
-    elif processes.is_main:
+    training = settle_classes(state, config, training, resume, processes.is_main)
+    if processes.is_main and not resume:
         record = runtime.environment_record(device, config.precision, processes)
         record["loader_workers"] = workers
         record["fingerprints"] = fingerprints(config, _weights_without_heads(state), training, weights, seed)
         record |= run_data.data_record(training, validation, left_out)
         record["data"]["trained_scenes"] = scene_records(config.data, training)
+        record["warnings"] += label_warnings(config, training)
         _add_setup(record, config, state, validation)
     # From here on a signal must stop the session cleanly, because loader workers must be shut down.
     is_asked = held.enter_context(asked_to_stop(processes))
@@ -193,6 +197,7 @@ def _begin(
         else:
             _write_run(run, config, prepared.record)
             keep_start(state, run, config)
+        _record_classes(run, state)
         if config.tracker == "clearml":
             clearml = ClearMLSession(run, state.step + 1, config.clearml_project)
         tracker = held.enter_context(directory.Tracker(run, state.step + 1, [clearml] if clearml else []))
@@ -323,6 +328,14 @@ def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:
     left_out = [f"not validated on {name}" for name in record["data"]["left_out"]]
     for warning in record["warnings"] + left_out:
         warn(warning)
+
+
+def _record_classes(run: Path, state: TrainingState) -> None:
+    """Write a decoder's own classes to environment.json, with which a report draws the saved pairs."""
+    path = run / directory.ENVIRONMENT
+    if has_other_ids(state.model.class_list) and path.exists():
+        record = read_json(path, dict) | {"classes": class_records(state.model.class_list)}
+        directory.write_text(path, json.dumps(record, indent=2))
 
 
 def _require_finished_extension(run: Path, config: RunConfig, step: int) -> None:

@@ -60,7 +60,7 @@ def _parameter_groups(model: nn.Module, config: OptimConfig) -> list[dict[str, A
     for name, parameter in model.named_parameters():
         is_of_head = name.startswith(HEAD_PREFIXES)
         group = heads if is_of_head and config.head_lr else shared
-        if is_of_head and config.head_optimizer == "muon" and is_hidden_matrix(parameter):
+        if is_of_head and config.head_optimizer == "muon" and is_hidden_matrix(name, parameter):
             group = matrices
         if parameter.requires_grad:
             group["params"].append(parameter)

@@ -21,6 +21,7 @@ from semraft.config import RunConfig
 from semraft.data.loader import training_batches
 from semraft.models.kernel_choice import use_kernels
 from semraft.training import run_data
+from semraft.training.decoder_classes import settle_classes
 from semraft.training.plugin_checks import try_plugin_parts
 from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import training_step
@@ -114,6 +115,7 @@ def _profile(config: RunConfig) -> Profile:
     config = replace(resolve_config(config, device), optim=optim)
     training, weights = run_data.checked_training_data(config)
     state = initial_state(config, device)
+    training = settle_classes(state, config, training, resume=False, reports=False)
     state.model.train()
     on_cpu = device.type == "cpu"
     if on_cpu:  # The profiler logs every start and stop. On a GPU, its log also explains missing kernels.

@@ -14,7 +14,7 @@ from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
 from semraft import runtime
-from semraft.config import ModelConfig, RunConfig
+from semraft.config import DECODERS, ModelConfig, RunConfig
 from semraft.distributed import process_count
 from semraft.losses.objective import TermWeights
 from semraft.losses.terms import TERMS, needed_passes
@@ -249,9 +249,9 @@ def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
 
 def resumed_model(config: ModelConfig, run: Path) -> ModelConfig:
     """Return the settings that build a resumed run's network. Its initial weights may be gone."""
-    if not config.has_frozen_flow and "segmentation" not in config.heads:
+    if not config.has_frozen_flow and set(DECODERS).isdisjoint(config.heads):
         return replace(config, weights="")
-    # Only the checkpoint describes a backbone and the settings of the initial weights.
+    # Only the checkpoint describes the classes, a backbone and the settings of the initial weights.
     load_last_checkpoint(run)  # Its error explains how to recover from a corrupt file.
     return replace(config, weights=str(run / directory.CHECKPOINTS / "last.pt"))
 

@@ -19,6 +19,7 @@ from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import Objective, objective
 from semraft.losses.pixel_counts import Counts
 from semraft.models.memory import FrozenRunningStats
+from semraft.ops.classes import CLASSES
 from semraft.sample import FlowBatch, Prediction, join_predictions
 from semraft.training.auxiliary_passes import add_passes
 from semraft.training.gradient_sums import GradientSums
@@ -121,9 +122,12 @@ def _total_counts(sums: GradientSums, parts: Sequence[FlowBatch], loss_function:
     config = sums.config
     needs_network = counts_need_network(config.loss)
     unwrapped = replace(sums.state, network=sums.state.model)  # This pass exchanges no gradients.
+    num_classes = len(unwrapped.model.class_list or CLASSES)
 
     def evaluate(part: FlowBatch) -> Objective:
-        prediction = predict(unwrapped, part, config) if needs_network else blank_prediction(part)
+        prediction = (
+            predict(unwrapped, part, config) if needs_network else blank_prediction(part, num_classes)
+        )
         return loss_function(prediction, part, config.loss, sums.weights)
 
     with FrozenRunningStats(unwrapped.model):

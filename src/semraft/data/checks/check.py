@@ -197,7 +197,7 @@ def check_dataset(
         scene_changes=tuple(scene_changes),
         stills=sum(pair.is_still for pair in dataset.pairs),
         all_labels_ignored=sums.get("usable_labels") == 0,
-        mostly_ignored=ignored_warning(sums.get("usable_labels", 0), sums.get("label_pixels", 0)),
+        mostly_ignored=ignored_warning([(sums.get("usable_labels", 0), sums.get("label_pixels", 0))]),
         # A synthetic pair has no files, but it always has flow.
         has_flow_files=not dataset.pairs or any("flow" in some or not some for some in roles),
     )

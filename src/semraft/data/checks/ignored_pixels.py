@@ -20,12 +20,19 @@ def count_labeled(sample: FlowSample, roles: Collection[str]) -> tuple[int, int]
     return labeled, total
 
 
-def ignored_warning(labeled: int, total: int) -> str:
-    """Explain the effect on a decoder if most of `total` pixels are ignored, or return an empty string."""
+def ignored_warning(counts: Collection[tuple[int, int]]) -> str:
+    """Explain the effect on a decoder if most pixels are ignored, or return an empty string.
+
+    Args:
+        counts: The numbers of labeled pixels and of all pixels in some samples.
+    """
+    labeled = sum(count for count, _ in counts)
+    total = sum(count for _, count in counts)
     if total - labeled <= MAX_IGNORED_FRAC * total:
         return ""
     return (
         f"{1 - labeled / total:.0%} of the pixels in the labels are ignored. A decoder that is trained on "
-        "them gives each of these pixels one of the labeled classes, and the IoU does not count these "
-        "errors, so it is far too high. If they are background, leave its cell `common` in classes.csv empty."
+        "such labels gives each of these pixels one of the labeled classes. The IoU does not count these "
+        "errors, so it can be far too high. To learn and score a background, leave its cell `common` in "
+        "classes.csv empty."
     )

@@ -15,6 +15,7 @@ import json
 import os
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Literal, NotRequired, TypedDict
@@ -25,7 +26,19 @@ from semraft.data.datasets.pairs import SamplePart, new_listing, placeholders, r
 from semraft.data.files.packed_arrays import OF_A_FRAME, PackedFile, Stored, to_bytes
 from semraft.data.files.pictures import has_16_bits
 from semraft.data.stills import has_one_frame
-from semraft.sample import OPTIONAL_FIELDS, Choose, FlowDataset, FlowSample, Origin, Pair, Problem, Window
+from semraft.sample import (
+    OPTIONAL_FIELDS,
+    Choose,
+    FlowDataset,
+    FlowSample,
+    NamedClass,
+    Origin,
+    Pair,
+    Problem,
+    Window,
+)
+from semraft.sample.classes import StoredClasses
+from semraft.sample.samples import CLASS_FIELDS
 from semraft.storage.atomic import write_bytes, write_text
 from semraft.storage.records import Count, DamagedFile, read_json, validate_schema
 from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
@@ -64,6 +77,7 @@ class PackedSplit(TypedDict):
     dataset: str
     sparse: bool
     reading: NotRequired[str]
+    classes: NotRequired[StoredClasses]
     provides: list[str]
     problems: list[tuple[str, str, Literal["missing", "empty", "damaged", "size", "misfit"], str]]
     pairs: list[PackedPair]
@@ -114,6 +128,11 @@ def pack(
         identity = f"{dataset.name}{files}{dataset.reading or dataset.label_table}"
         sources[split] = hashlib.sha256(identity.encode()).hexdigest()[:16]
     begun = {"format": FORMAT_VERSIONS["pack"], "images": images, "sources": sources}
+    if (out / UNFINISHED).exists() and (out / UNFINISHED).read_text() == json.dumps(begun):
+        # The frames that are already in this pack have no class ids.
+        datasets = {split: replace(dataset, classes=()) for split, dataset in datasets.items()}
+    elif any(dataset.classes for dataset in datasets.values()):
+        begun["class_ids"] = True
     _begin(out, begun)
     packed: dict[str, Any] = {}
     for split, dataset in datasets.items():
@@ -128,6 +147,7 @@ def pack(
             "dataset": dataset.name,
             "sparse": dataset.sparse,
             "reading": dataset.reading,
+            "classes": dataset.classes,
             "provides": sorted(dataset.provides),
             "problems": [[bad.pair_id, str(bad.path), bad.kind, bad.detail] for bad in problems],
             "pairs": [entry for entry in entries if not isinstance(entry, Problem)],
@@ -195,6 +215,7 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
         read_window=reads,
         origin=partial(_origin, origins),
         stills=bool(pairs) and all(pair.is_still for pair in pairs),
+        classes=tuple(NamedClass(*stored) for stored in entry.get("classes", ())),
     )
 
 
@@ -283,7 +304,8 @@ def _pack_pair(
                 "flow: create its Pair with still=False"
             )
         contents: dict[str, dict[str, Stored]] = {role: {} for role in paths}
-        for field in ("image1", "image2", "flow", "valid", *OPTIONAL_FIELDS):
+        class_fields = CLASS_FIELDS.values() if dataset.classes else ()
+        for field in ("image1", "image2", "flow", "valid", *OPTIONAL_FIELDS, *class_fields):
             if (array := getattr(sample, field)) is None:
                 continue
             is_of_frame = field[:-1] in OF_A_FRAME

@@ -19,7 +19,6 @@ from semraft.sample import (
     IGNORE_LABEL,
     AnyTable,
     ClassList,
-    FlowDataset,
     FlowSample,
     Labels,
     NamedClass,
@@ -72,12 +71,12 @@ def label_fields(role: str, source_ids: Labels, table: AnyTable) -> dict[str, La
     return {field: np.asarray(cv2.LUT(source_ids, lookup), np.uint8) for field, lookup in lookups.items()}
 
 
-def to_target_classes(sample: FlowSample, dataset: FlowDataset) -> FlowSample:
-    """Fill the class ids of a training sample with its labels as ids of `dataset.target_classes`."""
+def convert_labels(sample: FlowSample, source: ClassList, target: ClassList) -> FlowSample:
+    """Convert the class ids of a sample to another list. If it has none, they come from its common labels."""
     changes: dict[str, Any] = {}
     for role, field in CLASS_FIELDS.items():
-        if dataset.classes and (ids := getattr(sample, field)) is not None:
-            changes[field] = cv2.LUT(ids, training_lookup(dataset.classes, dataset.target_classes))
+        if source and (ids := getattr(sample, field)) is not None:
+            changes[field] = cv2.LUT(ids, training_lookup(source, target))
         elif (labels := getattr(sample, role)) is not None:
-            changes[field] = cv2.LUT(labels, training_lookup(COMMON_LIST, dataset.target_classes))
+            changes[field] = cv2.LUT(labels, training_lookup(COMMON_LIST, target))
     return replace(sample, **changes)

@@ -96,7 +96,9 @@ class ClassFollower:
         second = self._decide(scores, pair.image2)
         task.second.set_result(second)
         # The caller may change the arrays of the result.
-        return replace(found, labels1=first.labels.copy(), labels2=second.labels.copy())
+        return replace(
+            found, labels1=first.labels.copy(), labels2=second.labels.copy(), classes=self._network.class_list
+        )
 
     def _segment(self, image: Image, known: ClassScores | None = None) -> ClassScores:
         return class_probabilities(self._network, image, self._settings) if known is None else known

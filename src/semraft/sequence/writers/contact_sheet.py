@@ -11,8 +11,8 @@ from semraft.ops.color import color_wheel_legend, flow_to_color
 from semraft.ops.occlusion import forward_backward, out_of_frame
 from semraft.ops.warp import match_positions
 from semraft.sample import Estimate, Flow, Mask
+from semraft.sequence.writers.lettering import LINE_PX
 from semraft.sequence.writers.panels import (
-    LINE_PX,
     OCCLUDED_COLOR,
     Comparison,
     arrange,
@@ -80,10 +80,13 @@ def draw_head_rows(pair: FramePair, found: Estimate) -> list[np.ndarray]:
     """Draw the rows that the outputs of heads add below a contact sheet."""
     rows = []
     if found.labels1 is not None and found.labels2 is not None:
-        first = _tile("classes of frame 1", draw_classes(pair.image1, found.labels1))
-        second = _tile("classes of frame 2", draw_classes(pair.image2, found.labels2))
+        first = _tile("classes of frame 1", draw_classes(pair.image1, found.labels1, found.classes))
+        second = _tile("classes of frame 2", draw_classes(pair.image2, found.labels2, found.classes))
         present = np.union1d(found.labels1, found.labels2).tolist()
-        rows += [np.hstack([first, second]), draw_class_legend(present, 2 * first.shape[1])]
+        rows += [
+            np.hstack([first, second]),
+            draw_class_legend(present, 2 * first.shape[1], classes=found.classes),
+        ]
     if (occluded := found.occluded1) is not None:
         caption = f"occlusion head; magenta: hidden in frame 2 ({occluded.mean():.1%})"
         first = _tile(caption, tint(pair.image1, occluded, OCCLUDED_COLOR))

@@ -14,11 +14,11 @@ from semraft.config.formats import FORMATS, HEAD_FORMATS
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_mask, write_palette
 from semraft.data.frames import FramePair
-from semraft.data.labels.taxonomy import PALETTE
 from semraft.drive.camera.travel import Travel, metric_depth
 from semraft.geometry.derived import to_gray
 from semraft.notices import warn
 from semraft.ops import user_arrays
+from semraft.ops.class_lists import COMMON_LIST, palette_of
 from semraft.ops.color import flow_to_color
 from semraft.sample import Estimate, Flow, Mask
 from semraft.sequence.writers.contact_sheet import contact_sheet, draw_comparison, draw_head_rows, untrusted
@@ -118,8 +118,15 @@ def _write_array(path: Path, array: np.ndarray) -> None:
         np.save(file, np.ascontiguousarray(array))
 
 
-def _write_labels(path: Path, labels: np.ndarray) -> None:
-    write_palette(path, labels, PALETTE)
+def _write_labels(output: PairOutput, with_second: bool, place: Callable[[str], Path]) -> None:
+    found = output.found
+    frames = [(output.pair.name, found.labels1)]
+    if with_second:  # The next pair writes the same file, but the last frame is in no other pair.
+        frames.append((output.pair.name2, found.labels2))
+    for name, labels in frames:
+        if labels is not None:
+            path = place(f"{name}{FORMATS['labels'].ending}")
+            write_palette(path, labels, palette_of(found.classes or COMMON_LIST))
 
 
 _WRITERS: dict[str, tuple[Callable[[PairOutput], Any], Callable[[Path, Any], object]]] = {
@@ -134,7 +141,6 @@ _WRITERS: dict[str, tuple[Callable[[PairOutput], Any], Callable[[Path, Any], obj
     "sheet": (lambda output: output.sheet, write_image),
     "backward": (lambda output: output.found.backward_flow, write_flow),
     "untrusted": (lambda output: output.unreliable, write_mask),
-    "labels": (lambda output: output.found.labels1, _write_labels),
     "occlusion": (lambda output: output.found.occluded1, write_mask),
     "comparison": (lambda output: output.comparison, write_image),
     "against": (lambda output: output.against and output.against.flow, write_flow),
@@ -149,9 +155,7 @@ def write_files(output: PairOutput, formats: Collection[str], place: Callable[[s
             write(place(f"{output.pair.name}{FORMATS[name].ending}"), content)
     if "colmap" in formats:
         _write_colmap(output, place)
-    if "labels" in formats and output.found.labels2 is not None:
-        # The next pair writes the same file, but the last frame of a sequence is in no other pair.
-        _write_labels(place(f"{output.pair.name2}{FORMATS['labels'].ending}"), output.found.labels2)
+    _write_labels(output, "labels" in formats, place)
 
 
 def undone_refinements(pair: FramePair, flows: Sequence[Flow]) -> Undone | None:

@@ -31,6 +31,9 @@ DIFFERENCE_FRAC = 0.2
 LINES_PER_PANEL = 16
 """A line of text is as high as a panel's shorter side divided by this."""
 MIN_LINE_PX = 16
+MAX_LEGEND_CLASSES = 40
+"""With more classes, the legend shows the largest ones of each frame, in `LEGEND_LINES` lines."""
+LEGEND_LINES = 4
 
 
 class Layout(NamedTuple):
@@ -57,19 +60,32 @@ class Layout(NamedTuple):
         if len(self.panels) > 1:
             titled = [("flow" if other is None else other.captions[0], image)]
             titled += [_draw_panel(panel, overlay, frame, found, other) for panel in self.panels[1:]]
-            image = self._join(titled)
+            image = self._join(titled, found)
         top = _line_px(frame.shape) if len(self.panels) > 1 else 0
         content = encode(".jpg", cv2.cvtColor(image, cv2.COLOR_RGB2BGR))
         return Drawing(content, (0, top, frame.shape[1], top + frame.shape[0]))
 
-    def _join(self, titled: list[tuple[str, Image]]) -> np.ndarray:
+    def _join(self, titled: list[tuple[str, Image]], found: Estimate) -> np.ndarray:
         size = titled[0][1].shape
         line_px = _line_px(size)
         tiles = [np.vstack([draw_title(title, size[1], line_px), image]) for title, image in titled]
         grid = arrange(tiles, self.columns)
         if "labels" not in self.panels:
             return grid
-        return np.vstack([grid, draw_class_legend(range(len(CLASSES)), grid.shape[1], line_px)])
+        return np.vstack([grid, _draw_legend(found, grid.shape[1], line_px)])
+
+
+def _draw_legend(found: Estimate, width: int, line_px: int) -> np.ndarray:
+    """Draw a legend that has the same height in every frame."""
+    count = len(found.classes or CLASSES)
+    if count <= MAX_LEGEND_CLASSES:
+        return draw_class_legend(range(count), width, line_px, found.classes)
+    areas = np.bincount(required(found.labels1).ravel())
+    largest = np.argsort(-areas, kind="stable")[: np.count_nonzero(areas)].tolist()
+    legend = np.full((LEGEND_LINES * line_px, width, 3), 255, np.uint8)
+    drawn = draw_class_legend(largest, width, line_px, found.classes)[: len(legend)]
+    legend[: len(drawn)] = drawn
+    return legend
 
 
 def _line_px(size: tuple[int, ...]) -> int:
@@ -87,7 +103,7 @@ def _draw_panel(
         return comparison.describe(largest_px), draw_difference(comparison.difference_px, largest_px)
     owner = "" if other is None else " of A"
     if panel == "labels":
-        return f"classes{owner}", draw_classes(frame, required(found.labels1))
+        return f"classes{owner}", draw_classes(frame, required(found.labels1), found.classes)
     if panel == "occlusion":
         return f"occlusion head{owner}, in magenta", tint(frame, required(found.occluded1), OCCLUDED_COLOR)
     return "frame", frame

@@ -1,23 +1,22 @@
 """The panels that the sheets and the overlay share: classes, masks, the difference of flows, and legends."""
 
 from collections.abc import Collection, Sequence
+from functools import lru_cache
 from typing import NamedTuple
 
 import cv2
 import numpy as np
 
-from semraft.data.labels.taxonomy import PALETTE
 from semraft.geometry.derived import to_gray
-from semraft.ops.classes import CLASSES, Color
-from semraft.sample import Flow, Image, Labels, Mask
+from semraft.notices import warn
+from semraft.ops.class_lists import COMMON_LIST, has_other_ids, palette_of
+from semraft.ops.classes import Color
+from semraft.sample import ClassList, Flow, Image, Labels, Mask, required
+from semraft.sequence.writers.lettering import FONT, FONT_SCALE, LINE_PX, draw_text
 
 CLASS_FRAC = 0.65
 """The opacity of the classes' colors over the gray frame."""
 OCCLUDED_COLOR = (255, 0, 255)
-FONT = cv2.FONT_HERSHEY_SIMPLEX
-LINE_PX = 24
-"""The height of a line of text at `FONT_SCALE`."""
-FONT_SCALE = 0.5
 MIN_FONT_SCALE = 0.3
 
 
@@ -42,33 +41,49 @@ def tint(image: Image, mask: Mask, color: Color) -> Image:
     return tinted
 
 
-def draw_classes(image: Image, labels: Labels) -> Image:
+def draw_classes(image: Image, labels: Labels, classes: ClassList = ()) -> Image:
     """Draw the colors of the classes over the gray frame."""
-    colors = cv2.LUT(cv2.cvtColor(labels, cv2.COLOR_GRAY2RGB), PALETTE[None])
+    colors = cv2.LUT(cv2.cvtColor(labels, cv2.COLOR_GRAY2RGB), palette_of(classes or COMMON_LIST)[None])
     gray = cv2.cvtColor(to_gray(image), cv2.COLOR_GRAY2RGB)
     return np.asarray(cv2.addWeighted(colors, CLASS_FRAC, gray, 1 - CLASS_FRAC, 0))
 
 
-def draw_class_legend(labels: Collection[int], width: int, line_px: int = LINE_PX) -> np.ndarray:
+def draw_class_legend(
+    labels: Collection[int], width: int, line_px: int = LINE_PX, classes: ClassList = ()
+) -> np.ndarray:
     """Draw the colors and names of some classes on white, in as many lines as this width requires."""
-    scale = FONT_SCALE * line_px / LINE_PX
+    entries = _legend_entries(classes or COMMON_LIST, line_px)
     gap = line_px // 4
     lines = [np.full((line_px, width, 3), 255, np.uint8)]
     left = gap
-    for entry in (entry for entry in CLASSES if entry.id in labels):
-        name = entry.name.replace("_", " ")
-        extent = line_px + cv2.getTextSize(name, FONT, scale, 1)[0][0]
-        if left > gap and left + extent > width:
+    for entry in (entries[label][:, : width - gap] for label in labels if label < len(entries)):
+        extent = entry.shape[1]
+        if left + extent > width:
             lines.append(np.full_like(lines[0], 255))
             left = gap
-        # This is the class's color over a middle gray, as in the panel.
-        color = CLASS_FRAC * np.array(entry.color) + (1 - CLASS_FRAC) * 128
-        lines[-1][gap // 2 : -(gap // 2), left : left + line_px - gap] = color
-        cv2.putText(
-            lines[-1], name, (left + line_px, line_px - gap - 1), FONT, scale, (0, 0, 0), 1, cv2.LINE_AA
-        )
+        lines[-1][:, left : left + extent] = entry
         left += extent + 2 * gap
     return np.vstack(lines)
+
+
+@lru_cache(maxsize=8)
+def _legend_entries(classes: ClassList, line_px: int) -> list[np.ndarray]:
+    """Draw the color and the name of each class. A name that no font can draw is replaced by its id."""
+    gap = line_px // 4
+    entries = []
+    unreadable = []
+    for number, entry in enumerate(classes):
+        name = draw_text(entry.name if has_other_ids(classes) else entry.name.replace("_", " "), line_px)
+        if name is None:
+            unreadable.append(f"{entry.name!r} as class {number}")
+            name = required(draw_text(f"class {number}", line_px))
+        swatch = np.full((line_px, line_px, 3), 255, np.uint8)
+        # This is the class's color over a middle gray, as in the panel.
+        swatch[gap // 2 : -(gap // 2), :-gap] = CLASS_FRAC * np.array(entry.color) + (1 - CLASS_FRAC) * 128
+        entries.append(np.hstack([swatch, cv2.cvtColor(name, cv2.COLOR_GRAY2RGB)]))
+    if unreadable:
+        warn(f"the legend shows {', '.join(unreadable)}: install Pillow and a font with these letters")
+    return entries
 
 
 def draw_difference(difference_px: np.ndarray, largest_px: float) -> Image:
