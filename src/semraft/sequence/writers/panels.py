@@ -9,7 +9,7 @@ import numpy as np
 
 from semraft.geometry.derived import to_gray
 from semraft.notices import warn
-from semraft.ops.class_lists import COMMON_LIST, has_other_ids, palette_of
+from semraft.ops.class_lists import COMMON_LIST, display_name, palette_of
 from semraft.ops.classes import Color
 from semraft.sample import ClassList, Flow, Image, Labels, Mask, required
 from semraft.sequence.writers.lettering import FONT, FONT_SCALE, LINE_PX, draw_text
@@ -73,7 +73,7 @@ def _legend_entries(classes: ClassList, line_px: int) -> list[np.ndarray]:
     entries = []
     unreadable = []
     for number, entry in enumerate(classes):
-        name = draw_text(entry.name if has_other_ids(classes) else entry.name.replace("_", " "), line_px)
+        name = draw_text(display_name(entry.name), line_px)
         if name is None:
             unreadable.append(f"{entry.name!r} as class {number}")
             name = required(draw_text(f"class {number}", line_px))
