@@ -14,7 +14,7 @@ import tyro
 from semraft.cli import main
 from semraft.cli.options import run_config
 from semraft.cli.study_commands import RunOptions
-from semraft.config import RunConfig
+from semraft.config import DECODERS, RunConfig
 from semraft.losses.auxiliary_term import check_options
 from semraft.losses.terms import TERMS
 from tests.releases import write_interface
@@ -103,6 +103,8 @@ def command_lines(flags):
     if "--model.freeze" in flags and len(flags) > 1:  # It contradicts a value of --model.batch-norm.
         flags = dict(flags)
         yield from command_lines({"--model.freeze": flags.pop("--model.freeze")})
+    if "--model.heads" in flags:  # The last value of --model.conditioning needs a decoder.
+        flags = flags | {"--model.heads": sorted(flags["--model.heads"], key=lambda head: head in DECODERS)}
     switches = [flag for flag, values in flags.items() if values == [""]]
     negated = [flag for flag in switches if flag.removeprefix("--").rpartition(".")[2].startswith("no-")]
     for turn in range(max(2, *map(len, flags.values()), 0)):

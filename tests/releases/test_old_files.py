@@ -4,8 +4,10 @@ import csv
 import json
 import pickle
 import shutil
-from dataclasses import fields
+from contextlib import suppress
+from dataclasses import MISSING, fields
 from pathlib import Path
+from pkgutil import resolve_name
 
 import numpy as np
 import pytest
@@ -16,13 +18,16 @@ from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.drive.calibration.camera_file import read_camera
 from semraft.report.drive_index import read_summary
+from semraft.runs.pair_scores import read_pair_scores
 from semraft.studies.study import load_stored_study
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.releases.history import RELEASES, has_commit, run_at_commit
+from tests.releases.documented import stable_table, value_of
+from tests.releases.history import RELEASES, ROOT, has_commit, run_at_commit
 from tests.releases.write_files import (
     ADAPT,
     CAMERA_JOB,
     DRIVE_JOB,
+    FROZEN_RUNS,
     HEADS,
     JOB,
     JOB_FRAMES,
@@ -295,9 +300,76 @@ def test_the_page_of_a_drive_is_read_for_the_index():
 @files_of("training", RELEASES[5:])
 @pytest.mark.parametrize("head", HEADS)
 def test_a_head_predicts_the_same_logits_and_its_run_resumes(head):
+    assert_same_logits_and_resume(head)
+
+
+@files_of("training", RELEASES[6:])
+@pytest.mark.parametrize("name", FROZEN_RUNS)
+def test_a_head_on_a_frozen_flow_predicts_the_same_logits_and_its_run_resumes(name):
+    assert_same_logits_and_resume(name)
+
+
+def assert_same_logits_and_resume(head):
     with np.load(f"{head}.npz") as stored:
         for name, values in head_outputs(head).items():
             np.testing.assert_allclose(values, stored[name], atol=1e-3, err_msg=name)
     assert last_checkpoint(head)["step"] < 3
     run(f"train --resume {head}")
     assert [line["step"] for line in training_lines(head)] == [1, 2, 3]
+
+
+@files_of("training", RELEASES[6:])
+def test_a_pack_of_still_images_is_read_whole():
+    packed, source = (semraft.open_dataset("camvid", root) for root in ("stills-pack", "stills"))
+    assert packed.stills
+    for sample, expected in zip(packed, source, strict=True):
+        np.testing.assert_array_equal(sample.image1, expected.image1)
+        np.testing.assert_array_equal(sample.labels1, expected.labels1)
+
+
+@files_of("training", RELEASES[6:])
+def test_the_scores_of_an_earlier_validation_are_read():
+    lines = map(json.loads, Path("validated/metrics.jsonl").read_text().splitlines())
+    first = next(line for line in lines if line["split"] == "world-val" and line["step"] == 1)
+    scores = read_pair_scores(Path("validated"), 1)
+    errors_px = scores.values[:, scores.names.index("epe")]
+    assert len(errors_px) == 2
+    assert errors_px.min() < first["epe"] < errors_px.max()  # The run's score pools their pixels.
+    run("report validated --step 1 --out report.html")
+
+
+@files_of("training", RELEASES[5:])
+def test_pickled_datasets_read_their_samples():
+    expected = semraft.open_dataset("viper", "viper")[0]
+    for dataset in pickle.loads(Path("datasets.pickle").read_bytes()):
+        assert not dataset.stills
+        np.testing.assert_array_equal(dataset[0].flow, expected.flow)
+        np.testing.assert_array_equal(dataset[0].labels1, expected.labels1)
+
+
+def assert_pickled_fields_are_restored():
+    """A failure means that a new field of a stable dataclass is not the last one, or has no default."""
+    stable = {id(value_of(name)) for name in stable_table(ROOT)}
+    pickles = pickle.loads(Path("dataclasses.pickle").read_bytes())
+    promised = []
+    for path in pickles:
+        with suppress(ImportError, AttributeError):  # An internal class may be gone.
+            if id(resolve_name(path)) in stable:
+                promised.append(path)
+    assert len(promised) > 10
+    for path in promised:
+        names, content = pickles[path]
+        record = pickle.loads(content)
+        for field in fields(record):
+            default = field.default if field.default_factory is MISSING else field.default_factory()
+            assert getattr(record, field.name) == (field.name if field.name in names else default), path
+
+
+@files_of("training", RELEASES[1:])
+def test_the_pickled_dataclasses_of_training_keep_their_fields():
+    assert_pickled_fields_are_restored()
+
+
+@files_of("prediction", RELEASES[2:])
+def test_the_pickled_dataclasses_of_prediction_keep_their_fields():
+    assert_pickled_fields_are_restored()

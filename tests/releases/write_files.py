@@ -5,14 +5,16 @@
 
 import functools
 import gc
+import inspect
 import io
 import os
 import pickle
+import shutil
 import signal
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
-from dataclasses import replace
+from dataclasses import fields, is_dataclass, replace
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
@@ -37,6 +39,15 @@ HAS_DRIVES = HAS_JOBS and semraft.__version__ != "0.3.0"
 """Whether the commit has trajectories, depth files and `semraft adapt`."""
 HAS_CAMERAS = HAS_DRIVES and semraft.__version__ != "0.4.0"
 """Whether the commit has camera files and the page of a drive."""
+HAS_STILLS = HAS_CAMERAS and semraft.__version__ != "0.5.0"
+"""Whether the commit has still images, runs with frozen flow, and the scores of each validation."""
+FROZEN_RUNS = {
+    "segmentation": "camvid --data.root stills",
+    "backbone": "camvid --data.root stills --model.backbone ./pretrained",
+    "warp-occlusion": "camvid --data.train world --data.validation world --model.heads warp-occlusion "
+    "--loss.terms occlusion:1,mask=flow",
+}
+"""The recipe and the options of each run that trains a head on a frozen flow."""
 HEADS = ("decoder", "decoder-down", "occlusion")
 STEPS = 5
 TINY = (
@@ -156,7 +167,9 @@ def write_drive() -> None:
 
 def write_jobs() -> None:
     """Write the jobs `job-finished/` and `job-stopped/`, which is stopped after two pairs."""
-    if HAS_CAMERAS:
+    if HAS_STILLS:
+        owner, method = import_module("semraft.sequence.jobs.publisher").Publisher, "publish"
+    elif HAS_CAMERAS:
         owner, method = import_module("semraft.sequence.publisher").Publisher, "publish"
     else:
         owner, method = import_module("semraft.sequence.job").Job, "_publish"
@@ -210,7 +223,7 @@ def head_outputs(head: str) -> dict[str, np.ndarray]:
     images = torch.from_numpy(made_up_images()).permute(0, 3, 1, 2).float()
     with torch.no_grad():
         prediction = semraft.load(f"{head}/checkpoints/last.pt", device="cpu")(images[:1], images[1:], 1)
-    logits = prediction.occlusion if head == "occlusion" else prediction.segmentation1
+    logits = prediction.occlusion if head.endswith("occlusion") else prediction.segmentation1
     return {"flow": prediction.flows[-1].numpy(), "logits": logits.numpy()}
 
 
@@ -219,6 +232,50 @@ def write_heads() -> None:
     for head in HEADS:
         run_and_stop(f"train world-{head} {WORLD} --optim.steps 3 --output {head}")
         np.savez(f"{head}.npz", **head_outputs(head))
+
+
+def write_stills() -> None:
+    """Write labeled still images in CamVid's layout into `stills/`, and their pack."""
+    for split in ("train", "val"):
+        for number, image in enumerate(made_up_images()):
+            for folder, array in ((split, image), (f"{split}annot", image[..., 0] // 24)):
+                Path("stills", folder).mkdir(parents=True, exist_ok=True)
+                cv2.imwrite(f"stills/{folder}/{split}_{100 * number:06}.png", array)
+    run("data pack stills --dataset camvid --out stills-pack --workers 1")
+
+
+def write_frozen_runs() -> None:
+    """Write each of FROZEN_RUNS as a stopped run, and what its checkpoint predicts."""
+    sizes = {"hidden_size": 16, "num_hidden_layers": 3, "num_attention_heads": 2}
+    with import_module("semraft.models.hub").imported_transformers("the test") as library:
+        backbone = library.AutoModel.from_config(library.AutoConfig.for_model("dinov2", **sizes))
+        backbone.save_pretrained("pretrained")
+    for name, recipe in FROZEN_RUNS.items():
+        run_and_stop(f"train {recipe} {WORLD} --optim.steps 3 --output {name}")
+        np.savez(f"{name}.npz", **head_outputs(name))
+    shutil.rmtree("pretrained")  # A checkpoint holds its backbone.
+
+
+def write_pickled_datasets() -> None:
+    """Pickle the datasets of `write_data`, with their readers."""
+    places = (("viper", "viper"), ("viper", "pack"), ("files", "viper"))
+    Path("datasets.pickle").write_bytes(pickle.dumps([semraft.open_dataset(*place) for place in places]))
+
+
+def write_pickled_dataclasses() -> None:
+    """Pickle an instance of each imported dataclass, in which the value of every field is its name."""
+    modules = [module for name, module in sys.modules.items() if name.startswith("semraft.")]
+    kinds = {value for module in modules for value in vars(module).values() if isinstance(value, type)}
+    pickles = {}
+    for kind in filter(is_dataclass, kinds):
+        if "__reduce__" in vars(kind) or inspect.isabstract(kind):
+            continue
+        record = kind.__new__(kind)
+        names = [field.name for field in fields(kind)]
+        for name in names:
+            object.__setattr__(record, name, name)
+        pickles[f"{kind.__module__}:{kind.__name__}"] = names, pickle.dumps(record)
+    Path("dataclasses.pickle").write_bytes(pickle.dumps(pickles))
 
 
 def write_camera_and_page() -> None:
@@ -257,6 +314,11 @@ def write_training_files() -> None:
         prepare_built_in_studies()
     if HAS_CAMERAS:
         write_heads()
+        write_pickled_datasets()
+    if HAS_STILLS:
+        write_stills()
+        write_frozen_runs()
+        run(f"train world-base {WORLD} --optim.steps 2 --validate-every 1 --output validated")
 
 
 def write_prediction_files() -> None:
@@ -278,6 +340,7 @@ def main() -> None:
     gc.set_threshold(100_000)  # As in tests/__init__.py, which a script does not import.
     with patch("os.fsync"):  # As in tests/conftest.py.
         {"training": write_training_files, "prediction": write_prediction_files}[sys.argv[1]]()
+    write_pickled_dataclasses()
 
 
 if __name__ == "__main__":
