@@ -6,15 +6,17 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from semraft.config import load_config
 from semraft.data.files.pictures import write_image
+from semraft.models.weights import build_model
 from tests.e2e.test_training import AS_ONE, DESCENT, SMALL, apart, lines, on_two_processes, semraft, weights
 
 pytestmark = pytest.mark.extended
 
 TERMS = (
     "segmentation:1",
-    "temporal-consistency:0.5",
-    "occlusion:1",
+    "temporal-consistency:0.5,along=truth",
+    "occlusion:1,mask=flow,balanced=true",
     "label-warp:0.5,mask=predicted",
 )
 SCORES = {
@@ -30,7 +32,15 @@ SCORES = {
 @pytest.fixture(scope="module")
 def run(tmp_path_factory: pytest.TempPathFactory) -> Path:
     run = tmp_path_factory.mktemp("runs") / "heads"
-    options = ("--model.heads", "occlusion", "decoder-down", "--loss.terms", *TERMS, "--optim.steps", "4")
+    options = (
+        "--model.heads",
+        "warp-occlusion",
+        "segmentation",
+        "--loss.terms",
+        *TERMS,
+        "--optim.steps",
+        "4",
+    )
     semraft("train", "world-base", *SMALL, *options, "--output", str(run))
     return run
 
@@ -39,6 +49,11 @@ def test_heads_are_trained_and_scored(run: Path, tmp_path: Path) -> None:
     *_, last = [line for line in lines(run) if line["split"] == "train"]
     scalars = {"segmentation_loss", "temporal_consistency_loss", "occlusion_loss", "label_warp_loss"}
     assert scalars <= last.keys()
+    config = load_config(run / "config.json")
+    trained = weights(run)
+    for name, initial in build_model(config.model, config.seed).named_parameters():
+        if name.startswith(("decoder.", "occlusion_head.")):
+            assert not initial.equal(trained[name]), name
     *_, scored = [line for line in lines(run) if line["split"] == "world-val"]
     assert scored.keys() >= SCORES
     checkpoint = str(run / "checkpoints" / "last.pt")

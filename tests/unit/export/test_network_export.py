@@ -7,6 +7,7 @@ import resource
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal
+from unittest.mock import Mock
 
 import cv2
 import jaxtyping
@@ -228,6 +229,16 @@ def test_the_heads_are_exported(
         expected = prediction.occlusion if name == "occlusion" else getattr(prediction, name).movedim(1, -1)
         assert values.shape == expected.shape
         assert (torch.as_tensor(values) - expected).abs().mean() < 1e-3, name
+
+
+def test_no_pooling_of_a_head_counts_cells_beyond_the_border(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With both options, onnxruntime 1.22 to 1.24 divide by the whole window, and torch does not."""
+    pooling = Mock(wraps=torch.nn.functional.avg_pool2d)
+    monkeypatch.setattr(torch.nn.functional, "avg_pool2d", pooling)
+    model = semraft.raft_tiny().add_heads(["segmentation", "warp-occlusion"], 0)
+    semraft.estimate(model, *frames(72, 104), 1)
+    overhanging = [call.kwargs for call in pooling.call_args_list if call.kwargs.get("ceil_mode")]
+    assert {options.get("count_include_pad", True) for options in overhanging} == {False}
 
 
 def test_a_graph_whose_head_differs_is_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
