@@ -139,11 +139,11 @@ class FlowBatch:
     occluded2: Bool[torch.Tensor, "B H W"] | None = None
     moving1: Bool[torch.Tensor, "B H W"] | None = None
     occluded_by_flow: Bool[torch.Tensor, "B H W"] | None = None
-    class_ids1: Int64[torch.Tensor, "B H W"] | None = None
-    """The labels of frame 1 as ids of the decoder's classes. It is None if these are the common classes."""
     _trusted: dict[float, Bool[torch.Tensor, "B H W"]] = dataclasses.field(
         default_factory=dict, init=False, repr=False, compare=False
     )
+    class_ids1: Int64[torch.Tensor, "B H W"] | None = None
+    """The labels of frame 1 as ids of the decoder's classes. It is None if these are the common classes."""
     class_ids2: Int64[torch.Tensor, "B H W"] | None = None
 
     def trusted(self, max_flow_px: float = MAX_FLOW_PX) -> Bool[torch.Tensor, "B H W"]:
