@@ -1,6 +1,6 @@
 """Choose and draw the validation pair that the report shows on its first screen."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
@@ -19,8 +19,8 @@ from semraft.report.pair_pictures import (
     shrink,
 )
 
-PANELS = 4
-"""The number of images that fit beside the curves."""
+COLUMNS = 2
+"""The number of images per row, as in report.css."""
 
 MAX_CANDIDATES = 12
 """The number of saved pairs to choose from."""
@@ -60,7 +60,7 @@ def choose_highlight(runs: Sequence[Run]) -> Highlight | None:
     flow_px = None if pair.is_still else flow_scale_px(pair)
     return Highlight(
         id=pair.id,
-        pictures=list(islice(_pictures(first, pairs, flow_px), PANELS)),
+        pictures=_pictures(first, pairs, flow_px),
         caption=f"{pair.id} of {split}, seed {first.seed}",
         flow_scale_px=flow_px,
         classes=class_legend(first, list(pairs.values())),
@@ -76,21 +76,26 @@ def _legibility(path: Path) -> float:
     return contrast * int((np.bincount(pair.labels1.ravel()) > pair.labels1.size / 100).sum())
 
 
-def _pictures(run: Run, pairs: Mapping[str, SavedPair], flow_px: float | None) -> Iterator[Picture]:
-    """Yield the images of a pair, the most important ones first."""
+def _pictures(run: Run, pairs: Mapping[str, SavedPair], flow_px: float | None) -> list[Picture]:
+    """Return up to six images for two columns, with each ground truth to the left of its prediction."""
     first = next(iter(pairs.values()))
-    predicted = {f"Classes predicted by {variant}": pair.found_labels1 for variant, pair in pairs.items()}
-    classes = mask_pictures(run, predicted | {"Ground-truth classes": first.labels1})
-    yield Picture("Frame 1", data_uri(shrink(first.image1), "sharp"))
-    yield from islice(classes, 1)
+    others = [Picture("Frame 1", data_uri(shrink(first.image1), "sharp"))]
+    compared = []
     if run.is_flow_frozen:
-        yield from mask_pictures(run, {"Predicted occlusion": first.found_occluded1})
-        yield from classes
+        others += mask_pictures(run, {"Predicted occlusion": first.found_occluded1})
     if flow_px is not None:
-        for variant, pair in islice(pairs.items(), 2):
+        for variant, pair in islice(pairs.items(), 1 if run.is_flow_frozen else 2):
             flow = flow_picture(pair.flow, np.ones_like(pair.valid), flow_px)
-            yield Picture(f"Flow of {variant}", data_uri(flow, "sharp"))
+            others.append(Picture(f"Flow of {variant}", data_uri(flow, "sharp")))
         if first.valid.any():
             truth = flow_picture(first.flow_gt, first.valid, flow_px)
-            yield Picture("Ground-truth flow", data_uri(truth, "sharp"))
-    yield from classes
+            compared += [Picture("Ground-truth flow", data_uri(truth, "sharp")), others.pop()]
+    predicted = {f"Classes predicted by {variant}": pair.found_labels1 for variant, pair in pairs.items()}
+    classes = list(mask_pictures(run, {"Ground-truth classes": first.labels1}))
+    classes += islice(mask_pictures(run, predicted), 1)
+    if len(classes) == COLUMNS:
+        compared += classes
+    else:
+        others += classes
+    in_full_rows = len(others) - len(others) % COLUMNS
+    return [*others[:in_full_rows], *compared, *others[in_full_rows:]]

@@ -21,6 +21,7 @@ def test_the_most_legible_pair_is_shown_without_loss_and_with_its_predicted_clas
     highlight = choose_highlight([load_run(run) for run in sorted((study / "runs").iterdir())])
     assert highlight.id == IDS[1]
     captions = [picture.caption for picture in highlight.pictures]
-    assert captions == ["Frame 1", "Classes predicted by heads", "Flow of base", "Flow of heads"]
+    assert captions[::2] == ["Frame 1", "Ground-truth flow", "Ground-truth classes"]
+    assert captions[1::2] == ["Flow of base", "Flow of heads", "Classes predicted by heads"]
     encoded = np.frombuffer(base64.b64decode(highlight.pictures[0].uri.partition(",")[2]), np.uint8)
     assert np.array_equal(cv2.imdecode(encoded, cv2.IMREAD_COLOR)[..., ::-1], bright["image1"])
