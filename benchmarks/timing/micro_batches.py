@@ -2,7 +2,7 @@
 
     python -m benchmarks.timing.micro_batches [--arch large]
 
-Each row is one step of `viper-semantic-v1` (6 pairs of 288x960, float32) in a new process on one core, after
+Each row is one step of `viper-v1` (6 pairs of 288x960, float32) in a new process on one core, after
 a warm-up on a small crop. The script reports CPU seconds, and the peak resident memory above the idle level.
 """
 
@@ -29,7 +29,7 @@ WARM_UP_CROP = (128, 128)
 def rows(arch: str) -> dict[str, RunConfig]:
     """Return the configuration of each row of the table."""
     whole = changed(
-        RECIPES["viper-semantic-v1"].config,
+        RECIPES["viper-v1"].config,
         model={"arch": arch, "batch_norm": "freeze"},
         precision="float32",
     )

@@ -17,7 +17,6 @@ import torch
 from semraft.analysis.runs import load_run
 from semraft.cli import main
 from semraft.config import ModelConfig
-from semraft.config.recipes import RECIPES
 from semraft.experiments.catalog import STUDIES
 from semraft.models.weights import build_model
 from tests.e2e.jobs import run_jobs_in_this_process
@@ -72,7 +71,7 @@ def write_archives(downloads):
 def shrink(study):
     variants = {
         name: replace(
-            config, num_updates=max(1, config.num_updates // 6), validate_start=study.name == "overfit"
+            config, num_updates=max(1, config.num_updates // 6), validate_start=study.name == "viper-overfit"
         )
         for name, config in study.variants.items()
     }
@@ -90,7 +89,7 @@ def toy(tmp_path_factory):
         patch.chdir(folder)
         run_jobs_in_this_process(patch)
         for name, study in STUDIES.items():
-            if name.startswith(("origin", "overfit", "viper")):
+            if name.startswith(("viper", "virtual-kitti")):
                 patch.setitem(STUDIES, name, shrink(study))
         for command in COMMANDS[FIRST_TOY:]:
             words = [part for word in command for part in ([*TOY, *QUICKER] if word == "$TOY" else [word])]
@@ -123,8 +122,14 @@ def test_every_command_has_a_toy_variant():
 
 def test_the_study_is_complete_and_has_the_curves_of_kitti(toy):
     summary = read(toy / "study" / "summary.json")
-    assert summary["against"] == {"v1": "base", "as-it-was-base": "base", "as-it-was": "as-it-was-base"}
+    assert summary["against"] == {
+        "v1": "base",
+        "v1-no-labels": "base",
+        "as-it-was-base": "base",
+        "as-it-was": "as-it-was-base",
+    }
     assert summary["missing"] == []
+    assert summary["verdict"]["variants"][0]["control"] == "v1-no-labels"
     assert {entry["step"] for entry in summary["by_step"]} == {1, 2}
     assert len(list((toy / "study" / "initial" / "runs").iterdir())) == 1
     page = (toy / "study" / "report.html").read_text()
@@ -148,17 +153,17 @@ def test_overfit_answers_with_the_error_on_its_training_pairs(toy):
     assert not [warning for warning in record["warnings"] if "viper-train" in warning]
 
 
-def test_the_second_stage_trains_on_every_scene(toy):
-    (training,) = read(toy / "second-stage" / "environment.json")["data"]["train"]
+def test_the_study_on_virtual_kitti_trains_on_every_scene(toy):
+    (training,) = read(toy / "second-dataset" / "runs" / "v1-seed0" / "environment.json")["data"]["train"]
     assert (toy / "virtual-kitti" / "Scene02").is_dir()
     assert training["pairs"] == len(list((toy / "virtual-kitti").rglob("Camera_0/flow_*.png")))
 
 
 def test_the_sequential_study_continues_from_its_viper_run(toy):
-    study = toy / "origin-sequential"
+    study = toy / "sequence"
     start = study / "start" / "runs" / "viper-base-seed0"
     assert read(start / "config.json")["model"]["weights"] == "tiny.pth"
-    for variant in ("base", "semantic-v1"):
+    for variant in ("base", "v1", "v1-no-labels"):
         config = read(study / "runs" / f"{variant}-seed0" / "config.json")
         assert config["model"]["weights"] == str(start / "checkpoints" / "last.pt")
     assert read(study / "summary.json")["initial"]["missing"] == []
@@ -176,16 +181,6 @@ def test_the_next_steps_have_their_own_scores_and_plots(toy):
         text = (toy / "study" / page).read_text()
         assert "flow_loss at each iteration" in text
         assert "semantic_loss at each iteration" in text
-
-
-def test_the_table_of_recipes_is_true():
-    rows = re.findall(r"^\| `(\S+)` \|[^|]+\| (1e-\d) \| (0\.\d+) \|", PAGE.read_text(), re.MULTILINE)
-    assert len(rows) == 4
-    for name, weight_decay, gamma in rows:
-        for variant in ("baseline", "semantic-v1"):
-            config = RECIPES[f"{name}-{variant}"].config
-            assert (config.optim.weight_decay, config.loss.gamma) == (float(weight_decay), float(gamma))
-            assert (config.optim.steps, config.optim.batch, config.data.crop) == (100_000, 6, (288, 960))
 
 
 def test_the_reports_command_compares_two_versions(toy, monkeypatch):

@@ -24,10 +24,10 @@ def scripts():
     return {name: next(text for text in found if marker in text) for name, marker in markers.items()}
 
 
-def write_scripts(folder, recipe, study="origin"):
+def write_scripts(folder, recipe, study="viper"):
     """Write the scripts into a folder, with another recipe and another study."""
     for name, text in scripts().items():
-        text = re.sub(r"(?<=study run )origin .*(?= &)", lambda _: study, text.replace(RECIPE, recipe))
+        text = re.sub(r"(?<=study run )viper .*(?= &)", lambda _: study, text.replace(RECIPE, recipe))
         (folder / name).write_text(text)
 
 
