@@ -35,6 +35,7 @@ ADDED: dict[str, Any] = {"kernels": "auto", "deterministic": False}
 """Fields that earlier versions did not write, with the values that describe their runs."""
 ADDED_TO_PARTS: dict[str, dict[str, Any]] = {
     "data": {"augment_by_dataset": [], "augment": {"still_motion_px": 0.0}, "classes": "auto"},
+    "loss": {"flow": "auto"},
     "model": {"freeze": [], "backbone": ""},
     "optim": {"micro_batch": 0, "head_lr": 0.0, "head_optimizer": "adamw"},
 }

@@ -16,7 +16,7 @@ class FileFormat(NamedTuple):
     ending: str
     """The end of the file's name. It follows the name of the pair, or of the input for a table."""
     about: str
-    needs: Literal["", "backward", "geometry", "drive", "decoder", "occlusion", "against"] = ""
+    needs: Literal["", "backward", "geometry", "drive", "decoder", "occlusion", "against", "uncertainty"] = ""
     """What it needs: the backward flow, the refinement, a sequence, a head, or a second network."""
     bytes_per_pixel: float = 0.01
     """The size of a pair's file. For an image it is usual for driving by day, and the default is a mask's."""
@@ -61,6 +61,7 @@ FORMATS = {
     "occlusion": FileFormat("_occlusion.png", "the mask from the network's occlusion head", "occlusion"),
     "comparison": FileFormat("_comparison.png", "two networks' flows and their difference", "against", 3),
     "against": FileFormat("_against.flo", "the flow of the second network", "against", 8),
+    "uncertainty": FileFormat("_uncertainty.npy", "SEA-RAFT's expected error in pixels", "uncertainty", 4),
 }
 DEFAULT_FORMATS = ("flo", "kitti", "color")
 """A single pair also gets `sheet`, and a second network adds `comparison`."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, NamedTuple, TypeVar
 
+from semraft.config.architectures import FlowLoss
 from semraft.config.data import DataConfig, require, require_range
 from semraft.config.earlier_versions import read_upgraded
 from semraft.config.term import TermConfig, parse_term
@@ -51,12 +52,12 @@ class ModelConfig:
     """The network and its initial weights."""
 
     arch: str = "auto"
-    """The architecture: RAFT as published (large, small), a smaller RAFT for studies on a CPU (tiny), or a
-    name that a --plugin defines. With --model.weights it is read from the weights, and this option only
-    checks it. Without weights, `auto` is large."""
+    """The architecture: RAFT (large, small, or tiny for a CPU), SEA-RAFT (sea-raft-s, sea-raft-m), or a name
+    that a --plugin defines. With --model.weights it is read from the weights, and this option only checks
+    it. Without weights, `auto` is large."""
     weights: str = ""
     """Weights to start from: a name that `semraft weights` lists, such as raft-things, or a file of semraft,
-    RAFT or torchvision. Default: random weights."""
+    RAFT, SEA-RAFT or torchvision. Default: random weights."""
     batch_norm: Literal["auto", "train", "freeze"] = "auto"
     """Whether batch norm statistics are updated. `auto` freezes them if `weights` are given, or if the
     context encoder, which holds RAFT's batch norm, is frozen."""
@@ -129,6 +130,9 @@ class LossConfig:
     drops it, and `project` keeps only its orthogonal component."""
     share_cap: float = 0.0
     """Maximum ratio of a term's gradient norm to the flow loss's at any step. 0 disables the limit."""
+    flow: Literal["auto", FlowLoss] = "auto"
+    """The supervised loss: RAFT's `l1`, or SEA-RAFT's `laplace-mixture`, which also trains an uncertainty.
+    `auto` is the mixture if the network predicts one."""
 
     @property
     def has_surgery(self) -> bool:

@@ -63,7 +63,7 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
             "networks"
         )
     model = copy.deepcopy(model)
-    model.has_uncertainty = model.has_uncertainty and other.has_uncertainty
+    model.has_stale_mixtures = model.has_stale_mixtures or other.has_stale_mixtures
     model.untrained_heads = tuple(dict.fromkeys(model.untrained_heads + other.untrained_heads))
     model.load_state_dict(
         {
@@ -108,8 +108,9 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         "precision": model.validation_precision,
         "start": model.validation_start,
         "finish": model.validation_finish,
-        "flow_loss": model.flow_loss,
     }
+    if model.predicts_mixtures:
+        notes["flow_loss"] = model.flow_loss
     if model.plugin:
         notes["plugins"] = json.dumps([model.plugin]) if out.suffix == ".safetensors" else [model.plugin]
     if untrained := list(model.untrained_heads):

@@ -54,6 +54,7 @@ class FlowOfFrames(nn.Module):
         self.heads = heads
         self.skipping = {"with_heads": heads} if accepts_keywords(model.forward, ["with_heads"]) else {}
         self.outputs = ["flow", *(name for name in HEAD_OUTPUTS if heads and name in given_by(model.heads))]
+        self.outputs += ["uncertainty"] if heads and model.has_uncertainty else []
 
     def forward(
         self, image1: UInt8[Tensor, "1 H W 3"], image2: UInt8[Tensor, "1 H W 3"]
@@ -100,7 +101,7 @@ def export_network(
 
     Args:
         heads: Add the logits of the network's heads: `segmentation1` and `segmentation2` of shape
-            (1, H, W, K), and `occlusion` of shape (1, H, W).
+            (1, H, W, K), and `occlusion` of shape (1, H, W). SEA-RAFT adds its `uncertainty` (1, H, W).
         opset: The version of ONNX's operator set. Default: `OPSET`.
         size: The only height and width that the graph accepts. By default the size is dynamic.
 
@@ -113,7 +114,7 @@ def export_network(
             `export` extra. Also if a head's output differs from the network's; the file is then removed.
     """
     network = _require_exportable(model, size)
-    if heads and not network.heads:
+    if heads and not (network.heads or network.has_uncertainty):
         raise ValueError(f"the network has no decoder and no occlusion head: omit {option('heads')}")
     if kind == "onnx":
         _require_onnx(OPSET if opset is None else opset)
@@ -150,7 +151,7 @@ def export_network(
                 f"{out} was removed, because its output {name} differs from the network's by "
                 f"{difference.mean():.2g} on average: try {option('size')}, or the other format"
             )
-        inform(f"output {name}: the logits on a synthetic pair differ by {difference.max():.1g}")
+        inform(f"output {name}: the values on a synthetic pair differ by {difference.max():.1g}")
     return float(flow.max())
 
 

@@ -3,7 +3,7 @@
 import weakref
 from collections.abc import Callable, Hashable
 from functools import wraps
-from typing import Concatenate, ParamSpec
+from typing import Any, Concatenate, ParamSpec
 
 import cv2
 import numpy as np
@@ -21,6 +21,11 @@ def share(*images: np.ndarray) -> None:
         if id(image) not in _derived:
             _derived[id(image)] = {}
             weakref.finalize(image, _derived.pop, id(image), None)
+
+
+def cache_of(image: np.ndarray) -> dict[Hashable, Any] | None:
+    """Return the cache that lives as long as a shared image, or None for any other image."""
+    return _derived.get(id(image))
 
 
 def once_per_frame(function: Derivation[Arguments]) -> Derivation[Arguments]:

@@ -305,6 +305,7 @@ def estimate(
         post-processed. `labels1` and `labels2` are the classes of both images as in `segment`, and
         `occluded1` marks the pixels of image1 that image2 does not show. Each is None if the network lacks
         that head. `scene` is the `Scene` of the finish "rigid", and `backward_flow` is post-processed too.
+        `uncertainty` is the expected error of SEA-RAFT's own flow in pixels, and None for RAFT.
 
     Raises:
         ValueError: An argument is invalid, as for `predict`, or the images are a batch.

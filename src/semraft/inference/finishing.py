@@ -6,7 +6,7 @@ from typing import Any, Literal
 
 import numpy as np
 
-from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask, shrink
+from semraft.geometry.sizes import interpolate, reduced_size, resize, resize_flow, resize_mask, shrink
 from semraft.geometry.types import Hints, Scene
 from semraft.inference.classical import fuse_with_classical
 from semraft.inference.network import (
@@ -126,11 +126,13 @@ def run_network(
     if isinstance(start, np.ndarray) and small != size:  # A start may have any resolution.
         start = resize_flow(resize(np.ascontiguousarray(start, np.float32), size)[box], small)
     labels1, labels2 = (None if one is None else resize_mask(one[box], small) for one in labels)
+    if picture != size:  # A view, even of the whole frame, shares no work with other pairs.
+        image1, image2 = image1[box], image2[box]
     with network_turn(network):
         prediction = run_model(
             network,
-            resize(image1[box], small),
-            resize(image2[box], small),
+            resize(image1, small),
+            resize(image2, small),
             settings.num_updates,
             precision=settings.precision,
             keep=EARLY_UPDATES if keep == "last" and settings.finish == "fused" else keep,
@@ -159,6 +161,8 @@ def _resized(
     others: dict[str, Any] = {
         name: convert(one) for name in names if (one := getattr(found, name)) is not None
     }
+    if (uncertainty := found.uncertainty) is not None:
+        others["uncertainty"] = convert(interpolate(uncertainty, size) * (size[1] / uncertainty.shape[1]))
     return replace(found, flows=[convert(flow) for flow in found.flows], **others)
 
 

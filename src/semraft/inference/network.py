@@ -14,6 +14,7 @@ from torch.nn import functional as F
 from semraft.config import Precision
 from semraft.geometry.sizes import resize
 from semraft.inference.settings import Start, TopPadding, resolve_start
+from semraft.inference.shared_features import shared_features
 from semraft.kernels.conv2d import autocast
 from semraft.models.custom import unwrap_module
 from semraft.models.encoder import STRIDE
@@ -136,6 +137,8 @@ def run_model(
     ):
         shortcuts = {"with_decoder": False} if outputs else {"with_heads": False}
     with evaluation_mode(model), autocast(parameter.device, precision):
+        if features := shared_features(model, (image1, image2), images, (precision, padding)):
+            shortcuts["features"] = features
         prediction: Prediction = model(
             *images,
             num_updates,
@@ -152,9 +155,11 @@ def run_model(
     window = (..., slice(top, top + height), slice(left, left + width))
     others: dict[str, Any] = {
         name: None if (values := getattr(prediction, name)) is None else values[window]
-        for name in ("backward_flow", "occlusion", "segmentation1", "segmentation2")
+        for name in ("backward_flow", "occlusion", "segmentation1", "segmentation2", "uncertainty")
     }
-    return replace(prediction, flows=[flow[window] for flow in prediction.flows], **others)
+    # Without an initial flow such as SEA-RAFT's, the position of a flow gives its iteration.
+    flows = prediction.flows[-num_updates:] if isinstance(inner, IterativeNetwork) else prediction.flows
+    return replace(prediction, flows=[flow[window] for flow in flows], mixtures=None, **others)
 
 
 def carried_forward(flow: Flow) -> Float32[np.ndarray, "h w 2"]:
@@ -196,6 +201,9 @@ def to_estimate(prediction: Prediction) -> Estimate:
         flows=[_to_array(flow) for flow in prediction.flows],
         backward_flow=None if back is None else _to_array(back),
         occluded1=occluded,
+        uncertainty=None
+        if prediction.uncertainty is None
+        else prediction.uncertainty[0].float().cpu().numpy(),
         labels1=labels1,
         labels2=labels2,
         classes=prediction.classes,

@@ -12,6 +12,7 @@ from semraft.losses.boundary import boundary_weight
 from semraft.losses.label_consistency import label_distance, label_warp, signed_distance
 from semraft.losses.masks import occlusion_from_flow
 from semraft.losses.matching import matching
+from semraft.losses.mixture import laplace_mixture
 from semraft.losses.motion import motion_model
 from semraft.losses.objective import sequence_loss
 from semraft.losses.occlusion_head import occlusion
@@ -26,6 +27,7 @@ __all__ = [
     "gradient_matching",
     "label_distance",
     "label_warp",
+    "laplace_mixture",
     "matching",
     "motion_model",
     "occlusion",

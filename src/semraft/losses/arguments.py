@@ -56,7 +56,7 @@ def checked_loss(loss: Callable[P, R]) -> Callable[P, R]:
                 bound.arguments[name] = _to_tensor(name, value, sizes)
             elif name in choices and value not in choices[name]:
                 raise ValueError(f"{name} is {value!r}: expected one of {', '.join(map(str, choices[name]))}")
-            elif isinstance(value, Tensor) and value.ndim:
+            elif isinstance(value, Tensor) and value.ndim and name != "mixtures":
                 raise ValueError(f"{name}: expected a number, got a tensor of shape {tuple(value.shape)}")
         return loss(*bound.args, **bound.kwargs)
 

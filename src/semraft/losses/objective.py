@@ -14,6 +14,7 @@ from semraft.config import LossConfig, RunConfig, TermConfig
 from semraft.distributed import mean_over_processes
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import TermInputs, option_values
+from semraft.losses.mixture import mixture_values
 from semraft.losses.reduction import (
     Flows,
     Loss,
@@ -107,6 +108,11 @@ def supervised_pixels(batch: FlowBatch, config: LossConfig) -> Bool[Tensor, "B H
     return trusted & ~required(batch.occluded1)  # `check_terms` has checked that the field exists.
 
 
+def uses_mixture(prediction: Prediction, config: LossConfig) -> bool:
+    """Return whether the flow loss of a prediction is `laplace-mixture`, and not `l1`."""
+    return config.flow == "laplace-mixture" or (config.flow == "auto" and prediction.mixtures is not None)
+
+
 def objective(
     prediction: Prediction,
     batch: FlowBatch,
@@ -130,7 +136,11 @@ def objective(
     if with_flow_loss:
         with record_function("flow loss"):
             supervised = supervised_pixels(batch, config)
-            values["flow_loss"] = sequence_values(flows, batch.flow, supervised, config.normalize)
+            truth = batch.flow, supervised, config.normalize
+            if uses_mixture(prediction, config):
+                values["flow_loss"] = mixture_values(prediction.flows, required(prediction.mixtures), *truth)
+            else:
+                values["flow_loss"] = sequence_values(flows, *truth)
             total = refinement_sum(values["flow_loss"], config.gamma)
     for chosen in config.terms:
         term = TERMS[chosen.name]

@@ -18,6 +18,7 @@ from semraft.models.inputs import check_call, reject_keywords
 from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import PREFIXES, plain_name, unwrap_state_dict
 from semraft.notices import option
+from semraft.ops.mixture import expected_error
 from semraft.sample import Prediction
 from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, locate, report_errors
 
@@ -51,6 +52,7 @@ class CustomNetwork(FlowNetwork):
         self.validation_updates = _default_updates(inner) or self.validation_updates
         self.has_validation_updates = bool(_default_updates(inner))
         self.plugin = plugin
+        self.predicts_mixtures = getattr(inner, "predicts_mixtures", False)
         self._plugin_file = plugin["name"] if plugin else ""
         self.location = locate(inner.forward, CodeLocation(self._plugin_file or self.arch))
         # torchvision's RAFT has the same signature, but gives wrong flow without an error for 0..255.
@@ -133,6 +135,14 @@ class CustomNetwork(FlowNetwork):
             if not isinstance(flow, Tensor) or flow.shape != expected or not flow.is_floating_point():
                 raise self._wrong_output(_describe(flow), f"float flows of shape (B, 2, H, W) = {expected}")
         flows = [in_full_precision(flow) for flow in flows]
+        mixtures = output.mixtures if isinstance(output, Prediction) and self.has_uncertainty else None
+        of_mixture = (batch, 4, height, width)
+        if self.has_uncertainty and [mixture.shape for mixture in mixtures or ()] != [of_mixture] * len(
+            flows
+        ):
+            raise self._wrong_output(
+                "other mixtures", f"a Prediction with one of shape {of_mixture} for each flow"
+            )
         if not isinstance(output, Prediction):
             return Prediction(flows=flows)
         for name, axes in (("occlusion", 3), ("segmentation1", 4), ("segmentation2", 4)):
@@ -142,7 +152,8 @@ class CustomNetwork(FlowNetwork):
                 raise self._wrong_output(
                     _describe(logits), f"{name} of shape {shape} at the size of the images"
                 )
-        return replace(output, flows=flows)
+        uncertainty = expected_error(in_full_precision(mixtures[-1])) if mixtures else output.uncertainty
+        return replace(output, flows=flows, mixtures=mixtures, uncertainty=uncertainty)
 
     def _wrong_output(self, found: str, expected: str) -> PluginError:
         return PluginError(f"{self.location}: network {self.arch!r} returned {found}; expected {expected}")

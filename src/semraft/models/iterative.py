@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import Any, Literal, Self
+from typing import Any, Literal
 
 import torch
 from jaxtyping import Float, Int64
@@ -327,7 +327,9 @@ class IterativeNetwork(FlowNetwork):
         """The names of the network's heads."""
         return heads_of(name for name, _ in self.named_parameters())
 
-    def add_heads(self, heads: Sequence[Head], seed: int, backbone: Backbone | None = None) -> Self:
+    def add_heads(
+        self, heads: Sequence[Head], seed: int, backbone: Backbone | None = None
+    ) -> "IterativeNetwork":
         """Add the given heads if they are missing, with initial weights determined by `seed`."""
         hidden_channels, _ = self._state_channels() or (0, 0)
         for head in heads:
@@ -342,7 +344,7 @@ class IterativeNetwork(FlowNetwork):
                 setattr(self, part, make_head(head, *widths, seed, backbone))
         return self
 
-    def drop_heads(self) -> Self:
+    def drop_heads(self) -> "IterativeNetwork":
         """Remove the heads. Raise a ValueError if the flow depends on one of them."""
         if self.conditioning == "decoder":
             raise ValueError("the decoder cannot be dropped, because the flow is conditioned on its classes")
@@ -366,7 +368,7 @@ class IterativeNetwork(FlowNetwork):
         """The source of the classes that the context is conditioned on."""
         return "none" if self.label_conditioning is None else self.label_conditioning.conditioning
 
-    def condition_on(self, conditioning: Conditioning) -> Self:
+    def condition_on(self, conditioning: Conditioning) -> "IterativeNetwork":
         """Add class conditioning if it is missing. The new layer is zero, so the flow does not change."""
         if conditioning not in ("none", self.conditioning):
             if (channels := self._state_channels()) is None:

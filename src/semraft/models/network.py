@@ -12,6 +12,7 @@ from torch.nn.modules.batchnorm import _BatchNorm
 
 from semraft.config import Conditioning, Head
 from semraft.config.architectures import Architecture, FlowLoss
+from semraft.notices import option
 from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import PluginRecord
 
@@ -37,7 +38,8 @@ class FlowNetwork(nn.Module):
             checkpoints keep them, so that they predict the same flow by default.
         plugin: The record of the plugin that defines the architecture, if one does.
         pads_evenly: Whether the weights expect half of the padding on each side of an image.
-        has_uncertainty: Whether a prediction has `mixtures` and an `uncertainty`.
+        predicts_mixtures: Whether the architecture describes the error of its flow, as SEA-RAFT does.
+        has_stale_mixtures: Whether its flow was last trained without them, so that they are not returned.
     """
 
     source, has_default_device = "", False
@@ -45,7 +47,8 @@ class FlowNetwork(nn.Module):
     initial_settings: dict[str, Any] | None = None
     plugin: PluginRecord | None = None
     pads_evenly = False
-    has_uncertainty = False
+    predicts_mixtures = False
+    has_stale_mixtures = False
 
     def __init__(self, arch: str) -> None:
         super().__init__()
@@ -78,6 +81,20 @@ class FlowNetwork(nn.Module):
     def architecture(self) -> Architecture:
         """The record of the network's architecture."""
         return Architecture(title=self.arch)
+
+    @property
+    def has_uncertainty(self) -> bool:
+        """Whether a prediction has `mixtures` and an `uncertainty`."""
+        return self.predicts_mixtures and not self.has_stale_mixtures
+
+    def use_flow_loss(self, name: FlowLoss) -> None:
+        """Prepare for training with a flow loss, or raise a ValueError if the network lacks its outputs."""
+        if name == "laplace-mixture" and not self.predicts_mixtures:
+            raise ValueError(
+                f"{option('loss.flow', name)} needs a network that predicts its uncertainty, unlike "
+                f"{self.arch!r}: use {option('model.arch', 'sea-raft-s')}, or {option('loss.flow', 'l1')}"
+            )
+        self.has_stale_mixtures = name == "l1"
 
     @property
     def flow_loss(self) -> FlowLoss:

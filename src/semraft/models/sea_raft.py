@@ -37,7 +37,7 @@ class SeaRAFT(IterativeNetwork):
 
     radius = 4
     pads_evenly = True
-    has_uncertainty = True
+    predicts_mixtures = True
 
     def __init__(
         self, arch: str, depths: tuple[int, int, int], correlation: CorrelationKind = "auto"

@@ -89,7 +89,7 @@ def checked_architecture(plugin: Plugin, name: str, build: object) -> Callable[[
 
 
 def _has_full_signature(network: IterativeNetwork) -> bool:
-    """Return whether a network takes all arguments of the base class. Its own `forward` may take only three."""
+    """Return whether a network takes the arguments of the base class. Its own `forward` may not."""
     return accepts_keywords(network.forward, ("flow_init", "labels1", "labels2", "keep", "with_flow"))
 
 

@@ -60,6 +60,9 @@ class StreamResult:
     occluded1: np.ndarray | None = None
     """The occlusion head's mask (H, W) of the pixels that the later frame does not show. It is None if the
     network has no such head, and with `fast`."""
+    uncertainty: np.ndarray | None = None
+    """The expected error (H, W) of SEA-RAFT's own flow in pixels, as in `estimate`. It is None for RAFT, and
+    if `fast` has replaced the network."""
 
     @cached_property
     def depth_m(self) -> np.ndarray | None:
@@ -241,6 +244,7 @@ class Stream:
             labels1=found.labels1,
             labels2=found.labels2,
             occluded1=found.occluded1,
+            uncertainty=found.uncertainty,
         )
 
     def reset(self) -> None:

@@ -53,6 +53,8 @@ def blank_prediction(batch: FlowBatch, num_classes: int) -> Prediction:
         occlusion=zero.expand(pairs, height, width),
         segmentation1=logits,
         segmentation2=logits,
+        mixtures=[zero.expand(pairs, 4, height, width)],
+        uncertainty=torch.ones_like(zero).expand(pairs, height, width),
     )
 
 

@@ -152,6 +152,8 @@ class TrainingState:
         }
         if self.model.untrained_heads:
             saved["untrained_heads"] = list(self.model.untrained_heads)
+        if self.model.predicts_mixtures:
+            saved["flow_loss"] = self.model.flow_loss
         if self.plugins:
             saved["plugins"] = self.plugins
         if self.average is not None:
@@ -230,6 +232,8 @@ def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
         ValueError: The initial weights do not match the configuration.
     """
     model = build_model(config.model, config.seed).to(device)
+    if config.loss.flow != "auto" and not config.model.has_frozen_flow:
+        model.use_flow_loss(config.loss.flow)
     model.train_heads(
         {head for chosen in config.loss.terms for head in TERMS[chosen.name].taught_heads(chosen)}
     )

@@ -93,6 +93,12 @@ class JobOptions(StreamOptions):
                 f"{option('formats')} occlusion needs a network that was trained with "
                 f"{option('model.heads', 'warp-occlusion')}: the format untrusted works with any network"
             )
+        if "uncertainty" in self.formats and (self.fast or not network.has_uncertainty):
+            remedy = f"omit {option('fast')}" if network.has_uncertainty else "use the format confidence"
+            raise ValueError(
+                f"{option('formats')} uncertainty needs the flow of a network that was trained with "
+                f"{option('loss.flow', 'laplace-mixture')}, such as SEA-RAFT: {remedy}"
+            )
         if self.independent and (metric := formats_that_need("drive") & set(self.formats)):
             raise ValueError(
                 f"{option('formats')} {min(metric)} needs the whole drive: omit {option('independent')}"

@@ -100,7 +100,7 @@ class Pinhole:
         self._fill_border(flows[-1], pair.image1, pair.image2)
         others: dict[str, Any] = {
             name: rectifier.labels_to_frame(values)
-            for name in ("occluded1", "labels1", "labels2")
+            for name in ("occluded1", "labels1", "labels2", "uncertainty")
             if (values := getattr(found, name)) is not None
         }
         if found.backward_flow is not None:

@@ -142,6 +142,7 @@ _WRITERS: dict[str, tuple[Callable[[PairOutput], Any], Callable[[Path, Any], obj
     "backward": (lambda output: output.found.backward_flow, write_flow),
     "untrusted": (lambda output: output.unreliable, write_mask),
     "occlusion": (lambda output: output.found.occluded1, write_mask),
+    "uncertainty": (lambda output: output.found.uncertainty, _write_array),
     "comparison": (lambda output: output.comparison, write_image),
     "against": (lambda output: output.against and output.against.flow, write_flow),
 }

@@ -13,7 +13,7 @@ import torch
 from torch import Tensor, nn
 
 from semraft.config import RunConfig
-from semraft.losses.objective import supervised_pixels
+from semraft.losses.objective import supervised_pixels, uses_mixture
 from semraft.losses.reduction import masked_mean
 from semraft.losses.terms import TERMS
 from semraft.ops.fetch import copy_to_cpu
@@ -71,8 +71,8 @@ def flow_statistics(result: StepResult, batch: FlowBatch, config: RunConfig) -> 
     """Compute the EPE of the first and last iteration, the mean flow lengths, and the losses and weights.
 
     All pixels with ground truth are used, because a grid would contain too few points of sparse ground truth.
-    `l1_px` is the expected value of the flow loss: the mean L1 distance between the final flow and the ground
-    truth across all processes, normalized as `loss.normalize` specifies.
+    `l1_px` is the expected value of an L1 flow loss: the mean L1 distance between the final flow and the
+    ground truth across all processes, normalized as `loss.normalize` specifies.
     """
     prediction, losses = result.prediction, result.losses
     truth, trusted = batch.flow, batch.trusted(config.loss.max_flow_px)
@@ -85,7 +85,8 @@ def flow_statistics(result: StepResult, batch: FlowBatch, config: RunConfig) -> 
     supervised = supervised_pixels(batch, config.loss)
     distance = torch.where(supervised, off.abs().sum(dim=1), 0)
     counted = torch.ones_like(supervised) if config.loss.normalize == "all" else supervised
-    found["l1_px"] = masked_mean(distance, counted)
+    if not uses_mixture(prediction, config.loss):
+        found["l1_px"] = masked_mean(distance, counted)
     found["flow_loss"] = losses.values["flow_loss"][-1]
     return found | loss_statistics(result)
 
