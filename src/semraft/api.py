@@ -304,16 +304,34 @@ def evaluate(
         )
     if not isinstance(dataset, str) and (size or photographs or split != "val"):
         raise ValueError("split, size and photographs apply only to a dataset that is given by name")
+    world, shapes = evaluate_command.synthetic_configs(size, photographs)
     is_several = isinstance(model, list | tuple | Mapping)
     with use_plugins(plugins), use_kernels(kernels) if kernels == "plain" else nullcontext():
-        results = evaluate_command.score_arguments(
-            locals(),
+        results = evaluate_command.score(
             checkpoints=_name_methods(model),
             dataset_name=dataset,
             root=None if root is None else Path(root),
-            flow=None if flow is None else Path(flow),
+            split=split,
+            pairs=pairs,
+            num_updates=num_updates,
             device=str(device),
+            precision=precision,
+            damaged=damaged,
+            missing=missing,
+            held_out=held_out,
+            label_table=label_table,
+            flow=None if flow is None else Path(flow),
+            start=start,
+            finish=finish,
             objects=os.fspath(objects),
+            fast=fast,
+            object_options=object_options,
+            arch=arch,
+            max_side=max_side,
+            progress=progress,
+            classes=classes,
+            world=world,
+            shapes=shapes,
         )
     first = next(iter(results.values()))
     if first.skipped and isinstance(dataset, str):

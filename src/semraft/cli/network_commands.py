@@ -100,10 +100,33 @@ def evaluate(
             require_writable(Path(path), *checkpoints)
     if json and json == per_sample:
         raise ValueError(f"--json and --per-sample both write to {json}: use different files")
+    world, shapes = evaluate_command.synthetic_configs(size, photographs)
     runtime.keep_freed_memory()
     with use_kernels(kernels):
-        evaluations = evaluate_command.score_arguments(
-            locals(), dataset_name=dataset, root=Path(root) if root else None, object_options=options
+        evaluations = evaluate_command.score(
+            checkpoints=checkpoints,
+            dataset_name=dataset,
+            root=Path(root) if root else None,
+            split=split,
+            pairs=pairs,
+            num_updates=num_updates,
+            device=device,
+            precision=precision,
+            damaged=damaged,
+            missing=missing,
+            held_out=held_out,
+            label_table=label_table,
+            flow=flow,
+            start=start,
+            finish=finish,
+            objects=objects,
+            fast=fast,
+            object_options=options,
+            arch=arch,
+            max_side=max_side,
+            classes=classes,
+            world=world,
+            shapes=shapes,
         )
     if json != "-":
         print(evaluate_command.table(evaluations))

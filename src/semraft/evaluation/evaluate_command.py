@@ -1,11 +1,10 @@
 """The implementation of `semraft evaluate` and `semraft.evaluate`."""
 
-import inspect
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Literal
+from typing import Literal
 
 from torch import nn
 
@@ -165,12 +164,10 @@ def score(
     return evaluations
 
 
-def score_arguments(arguments: Mapping[str, Any], **replaced: Any) -> dict[str, Evaluation]:
-    """Call `score` with the arguments of the command or of the Python function, matched by their names."""
-    given, size = {**arguments, **replaced}, arguments["size"]
-    given["world"] = WorldConfig(size=size or WorldConfig().size, photographs=given["photographs"])
-    given["shapes"] = ShapesConfig(size=size or ShapesConfig().size)
-    return score(**{name: given[name] for name in inspect.signature(score).parameters if name in given})
+def synthetic_configs(size: tuple[int, int] | None, photographs: bool) -> tuple[WorldConfig, ShapesConfig]:
+    """Return the configurations of the two synthetic datasets. By default each has its own size."""
+    world = WorldConfig(size=size or WorldConfig().size, photographs=photographs)
+    return world, ShapesConfig(size=size or ShapesConfig().size)
 
 
 def _select_pairs(
