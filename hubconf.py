@@ -18,3 +18,13 @@ def raft_large(weights=""):
 def raft_small(weights=""):
     """Build RAFT small. `weights` is a file or a name from `semraft weights`. Default: random weights."""
     return semraft.load(weights, arch="small") if weights else semraft.raft_small()
+
+
+def sea_raft_s(weights=""):
+    """Build SEA-RAFT S. `weights` is a file or a name from `semraft weights`. Default: random weights."""
+    return semraft.load(weights, arch="sea-raft-s") if weights else semraft.sea_raft_s()
+
+
+def sea_raft_m(weights=""):
+    """Build SEA-RAFT M. `weights` is a file or a name from `semraft weights`. Default: random weights."""
+    return semraft.load(weights, arch="sea-raft-m") if weights else semraft.sea_raft_m()

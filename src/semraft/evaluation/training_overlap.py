@@ -14,8 +14,10 @@ from semraft.data.loader import limit_pairs
 from semraft.data.merged_splits import merge_splits
 from semraft.notices import option
 from semraft.runs.directory import CONFIG, ENVIRONMENT
+from semraft.runs.find import is_run
 from semraft.runs.schema import Environment, TrainedScenes
 from semraft.sample import FlowDataset
+from semraft.shipped import hugging_face
 from semraft.shipped.public import identify
 from semraft.storage.records import DamagedFile, read_json
 
@@ -67,6 +69,11 @@ def training_overlap(
         if public := identify(ancestor.weights):
             if _has_all_of(public.trained_on, dataset):
                 return f"{trained} on {dataset.name}, so scores on it are training errors, not test errors"
+            if dataset.name in public.may_have_seen:
+                return (
+                    f"{trained} on photographs that may include the images of {dataset.name}, so scores on "
+                    "it may be too good"
+                )
             break
         try:
             records = _trained_scenes(ancestor, dataset.name, root)
@@ -112,7 +119,7 @@ def _ancestors(weights: str) -> Iterator[_Ancestor]:
         path = Path(weights).absolute()
         run = path if path.is_dir() else path.parent.parent
         config = None
-        if weights and path.exists():
+        if weights and path.exists() and (is_run(run) or not hugging_face.file_in(run)):
             with suppress(*UNREADABLE):  # The file is not part of a readable run.
                 config = load_config(run / CONFIG)
         if config is None:

@@ -37,8 +37,9 @@ def load(
 
     Args:
         path_or_state_dict: A name that `semraft weights` lists, a file (a semraft checkpoint, or weights of
-            the original RAFT or of torchvision), the contents of such a file, or the name of a plugin's
-            pretrained network. Default: the pretrained network of `plugins`, or else the included weights.
+            RAFT or SEA-RAFT from their authors, torchvision or ptlflow), the contents of such a file, a run
+            folder, a folder or name (`owner/repo`) of Hugging Face, or the name of a plugin's pretrained
+            network. Default: the pretrained network of `plugins`, or else the included weights.
         arch: The plugin's architecture that a plain state dict belongs to. Other weights state their
             architecture, which this argument only checks.
         correlation: Whether RAFT stores the all-pairs volume, computes correlations on demand, or chooses
@@ -105,7 +106,10 @@ def _names_architecture(name: str) -> bool:
     """Check whether a name is a plugin's architecture, and not also the name of weights."""
     if name not in CUSTOM_ARCHITECTURES:
         return False
-    return not (public.find_downloadable(name) or Path(name).is_file() or is_run(Path(name)))
+    # Only torchvision's names are reserved, so that further names never hide a plugin's network.
+    known = public.find_downloadable(name)
+    is_reserved = known is not None and known.source == shipped.TORCHVISION
+    return not (is_reserved or Path(name).is_file() or is_run(Path(name)))
 
 
 def _default_network() -> FlowNetwork:

@@ -18,6 +18,8 @@ from torch import Tensor
 from semraft.storage.records import DamagedFile
 from semraft.storage.versions import check_format_version
 
+LFS_POINTER = b"version https://git-lfs"
+"""The beginning of the text that a clone without Git LFS has in place of a large file."""
 _IGNORED = {
     "argparse": "Namespace",
     "builtins": "dict float frozenset int list range slice str tuple",
@@ -69,7 +71,12 @@ def read_tensors(path: Path | str) -> Any:
     if Path(path).is_dir():
         inside = sorted(str(file) for file in Path(path).rglob("*.pt"))
         raise ValueError(f"{path} is a folder; pass a weights file: {', '.join(inside) or 'it has none'}")
-    if Path(path).suffix == ".safetensors":
+    with open(path, "rb") as file:
+        start = file.read(len(LFS_POINTER))
+    if start == LFS_POINTER:
+        raise DamagedFile(path, "is a pointer of Git LFS, not the weights: run `git lfs pull` in its folder")
+    # The files in Hugging Face's cache have no extension. A safetensors file begins with a length and JSON.
+    if Path(path).suffix == ".safetensors" or start[8:10] == b'{"':
         return _check_version(path, _read_safetensors(Path(path)))
     try:
         if zipfile.is_zipfile(path):

@@ -4,6 +4,7 @@ import os
 from pathlib import Path
 
 from semraft.runs.directory import CHECKPOINTS, CONFIG, ENVIRONMENT, METRICS, PULSE
+from semraft.shipped import hugging_face
 
 
 def find_runs(folder: Path) -> list[Path]:
@@ -36,7 +37,7 @@ def is_run(folder: Path) -> bool:
 
 
 def resolve_checkpoint(path: Path) -> Path:
-    """Return the last checkpoint if the path is a run directory, or the path itself if it is a file.
+    """Return the last checkpoint of a run directory, the weights in a Hugging Face folder, or a file itself.
 
     The last checkpoint is the one that the run's final validation and the study reports refer to.
 
@@ -47,9 +48,18 @@ def resolve_checkpoint(path: Path) -> Path:
         return path
     if (last := path / CHECKPOINTS / "last.pt").is_file():
         return last
-    if (path / CONFIG).is_file():
+    if is_run(path):
         raise ValueError(f"{path} has no checkpoint yet: {last} does not exist")
     if (path / "last.pt").is_file():
         return path / "last.pt"
-    example = find_runs(path)[0]
+    if file := hugging_face.file_in(path):
+        return file
+    if (path / CONFIG).is_file():
+        raise ValueError(f"{path} has no checkpoint yet: it holds neither {last} nor {hugging_face.FILES[0]}")
+    try:
+        example = find_runs(path)[0]
+    except ValueError as error:
+        raise ValueError(
+            f"{path} is not a run and has no {hugging_face.FILES[0]}: pass a weights file"
+        ) from error
     raise ValueError(f"{path} is a study or a folder of runs: pass one of its runs, such as {example}")

@@ -1,24 +1,24 @@
 """The weights that are included with semraft, and the lookup of weights by name.
 
 An included network is stored in this folder as NAME.safetensors, in half precision. Its model card NAME.json
-records the recipe, data, duration and scores of its training. Public weights are in `public.py`.
+records the recipe, data, duration and scores of its training. Public weights are in `catalog.py`.
 """
 
 from pathlib import Path
 from typing import Any
 
-from semraft.shipped import public
+from semraft.shipped import catalog, hugging_face, public
+from semraft.shipped.catalog import PRINCETON as PRINCETON
+from semraft.shipped.catalog import TORCHVISION as TORCHVISION
 from semraft.storage.records import file_sha256, read_json
 
 HERE = Path(__file__).parent
 DEFAULT = "small"
 """The weights that are used if none are given."""
 
-PRINCETON = "github.com/princeton-vl/RAFT, download_models.sh"
-TORCHVISION = "torchvision.models.optical_flow"
-PUBLIC_FILES = {known.file: known.about for known in (*public.PRINCETON_FILES, *public.TORCHVISION_FILES)}
+PUBLIC_FILES = {known.file: known.about for known in (*catalog.PRINCETON_FILES, *catalog.TORCHVISION_FILES)}
 """The public files of RAFT weights that semraft reads, and the data that they were trained on."""
-SHA256 = {known.file: known.sha256 for known in public.PRINCETON_FILES}
+SHA256 = {known.file: known.sha256 for known in catalog.PRINCETON_FILES}
 """Digests of the RAFT authors' files. The names of torchvision's files end in their first eight digits."""
 
 
@@ -47,11 +47,12 @@ def weights_file(named: str) -> Path:
     """Find the file of the given weights, and download public weights on first use.
 
     Args:
-        named: The name of included or public weights, or a path. "" selects the default weights.
+        named: The name of included or public weights, a path, or `owner/repo` on Hugging Face. "" selects
+            the default weights.
 
     Raises:
-        ValueError: `named` is neither a known name nor an existing path.
-        OSError: The download failed.
+        ValueError: `named` is not a known name, an existing path or a repository that can be downloaded.
+        OSError: The download of known weights failed.
     """
     name = named or DEFAULT
     if name in shipped_names():
@@ -60,37 +61,56 @@ def weights_file(named: str) -> Path:
         return public.download(downloadable)
     if named and Path(named).exists():
         return Path(named)
-    known = ", ".join([*shipped_names(), *public.NAMED])
-    if named in SHA256:
-        raise ValueError(
-            f"{named} is a public file that semraft does not include: get it from {PRINCETON}, or pass one "
-            f"of the names {known}"
+    if not hugging_face.is_repository(name):
+        raise ValueError(_explain_unknown(name))
+    try:
+        return hugging_face.download(name, public.TIMEOUT_S)
+    except OSError as error:
+        raise ValueError(f"unknown weights {name!r}: the path does not exist, and semraft {error}") from error
+
+
+def _explain_unknown(name: str) -> str:
+    if of_arch := [short for short, known in catalog.NAMED.items() if known.arch == name]:
+        return (
+            f"{name} is an architecture, not weights: pass {' or '.join(of_arch)}, or a file; "
+            "see `semraft weights`"
         )
-    raise ValueError(
-        f"unknown weights {name!r}: give an existing file or a name ({known}); see `semraft weights`"
-    )
+    names = ", ".join([*shipped_names(), *catalog.NAMED])
+    for known in (*catalog.PRINCETON_FILES, *catalog.PTLFLOW_FILES):
+        if known.file == name:
+            return (
+                f"{name} is a public file that semraft does not include: get it from {known.source}, or pass "
+                f"one of the names {names}"
+            )
+    return f"unknown weights {name!r}: give an existing file or a name ({names}); see `semraft weights`"
 
 
 def weights_table() -> dict[str, dict[str, Any]]:
     """List the included weights, the public weights by name, and the other public files.
 
     Returns:
-        For each name, the architecture, training data, source and SHA-256 digest.
+        For each name, the architecture, training data, source, SHA-256 digest and license. The rows of
+            the printed table also have the published KITTI score and a use, which are otherwise None.
     """
     rows: dict[str, dict[str, Any]] = {}
     for name in shipped_names():
         digest = file_sha256(HERE / f"{name}.safetensors")
-        rows[name] = {"shipped": True, "sha256": digest, **card(name)}
-    files = {known.file: known for known in (*public.PRINCETON_FILES, *public.TORCHVISION_FILES)}
-    for name, known in (public.NAMED | files).items():
-        is_downloaded = known in public.TORCHVISION_FILES
+        rows[name] = {"shipped": True, "sha256": digest, **card(name), "license": "MIT"}
+    # A stage of SEA-RAFT without a digest is not known to be on Hugging Face.
+    downloaded = (*catalog.TORCHVISION_FILES, *(known for known in catalog.SEA_RAFT_FILES if known.sha256))
+    every = (*catalog.PRINCETON_FILES, *downloaded, *catalog.PTLFLOW_FILES)
+    files = {known.repository or known.file: known for known in every}
+    for name, known in (catalog.NAMED | files).items():
         rows[name] = {
             "shipped": False,
             "arch": known.arch,
             "about": known.about,
-            "source": TORCHVISION if is_downloaded else PRINCETON,
+            "source": known.source,
             "sha256": known.sha256,
-            "url": public.url_of(known) if is_downloaded else None,
+            "url": public.url_of(known) if known in downloaded else None,
             "trained_on": list(known.trained_on),
+            "license": known.license,
         }
+    for name, row in rows.items():
+        row["kitti"], row["use"] = catalog.ADVICE.get(name, (None, None))
     return rows

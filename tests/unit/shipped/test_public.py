@@ -128,7 +128,7 @@ def test_addresses_and_digests_are_those_of_torchvision(monkeypatch: pytest.Monk
     monkeypatch.delenv(public.MIRROR_VARIABLE)
     large, small = optical_flow.Raft_Large_Weights, optical_flow.Raft_Small_Weights
     assert {public.url_of(known) for known in public.TORCHVISION_FILES} == {w.url for w in (*large, *small)}
-    assert {name: public.url_of(known) for name, known in public.NAMED.items()} == {
+    assert {name: public.url_of(known) for name, known in public.NAMED.items() if not known.repository} == {
         "raft-things": large.C_T_V1.url,
         "raft-large": large.DEFAULT.url,
         "raft-kitti": large.C_T_SKHT_K_V2.url,

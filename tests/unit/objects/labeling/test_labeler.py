@@ -269,6 +269,7 @@ def test_without_a_network_one_line_says_what_to_do(tmp_path):
         hub = {
             "HF_ENDPOINT": f"http://127.0.0.1:{closed.getsockname()[1]}",
             "HF_HOME": str(tmp_path),
+            "HF_HUB_OFFLINE": "0",
             "NO_PROXY": "127.0.0.1",
         }
         done = subprocess.run(
@@ -284,6 +285,7 @@ def test_without_a_network_one_line_says_what_to_do(tmp_path):
 
 @pytest.mark.slow
 @needs_real_data
+@pytest.mark.skipif(os.environ["HF_HUB_OFFLINE"] != "0", reason="HF_HUB_OFFLINE=0 allows its download")
 def test_the_default_models_find_the_cars_of_a_real_frame():
     sample = semraft.open_dataset("kitti", REAL_DATA / "kitti2015_pairs", "val")[5]
     found, cars = Labeler()(sample.image1).classes == 10, sample.labels1 == 10
