@@ -1,6 +1,7 @@
 """Predict the flow of two images and the classes of one, and refine the flow of any method."""
 
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from typing import Any, Literal
 
 import numpy as np
@@ -21,7 +22,7 @@ from semraft.inference.conversions import (
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.finishing import Keep, estimate_pair
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
-from semraft.inference.segmentation import require_decoder, segment_frame
+from semraft.inference.segmentation import class_probabilities, require_decoder, to_labels, to_probabilities
 from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, require_one_of, resolve_settings
 from semraft.models.custom import as_network
 from semraft.models.inputs import MIN_SIZE_PX
@@ -29,6 +30,9 @@ from semraft.notices import warn
 from semraft.objects import AnyObjects, to_instances, to_instances_per_pair
 from semraft.sample import Estimate, Image
 from semraft.scene.pipeline import refine_scene
+
+ASPECT_TOLERANCE = 0.05
+"""The relative difference of aspect ratios that rounding the sides of a reduced image can explain."""
 
 
 def predict(
@@ -62,6 +66,8 @@ def predict(
         top_padding: "none" pads only below the image, as the published figures on KITTI do.
         start: The initial flow: "zero", "coarse" for motion that is too fast for the weights, or a flow, such
             as `carried_forward` of the preceding pair of a video. Default: the value stored with the weights.
+            A flow may have any resolution with the images' aspect ratio, but its vectors are always in pixels
+            of image1. Multiply a flow of half-size images by 2, and RAFT's low-resolution flow by 8.
         finish: "rigid" refines the flow with the geometry of the scene (see `refine_flow`), "fused" takes a
             classical flow where that matches the images better, and "none" returns the network's flow.
             Default: the value stored with the weights, which is "rigid" for the included weights.
@@ -121,7 +127,12 @@ def _is_decoder(objects: AnyObjects) -> bool:
 
 
 def segment(
-    model: nn.Module, image: AnyImage, *, precision: Precision | None = None, max_side: int | None = None
+    model: nn.Module,
+    image: AnyImage,
+    *,
+    precision: Precision | None = None,
+    max_side: int | None = None,
+    probabilities: bool = False,
 ) -> Any:
     """Predict the class of each pixel with the network's segmentation decoder. No flow is computed.
 
@@ -133,10 +144,13 @@ def segment(
         image: An image or a batch of images, as for `predict`.
         precision: The precision of the network, as for `predict`.
         max_side: Reduce a larger image to this longer side, in pixels. The result has the image's size.
+        probabilities: Return the probability of each of the K classes instead of the best class.
 
     Returns:
         The positions in `model.class_names` as a uint8 array (H, W), with 255 on the black bars of a
         letterboxed image. If the image is a tensor, an int64 tensor (H, W) or (B, H, W) on its device.
+        Probabilities are a float32 array (H, W, K), or a tensor (K, H, W) or (B, K, H, W). They sum to 1 at
+        each pixel, except on black bars, where they are zero.
 
     Raises:
         ValueError: The network has no decoder, or the image has a wrong type or is smaller than 64 x 64
@@ -154,10 +168,12 @@ def segment(
     settings = resolve_settings(network, precision=precision or "as-validated", max_side=max_side)
     images = to_images("image", image)
     _require_pair(images[0], images[0])
-    labels = [segment_frame(network, one, settings) for one in images]
+    convert = to_probabilities if probabilities else to_labels
+    results = [convert(class_probabilities(network, one, settings), one.shape) for one in images]
     if not isinstance(image, torch.Tensor):
-        return labels[0]
-    batch = torch.from_numpy(np.stack(labels)).to(image.device).long()
+        return results[0]
+    batch = torch.from_numpy(np.stack(results)).to(image.device)
+    batch = batch.movedim(-1, 1).contiguous() if probabilities else batch.long()
     return batch if image.ndim == 4 else batch[0]
 
 
@@ -287,18 +303,20 @@ def estimate(
     keep: Keep = "all",
     top_padding: TopPadding = "half",
     backward: bool = False,
-    start: Start = "as-validated",
+    start: Start | torch.Tensor = "as-validated",
     finish: Finish = "as-validated",
     objects: AnyObjects = None,
     fast: bool = False,
     max_side: int | None = None,
     outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
+    probabilities: bool = False,
 ) -> Estimate:
     """Predict one pair of images, and return the flow together with the classes and the occlusion.
 
     `keep="last"` returns only the last iteration's flow, and `backward` adds the flow from image2 to image1.
     A head that `outputs` does not name may be skipped, which saves time. The other arguments are as for
-    `predict`, except that the default precision is float32.
+    `predict`, except that the default precision is float32. With `probabilities`, the result also has the
+    class probabilities (H, W, K) of both images as `probabilities1` and `probabilities2` (see `segment`).
 
     Returns:
         An object with NumPy arrays. `flows` holds the flow of each iteration, of which the last is
@@ -320,11 +338,16 @@ def estimate(
     for name in outputs:
         require_one_of("outputs", name, HeadOutput)
     network = as_network(model)
+    if probabilities:
+        require_decoder(network, "probabilities=True")
+        outputs = [name for name in outputs if name != "labels"]  # They follow from the probabilities.
+    first, second = _to_one_pair(image1, image2)
+    if not isinstance(start, str):
+        start = _to_initial_flow(start, first.shape)
     implying = "" if objects is None else "objects"
     settings = resolve_settings(
         network, num_updates, precision, start, finish, fast=fast, needs_geometry=implying, max_side=max_side
     )
-    first, second = _to_one_pair(image1, image2)
     if _is_decoder(objects):
         objects = DecoderSource(network, settings).find_objects(first)
     ids = None if objects is None else to_instances(objects, first.shape).ids
@@ -340,7 +363,32 @@ def estimate(
         outputs=outputs,
     )
     _warn_if_rejected(found.scene)
-    return found
+    if not probabilities:
+        return found
+    scores1, scores2 = (class_probabilities(network, image, settings) for image in (first, second))
+    return replace(
+        found,
+        classes=network.class_list,
+        labels1=to_labels(scores1, first.shape),
+        labels2=to_labels(scores2, second.shape),
+        probabilities1=to_probabilities(scores1, first.shape),
+        probabilities2=to_probabilities(scores2, second.shape),
+    )
+
+
+def _to_initial_flow(start: np.ndarray | torch.Tensor, size: tuple[int, ...]) -> np.ndarray:
+    """Convert a flow to an array, and check that it has the aspect ratio of images of this size."""
+    (flow,) = to_flow_arrays("start", start, 1)
+    rows, columns = flow.shape[:2]
+    height, width = size[:2]
+    # Each side of a small grid may be rounded by a whole cell.
+    allowed = max(height + width, ASPECT_TOLERANCE * rows * width)
+    if not flow.size or abs(rows * width - columns * height) > allowed:
+        raise ValueError(
+            f"start is {columns}x{rows} (width x height), but the images are {width}x{height}: pass a flow "
+            "with their aspect ratio, with vectors in their pixels"
+        )
+    return flow
 
 
 def _to_one_pair(image1: AnyImage, image2: AnyImage) -> tuple[Image, Image]:

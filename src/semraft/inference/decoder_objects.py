@@ -51,7 +51,7 @@ class DecoderSource:
         for name in ("objects_format", "objects_start", "objects_step", "detect_every"):
             if getattr(options, name) != getattr(ObjectOptions(), name):
                 raise ValueError(f"{option(name)} has no effect with {option('objects', 'decoder')}: omit it")
-        self._network = network
+        self.network = network
         self._settings = settings
         self._min_score = MIN_SCORE if options.min_score is None else options.min_score
         self._common = common_lookup(network.class_list)
@@ -79,7 +79,7 @@ class DecoderSource:
             probabilities: The result of `class_probabilities`, if the frame has already been segmented.
         """
         if probabilities is None:
-            probabilities = class_probabilities(self._network, image, self._settings)
+            probabilities = class_probabilities(self.network, image, self._settings)
         labels = to_labels(probabilities, probabilities.shape[1:])
         groups = np.zeros_like(labels)
         confidence = np.zeros(labels.shape, np.float32)

@@ -59,6 +59,9 @@ def estimate_pair(
         outputs = [name for name in outputs if name != "labels"]
     size, working = image1.shape[:2], working_size(image1.shape, settings)
     first, second = shrink(image1, working), shrink(image2, working)
+    if isinstance(settings.start, np.ndarray) and working != size:
+        factors = np.array([working[1] / size[1], working[0] / size[0]], np.float32)
+        settings = replace(settings, start=settings.start * factors)
     ids = None if objects is None else resize_mask(objects, working)
     given1, given2 = (None if one is None else resize_mask(one, working) for one in labels)
     small_labels = given1, given2

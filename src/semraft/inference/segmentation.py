@@ -94,6 +94,14 @@ def to_labels(scores: ClassScores, size: tuple[int, ...]) -> Labels:
     return labels
 
 
+def to_probabilities(scores: ClassScores, size: tuple[int, ...]) -> Float32[np.ndarray, "H W K"]:
+    """Return the class probabilities of each pixel of a frame. They sum to 1, or are zero on black bars."""
+    maps = np.stack([interpolate(score, size) for score in scores[:-1]], axis=-1)
+    is_picture = maps.max(axis=-1) >= interpolate(scores[-1], size)
+    maps /= np.where(is_picture, maps.sum(axis=-1), np.inf)[..., None]
+    return maps
+
+
 def segment_frame(network: FlowNetwork, image: Image, settings: Settings) -> Labels:
     """Return the classes of one frame."""
     return to_labels(class_probabilities(network, image, settings), image.shape)

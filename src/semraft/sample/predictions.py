@@ -143,3 +143,6 @@ class Estimate:
     uncertainty: Float32[np.ndarray, "_ _"] | None = None
     """The expected absolute error of each component of the network's own last flow, before any
     post-processing, in pixels. Only a network with the loss `laplace-mixture` predicts it."""
+    probabilities1: Float32[np.ndarray, "H W K"] | None = None
+    """The probability of each class in frame 1, if it was requested."""
+    probabilities2: Float32[np.ndarray, "H W K"] | None = None

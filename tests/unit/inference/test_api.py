@@ -154,6 +154,27 @@ def test_refinements_start_from_a_given_flow(model: torch.nn.Module, rng: np.ran
     np.testing.assert_allclose(found, expected, atol=1e-3)
 
 
+@pytest.mark.parametrize("size", [(7, 300), (93, 70), (35, 93), (12, 9), (0, 0)])
+def test_a_start_with_another_aspect_ratio_is_rejected(
+    size: tuple[int, int], model: torch.nn.Module, rng: np.random.Generator
+) -> None:
+    image = frame(rng, 70, 93)
+    for function in (semraft.predict, semraft.estimate):
+        with pytest.raises(ValueError, match=r"start .* aspect ratio"):
+            function(model, image, image, 1, start=np.zeros((*size, 2), np.float32))
+
+
+def test_a_start_keeps_its_unit_if_the_images_are_reduced(
+    model: torch.nn.Module, rng: np.random.Generator
+) -> None:
+    small = frame(rng, 64, 96)
+    large = small.repeat(2, axis=0).repeat(2, axis=1)
+    start = np.full((8, 12, 2), (12, -5), np.float32)
+    expected = 2 * semraft.predict(model, small, small, 1, start=start)
+    found = semraft.predict(model, large, large, 1, start=2 * start, max_side=96)
+    np.testing.assert_allclose(found, cv2.resize(expected, (192, 128)), atol=1e-2)
+
+
 def test_a_coarse_start_is_the_flow_of_the_frames_at_half_of_their_size(
     model: torch.nn.Module, rng: np.random.Generator
 ) -> None:

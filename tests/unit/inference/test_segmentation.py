@@ -79,3 +79,30 @@ def test_objects_are_whole_vehicles_and_people_without_specks_and_the_hood():
     assert find(labels, min_score=1.0).count == find(0 * labels).count == 0
     with pytest.raises(ValueError, match="object_classes sky"):
         find(labels, object_classes=("sky",))
+
+
+def test_probabilities_are_the_softmax_of_the_logits():
+    model = random_network("segmentation")
+    images = torch.randint(256, (2, 3, 64, 80), generator=torch.Generator().manual_seed(0)).byte()
+    with torch.no_grad():
+        expected = model.segment(images.float()).softmax(dim=1)
+    torch.testing.assert_close(
+        semraft.segment(model, images, probabilities=True), expected, atol=1e-4, rtol=0
+    )
+    found = semraft.estimate(model, *images, probabilities=True)
+    both = np.stack([found.probabilities1, found.probabilities2])
+    np.testing.assert_allclose(both, expected.movedim(1, -1), atol=1e-4)
+    assert (both.argmax(axis=-1) == [found.labels1, found.labels2]).mean() > 0.999
+    with pytest.raises(ValueError, match="decoder"):
+        semraft.estimate(random_network(), *images, probabilities=True)
+
+
+def test_probabilities_have_the_size_of_a_reduced_image_and_are_zero_on_its_bars():
+    classes = np.random.default_rng(0).integers(0, 8, (8, 16)).repeat(20, axis=0).repeat(20, axis=1)
+    image = np.pad(PALETTE[classes], ((40, 40), (0, 0), (0, 0)))
+    model = color_network(training_height=120)
+    labels = semraft.segment(model, image)
+    found = semraft.segment(model, image, probabilities=True)
+    assert (labels[:30] == 255).all()
+    np.testing.assert_allclose(found.sum(axis=-1), labels != 255, atol=1e-5)
+    assert (found.argmax(axis=-1) == labels)[labels != 255].mean() > 0.99
