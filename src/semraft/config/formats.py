@@ -61,6 +61,7 @@ FORMATS = {
     "occlusion": FileFormat("_occlusion.png", "the mask from the network's occlusion head", "occlusion"),
     "comparison": FileFormat("_comparison.png", "two networks' flows and their difference", "against", 3),
     "against": FileFormat("_against.flo", "the flow of the second network", "against", 8),
+    "against-labels": FileFormat("_against_labels.png", "the classes of the second network", "against"),
     "uncertainty": FileFormat("_uncertainty.npy", "SEA-RAFT's expected error in pixels", "uncertainty", 4),
 }
 DEFAULT_FORMATS = ("flo", "kitti", "color")

@@ -1,13 +1,18 @@
 """`predict --against` shows the flows of two networks and their difference."""
 
+import numpy as np
 import pytest
+import torch
 
 import semraft
 from semraft import shipped
 from semraft.cli.main import run
-from semraft.data.files.pictures import read_image
+from semraft.data.files.pictures import read_ids, read_image
+from semraft.inference.decoder_objects import DecoderSource
 from semraft.notices import SemraftWarning
+from semraft.sample import Estimate, NamedClass
 from semraft.sequence.jobs.against import name_networks
+from semraft.sequence.writers.class_comparison import compare_classes
 from semraft.sequence.writers.panels import LINE_PX
 from tests.unit.inference.decoders import random_network
 from tests.unit.sequence.drives import SIZE, drive_frames, write_folder
@@ -68,3 +73,59 @@ def test_networks_are_named_by_what_distinguishes_their_paths():
     paths = (f"/runs/{name}/seed-0/checkpoints/best.pt" for name in ("v1", "base"))
     assert name_networks(*paths) == ["v1/seed-0/best.pt", "base/seed-0/best.pt"]
     assert name_networks("a/one.pt", "b/two.pt") == ["one.pt", "two.pt"]
+
+
+def two_decoders():
+    first, second = random_network("segmentation"), random_network("segmentation")
+    with torch.no_grad():
+        second.decoder.classify.bias[3] += 0.5
+    return first, second
+
+
+def test_the_classes_of_two_decoders_are_compared_also_after_resuming(frames, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    for name, model in zip("ab", two_decoders(), strict=True):
+        torch.save(model.state_dict(), f"{name}.pt")
+    command = "predict in --num-updates 1 --formats flo --weights"
+    assert run(f"{command} b.pt --out alone".split()) == 0
+    stop_at("f2", monkeypatch)
+    both = f"{command} a.pt --against b.pt --out both --overlay both.avi".split()
+    assert [run(both), run(both)] == [1, 0]
+
+    def labels(folder, ending):
+        return np.array([read_ids(tmp_path / folder / f"f{number}_{ending}.png") for number in range(3)])
+
+    np.testing.assert_array_equal(labels("both", "against_labels"), labels("alone", "labels"))
+    different = labels("both", "labels") != labels("alone", "labels")
+    assert different.any()
+    assert f"differ at {100 * different.mean():.3g} %" in capsys.readouterr().out
+
+
+def test_classes_are_matched_by_name():
+    def decoded(names, labels):
+        classes = tuple(NamedClass(name, (50 + 50 * number, 0, 0)) for number, name in enumerate(names))
+        return Estimate(flows=[], labels1=np.uint8([labels]), classes=classes)
+
+    first = decoded(["road", "car", "cone"], [0, 1, 1, 2, 0, 255])
+    found = compare_classes(first, decoded(["pothole", "Car", "road"], [2, 1, 2, 2, 0, 255]))
+    assert found.different.tolist() == [[0, 0, 1, 0, 0, 0]]
+    assert found.counts == (1, 3, 2)
+    assert found.classes[2].color == first.classes[0].color
+    assert found.classes[0].color not in [entry.color for entry in first.classes]
+    assert "not compared" in compare_classes(first, decoded(["sky"], 6 * [0])).counts.describe()
+
+
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
+def test_both_networks_get_the_objects_of_the_first_decoder(frames, tmp_path, monkeypatch):
+    def record(source, image, fixed, probabilities):
+        given.append(probabilities is not None)
+        return find_objects(source, image, fixed, probabilities)
+
+    given = []
+    find_objects = DecoderSource.find_objects
+    monkeypatch.setattr(DecoderSource, "find_objects", record)
+    first, second = two_decoders()
+    pair = [frames / "f0.png", frames / "f1.png"]
+    semraft.predict_files(first, pair, tmp_path / "out", formats=["flo"], objects="decoder", against=second)
+    assert given == [True, False]
+    assert len(read_image(tmp_path / "out" / "f0_comparison.png")) > 3 * SIZE[0]

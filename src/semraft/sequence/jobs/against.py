@@ -3,12 +3,20 @@
 from pathlib import Path
 from typing import NamedTuple
 
+import numpy as np
+
 from semraft import shipped
+from semraft.inference.network import HeadOutput
+from semraft.inference.segmentation import has_decoder, require_decoder
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
-from semraft.notices import option, warn
+from semraft.notices import inform, option, warn
+from semraft.ops.class_lists import COMMON_LIST, quote_names
+from semraft.sample import Estimate
 from semraft.sequence.jobs.identity import digest, identify_network
 from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.writers.class_comparison import compare_classes, missing_from
+from semraft.sequence.writers.comparison import Comparison
 
 
 class Against(NamedTuple):
@@ -19,6 +27,14 @@ class Against(NamedTuple):
     """A digest of its weights and of the user's code in it."""
     captions: tuple[str, str]
     """The names of the first and the second network in the images."""
+    outputs: tuple[HeadOutput, ...]
+    """The outputs of its heads that are compared."""
+
+    def compare(self, first: Estimate, second: Estimate) -> Comparison:
+        """Compare the results of the two networks for a pair."""
+        difference_px = np.linalg.norm(first.flows[-1] - second.flows[-1], axis=2)
+        decoded = compare_classes(first, second) if "labels" in self.outputs else None
+        return Comparison(second.flows[-1], difference_px, self.captions, decoded)
 
 
 def prepare_against(network: FlowNetwork, other: FlowNetwork, options: JobOptions) -> Against:
@@ -38,7 +54,24 @@ def prepare_against(network: FlowNetwork, other: FlowNetwork, options: JobOption
     ]
     identity = identify_network(other)
     fingerprint = digest(identity.weights, identity.own_code, second)
-    return Against(other, fingerprint, (f"A: {captions[0]}", f"B: {captions[1]}"))
+    outputs = _choose_outputs(network, other, options)
+    return Against(other, fingerprint, (f"A: {captions[0]}", f"B: {captions[1]}"), outputs)
+
+
+def _choose_outputs(network: FlowNetwork, other: FlowNetwork, options: JobOptions) -> tuple[HeadOutput, ...]:
+    """Compare the classes if both networks have a decoder, and report what cannot be compared."""
+    if "against-labels" in options.formats:
+        for one in (network, other):
+            require_decoder(one, option("formats", "against-labels"))
+    if has_decoder(network) != has_decoder(other):
+        inform("the classes are not compared, because only one of the networks has a decoder")
+    if not (has_decoder(network) and has_decoder(other)):
+        return ()
+    first, second = network.class_list or COMMON_LIST, other.class_list or COMMON_LIST
+    for place, own in (("first", missing_from(second, first)), ("second", missing_from(first, second))):
+        if own:
+            warn(f"only the {place} decoder has {quote_names(own)}: pixels of these classes are not compared")
+    return ("labels",)
 
 
 def _stored_settings(settings: Settings) -> dict[str, object]:

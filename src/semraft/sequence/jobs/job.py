@@ -8,8 +8,6 @@ from dataclasses import replace
 from itertools import chain, islice
 from pathlib import Path
 
-import numpy as np
-
 from semraft.config.formats import formats_that_need
 from semraft.data.frames import FramePair
 from semraft.drive.camera.follower import WARM_UP_PAIRS
@@ -41,8 +39,7 @@ from semraft.sequence.pairs.tasks import Task
 from semraft.sequence.scheduling.meter import Meter
 from semraft.sequence.scheduling.workers import choose_workers, map_in_order
 from semraft.sequence.writers.outputs import PairOutput, undone_refinements, write_files
-from semraft.sequence.writers.overlay_layout import Layout, Panel
-from semraft.sequence.writers.panels import Comparison
+from semraft.sequence.writers.overlay_layout import TWO_DECODERS, Layout, Panel
 from semraft.sequence.writers.tables import measured_travel
 
 
@@ -129,6 +126,7 @@ class Job:
             workspace=workspace_path(self.options.home, self._key),
             difference_px=None if progress.difference_px is None else progress.difference_px / progress.done,
             formats=self.options.formats,
+            class_counts=progress.class_counts,
         )
 
     def _resume(self, workspace: Workspace) -> Progress:
@@ -216,7 +214,10 @@ class Job:
             return [steps]
         other = self.against.network
         settings = options.resolve_flow(other)
-        return [steps, Steps(other, options, settings, self.source, earlier.against_steps, outputs=())]
+        return [
+            steps,
+            Steps(other, options, settings, self.source, earlier.against_steps, self.against.outputs),
+        ]
 
     def _solve(self, index: int, tasks: list[Task], chains: list[Steps], publisher: Publisher) -> Solved:
         """Predict one pair in a worker, write its files to the workspace, and draw it for the overlay."""
@@ -237,9 +238,8 @@ class Job:
         comparison = None
         if self.against is not None:
             other = chains[1].solve(tasks[1])
-            difference_px = np.linalg.norm(estimate.flows[-1] - other.flows[-1], axis=2)
-            comparison = Comparison(other.flows[-1], difference_px, self.against.captions)
-            solved = solved._replace(against=(tasks[1], other), difference_px=float(difference_px.mean()))
+            comparison = self.against.compare(estimate, other)
+            solved = solved._replace(against=(tasks[1], other), comparison=comparison)
 
         def stage(file: str) -> Path:
             staged = publisher.workspace.path / f"{index}_{len(files)}{Path(file).suffix}"
@@ -257,6 +257,8 @@ class Job:
         return solved._replace(picture=drawing)
 
     def _layout(self) -> Layout:
+        if self.against is not None and self.against.outputs:
+            return TWO_DECODERS
         panels: list[Panel] = [] if self.against is None else ["against", "difference"]
         if has_decoder(self.network):
             panels.append("labels")

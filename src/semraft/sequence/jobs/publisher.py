@@ -29,6 +29,8 @@ from semraft.sequence.jobs.summary import describe_outcomes, list_outcomes
 from semraft.sequence.pairs.steps import Steps
 from semraft.sequence.pairs.tasks import Task
 from semraft.sequence.writers.captions import Captions, caption_pair
+from semraft.sequence.writers.class_comparison import ClassCounts
+from semraft.sequence.writers.comparison import Comparison
 from semraft.sequence.writers.logbook import LOG, Logbook, format_row, log_camera, log_pair, write_page
 from semraft.sequence.writers.outputs import Undone
 from semraft.sequence.writers.overlay import Drawing, Overlay, OverlayParts, OverlayState
@@ -55,7 +57,7 @@ class Solved(NamedTuple):
     undone: Undone | None
     against: tuple[Task, Estimate] | None = None
     """The task and the result of a second network."""
-    difference_px: float = 0.0
+    comparison: Comparison | None = None
 
 
 class Publisher:
@@ -96,7 +98,7 @@ class Publisher:
 
     def publish(self, solved: Solved, steps: Steps, against_steps: Steps | None = None) -> None:
         """Move a pair's files to the output folder, append to the tables and the overlay, and record it."""
-        task, found, files, picture, regions, undone, against, difference_px = solved
+        task, found, files, picture, regions, undone, against, comparison = solved
         progress = self.progress
         if undone:
             warn(
@@ -136,6 +138,7 @@ class Publisher:
         for outcome in dict.fromkeys(outcomes):
             counts[outcome] = counts.get(outcome, 0) + 1
             examples[outcome] = (*examples.get(outcome, ()), task.pair.name)[:MAX_NAMED_PAIRS]
+        difference_px, class_counts = _add_comparison(progress, comparison)
         self.progress = Progress(
             done=progress.done + 1,
             sequence=self.clip.sequence_of(task.pair).start,
@@ -147,7 +150,8 @@ class Publisher:
             path=path,
             logbook=logbook,
             against_steps=None if against_steps is None else against_steps.state,
-            difference_px=None if against is None else (progress.difference_px or 0) + difference_px,
+            difference_px=difference_px,
+            class_counts=class_counts,
         )
         if self.clip.found.count > 1:
             self.workspace.save(self.progress, only_if_due=True)
@@ -235,6 +239,16 @@ class Publisher:
             rows["trajectory"] = lines.encode()
             rows["report"] = format_row(facts, options.cut.every, self.progress.path, path, guesses)
         return path, rows, guesses if "trajectory" in options.formats else []
+
+
+def _add_comparison(progress: Progress, pair: Comparison | None) -> tuple[float | None, ClassCounts | None]:
+    """Add a pair to the sums of the differences between two networks, in their flows and their classes."""
+    if pair is None:
+        return None, None
+    difference_px = (progress.difference_px or 0) + float(pair.difference_px.mean())
+    if pair.decoded is None:
+        return difference_px, None
+    return difference_px, pair.decoded.counts.plus(progress.class_counts or ClassCounts())
 
 
 def name_tables(name: str, formats: Sequence[str]) -> tuple[dict[str, str], str | None]:

@@ -18,6 +18,7 @@ from semraft.report.drive_log import ROW
 from semraft.sequence.jobs.identity import Description, JobKey, from_array
 from semraft.sequence.jobs.job_options import JobOptions
 from semraft.sequence.pairs.tasks import StepsState
+from semraft.sequence.writers.class_comparison import ClassCounts
 from semraft.sequence.writers.logbook import LOG, Logbook
 from semraft.sequence.writers.overlay import OverlayState, part_path
 from semraft.sequence.writers.trajectory import Waypoint
@@ -71,6 +72,7 @@ class Progress:
     against_steps: StepsState | None = None
     difference_px: float | None = None
     """The mean distance to the flow of a second network, summed over the pairs."""
+    class_counts: ClassCounts | None = None
 
 
 class Workspace(ExitStack):

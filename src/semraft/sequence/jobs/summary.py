@@ -10,6 +10,7 @@ from semraft.data.frames.reading import describe_scene_changes
 from semraft.inference.settings import Settings
 from semraft.notices import option
 from semraft.sequence.jobs.resume import Progress
+from semraft.sequence.writers.class_comparison import ClassCounts
 from semraft.sequence.writers.overlay import Overlay
 from semraft.sequence.writers.tables import PairFacts
 from semraft.sequence.writers.trajectory import GUESSES
@@ -33,6 +34,8 @@ class JobResult(NamedTuple):
     difference_px: float | None = None
     """The mean distance between the flows of two networks, if they were compared."""
     formats: tuple[str, ...] = ()
+    class_counts: ClassCounts | None = None
+    """The comparison of the classes, if both networks have a decoder."""
 
 
 def describe_settings(settings: Settings, uses_sequence: bool, workers: int) -> str:

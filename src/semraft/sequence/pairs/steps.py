@@ -93,7 +93,8 @@ class Steps:
         self._classes = None
         if "labels" in outputs and has_decoder(network):
             averages = options.average_classes and not options.independent
-            gives_objects = isinstance(source, DecoderSource)
+            # The second network of a comparison gets the objects of the first one's decoder.
+            gives_objects = isinstance(source, DecoderSource) and source.network is network
             self._classes = ClassFollower(network, settings, averages, gives_objects, state.classes)
         if state.camera is not None:
             self.use_camera(state.camera)

@@ -7,14 +7,15 @@ from jaxtyping import Integer, UInt8
 
 from semraft.data.frames import FramePair
 from semraft.ops.bounds import in_frame
+from semraft.ops.class_lists import COMMON_LIST
 from semraft.ops.color import color_wheel_legend, flow_to_color
 from semraft.ops.occlusion import forward_backward, out_of_frame
 from semraft.ops.warp import match_positions
-from semraft.sample import Estimate, Flow, Mask
+from semraft.sample import Estimate, Flow, Mask, required
+from semraft.sequence.writers.comparison import Comparison
 from semraft.sequence.writers.lettering import LINE_PX
 from semraft.sequence.writers.panels import (
     OCCLUDED_COLOR,
-    Comparison,
     arrange,
     draw_class_legend,
     draw_classes,
@@ -95,17 +96,26 @@ def draw_head_rows(pair: FramePair, found: Estimate) -> list[np.ndarray]:
     return rows
 
 
-def draw_comparison(pair: FramePair, flow: Flow, other: Comparison) -> np.ndarray:
-    """Draw the flows of two networks with one color scale, their difference, and frame 1."""
+def draw_comparison(pair: FramePair, found: Estimate, other: Comparison) -> np.ndarray:
+    """Draw the flows of two networks with one color scale, their difference, and their classes."""
+    flow = found.flows[-1]
     full_color_px = max(_full_color_px(flow), _full_color_px(other.flow))
     largest_px = max(_finite_percentile(other.difference_px, 99), MIN_DIFFERENCE_PX)
     tiles = [
         _flow_tile(other.captions[0], flow, full_color_px),
         _flow_tile(other.captions[1], other.flow, full_color_px),
         _tile(other.describe(largest_px), draw_difference(other.difference_px, largest_px)),
-        _tile("frame 1", pair.image1),
     ]
-    return arrange(tiles, 2)
+    if other.decoded is None:
+        return arrange([*tiles, _tile("frame 1", pair.image1)], 2)
+    tiles += [
+        _tile(*other.decoded.draw_difference(pair.image1)),
+        _tile("classes of A", draw_classes(pair.image1, required(found.labels1), found.classes)),
+        _tile(*other.decoded.draw_second(pair.image1)),
+    ]
+    grid = arrange(tiles, 2)
+    classes = (found.classes or COMMON_LIST) + other.further_classes(found)
+    return np.vstack([grid, draw_class_legend(range(len(classes)), grid.shape[1], classes=classes)])
 
 
 def _full_color_px(flow: Flow) -> float:

@@ -21,8 +21,8 @@ from semraft.ops import user_arrays
 from semraft.ops.class_lists import COMMON_LIST, palette_of
 from semraft.ops.color import flow_to_color
 from semraft.sample import Estimate, Flow, Mask
+from semraft.sequence.writers.comparison import Comparison
 from semraft.sequence.writers.contact_sheet import contact_sheet, draw_comparison, draw_head_rows, untrusted
-from semraft.sequence.writers.panels import Comparison
 from semraft.storage.atomic import atomic_write
 
 UNDONE_RESIDUAL = 1.05
@@ -77,7 +77,7 @@ class PairOutput:
     @property
     def comparison(self) -> np.ndarray | None:
         """The sheet with the flows of both networks."""
-        return None if self.against is None else draw_comparison(self.pair, self.flow, self.against)
+        return None if self.against is None else draw_comparison(self.pair, self.found, self.against)
 
     @property
     def confidence(self) -> np.ndarray | None:
@@ -127,6 +127,9 @@ def _write_labels(output: PairOutput, with_second: bool, place: Callable[[str], 
         if labels is not None:
             path = place(f"{name}{FORMATS['labels'].ending}")
             write_palette(path, labels, palette_of(found.classes or COMMON_LIST))
+    if output.against is not None and (decoded := output.against.decoded) is not None:
+        path = place(f"{output.pair.name}{FORMATS['against-labels'].ending}")
+        write_palette(path, decoded.labels, palette_of(decoded.classes))
 
 
 _WRITERS: dict[str, tuple[Callable[[PairOutput], Any], Callable[[Path, Any], object]]] = {

@@ -8,11 +8,11 @@ import numpy as np
 
 from semraft.data.files.pictures import encode
 from semraft.ops.classes import CLASSES
-from semraft.sample import Estimate, Image, Mask, required
+from semraft.sample import ClassList, Estimate, Image, Labels, Mask, required
+from semraft.sequence.writers.comparison import Comparison
 from semraft.sequence.writers.overlay import Drawing, Overlay
 from semraft.sequence.writers.panels import (
     OCCLUDED_COLOR,
-    Comparison,
     arrange,
     draw_class_legend,
     draw_classes,
@@ -21,7 +21,9 @@ from semraft.sequence.writers.panels import (
     tint,
 )
 
-Panel = Literal["flow", "against", "difference", "labels", "occlusion", "frame"]
+Panel = Literal[
+    "flow", "against", "difference", "class difference", "labels", "against labels", "occlusion", "frame"
+]
 
 MAX_PANELS = 4
 WIDE_ASPECT = 1.8
@@ -60,30 +62,38 @@ class Layout(NamedTuple):
         if len(self.panels) > 1:
             titled = [("flow" if other is None else other.captions[0], image)]
             titled += [_draw_panel(panel, overlay, frame, found, other) for panel in self.panels[1:]]
-            image = self._join(titled, found)
+            image = self._join(titled, found, other)
         top = _line_px(frame.shape) if len(self.panels) > 1 else 0
         content = encode(".jpg", cv2.cvtColor(image, cv2.COLOR_RGB2BGR))
         return Drawing(content, (0, top, frame.shape[1], top + frame.shape[0]))
 
-    def _join(self, titled: list[tuple[str, Image]], found: Estimate) -> np.ndarray:
+    def _join(self, titled: list[tuple[str, Image]], found: Estimate, other: Comparison | None) -> np.ndarray:
         size = titled[0][1].shape
         line_px = _line_px(size)
         tiles = [np.vstack([draw_title(title, size[1], line_px), image]) for title, image in titled]
         grid = arrange(tiles, self.columns)
         if "labels" not in self.panels:
             return grid
-        return np.vstack([grid, _draw_legend(found, grid.shape[1], line_px)])
+        rows = [grid, _draw_legend(required(found.labels1), found.classes, grid.shape[1], line_px)]
+        if other is not None and other.further_classes(found):
+            second = required(other.decoded)
+            rows.append(_draw_legend(second.labels, second.classes, grid.shape[1], line_px))
+        return np.vstack(rows)
 
 
-def _draw_legend(found: Estimate, width: int, line_px: int) -> np.ndarray:
+TWO_DECODERS = Layout(("flow", "against", "difference", "class difference", "labels", "against labels"), 2)
+"""The layout that compares two networks with decoders."""
+
+
+def _draw_legend(labels: Labels, classes: ClassList, width: int, line_px: int) -> np.ndarray:
     """Draw a legend that has the same height in every frame."""
-    count = len(found.classes or CLASSES)
+    count = len(classes or CLASSES)
     if count <= MAX_LEGEND_CLASSES:
-        return draw_class_legend(range(count), width, line_px, found.classes)
-    areas = np.bincount(required(found.labels1).ravel())
+        return draw_class_legend(range(count), width, line_px, classes)
+    areas = np.bincount(labels.ravel())
     largest = np.argsort(-areas, kind="stable")[: np.count_nonzero(areas)].tolist()
     legend = np.full((LEGEND_LINES * line_px, width, 3), 255, np.uint8)
-    drawn = draw_class_legend(largest, width, line_px, found.classes)[: len(legend)]
+    drawn = draw_class_legend(largest, width, line_px, classes)[: len(legend)]
     legend[: len(drawn)] = drawn
     return legend
 
@@ -101,6 +111,10 @@ def _draw_panel(
         comparison = required(other)
         largest_px = DIFFERENCE_FRAC * overlay.fastest_px
         return comparison.describe(largest_px), draw_difference(comparison.difference_px, largest_px)
+    if panel == "against labels":
+        return required(required(other).decoded).draw_second(frame)
+    if panel == "class difference":
+        return required(required(other).decoded).draw_difference(frame)
     owner = "" if other is None else " of A"
     if panel == "labels":
         return f"classes{owner}", draw_classes(frame, required(found.labels1), found.classes)

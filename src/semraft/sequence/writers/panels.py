@@ -2,7 +2,6 @@
 
 from collections.abc import Collection, Sequence
 from functools import lru_cache
-from typing import NamedTuple
 
 import cv2
 import numpy as np
@@ -11,27 +10,13 @@ from semraft.geometry.derived import to_gray
 from semraft.notices import warn
 from semraft.ops.class_lists import COMMON_LIST, display_name, palette_of
 from semraft.ops.classes import Color
-from semraft.sample import ClassList, Flow, Image, Labels, Mask, required
+from semraft.sample import ClassList, Image, Labels, Mask, required
 from semraft.sequence.writers.lettering import FONT, FONT_SCALE, LINE_PX, draw_text
 
 CLASS_FRAC = 0.65
 """The opacity of the classes' colors over the gray frame."""
 OCCLUDED_COLOR = (255, 0, 255)
 MIN_FONT_SCALE = 0.3
-
-
-class Comparison(NamedTuple):
-    """The flow of a second network for a pair."""
-
-    flow: Flow
-    difference_px: np.ndarray
-    """The distance (H, W) between the two flows."""
-    captions: tuple[str, str]
-    """The names of the first and the second network."""
-
-    def describe(self, largest_px: float) -> str:
-        """Return the title for the result of `draw_difference`."""
-        return f"difference, yellow = {largest_px:.1f} px; mean {self.difference_px.mean():.2f} px"
 
 
 def tint(image: Image, mask: Mask, color: Color) -> Image:
