@@ -144,6 +144,7 @@ def predict(
             video is a task.
         against: Also predict with these weights, and show both flows and their difference in the overlay and
             in NAME_comparison.png. Each network uses its stored settings, unless an option sets them.
+            If both have a decoder, their classes are compared too.
         average_classes: A decoder's class probabilities are averaged along the flow, which reduces flicker.
             --no-average-classes segments each frame independently.
     """
@@ -152,6 +153,7 @@ def predict(
             from semraft.inference.loading import choose_network, describe_network
             from semraft.models.kernel_choice import use_kernels
             from semraft.sequence.jobs.job_options import JobOptions
+            from semraft.sequence.options import read_fixed_mask, to_camera, to_matrix
             from semraft.sequence.predict_files import run_jobs
 
         if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):
@@ -159,11 +161,36 @@ def predict(
                 raise ValueError(f"both {inputs[0]} and --weights {weights} name weights: remove one of them")
             weights, inputs = str(inputs[0]), inputs[1:]
         of_objects = object_options(objects, reading, label_table, model, mask_model)
-        options = JobOptions.from_arguments(
-            locals(),
-            cut=video_cut(frames, every),
+        options = JobOptions(
+            num_updates=num_updates,
+            precision=precision,
+            start=start,
+            finish=finish,
+            fast=fast,
+            max_side=max_side,
+            independent=independent,
+            mask=read_fixed_mask(mask),
+            intrinsics=to_matrix(intrinsics),
+            objects=objects,
             object_options=of_objects,
-            jobs="auto" if jobs is None and not ray else jobs,
+            frames_per_s=frames_per_s,
+            field_of_view=field_of_view,
+            camera_height=camera_height,
+            camera=to_camera(camera),
+            fisheye=fisheye,
+            average_classes=average_classes,
+            out=out,
+            formats=tuple(formats or ()),
+            overlay=overlay,
+            overlay_scale=overlay_scale,
+            cut=video_cut(frames, every),
+            track=track,
+            chapters=chapters,
+            workers=workers,
+            restart=restart,
+            jobs="auto" if jobs is None and (not ray) else jobs,
+            ray=ray,
+            device=device,
             compares=bool(against),
         )
         # The overlay may lie in the output folder, which the job creates.
@@ -238,6 +265,8 @@ def _report(result: "JobResult", out: Path | None) -> None:
     if result.difference_px is not None:
         files = f" ({out}/*{FORMATS['comparison'].ending})" if "comparison" in result.formats else ""
         print(f"comparison: the two flows differ by {result.difference_px:.3g} px on average{files}")
+    if result.class_counts is not None:
+        print(f"comparison: {result.class_counts.describe()}")
     print_left_out(found.left_out, [found.gaps, *found.notices])
     if counts["refined"] or counts["rejected"] or counts["repeated"]:
         repeated = f", {counts['repeated']} repeated" if counts["repeated"] else ""

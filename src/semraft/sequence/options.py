@@ -4,10 +4,10 @@ An option is defined by its field here. `Stream`, `predict_files` and the comman
 """
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, fields
 from pathlib import Path
-from typing import Any, Literal, TypeVar
+from typing import Literal
 
 import numpy as np
 
@@ -23,7 +23,6 @@ from semraft.notices import option, warn
 from semraft.objects import ObjectOptions
 from semraft.sample import Mask
 
-Options = TypeVar("Options", bound="StreamOptions")
 PathName = str | os.PathLike[str]
 Intrinsics = np.ndarray | Sequence[float] | Sequence[Sequence[float]]
 MAX_FIXED_FRAC = 0.6
@@ -55,16 +54,13 @@ class StreamOptions:
     fisheye: bool = False
     average_classes: bool = True
 
-    @classmethod
-    def from_arguments(cls: type[Options], arguments: Mapping[str, Any], **replaced: Any) -> Options:
-        """Convert those arguments of a function that are named like options. None selects the default."""
-        given = {one.name: {**arguments, **replaced}.get(one.name) for one in fields(cls)}
-        stated = {name: value for name, value in given.items() if value is not None}
-        for name in stated.keys() & _CONVERSIONS:
-            stated[name] = _CONVERSIONS[name](stated[name])
-        return cls(**stated)
-
     def __post_init__(self) -> None:
+        for field in fields(self):
+            value = getattr(self, field.name)
+            if value is None:  # Callers may pass None for any default.
+                object.__setattr__(self, field.name, field.default)
+            elif field.type == float | None:  # A job is recognized by its options, so 10 must equal 10.0.
+                object.__setattr__(self, field.name, float(value))
         require_positive("frames_per_s", self.frames_per_s)
         for name, (low, high, unit) in RANGES.items():
             if (value := getattr(self, name)) is not None and not low <= value <= high:
@@ -140,8 +136,10 @@ def read_fixed_mask(mask: PathName | np.ndarray | None) -> Mask | None:
     return fixed
 
 
-def _to_matrix(intrinsics: Intrinsics) -> Matrix:
+def to_matrix(intrinsics: Intrinsics | None) -> Matrix | None:
     """Convert a camera matrix, or the four numbers fx, fy, cx and cy."""
+    if intrinsics is None:
+        return None
     values = np.array(intrinsics, np.float64)
     if values.shape == (4,):
         fx, fy, cx, cy = values
@@ -155,26 +153,15 @@ def _to_matrix(intrinsics: Intrinsics) -> Matrix:
     return values
 
 
-def _to_camera(camera: object) -> Camera:
-    if isinstance(camera, Camera):
+def to_camera(camera: object) -> Camera | None:
+    """Return a camera as it is, or read it from its file."""
+    if camera is None or isinstance(camera, Camera):
         return camera
     if not isinstance(camera, str | os.PathLike):
         raise ValueError(
             "camera: expected a camera file or the result of calibrate. Pass a matrix as intrinsics"
         )
     return read_camera(Path(camera))
-
-
-_CONVERSIONS: dict[str, Callable[[Any], Any]] = {
-    "out": Path,
-    "overlay": Path,
-    "formats": tuple,
-    "objects": os.fspath,
-    "mask": read_fixed_mask,
-    "camera": _to_camera,
-    "intrinsics": _to_matrix,
-    **dict.fromkeys(("frames_per_s", "overlay_scale", *RANGES), float),
-}
 
 
 def require_positive(name: str, value: float | None) -> None:

@@ -23,7 +23,7 @@ from semraft.sample import Estimate
 from semraft.sequence.calibration.stated import state_camera
 from semraft.sequence.jobs.job_options import JobOptions
 from semraft.sequence.jobs.summary import list_outcomes
-from semraft.sequence.options import StreamOptions
+from semraft.sequence.options import StreamOptions, to_matrix
 from semraft.sequence.pairs import steps
 from semraft.sequence.writers.captions import caption_pair, draw_captions
 from semraft.sequence.writers.outputs import PairOutput, write_files
@@ -101,8 +101,9 @@ def test_wrong_options_of_the_camera(options, named, tmp_path, capsys):
 
 
 def test_the_lens_is_given_in_three_ways():
-    def matrix(size=(100, 201), **lens):
-        return state_camera(StreamOptions.from_arguments(lens), FrameShape(size, size, 1.0)).intrinsics
+    def matrix(size=(100, 201), intrinsics=None, **lens):
+        options = StreamOptions(intrinsics=to_matrix(intrinsics), **lens)
+        return state_camera(options, FrameShape(size, size, 1.0)).intrinsics
 
     expected = [[100.5, 0, 100], [0, 100.5, 49.5], [0, 0, 1]]
     for lens in ({"field_of_view": 90}, {"intrinsics": (100.5, 100.5, 100, 49.5)}, {"intrinsics": expected}):

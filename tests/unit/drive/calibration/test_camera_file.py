@@ -11,7 +11,7 @@ from semraft.drive.calibration.camera_file import format_camera, read_camera, wr
 from semraft.drive.calibration.frames import FrameShape, assume_camera
 from semraft.drive.calibration.height import with_known_scale
 from semraft.sequence.calibration.stated import state_camera
-from semraft.sequence.options import StreamOptions
+from semraft.sequence.options import StreamOptions, to_camera, to_matrix
 
 K = np.array([[500.0, 0, 322], [0, 510, 178], [0, 0, 1]])
 DISTORTION = (-0.3, 0.1, 1e-05, -0.002, 0.0)
@@ -42,9 +42,10 @@ def read(tmp_path, text, encoding="utf-8"):
     return read_camera(tmp_path / "camera.yaml")
 
 
-def camera_for(size, picture=None, aspect=1.0, file=None, **options):
+def camera_for(size, picture=None, aspect=1.0, file=None, camera=None, intrinsics=None, **others):
     shape = FrameShape(size, picture or size, aspect)
-    return state_camera(StreamOptions.from_arguments(options), shape, file)
+    options = StreamOptions(camera=to_camera(camera), intrinsics=to_matrix(intrinsics), **others)
+    return state_camera(options, shape, file)
 
 
 def written_by_opencv():
