@@ -394,9 +394,10 @@ class IterativeNetwork(FlowNetwork):
         In distributed training, the processes would otherwise wait for the gradients of a head without a
         loss.
         """
-        for head, gives in ((self.occlusion_head, "occlusion"), (self.decoder, "segmentation1")):
+        decoded = {"segmentation1", "segmentation2"}
+        for head, gives in ((self.occlusion_head, {"occlusion"}), (self.decoder, decoded)):
             if head is not None:
-                head.requires_grad_(gives in fields)
+                head.requires_grad_(not gives.isdisjoint(fields))
         if self.backbone is not None:
             self.backbone.requires_grad_(False)
 
