@@ -37,9 +37,10 @@ def convert(
 
     Args:
         source: A name that `semraft weights` lists, or a weights file or training checkpoint from semraft,
-            the RAFT repository or torchvision.
+            the authors of RAFT or SEA-RAFT, torchvision, ptlflow or Hugging Face.
         out: The file to write: .pth, .pt or .safetensors.
-        layout: The naming scheme of the tensors: semraft, princeton (the RAFT repository) or torchvision.
+        layout: The naming scheme of the tensors: semraft, princeton (the authors' code of RAFT and
+            SEA-RAFT) or torchvision.
         mix_with: Weights of the same architecture to mix with, given in the same way as the source.
         mix_frac: The fraction of the --mix-with weights in the mean, from 0 to 1.
         drop_heads: Remove the decoder and the occlusion head, also from the --mix-with weights.

@@ -17,7 +17,7 @@ from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term
 from semraft.config.data import IdTable
 from semraft.plugins.recipe_terms import skip_raft_terms
 from semraft.runs.find import is_run, resolve_checkpoint
-from semraft.shipped import shipped_names
+from semraft.shipped import hugging_face, shipped_names
 
 NAME_LISTS = (
     "--data.validation",
@@ -36,8 +36,8 @@ LabelTable = Annotated[
 Weights = Annotated[
     str,
     arg(
-        help="A name from `semraft weights`, a weights file, a run folder (its last checkpoint), or the name "
-        "of a plugin's pretrained network."
+        help="A name from `semraft weights`, a weights file, a run folder (its last checkpoint), a folder "
+        "or owner/repo of Hugging Face, or the name of a plugin's pretrained network."
     ),
 ]
 Arch = Annotated[
@@ -90,6 +90,7 @@ def require_writable(path: Path, *read: str) -> None:
     if path.exists() and not os.access(path, os.W_OK):
         raise ValueError(f"{path} cannot be overwritten: it is read-only")
     inputs = [resolve_checkpoint(Path(name)) if is_run(Path(name)) else Path(name) for name in read if name]
+    inputs = [hugging_face.file_in(file) or file for file in inputs]
     if path.exists() and any(file.exists() and path.samefile(file) for file in inputs):
         raise ValueError(f"{path} is also an input of this command: choose another output name")
 

@@ -37,6 +37,7 @@ from semraft.models.custom import CustomNetwork, as_network
 from semraft.models.network import FlowNetwork
 from semraft.notices import option
 from semraft.runs.directory import CONFIG
+from semraft.runs.find import is_run
 from semraft.sample import FlowDataset
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json
@@ -143,7 +144,6 @@ def score(
         its_objects = decoders.get(name, source)
         predict = predictor_with(network, used, its_objects)
         evaluation = score_with_finish(scored, predict, used.finish, its_objects)
-        weights = method if isinstance(method, str) else network.source
         scenes = [row["scene"] for row in evaluation.per_sample]
         evaluations[name] = replace(
             evaluation,
@@ -156,7 +156,7 @@ def score(
             unlike_validation=unlike_validation(
                 network, used.num_updates, used.precision, str(used.start), used.finish
             ),
-            training_overlap=training_overlap(weights, dataset, root, scenes),
+            training_overlap=training_overlap(network.source, dataset, root, scenes),
         )
     if of_files is not None:  # The folder may have the same name as a baseline.
         name = f"{flow}/" if str(flow) in evaluations else str(flow)
@@ -191,7 +191,9 @@ def draw_seeds_of(checkpoints: Sequence[str]) -> list[int]:
     files = (Path(checkpoint).absolute() for checkpoint in checkpoints)
     runs = [(file if file.is_dir() else file.parent.parent) / CONFIG for file in files if file.exists()]
     default = DataConfig().draw_seed
-    drawn = {read_json(run, dict).get("data", {}).get("draw_seed", default) for run in runs if run.exists()}
+    drawn = {
+        read_json(run, dict).get("data", {}).get("draw_seed", default) for run in runs if is_run(run.parent)
+    }
     return sorted(drawn) or [default]
 
 

@@ -133,8 +133,14 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         setting = getattr(model, f"validation_{name}")
         if setting != getattr(written, f"validation_{name}"):
             lost.append(option(name, setting))
-    notice = f"{out} does not store the validation settings of the weights: pass {' '.join(lost)}"
-    return difference_px, notice if lost else ""
+    notices = (
+        [f"{out} does not store the validation settings of the weights: pass {' '.join(lost)}"]
+        if lost
+        else []
+    )
+    if written.has_uncertainty and not model.has_uncertainty:
+        notices.append(f"{out} does not record that its uncertainty is untrained: use only its flow")
+    return difference_px, "; ".join(notices)
 
 
 def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:

@@ -7,7 +7,7 @@ in semraft's layout and are recognized by their tensors, which must be complete.
 import functools
 from collections.abc import Mapping
 from pkgutil import resolve_name
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, get_args
 
 import torch
 from torch import Tensor
@@ -25,12 +25,14 @@ from semraft.notices import option
 from semraft.ops.class_lists import COMMON_LIST
 from semraft.sample import ClassList
 
-CANDIDATES: tuple[tuple[Layout, str], ...] = (
-    *(("semraft", arch) for arch in ARCHITECTURES),
-    *((layout, arch) for arch, known in ARCHITECTURES.items() for layout in known.layouts),
+CANDIDATES: tuple[tuple[Layout, str], ...] = tuple(
+    (layout, arch)
+    for arch, known in ARCHITECTURES.items()
+    for layout in get_args(Layout)
+    if layout in ("semraft", *known.layouts)
 )
-MAX_FOREIGN_FRAC = 0.05
-"""If the nearest architecture lacks more of a file's tensors, the file is another network and not damaged."""
+MAX_LISTED = 3
+"""The number of tensors that a message names. A file with more foreign tensors holds another network."""
 
 
 class Extras(NamedTuple):
@@ -70,26 +72,34 @@ def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
     if state and not any(isinstance(value, Tensor) for value in state.values()):
         raise ValueError(f"expected a dictionary of tensors, but its keys are {shorten(state)}")
     state = {name: value for name, value in state.items() if isinstance(value, Tensor)}
-    found = {(name, value.shape) for name, value in state.items() if not is_of_head(name)}
-
-    def overlap(layout: Layout, arch: str) -> float:
-        expected = expected_shapes(layout, arch).items()
-        return len(found & expected) / len(found | expected)
-
-    layout, arch = max(CANDIDATES, key=lambda candidate: overlap(*candidate))
+    layout, arch = _nearest_candidate(state)
     # A safetensors file has each tensor under only one of its names.
     for alias, name in aliases(layout, arch).items():
         if (value := state.get(name, state.get(alias))) is not None:
             state = {name: value, alias: value} | state
-    foreign = {name for name, _ in found - expected_shapes(layout, arch).items()}
-    if not found or len(foreign) > MAX_FOREIGN_FRAC * len(found):
+    extras = extras_of(state) if layout == "semraft" else PLAIN
+    expected = expected_shapes(layout, arch, extras)
+    own = [name for name in state if not is_of_head(name)]
+    foreign = [name for name in own if expected.get(name) != state[name].shape]
+    if foreign == own or len(foreign) > MAX_LISTED:
         raise ValueError(
             f"the weights match no known RAFT or SEA-RAFT architecture (they have "
-            f"{shorten(foreign or state, 3)}): define their network with {option('plugins')}"
+            f"{shorten(foreign or state, 1) or 'no tensors'}): define their network with {option('plugins')}"
         )
     check(state, layout, arch)
-    known = names(layout, arch, extras_of(state) if layout == "semraft" else PLAIN)
-    return arch, {ours: state[theirs] for ours, theirs in known.items()}
+    return arch, {ours: state[theirs] for ours, theirs in names(layout, arch, extras).items()}
+
+
+def _nearest_candidate(state: Mapping[str, Tensor]) -> tuple[Layout, str]:
+    """Find the layout and the architecture whose names and shapes overlap most with a state dict's."""
+    found = {(name, value.shape) for name, value in state.items() if not is_of_head(name)}
+    overlaps = {}
+    for candidate in CANDIDATES:
+        expected = expected_shapes(*candidate, PLAIN).items()
+        if found == expected:  # This saves building the other architectures.
+            return candidate
+        overlaps[candidate] = len(found & expected) / len(found | expected)
+    return max(overlaps, key=overlaps.__getitem__)
 
 
 def revert(state: Mapping[str, Tensor], layout: Layout, arch: str) -> dict[str, Tensor]:
@@ -139,9 +149,9 @@ def check(state: Mapping[str, Tensor], layout: Layout, arch: str) -> None:
     expected = expected_shapes(layout, arch, extras_of(state) if layout == "semraft" else PLAIN)
     faults = []
     if missing := expected.keys() - state.keys():
-        faults.append(f"missing {shorten(missing)}")
+        faults.append(f"missing {shorten(missing, MAX_LISTED)}")
     if unexpected := state.keys() - expected.keys():
-        faults.append(f"unexpected {shorten(unexpected)}")
+        faults.append(f"unexpected {shorten(unexpected, MAX_LISTED)}")
     for name in sorted(expected.keys() & state.keys()):
         if state[name].shape != expected[name]:
             faults.append(f"{name} is {tuple(state[name].shape)}, expected {tuple(expected[name])}")

@@ -151,7 +151,7 @@ def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) 
 
     Args:
         source: A name that `semraft weights` lists ("" is the default), a file, the content of a file, or a
-            run folder for its last checkpoint.
+            run folder for its last checkpoint. A folder or name of Hugging Face works too.
         arch: If given, the architecture that the weights must have.
 
     Raises:
@@ -213,7 +213,17 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
         model.has_stale_mixtures = tensors.get("flow_loss") == "l1"
         model.validation_start = tensors.get("start", "zero")
         model.validation_finish = tensors["finish"] if tensors.get("finish") in ("fused", "rigid") else "none"
+    elif model.has_uncertainty and isinstance(tensors.get("hyper_parameters"), Mapping):
+        _apply_ptlflow_settings(model, tensors["hyper_parameters"])
     return model
+
+
+def _apply_ptlflow_settings(model: FlowNetwork, settings: Mapping[str, Any]) -> None:
+    """Apply what the tensors do not show. SEA-RAFT L differs from M only in its iterations."""
+    if isinstance(updates := settings.get("iters"), int) and updates > 0:
+        model.validation_updates = updates
+        model.has_validation_updates = True
+    model.has_stale_mixtures = settings.get("use_var") is False
 
 
 def _is_of_plugin(checkpoint: Checkpoint) -> bool:

@@ -72,7 +72,9 @@ def _find_file(repository: str, timeout_s: float) -> str:
     try:
         for name in FILES:
             with suppress(EntryNotFoundError):
-                hub.get_hf_file_metadata(hub.hf_hub_url(repository, name), timeout=timeout_s)
+                answer = hub.get_hf_file_metadata(hub.hf_hub_url(repository, name), timeout=timeout_s)
+                if answer.commit_hash is None:
+                    raise OSError("the answer is not from Hugging Face, but perhaps from a proxy")
                 return name
     except RepositoryNotFoundError as error:
         raise OSError("the repository does not exist, or it needs HF_TOKEN") from error

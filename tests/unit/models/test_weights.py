@@ -94,9 +94,9 @@ def test_the_two_names_of_a_shortcut_norm_must_agree() -> None:
 @pytest.mark.parametrize(
     ("state", "message"),
     [
-        ({"conv1.weight": torch.zeros(64, 3, 7, 7)}, "no known RAFT .* conv1.weight$"),
+        ({"conv1.weight": torch.zeros(64, 3, 7, 7)}, "no known RAFT .* have conv1.weight"),
         ({}, "no known RAFT"),
-        ({"model": {0: torch.zeros(2)}}, "no known RAFT .* tensors are 0$"),
+        ({"model": {0: torch.zeros(2)}}, "no known RAFT .* have 0"),
         ({"weights": {}, "epoch": 3}, "keys.*epoch, weights$"),
         ({"semraft": 2, "arch": "tiny", "model": {}}, "format version 2"),
     ],
