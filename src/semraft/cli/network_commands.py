@@ -135,11 +135,11 @@ def evaluate(
 
 def weights(json: Json = False) -> None:
     """List the included weights and the public weights that are downloaded by name."""
+    from semraft.cli.weights_table import format_weights
     from semraft.shipped import weights_table
 
     rows = weights_table()
-    short = {}
-    for name, row in rows.items():
-        source = "included" if row["shipped"] else "downloaded on first use" if row["url"] else row["source"]
-        short[name] = f"RAFT {row['arch']}, {row['about']}; {source}; sha256 {row['sha256'][:8]}"
-    print_table(rows if json else short, json)
+    if json:
+        print_table(rows, json)
+    else:
+        print(format_weights(rows))
