@@ -409,6 +409,12 @@ def metric_name(metric: str, stratum: str) -> str:
     return metric if stratum == ALL else f"{metric}_{stratum}"
 
 
+def display_name(class_name: str) -> str:
+    """Return the name of a class for a page or a legend. A name that the user chose is not changed."""
+    is_common = class_name in ("street_object", "two_wheeler", "large_vehicle")
+    return class_name.replace("_", " ") if is_common else class_name
+
+
 def pixels_name(name: str) -> str:
     """Return the column of per_sample.csv that holds the denominator for pooling a head's score."""
     return f"pixels_{name}"

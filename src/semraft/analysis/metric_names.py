@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from semraft.analysis.variants import is_compared
-from semraft.metrics import ALL, METRICS, split_metric_name
+from semraft.metrics import ALL, METRICS, display_name, split_metric_name
 from semraft.runs.scores import PHOTOMETRIC
 
 _METRIC_LABELS = {
@@ -74,6 +74,8 @@ def metric_label(metric: str) -> str:
     label = _METRIC_LABELS.get(name, name)
     if region == ALL:
         return "overall EPE" if name == "epe" else label
+    if name == "iou_pct":  # A class may be named like a region, as the background is.
+        return f"{label} on {display_name(region)} pixels"
     if region.startswith("iter_") and region.removeprefix("iter_").isdecimal():
         return f"{label} after iteration {int(region.removeprefix('iter_')) + 1}"
     if region.startswith("condition_"):

@@ -18,7 +18,7 @@ USUAL = {
         *("data.root", "data.train", "data.validation", "data.split", "data.crop", "data.validation-pairs"),
         *("data.train-split", "data.validate-on-train"),
         *("data.train-pairs", "data.truth", "data.truth-frac", "data.label-table", "data.damaged"),
-        *("data.missing", "data.small-frames", "data.workers"),
+        *("data.missing", "data.small-frames", "data.workers", "data.classes"),
     ),
     "run": (
         *("seed", "output", "device", "precision", "log-every", "validate-every", "checkpoint-every"),

@@ -2,6 +2,7 @@
 
 import copy
 import io
+import json
 import operator
 import warnings
 from collections.abc import Sequence
@@ -22,6 +23,8 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.kernel_choice import describe_error
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
+from semraft.ops.class_lists import class_records
+from semraft.sample import ClassList
 from semraft.storage.atomic import write_bytes
 
 ExportFormat = Literal["onnx", "torch-export"]
@@ -127,11 +130,12 @@ def export_network(
     wrapped = FlowOfFrames(network, num_updates, heads).eval()
     # An odd number of rows and columns at 1/8 resolution tests how the coarser levels round their size.
     frames = [torch.from_numpy(image)[None] for image in made_pair(*size or (136, 168))]
+    classes = network.class_list if heads else ()
     with warnings.catch_warnings(), torch.no_grad():
         warnings.simplefilter("ignore")  # torch warns about its own internals.
         expected = _to_arrays(wrapped(*frames))
         try:
-            write_graph(_trace(wrapped, size), out, kind, wrapped.outputs, opset or OPSET)
+            write_graph(_trace(wrapped, size), out, kind, wrapped.outputs, opset or OPSET, classes)
         except RuntimeError as error:
             remedy = "try the other format" if size else f"try a fixed frame size with {option('size')}"
             cause = error.__cause__ if isinstance(error.__cause__, Exception) else error
@@ -203,15 +207,20 @@ def write_graph(
     kind: ExportFormat,
     outputs: Sequence[str] = ("flow",),
     opset: int = OPSET,
+    classes: ClassList = (),
 ) -> None:
-    """Write an exported program to a single file, without the stack traces that hold local paths."""
+    """Write an exported program to a single file, without the stack traces that hold local paths.
+
+    The `classes` become the JSON text `classes` in ONNX's metadata, or among the extra files of torch.export.
+    """
+    notes = {"classes": json.dumps(class_records(classes))} if classes else {}
     if kind == "torch-export":
         for module in program.graph_module.modules():
             if isinstance(module, torch.fx.GraphModule):
                 for node in module.graph.nodes:
                     node.meta.pop("stack_trace", None)
         packed = io.BytesIO()  # torch would hide a full disk behind an unrelated error.
-        torch.export.save(program, packed)
+        torch.export.save(program, packed, extra_files=notes)
         write_bytes(out, packed.getvalue())
         return
     _require_onnx(opset)
@@ -227,6 +236,7 @@ def write_graph(
     assert exported is not None
     for operation in exported.model.graph.all_nodes():
         operation.metadata_props.clear()
+    exported.model.metadata_props.update(notes)
     write_bytes(out, exported.model_proto.SerializeToString())
 
 

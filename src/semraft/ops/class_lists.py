@@ -76,11 +76,6 @@ def _plain(name: str) -> str:
     return re.sub(r"[\s_-]", "", name.casefold())
 
 
-def display_name(name: str) -> str:
-    """Return the name of a class for a legend. A name that the user chose is not changed."""
-    return name.replace("_", " ") if any(name == entry.name for entry in CLASSES) else name
-
-
 def quote_names(classes: Iterable[NamedClass]) -> str:
     """List classes for a message. The names are quoted, because they may contain commas."""
     names = [repr(entry.name) for entry in classes]

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from semraft.analysis.initial import NAME
 from semraft.analysis.variants import lower_is_better
-from semraft.metrics import ALL, OF_HEADS, split_metric_name
+from semraft.metrics import ALL, OF_HEADS, display_name, split_metric_name
 
 FOREST_METRICS = ("epe", "fl", "1px", "epe_moving", "epe_static", "epe_occluded", "epe_boundary", *OF_HEADS)
 """The metrics that the forest plot shows after the deciding metric."""
@@ -98,10 +98,14 @@ def map_groups(numbers: dict[str, Any], split: str, metric: str) -> dict[str, Ma
     )
     classes = [stratum for stratum in others if stratum not in (*conditions, *refinements)]
     groups = {**_PLACES, "Condition": conditions, "Class": classes, "Iteration": refinements}
+    if metric == "iou_pct":
+        groups = {"Class": sorted(found)}
     variants = map_columns(numbers)
     rows = {
         title: [
-            (region_label(s), [found[s].get(variant) for variant in variants]) for s in strata if s in found
+            (region_label(s, metric), [found[s].get(variant) for variant in variants])
+            for s in strata
+            if s in found
         ]
         for title, strata in groups.items()
     }
@@ -131,8 +135,10 @@ def short_number(value: float) -> str:
     return f"{value / 1000:g}k" if abs(value) >= 10_000 else f"{value:.5g}"
 
 
-def region_label(stratum: str) -> str:
+def region_label(stratum: str, metric: str = "") -> str:
     """Return the name of a region for the heading of a row."""
+    if metric == "iou_pct":  # A class may be named like a region, as in speed_bump.
+        return display_name(stratum)
     kind, _, rest = stratum.partition("_")
     if kind == "iter":
         return f"after {int(rest) + 1}"

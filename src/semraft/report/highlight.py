@@ -60,10 +60,10 @@ def choose_highlight(runs: Sequence[Run]) -> Highlight | None:
     flow_px = None if pair.is_still else flow_scale_px(pair)
     return Highlight(
         id=pair.id,
-        pictures=_pictures(first, pairs, flow_px),
+        pictures=_pictures(shown, pairs, flow_px),
         caption=f"{pair.id} of {split}, seed {first.seed}",
         flow_scale_px=flow_px,
-        classes=class_legend(first, list(pairs.values())),
+        classes=class_legend([(shown[variant], saved) for variant, saved in pairs.items()]),
     )
 
 
@@ -76,9 +76,12 @@ def _legibility(path: Path) -> float:
     return contrast * int((np.bincount(pair.labels1.ravel()) > pair.labels1.size / 100).sum())
 
 
-def _pictures(run: Run, pairs: Mapping[str, SavedPair], flow_px: float | None) -> list[Picture]:
+def _pictures(
+    runs: Mapping[str, Run], pairs: Mapping[str, SavedPair], flow_px: float | None
+) -> list[Picture]:
     """Return up to six images for two columns, with each ground truth to the left of its prediction."""
     first = next(iter(pairs.values()))
+    run = next(iter(runs.values()))
     others = [Picture("Frame 1", data_uri(shrink(first.image1), "sharp"))]
     compared = []
     if run.is_flow_frozen:
@@ -90,9 +93,13 @@ def _pictures(run: Run, pairs: Mapping[str, SavedPair], flow_px: float | None) -
         if first.valid.any():
             truth = flow_picture(first.flow_gt, first.valid, flow_px)
             compared += [Picture("Ground-truth flow", data_uri(truth, "sharp")), others.pop()]
-    predicted = {f"Classes predicted by {variant}": pair.found_labels1 for variant, pair in pairs.items()}
+    predicted = (
+        picture
+        for variant, pair in pairs.items()
+        for picture in mask_pictures(runs[variant], {f"Classes predicted by {variant}": pair.found_labels1})
+    )
     classes = list(mask_pictures(run, {"Ground-truth classes": first.labels1}))
-    classes += islice(mask_pictures(run, predicted), 1)
+    classes += islice(predicted, 1)
     if len(classes) == COLUMNS:
         compared += classes
     else:

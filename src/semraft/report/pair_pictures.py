@@ -18,6 +18,7 @@ from jaxtyping import Bool, Float, Float32, Shaped, UInt8
 from semraft.analysis.initial import NAME, initial_of
 from semraft.analysis.runs import Run, SavedPair, load_pair
 from semraft.analysis.variants import format_value, lower_is_better, variants
+from semraft.metrics import display_name
 from semraft.ops.color import flow_to_color, labels_to_color
 from semraft.report.figures import INITIAL_COLOR
 from semraft.report.hover_data import HoverData, make_hover_data
@@ -276,7 +277,7 @@ def _pair_pictures(
         given=given,
         runs=runs,
         is_compared=any(picture.caption == AGAINST for run in runs for picture in run.pictures),
-        classes=class_legend(first, [pair for *_, pair in saved]),
+        classes=class_legend([(run, pair) for run, *_, pair in saved]),
         hover=make_hover_data(shown.flow_gt, shown.valid, found),
         scores=scores,
         change_scale_px=change_px,
@@ -290,12 +291,15 @@ def encode_photo(caption: str, image: UInt8[np.ndarray, "H W 3"], detail: str = 
     return Picture(caption, data_uri(image, "photo"), detail)
 
 
-def class_legend(run: Run, pairs: Sequence[SavedPair]) -> list[tuple[str, str]]:
+def class_legend(versions: Sequence[tuple[Run, SavedPair]]) -> list[tuple[str, str]]:
     """Return the name and the CSS color of each class that is labeled or predicted in versions of a pair."""
-    painted = [pairs[0].labels1, *(pair.found_labels1 for pair in pairs)]
-    present = {label for labels in painted if labels is not None for label in np.unique(labels)}
-    classes = _classes(run)
-    return [(classes[label][0], f"#{bytes(classes[label][1]).hex()}") for label in sorted(present)]
+    first, shown = versions[0]
+    present = set()
+    for run, labels in [(first, shown.labels1), *((run, pair.found_labels1) for run, pair in versions)]:
+        if labels is not None:
+            classes = _classes(run)  # The decoders of two runs may have different classes.
+            present |= {(label, *classes[label]) for label in np.unique(labels).tolist()}
+    return list(dict.fromkeys((name, f"#{bytes(color).hex()}") for _, name, color in sorted(present)))
 
 
 def mask_pictures(run: Run, masks: Mapping[str, Shaped[np.ndarray, "H W"] | None]) -> Iterator[Picture]:
@@ -314,7 +318,7 @@ def _classes(run: Run) -> list[tuple[str, tuple[int, ...]]]:
     table = [(f"class {label}", tuple(round(255 * part) for part in hue)) for label, hue in enumerate(hues)]
     table.append(("ignored", (24, 24, 24)))
     for entry in run.environment.get("classes", []):
-        table[entry["id"]] = (entry["name"].replace("_", " "), tuple(entry["color"]))
+        table[entry["id"]] = (display_name(entry["name"]), tuple(entry["color"]))
     return table
 
 

@@ -28,6 +28,7 @@ from semraft.models.correlation import lookup, make_lookup, pyramid
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from tests.helpers import REAL_DATA
+from tests.unit.ops.test_class_lists import named
 
 PARITY_PX = 1e-3
 PUBLIC_SMALL = REAL_DATA / "weights" / "raft-small.pth"
@@ -192,7 +193,10 @@ def save_with_heads(path: Path, heads: str) -> RAFT:
         described = {"name": "toy", "config": config, "image_mean": 3 * [0.5], "image_std": 3 * [0.2]}
         backbone = Backbone(json.dumps(described))
     names = heads.removesuffix("backbone").split()
-    torch.save(build_model(ModelConfig(arch="tiny"), 1).add_heads(names, 1, backbone).state_dict(), path)
+    model = build_model(ModelConfig(arch="tiny"), 1).add_heads(names, 1, backbone)
+    if "segmentation" in names:
+        model.decoder.set_classes(named("background яма auto:car"))
+    torch.save(model.state_dict(), path)
     return load_shallow(path)
 
 
@@ -219,10 +223,13 @@ def test_the_heads_are_exported(
     images = [torch.from_numpy(image)[None] for image in frames(152, 200)]
     names = ["flow", "segmentation1", "segmentation2", "occlusion"]
     if out.suffix == ".pt2":
-        found = torch.export.load(out).module()(*images)
+        notes = {"classes": ""}
+        found = torch.export.load(out, extra_files=notes).module()(*images)
     else:
         session = pytest.importorskip("onnxruntime").InferenceSession(out, providers=["CPUExecutionProvider"])
         found = session.run(names, {"image1": images[0].numpy(), "image2": images[1].numpy()})
+        notes = session.get_modelmeta().custom_metadata_map
+    assert tuple(entry["name"] for entry in json.loads(notes["classes"])) == model.class_names
     with torch.no_grad():
         prediction = model.double()(*(image.permute(0, 3, 1, 2).double() for image in images), 1)
     for name, values in zip(names, found, strict=True):

@@ -7,8 +7,9 @@ import cv2
 import numpy as np
 
 from semraft.geometry.derived import to_gray
+from semraft.metrics import display_name
 from semraft.notices import warn
-from semraft.ops.class_lists import COMMON_LIST, display_name, palette_of
+from semraft.ops.class_lists import COMMON_LIST, palette_of
 from semraft.ops.classes import Color
 from semraft.sample import ClassList, Image, Labels, Mask, required
 from semraft.sequence.writers.lettering import FONT, FONT_SCALE, LINE_PX, draw_text
