@@ -59,7 +59,7 @@ def to_image_pairs(image1: object, image2: object) -> list[tuple[np.ndarray, np.
 
 def to_images(name: str, image: object) -> list[Image]:
     if isinstance(image, str | os.PathLike):
-        return [read_image(os.fspath(image))]
+        return [read_image(os.fspath(image), upright=True)]
     if isinstance(image, Tensor):
         if image.dtype != torch.uint8 or image.ndim not in (3, 4) or image.shape[-3] != 3 or not len(image):
             raise ValueError(

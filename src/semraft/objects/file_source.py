@@ -210,7 +210,7 @@ def _size_of(frame: FrameKey, frames: InputFrames) -> Size:
     """Return the size of a frame. The images of a dataset can differ in it."""
     if isinstance(frame, Path):
         with suppress(DamagedFile, OSError):
-            return read_full_depth(frame).shape[:2]
+            return read_full_depth(frame, upright=True).shape[:2]
     return frames.size or next(single_frames([frames.video or Path(str(frame))]).frames).image.shape[:2]
 
 

@@ -25,11 +25,11 @@ from semraft.ops.warp import match_positions
 from semraft.sample import (
     IGNORE_LABEL,
     OPTIONAL_FIELDS,
+    AnyTable,
     Choose,
     FlowDataset,
     FlowSample,
     FramePart,
-    LabelTable,
     Pair,
     Problem,
     Window,
@@ -120,7 +120,8 @@ def read_frames(
     encoding: Encoding | None = None,
     fields: Readers = MappingProxyType({}),
     bits: int | None = None,
-    label_table: LabelTable | None = None,
+    label_table: AnyTable | None = None,
+    upright: bool = False,
 ) -> Fields:
     """Read a window of a pair: both images, the flow, its validity, and further fields.
 
@@ -132,6 +133,7 @@ def read_frames(
         fields: Readers for further fields. Each is used only if the pair has a file for it.
         bits: The number of bits that 16-bit frames use.
         label_table: The table with which the label files are read.
+        upright: Whether to apply the EXIF orientation of the images.
 
     Raises:
         DamagedFile: If a file is corrupt or holds the wrong kind of data.
@@ -143,14 +145,14 @@ def read_frames(
         parts.append(FramePart(choose(size), size, first.name))
         return parts[0].window
 
-    image1 = decode_image(first, read_bytes(first), remember, bits)
+    image1 = decode_image(first, read_bytes(first), remember, bits, upright)
     (part,) = parts
     if "flow" in pair.files:
         flow, valid = read_flow(pair.files["flow"], encoding, part)
     else:
         flow, valid = np.zeros((*image1.shape[:2], 2), np.float32), np.zeros(image1.shape[:2], bool)
     has_one_frame = pair.files.keys().isdisjoint(("image2", "flow"))
-    image2 = image1 if has_one_frame else read_image(pair.files["image2"], part, bits)
+    image2 = image1 if has_one_frame else read_image(pair.files["image2"], part, bits, upright)
     others = {role: fields[role](path, part=part) for role, path in pair.files.items() if role in fields}
     for role in CLASS_FIELDS:
         if label_table and role in pair.files:
@@ -181,7 +183,7 @@ def make_dataset(
     read: Callable[[Pair, Choose], Fields] = read_frames,
     *,
     sparse: bool = False,
-    label_table: LabelTable | None = None,
+    label_table: AnyTable | None = None,
 ) -> FlowDataset:
     """Build a dataset from the candidates whose files all exist and are not empty.
 

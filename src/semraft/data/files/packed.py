@@ -23,6 +23,7 @@ from typing import Any, Literal, NotRequired, TypedDict
 import numpy as np
 
 from semraft.data.datasets.pairs import SamplePart, new_listing, placeholders, read_whole
+from semraft.data.files.orientation import UPRIGHT, orientation_of
 from semraft.data.files.packed_arrays import OF_A_FRAME, PackedFile, Stored, to_bytes
 from semraft.data.files.pictures import has_16_bits
 from semraft.data.stills import has_one_frame
@@ -313,8 +314,9 @@ def _pack_pair(
             if role not in paths:
                 continue
             file = pair.files[field].read_bytes() if name == "image" and copies_files else b""
-            # A pack does not record how many bits a 16-bit frame uses, so it stores the decoded pixels.
-            contents[role][name] = file if file and not has_16_bits(file) else array
+            # A pack records neither the bits of a 16-bit frame nor whether a photograph was turned.
+            is_plain = file and not has_16_bits(file) and orientation_of(file) == UPRIGHT
+            contents[role][name] = file if is_plain else array
         height, width = sample.valid.shape
         for role, path in paths.items():
             if not (out / path).exists():

@@ -17,6 +17,7 @@ import numpy as np
 from jaxtyping import Bool, Int32, Integer, Shaped, UInt8, UInt16
 
 from semraft.data.files import png
+from semraft.data.files.orientation import UPRIGHT, jpeg_segments, orientation_of, turn_upright, upright_size
 from semraft.sample import Choose, DamagedFile, FramePart, Window
 from semraft.storage.atomic import write_bytes
 from semraft.storage.npz import MAX_PIXELS, require_size
@@ -25,24 +26,24 @@ from semraft.storage.records import read_bytes
 _PNM = re.compile(rb"P([1-6])(?:\s+#[^\n]*)*\s+(\d{1,9})(?:\s+#[^\n]*)*\s+(\d{1,9})\s")
 _NO_FRAME = {0xC4, 0xC8, 0xCC}
 """JPEG markers in the range of the frame headers, 0xC0 to 0xCF, that begin other segments."""
-_ALONE = {0x01, *range(0xD0, 0xD9)}
-"""JPEG markers that have no segment."""
 MAX_JPEG_PIXELS = 512
 """Maximum number of pixels per byte of a JPEG file. Each 8x8 block needs at least one bit."""
+JPEG_MASK = "is a JPEG file, whose compression changes the labels: export the masks again as PNG files"
 
 
 def read_image(
-    path: Path | str, part: FramePart | None = None, bits: int | None = None
+    path: Path | str, part: FramePart | None = None, bits: int | None = None, upright: bool = False
 ) -> UInt8[np.ndarray, "H W 3"]:
     """Read a JPEG, PNG, PPM, BMP or WebP image as 8-bit RGB.
 
-    A grayscale image is repeated in all three channels, and an alpha channel is dropped. The EXIF orientation
-    is not applied, because flow and label files have none.
+    A grayscale image is repeated in all three channels, and an alpha channel is dropped.
 
     Args:
         path: The image file.
         part: The window to read, and the size that the image must have. Default: the whole image.
         bits: The number of bits that a 16-bit file uses. By default a 16-bit file is rejected.
+        upright: Whether to apply the EXIF orientation of a photograph. By default the stored pixels are
+            returned, which are the grid of a ground-truth flow.
 
     Raises:
         WrongSize: If the image does not have the size that `part` requires.
@@ -55,7 +56,7 @@ def read_image(
         [7, 7, 7]
     """
     path = Path(path)
-    return decode_image(path, read_bytes(path), chosen(path, part), bits)
+    return decode_image(path, read_bytes(path), chosen(path, part), bits, upright)
 
 
 def whole(size: tuple[int, int]) -> Window:
@@ -69,10 +70,10 @@ def chosen(path: Path, part: FramePart | None) -> Choose:
 
 
 def decode_image(
-    path: Path, data: bytes, choose: Choose, bits: int | None = None
+    path: Path, data: bytes, choose: Choose, bits: int | None = None, upright: bool = False
 ) -> UInt8[np.ndarray, "h w 3"]:
     """Decode the window that `choose` selects from the bytes of an image file, as `read_image` does."""
-    image = _decode_full_depth(path, data, choose)
+    image = _decode_full_depth(path, data, choose, upright)
     if image.dtype == np.uint8:
         return image
     if bits is None:
@@ -92,9 +93,31 @@ def has_16_bits(data: bytes) -> bool:
     return bool(largest and int(largest[1]) > 255)
 
 
-def read_full_depth(path: Path) -> UInt8[np.ndarray, "H W 3"] | UInt16[np.ndarray, "H W 3"]:
+def read_full_depth(
+    path: Path, upright: bool = False
+) -> UInt8[np.ndarray, "H W 3"] | UInt16[np.ndarray, "H W 3"]:
     """Read an image as RGB like `read_image`, but keep the values of a 16-bit file."""
-    return _decode_full_depth(path, read_bytes(path), whole)
+    return _decode_full_depth(path, read_bytes(path), whole, upright)
+
+
+def read_grid(path: Path) -> tuple[tuple[int, int], int]:
+    """Read the stored height and width of an image and its EXIF orientation, without decoding it."""
+    data = read_bytes(path)
+    is_png = data.startswith(png.SIGNATURE)
+    size = png.header_of(png.split_png(path, data)).size if is_png else _declared_size(path, data)
+    return size, orientation_of(data)
+
+
+def fits_only_stored(mask: Path, image: Path) -> bool:
+    """Return whether an image has an EXIF orientation, but its mask was drawn on the stored pixels.
+
+    Such a mask has the stored size and not the upright one, or it carries the same orientation.
+    """
+    size, orientation = read_grid(image)
+    if orientation == UPRIGHT:
+        return False
+    mask_size, mask_orientation = read_grid(mask)
+    return mask_size == size and (size != upright_size(size, orientation) or mask_orientation == orientation)
 
 
 def to_8_bits(image: UInt16[np.ndarray, "H W 3"], bits: int = 16) -> UInt8[np.ndarray, "H W 3"]:
@@ -121,16 +144,19 @@ def used_bits(largest: int) -> int:
 
 
 def _decode_full_depth(
-    path: Path, data: bytes, choose: Choose
+    path: Path, data: bytes, choose: Choose, upright: bool = False
 ) -> UInt8[np.ndarray, "h w 3"] | UInt16[np.ndarray, "h w 3"]:
     """Decode the window that `choose` selects as RGB, with the bit depth of the file."""
+    if upright and (orientation := orientation_of(data)) != UPRIGHT:
+        turned = turn_upright(_decode_full_depth(path, data, whole), orientation)
+        return np.ascontiguousarray(choose(turned.shape[:2]).of(turned))
     if data.startswith(png.SIGNATURE):
         chunks = png.split_png(path, data)
         header = png.header_of(chunks)
         if (header.depth, header.color_type) == (8, png.RGB):
             return stored_pixels(path, chunks, choose)
     else:
-        _require_possible_size(path, data)
+        _declared_size(path, data)
     # Older versions of OpenCV silently fill the missing part of a truncated file with gray.
     if data.startswith(b"\xff\xd8") and data.rfind(b"\xff\xd9") < data.rfind(b"\xff\xda"):
         raise DamagedFile(path, "the JPEG data is truncated: there is no end marker after the last scan")
@@ -139,8 +165,8 @@ def _decode_full_depth(
     return _swap_red_blue(choose(image.shape[:2]).of(image))
 
 
-def _require_possible_size(path: Path, data: bytes) -> None:
-    """Reject an image other than PNG whose header declares more pixels than are allowed or possible."""
+def _declared_size(path: Path, data: bytes) -> tuple[int, int]:
+    """Return the size in the header of an image other than PNG, and reject an impossible one."""
     most = 8 * len(data)
     if data.startswith(b"\xff\xd8"):
         size, most = _jpeg_size(data), MAX_JPEG_PIXELS * len(data)
@@ -157,6 +183,7 @@ def _require_possible_size(path: Path, data: bytes) -> None:
     if size is None:
         raise DamagedFile(path, "cannot be decoded: the JPEG data has no frame header")
     require_size(path, *size, most)
+    return size
 
 
 def _webp_size(data: bytes) -> tuple[int, int]:
@@ -172,16 +199,10 @@ def _webp_size(data: bytes) -> tuple[int, int]:
 
 def _jpeg_size(data: bytes) -> tuple[int, int] | None:
     """Return the height and width in the first JPEG frame header, which precedes all pixel data."""
-    at = 2
-    while 0 <= (at := data.find(b"\xff", at)) < len(data) - 8:
-        marker = data[at + 1]
-        if 0xC0 <= marker <= 0xCF and marker not in _NO_FRAME:
-            height, width = struct.unpack_from(">HH", data, at + 5)
+    for marker, body in jpeg_segments(data):
+        if 0xC0 <= marker <= 0xCF and marker not in _NO_FRAME and len(body) >= 5:
+            height, width = struct.unpack_from(">HH", body, 1)
             return height, width
-        if marker in (0x00, 0xFF) or marker in _ALONE:
-            at += 1 if marker == 0xFF else 2
-        else:
-            at += 2 + int.from_bytes(data[at + 2 : at + 4])
     return None
 
 
@@ -198,6 +219,8 @@ def holds_ids(path: Path | str) -> bool:
     path = Path(path)
     with path.open("rb") as file:
         head = file.read(26)
+    if head.startswith(b"\xff\xd8"):
+        raise DamagedFile(path, JPEG_MASK)
     if not head.startswith(png.SIGNATURE) or len(head) < 26:
         raise DamagedFile(path, "is not a PNG file" if head else "is empty (0 bytes)")
     return head[25] in (png.GREY, png.PALETTE)

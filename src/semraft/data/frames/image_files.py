@@ -119,6 +119,7 @@ class ImageReader:
     Cameras store 10, 12 or 14 bits in 16-bit files without scaling them. Such images are scaled by the
     smallest depth that holds all values read so far, and the frames of a pair always get the same scale.
     Values that use only a narrow part of that range, as from a thermal camera, are stretched for each pair.
+    A photograph is turned upright by its EXIF orientation.
     """
 
     def __init__(self, found: Frames | FramePairs) -> None:
@@ -144,7 +145,7 @@ class ImageReader:
 
     def _read_stored(self, path: Path) -> np.ndarray | None:
         try:
-            image = read_full_depth(path)
+            image = read_full_depth(path, upright=True)
         except (DamagedFile, OSError) as error:
             self.found.left_out.append(str(error))
             self.found.damaged += 1
