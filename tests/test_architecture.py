@@ -32,7 +32,7 @@ LAYERS = [
     ["data", "models", "losses"],
     ["runtime", "plugins"],
     ["objects", "scene"],
-    ["inference", "diagnosis"],
+    ["inference", "diagnosis", "describe"],
     ["analysis"],
     ["report", "drive"],
     ["sequence"],
@@ -57,7 +57,7 @@ TEXT_OF_COMMANDS = (
     "semraft.cli",
     "semraft.compat.options",
     *("semraft.config.recipes", "semraft.experiments"),  # The listings of recipes and studies.
-    *("semraft.data.describe", "semraft.data.labels.label_images"),
+    *("semraft.describe", "semraft.data.labels.label_images"),
     *("semraft.diagnosis", "semraft.report.caveats", "semraft.report.diagnosis_section"),
     "semraft.evaluation.evaluate_command",
     "semraft.evaluation.score_table",

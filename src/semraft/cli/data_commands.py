@@ -168,10 +168,10 @@ def describe(
         stills: List each labeled image as a still image, which trains only the segmentation decoder.
         consecutive: Pair labeled frames by their numbers, even if they look too different for flow.
     """
-    from semraft.data.describe import description
-    from semraft.data.describe import folder as described
-    from semraft.data.describe.stated import Stated
     from semraft.data.files.flow_units import FlowUnits
+    from semraft.describe import description
+    from semraft.describe import folder as described
+    from semraft.describe.stated import Stated
 
     is_usable = all(0 < abs(factor) < math.inf for factor in flow_scale)
     require(is_usable, "flow-scale", flow_scale, "two nonzero numbers")

@@ -7,10 +7,10 @@ from pathlib import Path
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.data.describe.kinds import FLOW_SUFFIXES
-from semraft.data.describe.names import FrameNames, files_in
+from semraft.data.file_names import FrameNames, files_in
 from semraft.data.files import png
 from semraft.data.files.formats import read_flow
+from semraft.describe.kinds import FLOW_SUFFIXES
 from semraft.evaluation.evaluate import Predict
 from semraft.notices import option
 from semraft.sample import FlowDataset, FlowSample, require_size

@@ -168,6 +168,30 @@ def paint(detections: Sequence[Detection], size: Size) -> Instances:
     ).select()
 
 
+def exact_region(found: Detection, size: Size) -> tuple[tuple[slice, slice], Mask]:
+    """Return the window of an object and its mask there, which has the pixels whose centers lie inside it.
+
+    `paint` also covers the pixels that an outline touches, which would widen thin objects in ground truth.
+    """
+    (box,) = boxes_in_frame([found], size)
+    if not isinstance(found.outline, list):
+        return _draw(found, box, size)
+    left, top, right, bottom = np.floor(box + 0.5).astype(int).clip(0, (size[1], size[0]) * 2).tolist()
+    mask = np.zeros((bottom - top, right - left), bool)
+    for polygon in found.outline:
+        start = polygon * _scale(found, size) - (left + 0.5, top + 0.5)
+        end = np.roll(start, 1, axis=0)
+        heights = np.arange(len(mask))[:, None]
+        rows, edges = np.nonzero((start[:, 1] < heights) != (end[:, 1] < heights))
+        run, rise = (end - start)[edges].T
+        columns = np.floor(start[edges, 0] + (rows - start[edges, 1]) * run / rise).astype(int) + 1
+        # A pixel is inside if an odd number of edges cross its row to its left.
+        crossings = np.zeros((bottom - top, right - left + 1), bool)
+        np.logical_xor.at(crossings, (rows, columns.clip(0, right - left)), True)
+        mask |= np.logical_xor.accumulate(crossings, axis=1)[:, :-1]
+    return (slice(top, bottom), slice(left, right)), mask
+
+
 def _scale(found: Detection, size: Size) -> tuple[float, float]:
     canvas = found.canvas or size
     if canvas != RELATIVE:

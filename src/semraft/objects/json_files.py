@@ -5,6 +5,7 @@ import base64
 import csv
 import re
 from functools import cache, partial
+from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -21,6 +22,9 @@ from semraft.storage.npz import MAX_PIXELS
 from semraft.storage.records import Count, DamagedFile
 
 _Track = Annotated[int, msgspec.Meta(gt=-(2**53), lt=2**53)] | None
+STROKE_WIDTH_PX = 10
+"""The width that labelme gives lines and points in its masks."""
+_STROKES = ("point", "points", "line", "linestrip")
 
 
 class _RunLengths(msgspec.Struct):
@@ -50,6 +54,7 @@ class _Image(msgspec.Struct):
 class _Category(msgspec.Struct):
     id: int | str
     name: str
+    supercategory: Any = None
 
 
 class _Shape(msgspec.Struct):
@@ -61,13 +66,16 @@ class _Shape(msgspec.Struct):
     score: float | None = None
 
 
-class _Document(msgspec.Struct, rename={"height": "imageHeight", "width": "imageWidth"}):
+class _Document(
+    msgspec.Struct, rename={"height": "imageHeight", "width": "imageWidth", "image": "imagePath"}
+):
     annotations: list[_Annotation] | None = None
     images: list[_Image] = []
     categories: list[_Category] = []
     shapes: list[_Shape] | None = None
     height: Count | None = None
     width: Count | None = None
+    image: str | None = None
 
 
 _DECODER = msgspec.json.Decoder(_Document | list[_Annotation], strict=False)
@@ -75,8 +83,8 @@ _ROWS_DECODER = msgspec.json.Decoder(list[dict[str, Any]])
 _NESTED_TITLES = re.compile(rb"name,class,confidence,box\b")
 
 
-def read_json_file(path: Path) -> DetectionFile:
-    """Read a file of COCO or labelme, or a list of rows."""
+def read_json_file(path: Path, strokes: bool = False) -> DetectionFile:
+    """Read a file of COCO or labelme, or a list of rows. `strokes` includes labelme's lines and points."""
     content = read_user_text(path).encode()
     try:
         if content.lstrip().startswith(b"[") and not re.search(rb'"(bbox|segmentation)"\s*:', content):
@@ -90,10 +98,13 @@ def read_json_file(path: Path) -> DetectionFile:
     if isinstance(document, list):
         return DetectionFile("COCO results", _coco(path, _Document(document), "$"))
     if document.annotations is not None:
-        return DetectionFile("COCO annotations", _coco(path, document, "$.annotations"))
+        frames = _coco(path, document, "$.annotations")
+        images = tuple(dict.fromkeys(image.file_name for image in document.images if image.file_name))
+        return DetectionFile("COCO annotations", frames, classes=_class_names(document), images=images)
     if document.shapes is None:
         raise DamagedFile(path, "has neither COCO's `annotations` nor labelme's `shapes`")
-    return DetectionFile("labelme", {None: _labelme(path, document)})
+    images = (document.image or path.name,)
+    return DetectionFile("labelme", {None: _labelme(path, document, strokes)}, images=images)
 
 
 def is_nested_table(path: Path) -> bool:
@@ -163,6 +174,12 @@ def _coco(path: Path, document: _Document, place: str) -> FrameDetections:
     return frames or {None: []}
 
 
+def _class_names(document: _Document) -> tuple[str, ...]:
+    # Roboflow lists the project as a category, and makes it the supercategory of all others.
+    groups = {str(one.supercategory) for one in document.categories if one.supercategory != one.name}
+    return tuple(one.name.strip() for one in document.categories if one.name not in groups)
+
+
 def _canvas(image: _Image | _Document) -> tuple[int, int] | None:
     return (image.height, image.width) if image.height and image.width else None
 
@@ -185,11 +202,11 @@ def _annotation(entry: _Annotation) -> Detection:
     return Detection(make_box(left, top, left + width, top + height))
 
 
-def _labelme(path: Path, document: _Document) -> list[Detection]:
+def _labelme(path: Path, document: _Document, strokes: bool) -> list[Detection]:
     """Convert the shapes that have an area. Those with the same label and group are parts of one object."""
     groups: dict[tuple[str, int], Detection] = {}
     for at, shape in enumerate(document.shapes or ()):
-        if shape.shape_type in ("point", "points", "line", "linestrip"):
+        if shape.shape_type in _STROKES and not strokes:
             continue
         track = -1 if shape.group_id is None else shape.group_id
         key = str(shape.label).strip(), -1 - at if track < 0 else track
@@ -209,6 +226,9 @@ def _labelme(path: Path, document: _Document) -> list[Detection]:
 
 def _shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection:
     points = np.array(shape.points).reshape(-1, 2)
+    if shape.shape_type in _STROKES and len(points):
+        outline = _stroke(points, is_line=shape.shape_type.startswith("line"))
+        return Detection(box_around(np.vstack(outline)), outline=outline, canvas=canvas)
     if len(points) < 2:
         return Detection(NO_BOX)
     left, top, right, bottom = box_around(points)
@@ -222,11 +242,22 @@ def _shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection:
         box = make_box(int(left), int(top), int(left) + patch.shape[1], int(top) + patch.shape[0])
         return Detection(box, outline=lambda: cv2.warpAffine(patch, shift, canvas[::-1]) > 0, canvas=canvas)
     if shape.shape_type == "circle":
-        turn = np.linspace(0, 2 * np.pi, 48)
-        points = points[0] + np.hypot(*points[1] - points[0]) * np.stack([np.cos(turn), np.sin(turn)], 1)
+        points = _circle(points[0], np.hypot(*points[1] - points[0]))
     elif len(points) == 2:
         points = np.array([[left, top], [right, top], [right, bottom], [left, bottom]])
     return Detection(box_around(points), outline=[points], canvas=canvas)
+
+
+def _circle(center: np.ndarray, radius: float) -> np.ndarray:
+    turn = np.linspace(0, 2 * np.pi, 48)
+    return np.asarray(center + radius * np.stack([np.cos(turn), np.sin(turn)], 1))
+
+
+def _stroke(points: np.ndarray, is_line: bool) -> list[np.ndarray]:
+    """Return polygons that cover some points, or the line through them."""
+    discs = [_circle(point, STROKE_WIDTH_PX / 2) for point in points]
+    ends = (np.vstack(both, dtype=np.float32) for both in pairwise(discs) if is_line)
+    return [cv2.convexHull(both)[:, 0] for both in ends] or discs
 
 
 def _unite(*parts: Detection) -> Mask:

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
-from semraft.data.describe.names import FrameNames, numbers, words
+from semraft.data.file_names import FrameNames, numbers, words
 
 
 class LabelFiles:

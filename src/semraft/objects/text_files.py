@@ -37,6 +37,10 @@ class DetectionFile(NamedTuple):
     """The number of the first frame, if the format defines it."""
     has_plain_xy: bool = False
     """Whether the boxes come from the columns x and y, which may be their corners or their centers."""
+    classes: tuple[str, ...] = ()
+    """The names of COCO's categories, without those that only group other categories."""
+    images: tuple[str, ...] = ()
+    """The paths of the images that the file names."""
 
 
 def read_user_text(path: Path) -> str:

@@ -2,7 +2,7 @@
 
 import dataclasses
 import errno
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -203,6 +203,8 @@ class FlowDataset:
     have only the common classes."""
     target_classes: ClassList = ()
     """The classes that the training loader converts the labels to, if a decoder has its own list."""
+    earlier_readings: Callable[[], Iterable[str]] = tuple
+    """A function that lists what `reading` may have been before the user added rows to the class table."""
 
     def __len__(self) -> int:
         return len(self.pairs)

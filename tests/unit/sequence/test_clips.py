@@ -9,11 +9,11 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.data.describe.description import as_text
-from semraft.data.describe.folder import describe
 from semraft.data.files.formats import write_flow
 from semraft.data.frames import Cut, FramePair, frame_pairs, pictures_of, single_frames
 from semraft.data.frames.reading import pairs_at
+from semraft.describe.description import as_text
+from semraft.describe.folder import describe
 from semraft.sequence.jobs.clips import Clip, find_recordings, find_videos
 from semraft.sequence.jobs.job_options import JobOptions
 from semraft.storage.output_folder import OutputFolder

@@ -13,11 +13,11 @@ from typing import Any
 import numpy as np
 import pytest
 
-from semraft.data.describe import folder as described
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_image
 from semraft.data.labels.class_table import write_classes
 from semraft.data.labels.taxonomy import VIPER_CLASSES
+from semraft.describe import folder as described
 from semraft.export.submission import write_archive
 from semraft.sequence.writers.overlay import Overlay
 from semraft.storage import atomic

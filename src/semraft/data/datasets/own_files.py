@@ -7,7 +7,7 @@ has no valid pixel, and in a pair without label files all pixels are ignored.
 
 import functools
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -26,8 +26,10 @@ from semraft.data.datasets.pairs import (
 )
 from semraft.data.files.arrays import read_mask_file, validity_key
 from semraft.data.files.channels import CHANNELS, Channels, alpha_holds_ids, join_channels, read_samples
-from semraft.data.files.pictures import holds_ids, read_ids
-from semraft.data.labels.class_table import as_public, read_own_table, stuff_of
+from semraft.data.files.pictures import fits_only_stored, holds_ids, read_ids
+from semraft.data.files.table_rows import notify_once
+from semraft.data.labels.class_table import as_public, earlier_tables, read_own_table, stuff_of
+from semraft.data.labels.converted import warn_if_outdated
 from semraft.data.labels.label_images import all_hold_ids, identify_classes
 from semraft.data.labels.label_tables import LOOKED_AT
 from semraft.data.labels.native_classes import label_fields, native_classes
@@ -65,6 +67,7 @@ def index(root: Path, split: str, label_table: LabelTable | None = None) -> Flow
         command = shell_command("semraft", "data", "describe", root)
         raise ValueError(f"files: {root} has no {' or '.join(TABLES)}: `{command}` writes one")
     rows = read_pair_table(path)
+    warn_if_outdated(root)
     chosen = {name: row for name, row in rows.items() if row.split == split}
     if not chosen:
         raise ValueError(
@@ -96,10 +99,21 @@ def index(root: Path, split: str, label_table: LabelTable | None = None) -> Flow
     dataset = make_dataset("files", split, pairs, new_listing(), read, sparse=sparse)
     stated = {name: settings for name, storage in storages.items() if (settings := storage.stated())}
     if table is not None:
-        dataset = replace(dataset, classes=native_classes(table))
-        table = as_public(table)
+        dataset = replace(dataset, classes=native_classes(table), label_table=as_public(table))
+    if isinstance(table, OwnTable):
+        dataset = replace(dataset, earlier_readings=functools.partial(_earlier_readings, table, stated))
+    return replace(dataset, provides=fields, reading=_reading(table, stated))
+
+
+def _reading(table: AnyTable | None, stated: dict[str, list[str]]) -> str:
+    """Describe the classes and the encodings for the dataset's fingerprint."""
+    table = None if table is None else as_public(table)
     classes = table[1 : None if table.channel else -1] if isinstance(table, OwnTable) else table
-    return replace(dataset, provides=fields, label_table=table, reading=repr((classes, stated)))
+    return repr((classes, stated))
+
+
+def _earlier_readings(table: OwnTable, stated: dict[str, list[str]]) -> Iterator[str]:
+    return (_reading(earlier, stated) for earlier in earlier_tables(table))
 
 
 def _label_table(root: Path, name: LabelTable | None, label_files: Sequence[Path]) -> AnyTable:
@@ -136,7 +150,9 @@ def _read(
         "instances2": read_instances,
     }
     without_flow = replace(pair, files={role: path for role, path in files.items() if role != "flow"})
-    arrays, part = read_frames(without_flow, choose, fields=readers, bits=storage.bits)
+    arrays, part = read_frames(
+        without_flow, choose, fields=readers, bits=storage.bits, upright=_is_read_upright(files)
+    )
     if "flow" in files:
         # If a row also lists its flow file as a mask, the mask in that file has that role instead.
         is_validity = files["flow"] not in (files.get("invalid"), files.get("occluded1"))
@@ -153,6 +169,20 @@ def _read(
                 arrays[instances][np.isin(ids, stuff_of(table))] = 0
     arrays |= placeholders(fields - files.keys(), arrays["valid"].shape)
     return arrays | {"sparse": bool(storage.sparse)}, part
+
+
+def _is_read_upright(files: Mapping[str, Path]) -> bool:
+    """Return whether the EXIF orientation applies to a row. Ground-truth flow refers to the stored pixels."""
+    if "flow" in files:
+        return False
+    mask = next((role for role in UNKNOWN if role in files), None)
+    if mask is None or not fits_only_stored(files[mask], files[f"image{mask[-1]}"]):
+        return True
+    notify_once(
+        f"the EXIF orientation of some images in {files['image1'].parent} is not applied, because their "
+        "labels fit only the stored pixels"
+    )
+    return False
 
 
 def _read_instances(path: Path, part: FramePart, channels: Channels) -> Int32[np.ndarray, "H W"]:

@@ -11,7 +11,8 @@ Columns:
 """
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, combinations, islice
 from pathlib import Path
 
 from semraft.config.data import IdTable
@@ -32,6 +33,7 @@ IDS = (*range(254), 255)
 """The ids that a class can have. Ids have 8 bits, and 254 is reserved for unknown values."""
 COMMON_NAMES: dict[int | None, str] = {None: "", **{number: name for name, number in COMMON.items()}}
 """The content of the column `common` for each value of `SourceClass.common`."""
+MAX_EARLIER_TABLES = 5000
 _BY_KEYWORD = {keyword(name): number for name, number in COMMON.items()}
 _READ_BY_NAME: tuple[IdTable, ...] = ("label-ids", "train-ids", "viper-ids")
 """Public tables that replace a `classes.csv` with the same content. The result is part of a dataset's
@@ -70,7 +72,7 @@ def read_own_table(path: Path, label_files: Sequence[Path] = ()) -> OwnTable:
     rows = read_rows(path, COLUMNS, ("name",))
     channel = _read_channel(rows)
     has_ids = any(row.get("id") for row in rows)
-    by_color = not has_ids or (not channel and all(map(_color_text, rows)) and needs_colors(label_files))
+    by_color = not has_ids or (not channel and all(map(color_text, rows)) and needs_colors(label_files))
     require_capacity(len(rows), str(path))
     classes = []
     stuff = []
@@ -78,9 +80,9 @@ def read_own_table(path: Path, label_files: Sequence[Path] = ()) -> OwnTable:
     commons: dict[str, int | None] = {}
     for number, row in enumerate(rows):
         common = _read_common(row)
-        color = _read_color(row) if by_color or _color_text(row) else (0, 0, 0)
+        color = read_color(row) if by_color or color_text(row) else (0, 0, 0)
         name = unescape_formula(row.values["name"])
-        entry = SourceClass(_read_id(row) if has_ids else IDS[number], name, color, common)
+        entry = SourceClass(read_id(row) if has_ids else IDS[number], name, color, common)
         key = entry.id if has_ids else color
         if key in places:
             raise row.fault(f"{key} already appears in {places[key]}: each id or color must have one row")
@@ -95,6 +97,26 @@ def read_own_table(path: Path, label_files: Sequence[Path] = ()) -> OwnTable:
         if not (common in THINGS if is_thing is None else is_thing):
             stuff.append(entry.id)
     return OwnTable(str(path), tuple(classes), by_color, tuple(stuff), channel)
+
+
+def earlier_tables(table: OwnTable) -> Iterator[OwnTable]:
+    """Yield the tables from which this one arises by adding rows: any number at the end, or a few elsewhere.
+
+    A run stores only a digest of its table, so these candidates are compared with it.
+    """
+    rows = range(len(table.classes))
+    at_the_end = (tuple(rows[start:]) for start in reversed(rows))
+    elsewhere = (added for count in rows[1:] for added in combinations(rows, count))
+    for added in map(set, islice(chain(at_the_end, elsewhere), MAX_EARLIER_TABLES)):
+        kept = [table.classes[row] for row in rows if row not in added]
+        ids = [entry.id for entry in kept]
+        # Without a column of ids, the rows of colors are numbered by their position.
+        for numbers in (ids, IDS) if table.by_color else (ids,):
+            new = dict(zip(ids, numbers, strict=False))
+            yield table._replace(
+                classes=tuple(entry._replace(id=new[entry.id]) for entry in kept),
+                stuff=tuple(new[number] for number in table.stuff if number in new),
+            )
 
 
 def stuff_of(table: AnyTable) -> tuple[int, ...]:
@@ -133,19 +155,22 @@ def _read_common(row: Row) -> int | None:
     return common
 
 
-def _read_id(row: Row) -> int:
+def read_id(row: Row) -> int:
+    """Read the id of a class, or raise a ValueError that names the line."""
     number = row.number("id")
     if number is None or number not in IDS:
         raise row.fault(f"id is {row.values.get('id', '')!r}: expected a number from 0 to 253, or 255")
     return int(number)
 
 
-def _color_text(row: Row) -> str:
+def color_text(row: Row) -> str:
+    """Return the text of a row's color, which is empty if it has none."""
     return row.get("color") or " ".join(filter(None, map(row.get, _RGB)))
 
 
-def _read_color(row: Row) -> Color:
-    text = _color_text(row)
+def read_color(row: Row) -> Color:
+    """Read the color of a class, or raise a ValueError that names the line."""
+    text = color_text(row)
     values = []
     if digits := re.fullmatch(r"(?:#|0x)?([0-9a-f]{6})", text.lower()):
         values = list(bytes.fromhex(digits[1]))

@@ -12,37 +12,32 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 import numpy as np
-from jaxtyping import Int64
 
 from semraft.config.data import IdTable
-from semraft.data.files import png
-from semraft.data.files.channels import CHANNELS, read_samples
-from semraft.data.files.pictures import holds_ids, read_ids
+from semraft.data.files.channels import CHANNELS
+from semraft.data.files.pictures import holds_ids
+from semraft.data.labels.label_counts import ColorCounts, LabelCounts, count_labels
 from semraft.data.labels.label_tables import (
     RECOGNIZABLE,
     IdCounts,
     allows_table,
-    count_by_thirds,
-    count_ids,
     landmarks,
     matches_table,
     misplaced_classes,
     recognize_table,
 )
+from semraft.data.labels.public_classes import CAMVID_32_CLASSES, CAMVID_GROUPS
 from semraft.data.labels.taxonomy import (
-    CLASSES,
     COMMON_CLASSES,
     LABEL_TABLES,
-    PALETTE,
     TABLE_NAMES,
     stuff_ids,
 )
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL, DamagedFile, LabelTable, OwnTable, SourceClass
-from semraft.storage.records import read_bytes
 
 Sure = Literal["sure", "likely", "guess"]
-NAME_THEM = "fill in the name and the common class of each in classes.csv, or pass --label-table"
+NAME_THEM = "no list of names was found: write the names into classes.csv, or pass --label-table"
 MIN_KNOWN_FRAC = 0.999
 """Minimum fraction of the pixels whose colors a matching table must have."""
 MIN_COLORS, MIN_DISTINCTIVE_COLORS = 3, 2
@@ -51,8 +46,8 @@ MAX_CHANNEL_ID = 63
 """Largest class id, apart from 255, that the red channel of a panoptic image is expected to hold."""
 _GENERIC_LEVELS = {0, 64, 128, 192, 255}
 """Channel values of generic palettes such as Pascal VOC's. Colors made of these values match by chance."""
-ColorCounts = dict[Color, Int64[np.ndarray, " 3"]]
-"""The pixel counts of each color in the whole image, in the upper third and in the lower third."""
+MIN_CAMVID_COLORS = 5
+"""CamVid has only generic colors, so more of them must match, among them those of the road."""
 
 
 class ClassGuess(NamedTuple):
@@ -64,7 +59,7 @@ class ClassGuess(NamedTuple):
     sure: Sure
     why: str
     unsure: tuple[int, ...] = ()
-    """Ids of the classes whose common class the user has to fill in."""
+    """Ids of the classes whose names are unknown."""
     channel: str = ""
     """The color channel that holds the ids. It is empty for grayscale and palette images."""
 
@@ -85,18 +80,24 @@ def identify_classes(
         table: The label table, if the user has stated it.
         channel: The color channel that holds the ids, if the user has stated it.
     """
+    return classes_of_counts(count_labels(paths), series, table, channel)
+
+
+def classes_of_counts(
+    content: LabelCounts, series: str = "", table: IdTable | None = None, channel: str = ""
+) -> ClassGuess:
+    """Identify the classes of label images that have been counted, like `identify_classes`."""
     if channel:
-        return _classes_in_channel(count_colors(paths), channel, series, table)
-    if not all_hold_ids(paths):
-        return _classes_of_colors(count_colors(paths), series, table)
-    if paths and all(map(has_common_palette, paths)):
+        return _classes_in_channel(content.colors, channel, series, table)
+    if not content.holds_ids:
+        return _classes_of_colors(content.colors, series, table)
+    if content.has_common_palette:
         why = "the images have the palette that semraft writes"
         return ClassGuess(COMMON_CLASSES, False, TABLE_NAMES["common-ids"], "sure", why)
-    palette = shared_palette(paths)
-    if palette is None:
-        guess = _classes_of_colors(count_colors(paths), series, table)
+    if (palette := content.palette) is None:
+        guess = _classes_of_colors(content.colors, series, table)
         return guess._replace(why=f"the palettes differ, so the images are read by color; {guess.why}")
-    counts = count_ids(paths)
+    counts = content.ids
     by_id = _classes_of_ids(counts, series, table)
     ids_suffice = matches_table(counts, table) if table else by_id.sure != "guess"
     return by_id if ids_suffice else _classes_of_palette(counts, palette, table) or by_id
@@ -104,40 +105,12 @@ def identify_classes(
 
 def needs_colors(paths: Sequence[Path]) -> bool:
     """Return whether label images must be read by color: they are RGB images, or their palettes differ."""
-    return not all_hold_ids(paths) or shared_palette(paths) is None
-
-
-def has_common_palette(path: Path) -> bool:
-    """Return whether a PNG file has the palette of the common classes, which semraft writes."""
-    return _palette_bytes(path).startswith(PALETTE[: len(CLASSES)].tobytes())
-
-
-def shared_palette(paths: Iterable[Path]) -> dict[int, Color] | None:
-    """Return the color of each palette index that is used, or None if the files disagree on a color."""
-    shared: dict[int, Color] = {}
-    for path in paths:
-        with suppress(DamagedFile, OSError):
-            if palette := _palette_bytes(path):
-                for index in np.flatnonzero(np.bincount(read_ids(path).ravel())).tolist():
-                    red, green, blue = palette[3 * index : 3 * index + 3].ljust(3, b"\0")
-                    if shared.setdefault(index, (red, green, blue)) != (red, green, blue):
-                        return None
-    return shared
+    return not all_hold_ids(paths) or count_labels(paths).palette is None
 
 
 def count_colors(paths: Iterable[Path]) -> ColorCounts:
     """Count the pixels of each color in PNG files. Unreadable files are skipped."""
-    counts: ColorCounts = defaultdict(lambda: np.zeros(3, np.int64))
-    for path in paths:
-        with suppress(DamagedFile, OSError):
-            samples = read_samples(path)
-            rgb = np.broadcast_to(samples[..., :3], (*samples.shape[:2], 3)).astype(np.int64)
-            packed = rgb[..., 0] << 32 | rgb[..., 1] << 16 | rgb[..., 2]
-            codes = np.unique(packed)
-            by_code = count_by_thirds(np.searchsorted(codes, packed), len(codes)).T
-            for code, pixels in zip(codes.tolist(), by_code, strict=True):
-                counts[code >> 32, code >> 16 & 0xFFFF, code & 0xFFFF] += pixels
-    return dict(sorted(counts.items()))
+    return count_labels(paths).colors
 
 
 def is_panoptic(colors: Iterable[Color]) -> bool:
@@ -155,15 +128,6 @@ def all_hold_ids(paths: Iterable[Path]) -> bool:
             if not holds_ids(path):
                 return False
     return True
-
-
-def _palette_bytes(path: Path) -> bytes:
-    """Return the palette of a palette PNG. The result is empty for other files and for unreadable files."""
-    with suppress(DamagedFile, OSError):
-        chunks = png.split_png(path, read_bytes(path))
-        if png.header_of(chunks).color_type == png.PALETTE:
-            return dict(chunks).get(b"PLTE", b"")
-    return b""
 
 
 def _classes_of_ids(counts: IdCounts, series: str, table: IdTable | None) -> ClassGuess:
@@ -254,6 +218,12 @@ def _match_colors(colors: ColorCounts, table: IdTable | None, needs_evidence: bo
             return _color_table(
                 name, f"{len(shared)} colors of the table cover {known_frac:.1%} of the pixels"
             )
+    shared = colors.keys() & {entry.color for entry in CAMVID_32_CLASSES}
+    known_frac = sum(int(colors[color][0]) for color in shared) / total
+    is_evidence = len(shared) >= MIN_CAMVID_COLORS and CAMVID_GROUPS["road"]["Road"] in shared
+    if table in (None, "camvid") and known_frac >= MIN_KNOWN_FRAC and (is_evidence or not needs_evidence):
+        why = f"{len(shared)} colors of the table cover {known_frac:.1%} of the pixels"
+        return ClassGuess(CAMVID_32_CLASSES, True, "the 32 colors of the original CamVid", "sure", why)
     return None
 
 

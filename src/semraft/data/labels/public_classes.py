@@ -150,3 +150,46 @@ CAMVID_CLASSES = (
 )
 """The eleven classes of CamVid in SegNet's version. A bicyclist includes the bicycle, so it is a
 two-wheeler."""
+
+CAMVID_GROUPS = {
+    "sky": {"Sky": (128, 128, 128)},
+    "building": {
+        "Building": (128, 0, 0),
+        "Archway": (192, 0, 128),
+        "Bridge": (0, 128, 64),
+        "Tunnel": (64, 0, 64),
+        "Wall": (64, 192, 0),
+    },
+    "pole": {"Column_Pole": (192, 192, 128), "TrafficCone": (0, 0, 64)},
+    "road": {"Road": (128, 64, 128), "LaneMkgsDriv": (128, 0, 192), "LaneMkgsNonDriv": (192, 0, 64)},
+    "sidewalk": {"Sidewalk": (0, 0, 192), "ParkingBlock": (64, 192, 128), "RoadShoulder": (128, 128, 192)},
+    "tree": {"Tree": (128, 128, 0), "VegetationMisc": (192, 192, 0)},
+    "sign": {"SignSymbol": (192, 128, 128), "Misc_Text": (128, 128, 64), "TrafficLight": (0, 64, 64)},
+    "fence": {"Fence": (64, 64, 128)},
+    "car": {
+        "Car": (64, 0, 128),
+        "SUVPickupTruck": (64, 128, 192),
+        "Truck_Bus": (192, 128, 192),
+        "Train": (192, 64, 128),
+        "OtherMoving": (128, 64, 64),
+    },
+    "pedestrian": {
+        "Pedestrian": (64, 64, 0),
+        "Child": (192, 128, 64),
+        "CartLuggagePram": (64, 0, 192),
+        "Animal": (64, 128, 64),
+    },
+    "bicyclist": {"Bicyclist": (0, 128, 192), "MotorcycleScooter": (192, 0, 192)},
+    "unlabeled": {"Void": (0, 0, 0)},
+}
+"""The names and colors of the original CamVid, in their usual grouping into the eleven classes."""
+
+CAMVID_32_CLASSES = tuple(
+    SourceClass(
+        number, name, CAMVID_GROUPS[group.name][name], 11 if name in ("Truck_Bus", "Train") else group.common
+    )
+    for number, (name, group) in enumerate(
+        (name, group) for group in CAMVID_CLASSES for name in CAMVID_GROUPS[group.name]
+    )
+)
+"""The 32 classes of the original CamVid. Its files hold colors, so the ids are row numbers."""

@@ -13,7 +13,7 @@ from pathlib import Path
 import numpy as np
 
 from semraft.config.formats import FORMATS
-from semraft.data.describe.names import in_order
+from semraft.data.file_names import in_order
 from semraft.data.frames import VIDEOS, WHOLE, FramePair, files_below
 from semraft.data.frames.chapters import group_chapters
 from semraft.data.frames.clip_names import parse_clip_name

@@ -10,12 +10,12 @@ import numpy as np
 import pytest
 
 from semraft.cli import main
-from semraft.data.describe.folder import Description, as_text, describe, write
-from semraft.data.describe.names import FrameNames
+from semraft.data.file_names import FrameNames
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.labels.class_table import read_classes
 from semraft.data.labels.taxonomy import CITYSCAPES_CLASSES, PALETTE
+from semraft.describe.folder import Description, as_text, describe, write
 from tests.unit.data.moving_trees import LABEL_IDS, TRAIN_IDS, VIPER_IDS, Sequence, make_sequence
 
 FRAMES = 6
@@ -161,8 +161,7 @@ def test_undecided_questions_are_reported(tmp_path: Path, drives: list[Sequence]
     assert re.search("5 ids.*no public", text)
     assert "not used: bwd/#.npy: flow" in text
     assert "not used: flow_viz/#.png" in text
-    with pytest.raises(ValueError, match=r"'class 3'.*no common class.*road"):
-        read_classes(write(found, tmp_path)[1])
+    assert {entry.common for entry in read_classes(write(found, tmp_path)[1]).classes} == {None}
 
 
 def pairs_of(found: Description) -> list[tuple[str, str]]:

@@ -1,7 +1,8 @@
 """Recognition of labeled still images: photographs, and frames of a video that are too far apart for flow."""
 
+import re
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -9,9 +10,10 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.data.describe.names import in_order, numbers, series_name
-from semraft.data.describe.pairing import Candidate, Pairs, read_frame
+from semraft.data.file_names import in_order, numbers, series_name
 from semraft.data.frames.scene_change import MIN_MATCHED_FRAC, MIN_SIDE_PX, THUMBNAIL_PIXELS, matched_fraction
+from semraft.describe.label_set import LabelSet
+from semraft.describe.pairing import Candidate, Pairs, read_frame
 from semraft.geometry.sizes import reduced_size, resize
 from semraft.sample import DamagedFile, spread
 
@@ -26,6 +28,8 @@ SKIPPING_STEPS = range(10, 1001)
 """Steps between frame numbers that suggest skipped frames. They could also be milliseconds."""
 MIN_SKIPPING_FRAC = 0.45
 """With such steps, three quarters of the pairs must share this fraction, because the camera may pause."""
+_ROBOFLOW_COPY = re.compile(r"\.rf\.[0-9a-zA-Z]{20,}$")
+"""The ending of the names in Roboflow's exports. It distinguishes the augmented copies of an image."""
 
 
 class Stills(NamedTuple):
@@ -35,19 +39,20 @@ class Stills(NamedTuple):
     why: str = ""
 
 
-def separate_stills(
-    folder: Path, pairs: Pairs, labeled: Collection[Path], bits: int, is_stated: bool
-) -> Stills:
+def separate_stills(folder: Path, pairs: Pairs, labels: LabelSet, bits: int, is_stated: bool) -> Stills:
     """Replace the pairs that are not consecutive frames with the labeled images among them.
 
     Labeled images outside all pairs become still images too, unless they are a few strays of a video.
+    The export of a labeling tool has pairs only if it consists of videos whose frames all have labels.
 
     Args:
         pairs: The pairs that the file names suggest.
-        labeled: The images that have labels.
         bits: The number of bits that 16-bit frames use.
         is_stated: Whether the user has stated that all images are still images.
     """
+    labeled = labels.files.keys()
+    # Roboflow shuffles and augments the frames of a video.
+    pairs = [(pair, flow) for pair, flow in pairs if not _ROBOFLOW_COPY.search(pair.image1.stem)]
     series: dict[str, list[Candidate]] = defaultdict(list)
     for pair, _ in pairs:
         series[series_name(pair.image1)].append(pair)
@@ -55,18 +60,23 @@ def separate_stills(
     videos: dict[Path, str] = {}
     reasons = []
     for name, members in series.items():
-        shared = _shared_fractions(folder, members, bits)
-        if not is_stated and _are_consecutive(members[0], shared):
-            kept += members
-            continue
-        reasons.append(f"successive images of {name} differ too much for flow")
+        shared = _shared_fractions(folder, members, bits) or [0.0 if labels.is_export else 1.0]
         if np.median(shared) >= MIN_MATCHED_FRAC:  # Related frames must stay in one split.
             videos |= {image: pair.scene for pair in members for image in (pair.image1, pair.image2)}
-    alone = set(labeled).difference(*((pair.image1, pair.image2) for pair in kept))
+        if not is_stated and _are_consecutive(members[0], shared):
+            kept += members
+        else:
+            reasons.append(f"successive images of {name} differ too much for flow")
+    paired = {image for pair in kept for image in (pair.image1, pair.image2)}
+    if labels.is_export and paired and paired != labeled:
+        reasons.append("the labeled images are not whole videos")
+        kept.clear()
+        paired.clear()
+    alone = labeled - paired
     if not alone or (not reasons and 2 * len(alone) < len(labeled)):
         return Stills(pairs)
     for image in alone:
-        scene = videos.get(image, image.with_suffix("").as_posix())
+        scene = videos.get(image) or _ROBOFLOW_COPY.sub("", image.with_suffix("").as_posix())
         kept.append(Candidate(image, image, scene, "still images"))
     kept.sort(key=lambda pair: in_order(pair.image1))
     why = "their names have no consecutive numbers"
@@ -75,6 +85,12 @@ def separate_stills(
     elif reasons:
         why = f"{reasons[0]} (--consecutive pairs them anyway)"
     return Stills([(pair, None) for pair in kept], why)
+
+
+def is_video(folder: Path, pairs: Pairs, bits: int) -> bool:
+    """Return whether a sample of the pairs shows consecutive frames."""
+    shared = _shared_fractions(folder, [pair for pair, _ in pairs], bits)
+    return bool(shared) and _are_consecutive(pairs[0][0], shared)
 
 
 def _are_consecutive(example: Candidate, shared: Sequence[float]) -> bool:
@@ -86,11 +102,11 @@ def _are_consecutive(example: Candidate, shared: Sequence[float]) -> bool:
 
 
 def _shared_fractions(folder: Path, pairs: Sequence[Candidate], bits: int) -> list[float]:
-    """Measure how much texture the frames of some pairs share. Without evidence, the result is [1]."""
+    """Measure how much texture the frames of some pairs share. Pairs without texture are left out."""
     shared = []
     for pair in spread(pairs, LOOKED_AT):
         with suppress(DamagedFile, OSError):
-            images = [read_frame(folder / path, bits) for path in (pair.image1, pair.image2)]
+            images = [read_frame(folder / path, bits, upright=True) for path in (pair.image1, pair.image2)]
             size = reduced_size(images[0].shape, THUMBNAIL_PIXELS)
             if images[0].shape != images[1].shape:
                 shared.append(0.0)
@@ -98,4 +114,4 @@ def _shared_fractions(folder: Path, pairs: Sequence[Candidate], bits: int) -> li
                 gray1, gray2 = (resize(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), size) for image in images)
                 if (fraction := matched_fraction(gray1, gray2)) is not None:
                     shared.append(fraction)
-    return shared or [1.0]
+    return shared

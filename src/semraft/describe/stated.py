@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Literal
 
 from semraft.config.data import IdTable
-from semraft.data.describe.names import series_name
+from semraft.data.file_names import series_name
 from semraft.data.files.channels import Channels
 from semraft.data.files.flow_units import FlowUnits
 

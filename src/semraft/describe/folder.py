@@ -1,17 +1,25 @@
 """Analysis of a folder of unknown layout: its pairs, their ground truth, and the evidence for both."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 import numpy as np
 
 from semraft.data.datasets.pair_table import OF_PAIRS
-from semraft.data.describe.description import Description, Guess
-from semraft.data.describe.kinds import Kind, kind_of
-from semraft.data.describe.names import collection_names, files_in, group_name, series_name
-from semraft.data.describe.pairing import (
+from semraft.data.file_names import files_in, group_name
+from semraft.data.files.formats import read_flow
+from semraft.data.files.pictures import narrow_range, read_full_depth, used_bits
+from semraft.data.frames.scene_change import is_scene_change
+from semraft.data.labels.converted import CONVERTED, converted_path
+from semraft.data.labels.label_images import Sure
+from semraft.describe.annotations import read_annotations
+from semraft.describe.description import Description, Guess
+from semraft.describe.label_set import LabelSet
+from semraft.describe.labels import choose_labels, orientation_notes
+from semraft.describe.masks import choose_masks
+from semraft.describe.pairing import (
     MAX_ERROR_RATIO,
     NEXT,
     Family,
@@ -21,29 +29,23 @@ from semraft.data.describe.pairing import (
     pair_up,
     read_frame,
 )
-from semraft.data.describe.roles import Roles, assign_roles, labeled_frames
-from semraft.data.describe.scenes import assign_splits, group_scenes
-from semraft.data.describe.stated import Role, Stated
-from semraft.data.describe.stills import separate_stills
-from semraft.data.files.formats import read_flow
-from semraft.data.files.pictures import narrow_range, read_full_depth, used_bits
-from semraft.data.frames.folders import find_outputs
-from semraft.data.frames.scene_change import is_scene_change
-from semraft.data.labels.label_images import Sure, has_common_palette
+from semraft.describe.roles import Roles, assign_roles
+from semraft.describe.scenes import assign_splits, group_scenes
+from semraft.describe.series import LOOKED_AT, Series, classify
+from semraft.describe.splits import is_split_list, stated_splits
+from semraft.describe.stated import Role, Stated
+from semraft.describe.stills import is_video, separate_stills
 from semraft.sample import DamagedFile, spread
 
-LOOKED_AT = 3
-"""Number of files of a series, spread evenly, that are opened to classify it."""
 FRAMES_LOOKED_AT = 8
 """Number of frames or pairs, spread evenly, that are opened for their size, bit depth and continuity."""
 MIN_DENSE_FRAC = 0.75
 """Flow is sparse if less than this fraction of the valid pixels has valid right and lower neighbors."""
 MAX_CROP = (288, 960)
-_Series = list[tuple[Kind, list[Path]]]
 
 
 def describe(folder: Path, stated: Stated | None = None) -> Description:
-    """Describe a folder based on its file names, a sample of its files, and the user's options.
+    """Describe a folder by its file names, its labels, a sample of its other files, and the options.
 
     Raises:
         ValueError: If the folder has no pair of frames and no labeled image, or an option does not fit it.
@@ -51,10 +53,18 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     if not folder.is_dir():
         raise ValueError(f"{folder} is not a folder")
     stated = stated or Stated()
-    series = _classify(folder, stated)
+    paths = files_in(folder)
+    stated_roles = stated.roles_of(folder, paths)
+    files = [path for path in paths if stated_roles.get(path) != ("ignore",)]
+    annotations = read_annotations(
+        folder, _annotation_inputs(files, stated_roles, stated), stated.has("labels")
+    )
+    series = classify(folder, paths, stated_roles, annotations, stated)
     kinds = {path: kind for kind, paths in series for path in paths}
     frames = sorted(path for path, kind in kinds.items() if kind.name == "frames")
-    ground_truth = {path: kind for path, kind in kinds.items() if kind.name not in ("frames", "other")}
+    ground_truth = {
+        path: kind for path, kind in kinds.items() if kind.name not in ("frames", "other", "unusable")
+    }
     families, orphans = families_of(ground_truth, frames)
     deep_frames = [frame for frame in frames if kinds[frame].has_16_bits]
     largest = max((int(image.max()) for image in _sampled_frames(folder, deep_frames)), default=0)
@@ -64,108 +74,117 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     ]
     pairs: Pairs
     pairs, fit = pair_up(folder, frames, [] if stated.stills else flows, stated.units, bits or 16)
+    wanted = _frames_of(pairs) if flows and not stated.stills else set(frames)
+    splits = stated_splits(folder, sorted(wanted), files)
+    masks = choose_masks(folder, families, splits, bool(flows), stated)
+    labels = choose_labels(folder, masks, annotations, files, splits, stated)
     why_stills = ""
-    if stated.stills or (stated.stills is None and not flows):
-        if labeled := labeled_frames(folder, families, set(frames), stated):
-            pairs, why_stills = separate_stills(folder, pairs, labeled, bits or 16, bool(stated.stills))
-        elif stated.stills:
+    may_be_stills = stated.stills or (stated.stills is None and not flows)
+    if labels:
+        splits |= labels.splits
+        if may_be_stills:
+            pairs, why_stills = separate_stills(folder, pairs, labels, bits or 16, bool(stated.stills))
+    elif stated.stills or stated.has("labels") or (may_be_stills and not is_video(folder, pairs, bits or 16)):
+        _refuse_unusable_labels(folder, series)
+        if stated.stills:
             raise ValueError(f"--stills needs labels, but none were found in {folder}: pass --labels")
+    if not frames and (lone := [path for path in orphans if kinds[path].hint == "labels"]):
+        raise ValueError(
+            f"{folder} has labels such as {lone[0]}, but no images: export the labels with their images, or "
+            "select these with --frames"
+        )
     if not pairs:
         found = "; ".join(f"{group_name(paths)} ({kind.why})" for kind, paths in series[:5]) or "no files"
         raise ValueError(
             f"{folder}: found no two frames with consecutive numbers in their names, and no labeled "
             f"image (--frames and --labels select them). The folder has {found}"
         )
-    paired = {frame for pair, _ in pairs for frame in (pair.image1, pair.image2)}
-    roles = assign_roles(folder, families, paired, fit, stated)
+    paired = _frames_of(pairs)
+    if labels and fit is None:
+        labels.notes += orientation_notes(folder, labels, sorted(paired))
+    used = {*filter(is_split_list, files), *(labels.used if labels else ())}
+    # The colors of a tool's classes can look like those of a panoptic image.
+    others = [
+        one
+        for one in families
+        if not (labels and labels.is_export and one.files.keys() <= used) or one.kind.stated
+    ]
+    roles = assign_roles(folder, others, paired, fit, stated)
     sizes = {family: text for family in flows if (text := _size_mismatch(folder, family))}
     if sizes and fit is None and stated.has("flow"):
         raise ValueError(f"--flow {' '.join(stated.patterns['flow'])}: {next(iter(sizes.values()))}")
-    _require_stated_roles(stated, roles, fit)
+    _require_stated_roles(stated, roles, fit, labels)
     scene_of = group_scenes(folder, pairs, fit)
     sparse = fit is not None and _is_sparse(folder, fit)
     unused = [
         f"{family.name}: {sizes.get(family) or reason}"
         for family in families
-        if not (fit and family is fit.family) and (reason := roles.reason_not_used(family))
+        if not (fit and family is fit.family)
+        and not family.files.keys() <= used
+        and (reason := roles.reason_not_used(family))
     ]
-    unused += _unused_series(series, paired, "have no labels" if why_stills else "are unpaired")
+    unused += _unused_series(series, paired | used, "have no labels" if why_stills else "are unpaired")
     if orphans:
         unused.append(f"{len(orphans)} files that belong to no frame, such as {orphans[0]}")
     moving = [(pair, flow) for pair, flow in pairs if not pair.is_still]
     return Description(
         folder=folder,
         files=len(kinds),
-        rows=list(_rows(pairs, fit, roles, scene_of, sparse, bits)),
-        classes=roles.classes,
+        rows=list(_rows(pairs, fit, roles, labels, scene_of, splits, sparse, bits)),
+        classes=labels.classes if labels else None,
+        labels=labels,
         guesses=[
             _guess_of_frames(series, bits, stated),
             *_low_contrast(folder, deep_frames),
             *_guesses_of_stills(len(pairs) - len(moving), why_stills, stated),
             *_guesses_of_pairs(moving, fit, scene_of, sparse, stated),
             *_scene_changes(folder, moving, bits or 16),
-            *_guesses_of_roles(roles, paired),
+            *_guesses_of_labels(labels, paired),
+            *_guesses_of_roles(roles),
         ],
         unused=unused,
         has_unfit_flow=bool(sizes) and fit is None,
-        crop=_crop(folder, sorted(paired), has_stills=bool(why_stills)),
+        crop=_crop(folder, sorted(paired), has_stills=bool(why_stills), upright=fit is None),
     )
 
 
-def _crop(folder: Path, frames: Sequence[Path], has_stills: bool) -> tuple[int, int]:
+def _frames_of(pairs: Pairs) -> set[Path]:
+    return {frame for pair, _ in pairs for frame in (pair.image1, pair.image2)}
+
+
+def _crop(folder: Path, frames: Sequence[Path], has_stills: bool, upright: bool) -> tuple[int, int]:
     """Choose a crop that fits all frames, or half of the still images, since the others are enlarged."""
-    sizes = [image.shape[:2] for image in _sampled_frames(folder, frames)] or [MAX_CROP]
+    sizes = [image.shape[:2] for image in _sampled_frames(folder, frames, upright)] or [MAX_CROP]
     height, width = np.minimum(np.quantile(sizes, 0.5 if has_stills else 0, axis=0), MAX_CROP)
     return int(height) // 8 * 8, int(width) // 8 * 8
 
 
-def _classify(folder: Path, stated: Stated) -> _Series:
-    """Group the files into series, and classify each series."""
-    paths = files_in(folder)
-    roles, outputs = stated.roles_of(folder, paths), find_outputs([folder / path for path in paths])
-    groups: dict[tuple[str, tuple[Role, ...]], list[Path]] = defaultdict(list)
-    for path, name in collection_names(paths).items():
-        groups[name, roles.get(path, ())].append(path)
-    series = []
-    for (name, own_roles), members in groups.items():
-        # In a collection, only the shared words are evidence: `flower.jpg` does not show flow.
-        example = members[0] if name == series_name(members[0]) else Path(name)
-        kind = kind_of([folder / path for path in spread(members, LOOKED_AT)], example, own_roles)
-        if kind.name == "other" and own_roles not in ((), ("ignore",)):
-            raise ValueError(f"--{own_roles[0]} selects {members[0]}, which {kind.why}")
-        if not own_roles and not stated.has("instances") and _is_beside_classes(folder, members[0]):
-            kind = Kind("instances", "`semraft label` writes them beside its classes", stated=("instances",))
-        is_usable = kind.name == "flow" or members[0].stem.endswith(("_labels", "_occlusion"))
-        if not own_roles and folder / members[0] in outputs and not is_usable:
-            kind = Kind("other", "named like an output of `semraft predict`")
-        series.append((kind, members))
-    # Camera images whose names suggest labels are the frames only if there are no others.
-    has_frames = any(kind.name == "frames" for kind, _ in series)
-    for number, (kind, members) in enumerate(series):
-        if kind.name in ("frames", "preview") and stated.has("frames") and not kind.stated:
-            series[number] = Kind("other", "not selected by --frames"), members
-        elif kind.name == "preview":
-            why = "the name suggests images of labels or measurements; pass --frames if they are frames"
-            series[number] = Kind("other", why) if has_frames else kind._replace(name="frames"), members
-    return series
+def _annotation_inputs(
+    files: Sequence[Path], roles: Mapping[Path, tuple[Role, ...]], stated: Stated
+) -> list[Path]:
+    """Return the files that the options allow as annotation files or as their images."""
+    needed: dict[Path, Role] = {
+        path: "labels" if path.suffix.lower() == ".json" else "frames" for path in files
+    }
+    return [path for path, role in needed.items() if not stated.has(role) or role in roles.get(path, ())]
 
 
-def _is_beside_classes(folder: Path, path: Path) -> bool:
-    """Return whether a file is `instances/NAME` and `classes/NAME` has the palette that semraft writes."""
-    places = (place for place, part in enumerate(path.parts[:-1]) if part == "instances")
-    return any(
-        has_common_palette(folder.joinpath(*path.parts[:k], "classes", *path.parts[k + 1 :])) for k in places
-    )
+def _refuse_unusable_labels(folder: Path, series: Series) -> None:
+    """Raise a ValueError if the folder has labels in a form that cannot be read."""
+    for kind, paths in series:
+        if kind.name == "unusable":
+            raise ValueError(f"{folder / paths[0]} {kind.why}")
 
 
-def _require_stated_roles(stated: Stated, roles: Roles, fit: Fit | None) -> None:
+def _require_stated_roles(stated: Stated, roles: Roles, fit: Fit | None, labels: LabelSet | None) -> None:
+    found = {"frames": True, "ignore": True, "flow": fit, "labels": labels}
     for role in filter(stated.has, stated.patterns):
-        if role not in ("frames", "ignore", *roles.chosen) and not (role == "flow" and fit):
+        if role not in roles.chosen and not found.get(role):
             raise ValueError(
                 f"--{role} {' '.join(stated.patterns[role])}: these files match no pair of frames, by the "
                 f"numbers in their names{' and their size' if role == 'flow' else ''}"
             )
-    if (stated.label_table or stated.label_channel) and "labels" not in roles.chosen:
+    if (stated.label_table or stated.label_channel) and not labels:
         raise ValueError("--label-table and --label-channel need labels, but none were found: pass --labels")
 
 
@@ -180,11 +199,11 @@ def _size_mismatch(folder: Path, flows: Family) -> str:
     return ""
 
 
-def _sampled_frames(folder: Path, frames: Sequence[Path]) -> Iterator[np.ndarray]:
+def _sampled_frames(folder: Path, frames: Sequence[Path], upright: bool = False) -> Iterator[np.ndarray]:
     """Yield a sample of the frames in their full depth, without those that can't be read."""
     for frame in spread(frames, FRAMES_LOOKED_AT):
         with suppress(DamagedFile, OSError):
-            yield read_full_depth(folder / frame)
+            yield read_full_depth(folder / frame, upright)
 
 
 def _low_contrast(folder: Path, frames: Sequence[Path]) -> Iterator[Guess]:
@@ -204,11 +223,15 @@ def _is_sparse(folder: Path, fit: Fit) -> bool:
     return bool(dense) and float(np.mean(dense)) < MIN_DENSE_FRAC
 
 
-def _unused_series(series: _Series, paired: set[Path], why: str) -> Iterator[str]:
+def _unused_series(series: Series, used: set[Path], why: str) -> Iterator[str]:
     for kind, paths in series:
+        if not (left := [path for path in paths if path not in used]):
+            continue
         if kind.name == "other":
-            yield f"{group_name(paths)}: {kind.why}"
-        elif kind.name == "frames" and (left := [path for path in paths if path not in paired]):
+            yield f"{group_name(left)}: {kind.why}"
+        elif kind.name == "unusable":
+            yield f"{group_name(left)} {kind.why}"
+        elif kind.name == "frames":
             yield f"{group_name(paths)}: {len(left)} of {len(paths)} frames {why}, e.g. {left[0]}"
 
 
@@ -227,13 +250,22 @@ def _scene_changes(folder: Path, pairs: Pairs, bits: int) -> Iterator[Guess]:
 
 
 def _rows(
-    pairs: Pairs, fit: Fit | None, roles: Roles, scene_of: dict[str, str], sparse: bool, bits: int | None
+    pairs: Pairs,
+    fit: Fit | None,
+    roles: Roles,
+    labels: LabelSet | None,
+    scene_of: dict[str, str],
+    stated: Mapping[Path, str],
+    sparse: bool,
+    bits: int | None,
 ) -> Iterator[dict[str, str]]:
     files: dict[Role, dict[Path, Path]] = defaultdict(dict)
     files |= {role: choice.family.of_frame() for role, choice in roles.chosen.items()}
+    if labels:
+        files["labels"] = labels.files | {image: converted_path(image) for image in labels.conversions}
     scale_u, scale_v = fit.units.scale if fit and fit.units.scale != (1, 1) else (None, None)
     holds_occlusion = fit is not None and fit.family.kind.holds_occlusion
-    splits = assign_splits([pair for pair, _ in pairs], scene_of)
+    splits = assign_splits([pair for pair, _ in pairs], scene_of, stated)
     for (pair, flow), split in zip(pairs, splits, strict=True):
         cells = {
             "image1": pair.image1,
@@ -260,7 +292,7 @@ def _rows(
         yield {name: str(cell) for name, cell in cells.items() if cell}
 
 
-def _guess_of_frames(series: _Series, bits: int | None, stated: Stated) -> Guess:
+def _guess_of_frames(series: Series, bits: int | None, stated: Stated) -> Guess:
     frames = [(kind, paths) for kind, paths in series if kind.name == "frames"]
     names = ", ".join(group_name(paths) for _, paths in frames[:3])
     found = f"{sum(len(paths) for _, paths in frames)} in {names}"
@@ -316,12 +348,29 @@ def _guess_of_flow(fit: Fit, fits: bool, sparse: bool, stated: Stated) -> Guess:
     return Guess("flow", found, sure, why)
 
 
-def _guesses_of_roles(roles: Roles, paired: set[Path]) -> Iterator[Guess]:
+def _guesses_of_labels(labels: LabelSet | None, paired: set[Path]) -> Iterator[Guess]:
+    if labels is None:
+        return
+    classes = labels.classes
+    count = len(labels.conversions or set(labels.files.values()))
+    found = f"{count} in {labels.name}: {classes.found}"
+    if missing := len(paired - labels.files.keys()):
+        found += f"; {missing} frames have none"
+    why = classes.why + (f"; training reads them as masks from {CONVERTED}/" if labels.conversions else "")
+    if labels.rival:
+        yield Guess(
+            "labels",
+            found,
+            "guess",
+            f"{labels.rival} could be the labels as well: choose with --labels; {why}",
+        )
+    else:
+        yield Guess("labels", found, classes.sure, why)
+
+
+def _guesses_of_roles(roles: Roles) -> Iterator[Guess]:
     for role, (family, sure, why) in roles.chosen.items():
         found = f"{len(family.files)} in {family.name}"
-        if role == "labels" and roles.classes is not None:
-            missing = len(paired - family.of_frame().keys())
-            found += f": {roles.classes.found}" + (f"; {missing} frames have none" if missing else "")
         if role == "instances" and roles.instance_channels:
             found += f", in the channels {' '.join(roles.instance_channels)}"
         yield Guess(role, found, sure, why)

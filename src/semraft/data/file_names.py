@@ -10,17 +10,22 @@ from pathlib import Path
 from semraft.data.datasets.own_files import CLASSES_FILE
 from semraft.data.datasets.pair_table import TABLES
 from semraft.data.frames import files_below
+from semraft.data.frames.sequences import HASH
+from semraft.data.labels.converted import CONVERTED
 from semraft.sample import Item
 
 MIN_UNNUMBERED = 20
 """A folder with this many files outside any series is a collection of freely named images."""
-_SPLIT_PREFIX = re.compile(r"(?<![a-z])(train|val|test)(?=annot|label|mask|seg|gt|image|img)")
+_SPLIT_PREFIX = re.compile(
+    r"(?<![a-z])(train|val|valid|validation|test|default)(?=annot|label|mask|seg|gt|image|img)"
+)
 """A split that is joined to the next word, as in CamVid's folder `trainannot`."""
 
 
 def files_in(folder: Path) -> list[Path]:
-    """Return the sorted relative paths of a folder's files, except hidden files and semraft's tables."""
-    return [path for path in files_below(folder) if path.name not in (*TABLES, CLASSES_FILE)]
+    """Return the sorted relative paths of a folder's files, except hidden ones and its description."""
+    files = (path for path in files_below(folder) if {CONVERTED, "__MACOSX"}.isdisjoint(path.parts))
+    return [path for path in files if path.name not in (*TABLES, CLASSES_FILE)]
 
 
 def series_name(path: Path) -> str:
@@ -50,7 +55,7 @@ def collection_names(paths: Sequence[Path]) -> dict[Path, str]:
     for (parent, suffix), members in single.items():
         if len(members) < MIN_UNNUMBERED:
             continue
-        own = {path: set(re.findall(r"[^\W\d_]+", path.stem)) for path in members}
+        own = {path: set(re.findall(r"[^\W\d_]+", HASH.sub("", path.stem))) for path in members}
         uses = Counter(word for some in own.values() for word in some)
         for path in members:
             frequent = sorted(word for word in own[path] if 8 * uses[word] > len(members))
@@ -61,7 +66,9 @@ def collection_names(paths: Sequence[Path]) -> dict[Path, str]:
 def group_name(paths: Sequence[Path]) -> str:
     """Return the name of a series, or a pattern such as `images/*.jpg` for a collection."""
     name = series_name(paths[0])
-    return name if name == series_name(paths[-1]) else paths[0].with_stem("*").as_posix()
+    if name == series_name(paths[-1]):
+        return name
+    return f"*/{paths[0].name}" if paths[0].name == paths[-1].name else paths[0].with_stem("*").as_posix()
 
 
 @lru_cache(maxsize=1 << 16)
@@ -84,11 +91,11 @@ def in_order(path: Path) -> list[str | int]:
 class FrameNames:
     """Finds the frame that a ground-truth file belongs to.
 
-    A file belongs to the frame whose file name has the same numbers. If there is none, the numbers of either
-    name may be a run of the numbers of the other. A file without a number in its name is matched by the
-    numbers of its folders, or to the two frames beside it, or else by its name. Among several frames, the
-    best matches share the most words and numbers with the file's path, not counting the words that all frames
-    have.
+    A file belongs to the frame whose name it carries, or else to the frame whose file name has the same
+    numbers. If there is none, the numbers of either name may be a run of the numbers of the other. A file
+    without a number in its name is matched by its name, or to the frames beside it, or by the numbers of its
+    folders. Among several frames, the best matches share the most words and numbers with the file's path, not
+    counting the words that all frames have.
     """
 
     def __init__(self, frames: Sequence[Path]) -> None:
@@ -118,7 +125,12 @@ class FrameNames:
             beside = self.beside.get(path.parent, [])
             near = self.by_folder.get(numbers(path.parent.as_posix())) or (beside if len(beside) == 2 else [])
             named = self._named_like(path)
-            return [frame for frame in named if frame in near] or near or named
+            # Labelme writes a folder for each image.
+            if len(beside) == 1 and (not named or path.stem == "label"):
+                return beside
+            if len(named) == 1:
+                return named
+            return sorted(set(named).intersection(near)) or named or near
         found = self.whole.get(own) or self.parts.get(own)
         return found or [frame for part in _parts(own) for frame in self.whole.get(part, ())]
 
@@ -133,9 +145,19 @@ class FrameNames:
         If several frames of one series match equally well, only the first of them is returned.
         """
         mine = words(path)
+        named = []
+        if numbers(path.stem):
+            # A name that is only a number recurs in every sequence, so the folders must decide.
+            named = [one for one in self._named_like(path) if not one.stem.isdigit()]
+            named = [one for one in named if added_to_name(path, one) is not None]
         scores = {
-            frame: ((mine & (words(frame) - self.common)).total(), _mirrors(path, frame))
-            for frame in self.candidates(path)
+            frame: (
+                (mine & (words(frame) - self.common)).total(),
+                _mirrors(path, frame),
+                frame.stem == path.stem,
+                frame.stem in path.stem,
+            )
+            for frame in named or self.candidates(path)
         }
         top = max(scores.values(), default=None)
         best = [frame for frame, score in scores.items() if score == top]
@@ -145,8 +167,19 @@ class FrameNames:
         return list(first.values())
 
 
+def added_to_name(path: Path, frame: Path) -> str | None:
+    """Return what a file's name adds to a frame's, or None if it lacks that name or adds a number."""
+    before, name, after = _frame_name(path).partition(_frame_name(frame))
+    return before + after if name and not numbers(before + after) else None
+
+
+def _frame_name(path: Path) -> str:
+    """Return the lowercase stem, without the ending of Cityscapes' frames, which their labels lack."""
+    return path.stem.lower().removesuffix("_leftimg8bit")
+
+
 def _name_parts(path: Path) -> tuple[str, ...]:
-    return tuple(re.findall(r"[^\W_]+", path.stem.lower()))
+    return tuple(re.findall(r"[^\W_]+", _frame_name(path)))
 
 
 def _mirrors(path: Path, frame: Path) -> bool:

@@ -20,12 +20,12 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float32, UInt8
 
-from semraft.data.describe.kinds import Kind
-from semraft.data.describe.names import FrameNames, in_order, numbers, series_name, words
+from semraft.data.file_names import FrameNames, in_order, numbers, series_name, words
 from semraft.data.files.flow_units import RELATIVE_ENCODINGS, FlowUnits
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_full_depth, to_8_bits
 from semraft.data.frames import consecutive
+from semraft.describe.kinds import Kind
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
 from semraft.sample import DamagedFile, spread
@@ -192,9 +192,9 @@ def _camera(frame: Path, frames: Sequence[Path]) -> tuple[str, ...]:
     return tuple(sorted((words(frame) - shared).elements()))
 
 
-def read_frame(path: Path, bits: int) -> UInt8[np.ndarray, "H W 3"]:
+def read_frame(path: Path, bits: int, upright: bool = False) -> UInt8[np.ndarray, "H W 3"]:
     """Read a frame with 8 bits per channel. `bits` is the number of bits that a 16-bit file uses."""
-    image = read_full_depth(path)
+    image = read_full_depth(path, upright)
     return image if image.dtype == np.uint8 else to_8_bits(image, bits)
 
 

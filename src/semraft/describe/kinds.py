@@ -12,25 +12,33 @@ from typing import Literal, NamedTuple
 import numpy as np
 from jaxtyping import Bool, Float32, Int64, Integer
 
-from semraft.data.describe.stated import Role
 from semraft.data.files.arrays import ARRAY_SUFFIXES, read_mask_file, validity_key
 from semraft.data.files.channels import alpha_holds_ids, read_samples
 from semraft.data.files.formats import Encoding, read_flow
-from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
+from semraft.data.files.pictures import JPEG_MASK, holds_ids, read_full_depth, read_ids
 from semraft.data.frames import IMAGES
 from semraft.data.frames.folders import MIN_FLAT_FRAC
-from semraft.data.labels.label_images import count_colors, has_common_palette, is_panoptic
+from semraft.data.labels.label_counts import has_common_palette
+from semraft.data.labels.label_images import count_colors, is_panoptic
+from semraft.describe.stated import Role
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
 from semraft.sample import DamagedFile
 
 FLOW_SUFFIXES = (".flo", ".flo5", ".pfm", ".npy", ".npz")
-PICTURES_OF = re.compile(r"flow|viz|vis$|depth|disp(?!lay)|overlay|sheet|error|confidence", re.IGNORECASE)
+PICTURES_OF = re.compile(
+    r"(?<!robo)flow(?!er)|viz|vis$|visuali[sz]|depth|disp(?!lay)|overlay|sheet|error|confidence",
+    re.IGNORECASE,
+)
 """Words in the name of a file or its folder that mark an image as the visualization of a measurement."""
 MAX_CLASSES, MAX_INSTANCES = 64, 1024
 """Maximum number of distinct values in a sample of label images, and in one instance image."""
 MAX_NOISY_VALUES = 16
 """An image with at most this many values is not a frame, even if the values change from pixel to pixel."""
+MIN_NAMED_FLAT_FRAC = 0.6
+"""Replaces `MIN_FLAT_FRAC` for files that are named as masks, which may have many small regions."""
+MIN_DRAWN_FRAC = 0.6
+"""In a JPEG mask, `MAX_NOISY_VALUES` coarse colors cover at least this fraction of the pixels."""
 Hint = Literal["occlusion", "panoptic", "instances", "labels", "frames", ""]
 _HINTS: dict[Hint, str] = {
     "occlusion": r"occ|occl|occlu(sions?|ded)|invalid",
@@ -46,7 +54,8 @@ class Kind(NamedTuple):
     """The kind of a series of files, and the evidence for it.
 
     A `panoptic` image holds classes in its red channel and instances in the others. A `preview` is a camera
-    image whose name suggests labels. `undecided` files hold ids whose meaning is unknown.
+    image whose name suggests labels. `undecided` files hold ids whose meaning is unknown. `unusable` files
+    are labels in a form that cannot be read.
     """
 
     name: Literal[
@@ -59,6 +68,7 @@ class Kind(NamedTuple):
         "mask",
         "preview",
         "undecided",
+        "unusable",
         "other",
     ]
     why: str
@@ -128,6 +138,8 @@ def _stated_kind(paths: Sequence[Path], stated: tuple[Role, ...]) -> Kind:
             raise DamagedFile(paths[0], "is not a 16-bit RGB image whose third channel marks valid flow")
         case "flow":
             return _flow(paths[0])._replace(why=why)
+        case "labels" | "instances" if paths[0].suffix.lower() != ".png":
+            return _masks_of_wrong_format(paths[0])
         case "labels" | "instances":
             read_samples(paths[0])
             return Kind(
@@ -151,7 +163,36 @@ def _guessed_kind(paths: Sequence[Path], name: Path) -> Kind:
             raise
     if suffix == ".png":
         return _kind_of_png(paths, name)
+    if (
+        suffix in IMAGES
+        and is_named_as_mask(name)
+        and not _shows_measurement(name)
+        and all(map(_is_drawn, paths))
+    ):
+        return _masks_of_wrong_format(paths[0])
     return _camera_images(paths, name) if suffix in IMAGES else Kind("other", "neither an image nor flow")
+
+
+def is_named_as_mask(name: Path) -> bool:
+    """Return whether the path of a file suggests class labels."""
+    plain = _without_sequences(name)
+    return name_hint(plain) == "labels" or "mask" in f"{plain.parent.name}/{plain.name}".lower()
+
+
+def _without_sequences(name: Path) -> Path:
+    """Remove the numbered folders such as `seg_01`, which name a sequence and not the kind of its files."""
+    return Path(*(part for part in name.parts[:-1] if not re.search(r"[\d#]", part)), name.name)
+
+
+def _is_drawn(path: Path) -> bool:
+    """Return whether an image consists of a few flat colors, apart from the artifacts of its compression."""
+    counts = np.unique(_pack(read_full_depth(path)[::2, ::2] >> 2), return_counts=True)[1]
+    return bool(np.sort(counts)[-MAX_NOISY_VALUES:].sum() > MIN_DRAWN_FRAC * counts.sum())
+
+
+def _masks_of_wrong_format(path: Path) -> Kind:
+    is_jpeg = path.suffix.lower() in (".jpg", ".jpeg")
+    return Kind("unusable", JPEG_MASK if is_jpeg else "is not a PNG file: convert the masks to PNG files")
 
 
 def _flow(path: Path) -> Kind:
@@ -180,10 +221,12 @@ def _kind_of_png(paths: Sequence[Path], name: Path) -> Kind:
     codes = [
         read_ids(path) if holds_ids(path) else _pack(image) for path, image in zip(paths, images, strict=True)
     ]
-    is_flat = np.mean([np.mean(array[:, 1:] == array[:, :-1]) for array in codes]) >= MIN_FLAT_FRAC
+    is_named = is_named_as_mask(name)
+    flat_frac = np.mean([np.mean(array[:, 1:] == array[:, :-1]) for array in codes])
+    is_flat = flat_frac >= (MIN_NAMED_FLAT_FRAC if is_named else MIN_FLAT_FRAC)
     values = [np.unique(array if is_flat else array[::2, ::2]) for array in codes]
     most, count = max(map(len, values)), len(np.unique(np.concatenate(values)))
-    is_rendered = count > MAX_CLASSES and hint == "frames"
+    is_rendered = count > MAX_CLASSES and hint == "frames" and not is_named
     if most > (MAX_INSTANCES if is_flat else MAX_NOISY_VALUES) or is_rendered:
         if is_ids and images[0].dtype == np.uint16 and hint != "frames":
             return Kind("other", "16-bit grayscale images, as of depth; pass --frames if they are frames")
@@ -199,7 +242,11 @@ def _kind_of_png(paths: Sequence[Path], name: Path) -> Kind:
         return Kind("panoptic", f"{why}: few small values in red, and more in the other channels")
     if hint in ("instances", "panoptic") or alpha_holds_ids(images[0]):
         return Kind("instances", why)
-    if count > MAX_CLASSES or (is_ids and max(some[-1] for some in values) > 255):
+    has_large_ids = is_ids and max(some[-1] for some in values) > 255
+    if is_named and (count > 255 or has_large_ids):
+        remedy = "merge classes, or export the masks without smoothed edges"
+        return Kind("unusable", f"has too many or too large values for the limit of 254 classes: {remedy}")
+    if (count > MAX_CLASSES and not is_named) or has_large_ids:
         return Kind("undecided", why)
     return Kind("labels" if is_ids else "colour labels", why)
 
@@ -216,8 +263,7 @@ def _camera_images(paths: Sequence[Path], name: Path) -> Kind:
     kind = _frames(paths, "camera images")
     if _shows_measurement(name):
         return Kind("other", "the name suggests a visualization; pass --frames if they are frames")
-    # A numbered folder such as `seg_01` names a sequence, not the kind of its files.
-    plain = Path(*(part for part in name.parts[:-1] if not re.search(r"\d", part)), name.name)
+    plain = _without_sequences(name)
     is_preview = name_hint(plain) not in ("", "frames") or "mask" in plain.parent.name.lower()
     is_preview |= not name_hint(name) and PICTURES_OF.search(name.parent.as_posix()) is not None
     return kind._replace(name="preview") if is_preview else kind

@@ -10,8 +10,13 @@ from typing import NamedTuple
 from semraft.data.datasets.own_files import CLASSES_FILE
 from semraft.data.datasets.pair_table import COLUMNS, FILES, TABLES
 from semraft.data.files.locate import protect_path
+from semraft.data.files.pictures import write_palette
 from semraft.data.labels.class_table import write_classes
+from semraft.data.labels.converted import converted_path, record_sources
 from semraft.data.labels.label_images import ClassGuess, Sure
+from semraft.describe.label_set import LabelSet, with_progress
+from semraft.ops.class_lists import palette_of, with_distinct_colors
+from semraft.sample import IGNORE_LABEL, NamedClass
 from semraft.storage.atomic import write_text
 from semraft.storage.quoting import shell_command
 from semraft.storage.spreadsheet import format_csv
@@ -36,7 +41,7 @@ class Description:
     folder: Path
     files: int
     rows: list[dict[str, str]]
-    """The cells of each pair by column. Paths are relative to the folder."""
+    """The cells of each pair by column. Paths are relative to the folder, except for converted labels."""
     classes: ClassGuess | None
     guesses: list[Guess]
     unused: list[str]
@@ -45,6 +50,7 @@ class Description:
     """Whether the folder has flow, but none in the size of the frames."""
     crop: tuple[int, int]
     """Height and width of the largest suitable training crop, in pixels."""
+    labels: LabelSet | None = None
 
 
 def refuse_tables(out: Path) -> None:
@@ -57,10 +63,14 @@ def refuse_tables(out: Path) -> None:
 
 
 def write(description: Description, out: Path) -> list[Path]:
-    """Write the table of pairs, and the class table if there are labels. Return the paths of the tables."""
+    """Write the table of pairs, the class table and any converted labels. Return the paths of the tables."""
+    is_converted = False
+    if description.labels and description.labels.conversions:
+        _write_converted(description.folder, description.labels, out)
+        is_converted = True
 
     def cell(column: str, text: str) -> str | float:
-        if text and column in FILES:
+        if text and column in FILES and not (is_converted and column.startswith("labels")):
             return protect_path(os.path.relpath(description.folder / text, out))
         return float(text) if text and column.startswith("scale_") else protect_path(text)
 
@@ -71,6 +81,19 @@ def write(description: Description, out: Path) -> list[Path]:
         return [out / TABLES[0]]
     write_classes(out / CLASSES_FILE, classes.classes, classes.by_color, classes.unsure, classes.channel)
     return [out / TABLES[0], out / CLASSES_FILE]
+
+
+def _write_converted(folder: Path, labels: LabelSet, out: Path) -> None:
+    record_sources(out, (folder / path for path in sorted(labels.used)))
+    rows = (entry for entry in labels.classes.classes if entry.id != IGNORE_LABEL)
+    palette = palette_of(
+        with_distinct_colors(tuple(NamedClass(one.name, one.color, one.common) for one in rows))
+    )
+    palette[IGNORE_LABEL] = 255  # The background is black.
+    for image, convert in with_progress(labels.conversions.items(), "writing masks"):
+        path = out / converted_path(image)
+        path.parent.mkdir(parents=True, exist_ok=True)
+        write_palette(path, convert(), palette)
 
 
 def as_text(description: Description, out: Path, max_unused: int = 10) -> str:
@@ -84,6 +107,8 @@ def as_text(description: Description, out: Path, max_unused: int = 10) -> str:
     lines.append(f"{'split':{width}}  {', '.join(f'{count} {split}' for split, count in splits.items())}")
     if len({row["scene"] for row in description.rows}) == 1 and len(splits) > 1:
         lines.append(f"{'':{width}}    there is only one scene, so the validation error will be optimistic")
+    if description.labels:
+        lines += [f"note: {line}" for line in description.labels.notes]
     lines += [f"not used: {line}" for line in description.unused[:max_unused]]
     if len(description.unused) > max_unused:
         lines.append(f"not used: and {len(description.unused) - max_unused} more")
@@ -101,7 +126,7 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
         yield f"then delete {out / TABLES[0]} and describe the folder again"
         return
     if description.classes and description.classes.unsure:
-        yield f"fill in the column `common` of {out / CLASSES_FILE}, then run:"
+        yield f"name the classes in {out / CLASSES_FILE}, fill in `common` where one fits, then run:"
     check = ["semraft", "data", "check", root, "--dataset", "files"]
     if "train" not in splits:
         yield shell_command(*check, "--split", "val")
@@ -110,8 +135,12 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
     if any(guess.about == "flow" and guess.sure == "guess" for guess in description.guesses):
         yield f"delete {out / TABLES[0]}, and state --frames, --flow, --encoding or --flow-scale"
         return
-    if any("image2" not in row for row in description.rows):
+    is_export = description.labels is not None and description.labels.is_export and "flow" not in columns
+    if is_export or any("image2" not in row for row in description.rows):
         recipe = ["files-segmentation", "--model.weights", "small"]
+        rows = description.classes.classes if description.classes else ()
+        if is_export and all(entry.common is not None for entry in rows):
+            recipe += ["--data.classes", "native"]  # Otherwise the common classes would replace the names.
     elif "flow" in columns:
         recipe = ["files-base", "--model.weights", "small"]
     else:

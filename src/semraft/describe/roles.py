@@ -1,4 +1,4 @@
-"""Choice of the files that serve as labels, instances and masks.
+"""Choice of the files that serve as instances and as masks of the flow.
 
 A family of files has one role, except that panoptic images hold both labels and instances. A family whose
 role cannot be decided is not used, and is reported with the options that state its role.
@@ -13,13 +13,13 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.data.describe.kinds import marks_leaving_pixels
-from semraft.data.describe.names import series_name
-from semraft.data.describe.pairing import Family, Fit
-from semraft.data.describe.stated import Role, Stated
 from semraft.data.files.arrays import read_mask_file
 from semraft.data.files.channels import CHANNELS, Channels, alpha_holds_ids, join_channels, read_samples
-from semraft.data.labels.label_images import ClassGuess, Sure, identify_classes, shared_palette
+from semraft.data.labels.label_counts import count_labels
+from semraft.data.labels.label_images import Sure
+from semraft.describe.kinds import marks_leaving_pixels
+from semraft.describe.pairing import Family, Fit
+from semraft.describe.stated import Role, Stated
 from semraft.sample import DamagedFile, spread
 
 LABELS_LOOKED_AT = 12
@@ -48,7 +48,6 @@ class Roles:
     """The groups of files that were chosen, and what is known about their content."""
 
     chosen: dict[Role, Choice] = field(default_factory=dict)
-    classes: ClassGuess | None = None
     instance_channels: Channels = ()
     has_flow: bool = False
 
@@ -70,64 +69,37 @@ class Roles:
 def assign_roles(
     folder: Path, families: Sequence[Family], frames: set[Path], fit: Fit | None, stated: Stated
 ) -> Roles:
-    """Choose the labels, the instances and the masks that belong to the paired `frames`."""
+    """Choose the instances and the masks that belong to the paired `frames`."""
     roles = Roles(has_flow=fit is not None)
-    if labels := _choose_labels(folder, _eligible(families, "labels", stated), frames, stated):
-        roles.chosen["labels"], roles.classes = labels
-    if instances := _choose_instances(_eligible(families, "instances", stated), frames):
+    if instances := _choose_instances(eligible(families, "instances", stated), frames):
         roles.chosen["instances"] = instances
         roles.instance_channels = stated.instance_channels or _instance_channels(folder, instances.family)
     for role in _MASK_WORDS:
-        if mask := _choose_mask(folder, _eligible(families, role, stated), role, fit):
+        if mask := _choose_mask(folder, eligible(families, role, stated), role, fit):
             roles.chosen[role] = mask
     return roles
 
 
-def labeled_frames(folder: Path, families: Sequence[Family], frames: set[Path], stated: Stated) -> set[Path]:
-    """Return the frames that have a label file."""
-    labels = _choose_labels(folder, _eligible(families, "labels", stated), frames, stated)
-    return set(labels[0].family.of_frame()) if labels else set()
+def is_flow_mask(family: Family) -> bool:
+    """Return whether the names of binary masks suggest occlusion or validity rather than a class."""
+    return family.kind.hint == "occlusion" or bool(
+        _named_roles(family.words) or family.words & _OTHER_MEANINGS
+    )
 
 
-def _eligible(families: Sequence[Family], role: Role, stated: Stated) -> list[Family]:
+def eligible(families: Sequence[Family], role: Role, stated: Stated) -> list[Family]:
     """Return the groups of files that are known to have a role, or else the undecided groups."""
     known = [family for family in families if role in family.kind.stated]
     return known if known or stated.has(role) else [family for family in families if not family.kind.stated]
 
 
 def _sample(folder: Path, family: Family) -> list[Path]:
+    """Return some files of a group, spread evenly."""
     return [folder / path for path in spread(sorted(family.files), LABELS_LOOKED_AT)]
 
 
 def _coverage(family: Family, frames: set[Path]) -> int:
     return len(frames & family.of_frame().keys())
-
-
-def _choose_labels(
-    folder: Path, families: Sequence[Family], frames: set[Path], stated: Stated
-) -> tuple[Choice, ClassGuess] | None:
-    """Choose the label files, ranked by frames covered, known label table, file name, and ids over colors."""
-    ranked = []
-    for family in families:
-        kind = family.kind
-        if kind.name not in ("labels", "colour labels", "panoptic") or not _coverage(family, frames):
-            continue
-        classes = identify_classes(
-            _sample(folder, family), series_name(min(family.files)), stated.label_table, stated.label_channel
-        )
-        is_known = classes.sure != "guess"
-        if is_known or kind.stated or kind.hint != "instances":
-            holds_ids = not (classes.by_color or classes.channel)
-            rank = _coverage(family, frames), is_known, kind.hint == "labels", holds_ids
-            ranked.append((rank, family, classes))
-    if not ranked:
-        return None
-    rank, family, classes = max(ranked, key=lambda entry: entry[0])
-    rivals = [other.name for other_rank, other, _ in ranked if other_rank == rank and other is not family]
-    if rivals:
-        why = f"{rivals[0]} could be the labels as well: choose with --labels; {classes.why}"
-        return Choice(family, "guess", why), classes
-    return Choice(family, classes.sure, classes.why), classes
 
 
 def _choose_instances(families: Sequence[Family], frames: set[Path]) -> Choice | None:
@@ -150,7 +122,7 @@ def _choose_instances(families: Sequence[Family], frames: set[Path]) -> Choice |
 def _instance_channels(folder: Path, family: Family) -> Channels:
     """Return the smallest set of channels that encodes the instances, which is empty for ids and colors."""
     paths, images = _sample(folder, family), {}
-    if shared_palette(paths) is None:
+    if count_labels(paths).palette is None:
         return CHANNELS[:3]
     for path in paths:
         with suppress(DamagedFile, OSError):

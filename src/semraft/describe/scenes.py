@@ -6,7 +6,7 @@ street, so they must not lie in different splits.
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
@@ -16,8 +16,7 @@ from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
 
 from semraft.data.checks.overlap import MIN_CORRELATION, appearance, flow_varies
-from semraft.data.datasets.pair_table import SPLITS
-from semraft.data.describe.pairing import Candidate, Fit, Pairs
+from semraft.describe.pairing import Candidate, Fit, Pairs
 from semraft.sample import DamagedFile
 from semraft.storage.records import file_sha256
 
@@ -61,23 +60,25 @@ def group_scenes(folder: Path, pairs: Pairs, fit: Fit | None) -> dict[str, str]:
     }
 
 
-def assign_splits(pairs: Sequence[Candidate], scene_of: dict[str, str]) -> list[str]:
+def assign_splits(
+    pairs: Sequence[Candidate], scene_of: dict[str, str], stated: Mapping[Path, str]
+) -> list[str]:
     """Return the split of each pair.
 
-    Folders named after splits decide. Otherwise whole scenes with about a fifth of the pairs are held out,
+    The frames' `stated` splits decide. Otherwise whole scenes with about a fifth of the pairs are held out,
     starting from the last. If there is only one scene, the end of each of its sequences is held out.
     """
-    named = [[SPLITS[part] for part in map(str.lower, pair.image1.parts) if part in SPLITS] for pair in pairs]
-    by_name = [splits[0] if splits else "train" for splits in named]
+    named = [stated[pair.image1] for pair in pairs]
+    by_name = [split or "train" for split in named]
     if "val" in by_name:
         return by_name
-    if "test" in by_name and any("train" in splits for splits in named):
+    if "test" in by_name and "train" in named:
         return ["val" if split == "test" else split for split in by_name]
     sizes = Counter(scene_of[pair.scene] for pair in pairs)
     if len(sizes) == 1:
         sequences = defaultdict(list)
         for pair in pairs:
-            sequences[pair.scene].append(pair)
+            sequences["" if pair.is_still else pair.scene].append(pair)
         split_of = {pair: split for some in sequences.values() for pair, split in _split_by_time(some)}
         return [split_of[pair] for pair in pairs]
     held_out, missing = set(), max(1, round(HELD_OUT_FRAC * len(pairs)))

@@ -9,9 +9,9 @@ import pytest
 from semraft.cli import main
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
-from semraft.data.describe.folder import as_text, describe, write
 from semraft.data.files.pictures import write_ids, write_palette
 from semraft.data.labels.taxonomy import PALETTE
+from semraft.describe.folder import as_text, describe, write
 from tests.unit.data.streets import (
     COLORS,
     COMMON,

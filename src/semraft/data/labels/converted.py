@@ -1,0 +1,52 @@
+"""The masks that `semraft data describe` converts from annotations, and the record of their sources.
+
+Training reads these masks, so no process parses the annotations again or holds them in memory.
+"""
+
+import json
+import os
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from semraft.data.files.table_rows import notify_once
+from semraft.storage.atomic import write_text
+from semraft.storage.records import file_sha256, read_json
+
+CONVERTED = "converted-labels"
+_RECORD = Path(CONVERTED, "sources.json")
+
+
+def converted_path(image: Path) -> Path:
+    """Return the path of an image's mask relative to the tables."""
+    return Path(CONVERTED, f"{image}.png")
+
+
+def record_sources(root: Path, sources: Iterable[Path]) -> None:
+    """Create the folder of masks beside the tables in `root`, and record the files that they are made from.
+
+    Raises:
+        ValueError: If the user has a folder of that name.
+    """
+    if any((root / CONVERTED).glob("[!.]*")) and not (root / _RECORD).exists():
+        raise ValueError(f"{root / CONVERTED} already exists and will not be overwritten: rename it")
+    (root / CONVERTED).mkdir(exist_ok=True)
+    digests = {os.path.relpath(path, root): file_sha256(path) for path in sources}
+    write_text(root / _RECORD, json.dumps(digests, indent=1))
+
+
+def warn_if_outdated(root: Path) -> None:
+    """Issue a notice if a source of the masks has changed. Sources that were removed do not matter."""
+    if not (root / _RECORD).is_file():
+        return
+    written = (root / _RECORD).stat().st_mtime_ns
+    for name, digest in read_json(root / _RECORD, dict).items():
+        with suppress(OSError):
+            # Unpacking an archive restores an old modification time, but not the time of the last change.
+            status = (root / name).stat()
+            if max(status.st_mtime_ns, status.st_ctime_ns) >= written and file_sha256(root / name) != digest:
+                notify_once(
+                    f"{root / name} has changed since the masks in {root / CONVERTED} were made from it: "
+                    "delete both tables, and run `semraft data describe` again"
+                )
+                return

@@ -1,0 +1,111 @@
+"""The ids and colors that a set of label images holds, counted in one pass over the files."""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+from jaxtyping import Int64, Integer
+
+from semraft.data.files import png
+from semraft.data.files.channels import read_samples
+from semraft.data.files.pictures import holds_ids, read_ids
+from semraft.data.labels.label_tables import IdCounts
+from semraft.data.labels.taxonomy import CLASSES, PALETTE
+from semraft.ops.classes import Color
+from semraft.sample import DamagedFile
+from semraft.storage.records import read_bytes
+
+ColorCounts = dict[Color, Int64[np.ndarray, " 3"]]
+"""The pixel counts of each color in the whole image, in the upper third and in the lower third."""
+_COMMON_PALETTE = PALETTE[: len(CLASSES)].tobytes()
+
+
+class LabelCounts(NamedTuple):
+    """The content of some label images."""
+
+    ids: IdCounts
+    """The counts of the grayscale and palette images whose ids do not exceed 255."""
+    colors: ColorCounts
+    """The counts of all images. A grayscale value counts as a gray color."""
+    palette: dict[int, Color] | None
+    """The color of each palette index that is used, or None if the files disagree on a color."""
+    holds_ids: bool
+    """Whether all files are grayscale or palette images."""
+    has_common_palette: bool
+    """Whether all files have the palette that semraft writes."""
+    unreadable: list[str]
+    """The error of each file that was skipped."""
+
+
+def count_labels(paths: Iterable[Path]) -> LabelCounts:
+    """Count the pixels of each id and each color in PNG files."""
+    ids = np.zeros((3, 256), np.int64)
+    colors: ColorCounts = defaultdict(lambda: np.zeros(3, np.int64))
+    entries: set[tuple[int, Color]] = set()
+    palettes: set[bytes] = set()
+    unreadable = []
+    all_ids = True
+    for path in paths:
+        try:
+            is_ids = holds_ids(path)
+            values, counts = _count_values(read_ids(path)[..., None] if is_ids else read_samples(path))
+        except (DamagedFile, OSError) as error:
+            unreadable.append(str(error))
+            continue
+        all_ids &= is_ids
+        palette = _palette_bytes(path) if is_ids else b""
+        palettes.add(palette[: len(_COMMON_PALETTE)])
+        if is_ids and values.max() <= 255:
+            ids[:, values[:, 0]] += counts.T
+        for (red, green, blue), pixels in zip(values.tolist(), counts, strict=True):
+            if palette:
+                index = red
+                red, green, blue = palette[3 * index : 3 * index + 3].ljust(3, b"\0")
+                entries.add((index, (red, green, blue)))
+            colors[red, green, blue] += pixels
+    shared = dict(sorted(entries))
+    return LabelCounts(
+        ids=IdCounts(*ids),
+        colors=dict(sorted(colors.items())),
+        palette=shared if len(shared) == len(entries) else None,
+        holds_ids=all_ids,
+        has_common_palette=palettes == {_COMMON_PALETTE},
+        unreadable=unreadable,
+    )
+
+
+def has_common_palette(path: Path) -> bool:
+    """Return whether a PNG file has the palette of the common classes, which semraft writes."""
+    return _palette_bytes(path).startswith(_COMMON_PALETTE)
+
+
+def _count_values(
+    samples: Integer[np.ndarray, "H W C"],
+) -> tuple[Int64[np.ndarray, "N 3"], Int64[np.ndarray, "N 3"]]:
+    """Return the distinct RGB values, and their counts in the whole image and its upper and lower third."""
+    height, width = samples.shape[:2]
+    # Labels consist of long runs, so it is much faster to sort the runs than the pixels.
+    starts_run = np.zeros((height, width), bool)
+    starts_run[:, 0] = True
+    for channel in np.moveaxis(samples[..., :3], 2, 0):
+        starts_run[:, 1:] |= channel[:, 1:] != channel[:, :-1]
+    starts = np.flatnonzero(starts_run)
+    rows, columns = np.divmod(starts, width)
+    lengths = np.diff(starts, append=height * width)
+    rgb = np.broadcast_to(samples[rows, columns, :3], (len(starts), 3)).astype(np.int64)
+    _, first, places = np.unique(rgb @ [1 << 32, 1 << 16, 1], return_index=True, return_inverse=True)
+    third = max(1, height // 3)
+    parts = lengths, lengths * (rows < third), lengths * (rows >= height - third)
+    return rgb[first], np.stack([np.bincount(places, part) for part in parts], axis=1).astype(np.int64)
+
+
+def _palette_bytes(path: Path) -> bytes:
+    """Return the palette of a palette PNG. The result is empty for other files and for unreadable files."""
+    with suppress(DamagedFile, OSError):
+        chunks = png.split_png(path, read_bytes(path))
+        if png.header_of(chunks).color_type == png.PALETTE:
+            return dict(chunks).get(b"PLTE", b"")
+    return b""

@@ -1,0 +1,240 @@
+"""Labels that are stored as polygons or run lengths, in the JSON files of COCO and Labelme."""
+
+import os
+import re
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.config.formats import IMAGES
+from semraft.data.file_names import words
+from semraft.data.files.locate import fold_name
+from semraft.data.files.orientation import upright_size
+from semraft.data.files.pictures import read_grid
+from semraft.data.frames.folders import LABEL_WORDS
+from semraft.describe.class_rows import number_classes
+from semraft.describe.kinds import PICTURES_OF
+from semraft.describe.label_set import TWO_LABELS, LabelSet, describe_second, note_on, with_progress
+from semraft.describe.splits import split_of_file, split_of_folder
+from semraft.objects.detections import Detection, exact_region, has_same_aspect
+from semraft.objects.json_files import read_json_file
+from semraft.objects.text_files import DetectionFile
+from semraft.sample import IGNORE_LABEL, DamagedFile, Labels
+from semraft.sample.classes import MAX_CLASSES
+
+_OUTLINE_KEYS = re.compile(rb'"(segmentation|shapes)"\s*:')
+
+
+class ImageEntry(NamedTuple):
+    """What one file states about one image."""
+
+    file: Path
+    shapes: list[Detection]
+    is_labelme: bool
+
+    @property
+    def split(self) -> str:
+        """The split that a COCO file is named after. Labelme's files are named after their images."""
+        return "" if self.is_labelme else split_of_file(self.file)
+
+
+@dataclass
+class Annotations:
+    """The content of a folder's JSON files. Paths are relative to the folder."""
+
+    entries: dict[Path, list[ImageEntry]] = field(default_factory=lambda: defaultdict(list))
+    """The entries of each image."""
+    classes: dict[Path, tuple[str, ...]] = field(default_factory=dict)
+    """The categories of each file."""
+    unmatched: list[str] = field(default_factory=list)
+    """The images that a file names, and that are missing or ambiguous."""
+    unusable: dict[Path, str] = field(default_factory=dict)
+    """The reason why each of the remaining annotation files gives no labels."""
+    corrupt: list[Path] = field(default_factory=list)
+    """The unusable files that cannot be parsed."""
+
+
+def read_annotations(folder: Path, files: Sequence[Path], is_stated: bool) -> Annotations:
+    """Parse each JSON file among `files` once, and find its images among the others.
+
+    Files of other formats are skipped, unless `is_stated` declares them as labels.
+    """
+    found = Annotations()
+    documents = [path for path in files if path.suffix.lower() == ".json"]
+    images = _ImageIndex([path for path in files if documents and path.suffix.lower() in IMAGES])
+    for path in with_progress(documents, "reading annotations"):
+        try:
+            content = read_json_file(folder / path, strokes=True)
+        except DamagedFile as error:
+            if is_stated or _OUTLINE_KEYS.search((folder / path).read_bytes()):
+                found.unusable[path] = f"cannot be read ({error.reason}): export it again, or pass --ignore"
+                found.corrupt.append(path)
+        except OSError as error:
+            found.unusable[path] = f"cannot be read: {error.strerror}"
+        else:
+            if content.images:
+                _add_file(found, path, content, images)
+            elif is_stated:
+                found.unusable[path] = "names no image files: expected COCO's list `images`"
+    return found
+
+
+def annotated_labels(folder: Path, found: Annotations, frames: set[Path]) -> LabelSet | None:
+    """Return the labels that the annotations give to `frames`, or None if there are none.
+
+    Raises:
+        ValueError: If a file is corrupt, no image fits its annotations, or there are too many classes.
+    """
+    ranked = {
+        image: sorted(entries, key=partial(_rank, image), reverse=True)
+        for image, entries in found.entries.items()
+        if image in frames
+    }
+    if not ranked:
+        return None
+    if found.corrupt:
+        raise ValueError(f"{folder / found.corrupt[0]} {found.unusable[found.corrupt[0]]}")
+    chosen = {image: entries[0] for image, entries in ranked.items()}
+    sizes, notes = _mask_sizes(folder, chosen)
+    if not sizes:
+        raise ValueError(f"{folder}: {notes[0]}: use the images that were annotated")
+    chosen = {image: chosen[image] for image in sizes}
+    files = sorted({entry.file for entry in chosen.values()})
+    name = ", ".join(map(str, files[:3])) + (f" and {len(files) - 3} more" if len(files) > 3 else "")
+    shapes = [(image, shape) for image, entry in chosen.items() for shape in entry.shapes]
+    boxes = [f"a {shape.name!r} in {image}" for image, shape in shapes if shape.outline is None]
+    drawn = {shape.name for _, shape in shapes if shape.outline is not None}
+    listed = dict.fromkeys(category for file in files for category in found.classes[file])
+    names = [category for category in listed if category in drawn or len(listed) < MAX_CLASSES]
+    why = "named in the annotations; pixels outside all shapes are background"
+    classes, ids = number_classes([*names, *sorted(drawn), *(["void"] if boxes else [])], name, why)
+    seconds = [
+        describe_second(image, first.file, others[0].file)
+        for image, (first, *others) in ranked.items()
+        if others
+    ]
+    notes += note_on(TWO_LABELS, seconds)
+    notes += note_on("annotated images that are missing or ambiguous", found.unmatched)
+    notes += note_on("boxes without an outline, whose pixels are ignored", boxes)
+    notes += note_on(
+        "classes without an outline",
+        [repr(one) for one in listed if one not in drawn and ids.get(one) not in (0, IGNORE_LABEL)],
+    )
+    empty = [image for image, entry in chosen.items() if not entry.shapes]
+    notes += note_on("images without annotations, which are all background", empty)
+    return LabelSet(
+        name=name,
+        files={image: entry.file for image, entry in chosen.items()},
+        classes=classes,
+        used={entry.file for entries in ranked.values() for entry in entries},
+        is_export=True,
+        conversions={image: partial(_draw, entry, sizes[image], ids) for image, entry in chosen.items()},
+        splits={image: entry.split for image, entry in chosen.items() if entry.split},
+        notes=notes,
+    )
+
+
+class _ImageIndex:
+    """Finds an image by the path in an annotation file, which may stem from another machine."""
+
+    def __init__(self, images: Sequence[Path]) -> None:
+        self.paths = {str(image): image for image in images}
+        self.by_ending: dict[tuple[str, ...], list[Path]] = defaultdict(list)
+        for image in images:
+            for ending in _endings(image.as_posix()):
+                self.by_ending[ending].append(image)
+
+    def find(self, text: str, file: Path) -> Path | None:
+        """Return the image whose path ends most like `text` and lies closest to `file`, if it is unique."""
+        if beside := self.paths.get(os.path.normpath(file.parent / text.replace("\\", "/"))):
+            return beside
+        candidates = next(filter(None, map(self.by_ending.get, _endings(text))), [])
+        if len(candidates) < 2:
+            return candidates[0] if candidates else None
+        scores = {
+            image: (
+                not (LABEL_WORDS.search(image.parent.name) or PICTURES_OF.search(image.parent.name)),
+                len(set(image.parents) & set(file.parents)),
+                split_of_folder(image.parent) == split_of_file(file),
+                (words(image) & words(file)).total(),
+                text.endswith(image.name),
+            )
+            for image in candidates
+        }
+        second, first = sorted(scores, key=scores.__getitem__)[-2:]
+        return first if scores[first] > scores[second] else None
+
+
+def _endings(text: str) -> list[tuple[str, ...]]:
+    """Return the last components of a path, the longest first, and then the same without the suffix."""
+    paths = (tuple(one.split("/")) for one in (fold_name(text), os.path.splitext(fold_name(text))[0]))
+    return [parts[start:] for parts in paths for start in range(len(parts))]
+
+
+def _add_file(found: Annotations, path: Path, content: DetectionFile, images: _ImageIndex) -> None:
+    is_labelme = content.format == "labelme"
+    shapes = [shape for some in content.frames.values() for shape in some]
+    if not is_labelme and all(shape.outline is None for shape in shapes):
+        remedy = "export the labels for segmentation, with polygons or masks"
+        found.unusable[path] = f"holds only boxes: {remedy}" if shapes else "holds no annotations"
+        return
+    missing = []
+    for text in content.images:
+        # Users rename an image together with Labelme's file, which then holds the old name.
+        image = (is_labelme and images.find(path.name, path)) or images.find(text, path)
+        if image is None:
+            missing.append(f"{text} of {path}")
+            continue
+        own = [shape for shape in content.frames[None if is_labelme else text] if shape.has_area]
+        found.entries[image].append(ImageEntry(path, own, is_labelme))
+    found.classes[path] = content.classes
+    found.unmatched += missing
+    if len(missing) == len(content.images):
+        remedy = "export the labels with their images, or select these with --frames"
+        found.unusable[path] = f"names images that are missing or ambiguous, such as {text}: {remedy}"
+
+
+def _rank(image: Path, entry: ImageEntry) -> tuple[bool, int, bool]:
+    """Rank the entries of one image. COCO's file of keypoints, for example, has only the people."""
+    splits = {entry.split, split_of_folder(image.parent)} - {""}
+    return len(splits) < 2, len(entry.shapes), bool(entry.split)
+
+
+def _mask_sizes(
+    folder: Path, entries: Mapping[Path, ImageEntry]
+) -> tuple[dict[Path, tuple[int, int]], list[str]]:
+    """Return the size in which the annotations of each usable image are drawn, and notes on the others."""
+    sizes = {}
+    unfit = []
+    scaled = []
+    for image, entry in with_progress(entries.items(), "reading image sizes"):
+        try:
+            stored, orientation = read_grid(folder / image)
+        except (DamagedFile, OSError) as error:
+            unfit.append(str(error))
+            continue
+        stated = {shape.canvas for shape in entry.shapes if shape.canvas}
+        grids = upright_size(stored, orientation), stored
+        if size := next((one for one in grids if all(has_same_aspect(own, one) for own in stated)), None):
+            sizes[image] = size
+        if other := next(iter(stated - {size}), None):
+            both = f"{image}, which is {stored[1]}x{stored[0]}, but {other[1]}x{other[0]} in {entry.file}"
+            (scaled if size else unfit).append(both)
+    notes = note_on("images that are left out, because they are corrupt or have another shape", unfit)
+    return sizes, notes + note_on("images whose annotations are scaled to their size", scaled)
+
+
+def _draw(entry: ImageEntry, size: tuple[int, int], ids: Mapping[str, int]) -> Labels:
+    """Draw an image's shapes. Later ones lie on top in Labelme, and smaller ones in COCO."""
+    regions = [(shape, *exact_region(shape, size)) for shape in entry.shapes]
+    if not entry.is_labelme:
+        regions.sort(key=lambda region: (region[0].outline is not None, -np.count_nonzero(region[2])))
+    labels = np.zeros(size, np.uint8)
+    for shape, window, mask in regions:
+        labels[window][mask] = IGNORE_LABEL if shape.outline is None else ids[shape.name]
+    return labels

@@ -1,0 +1,71 @@
+"""Photographs with an EXIF orientation. Pillow is the reference."""
+
+import numpy as np
+import pytest
+from PIL import Image, ImageOps
+
+import semraft
+from semraft.cli.main import run
+from semraft.data.frames import single_frames
+from semraft.inference.conversions import to_images
+from tests.unit.data.streets import FLOW, frame, save
+
+
+def save_photograph(path, orientation):
+    """Write an image, and return it as a viewer shows it."""
+    exif = Image.Exif()
+    exif.endian = "<>"[orientation % 2]
+    exif[274] = orientation
+    Image.fromarray(frame(0)).save(path, exif=exif, lossless=True, subsampling=0)
+    with Image.open(path) as image:
+        return np.array(ImageOps.exif_transpose(image))
+
+
+def open_files(root, table):
+    (root / "pairs.csv").write_text(table)
+    (root / "classes.csv").write_text("id,name,common\n0,road,road")
+    return semraft.open_dataset("files", root)
+
+
+@pytest.mark.parametrize("suffix", ["jpg", "png", "webp"])
+def test_inference_reads_every_orientation_upright(tmp_path, suffix):
+    path = tmp_path / f"a.{suffix}"
+    for orientation in range(10):
+        upright = save_photograph(path, orientation).astype(int)
+        for image in (*to_images("image", path), next(single_frames([path]).frames).image):
+            np.testing.assert_allclose(image, upright, atol=3)  # JPEG decoders round differently.
+
+
+@pytest.mark.parametrize("orientation", [3, 6])
+def test_a_labeled_photograph_is_upright_in_a_dataset_and_its_pack(tmp_path, orientation):
+    upright = save_photograph(tmp_path / "a.png", orientation)
+    save(tmp_path / "mask.png", 0 * upright[..., 0])
+    np.testing.assert_array_equal(open_files(tmp_path, "image1,labels1\na.png,mask.png")[0].image1, upright)
+    options = [
+        "--dataset",
+        "files",
+        "--split",
+        "train",
+        "--images",
+        "files",
+        "--out",
+        str(tmp_path / "pack"),
+    ]
+    assert run(["data", "pack", str(tmp_path), *options]) == 0
+    np.testing.assert_array_equal(semraft.open_dataset("files", tmp_path / "pack")[0].image1, upright)
+
+
+def test_a_mask_of_the_stored_size_keeps_the_stored_pixels(tmp_path):
+    save_photograph(tmp_path / "a.png", 6)
+    save(tmp_path / "mask.png", 0 * frame(0)[..., 0])
+    with pytest.warns(semraft.SemraftWarning, match="EXIF"):
+        sample = open_files(tmp_path, "image1,labels1\na.png,mask.png")[0]
+    np.testing.assert_array_equal(sample.image1, frame(0))
+
+
+def test_frames_with_flow_keep_the_stored_pixels(tmp_path):
+    for name in "ab":
+        save_photograph(tmp_path / f"{name}.png", 3)
+    save(tmp_path / "a.flo", FLOW)
+    sample = open_files(tmp_path, "image1,image2,flow\na.png,b.png,a.flo")[0]
+    np.testing.assert_array_equal([sample.image1, sample.image2], [frame(0)] * 2)

@@ -1,0 +1,256 @@
+"""The exports of labeling tools, from `data describe` to the class name of each pixel."""
+
+import json
+from unittest.mock import Mock
+
+import numpy as np
+import pytest
+
+import semraft
+from semraft.cli.main import run
+from semraft.data.files.pictures import write_palette
+from semraft.data.labels.public_classes import CAMVID_GROUPS
+from semraft.describe import annotations
+from tests.unit.data.streets import COLORS, COMMON, HEIGHT, IDS, WIDTH, frame, labels, save
+from tests.unit.describe.test_stills import describe
+
+NAMES = np.array(["background", "car", "Straße, <alt>"])
+MASK = labels(0, (0, 0, 0, 0, 2, 1, 0))
+VOC = np.uint8([(0, 0, 0), (128, 0, 0), (0, 128, 0)])
+OWN = np.uint8([(0, 0, 0), (50, 50, 83), (51, 221, 255)])
+STEMS = ("flower", "object_1", "label", "depth 2", "x_1", "x_1_2")
+"""Names of photographs that suggest other kinds of files, or each other's numbers."""
+
+
+def write(path, *lines):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text("\r\n".join(lines), encoding="utf-8-sig", newline="")
+
+
+def read_names(root, splits=("train", "val")):
+    """Return the class name of each pixel by the id of its image."""
+    found = {}
+    for split in splits:
+        dataset = semraft.open_dataset("files", root, split)
+        names = np.array([entry.name for entry in dataset.classes] + ["void"] * 256)
+        found |= {sample.id: names[sample.class_ids1] for sample in dataset}
+    return found
+
+
+def refusal(root, capsys, *options):
+    assert run(["data", "describe", str(root), *options]) == 2
+    assert not (root / "pairs.csv").exists()
+    return capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("file", "header", "line", "stored"),
+    [
+        ("labelmap.txt", "# label:color_rgb:parts:actions", "{name}:{0},{1},{2}::", OWN),
+        ("labelmap.txt", "", "{name}:{0},{1},{2}::", np.uint8([0, 1, 2])),
+        ("labelmap.txt", "", "{name}:::", VOC),
+        ("label_colors.txt", "", "{0} {1} {2}\t{name}", OWN),
+        ("class_dict.csv", "name,r,g,b", '"{name}", {0}, {1}, {2}', OWN),
+        ("_classes.csv", "Pixel Value, Class", '{id}, "{name}"', np.uint8([0, 1, 2])),
+        ("_classes.csv", "Pixel Value, Class", "{id}, {name}", np.uint8([0, 1, 2])),
+        ("class_names.txt", "__ignore__", "{name}", np.uint8([0, 1, 2])),
+    ],
+)
+def test_a_list_names_the_classes_of_freely_named_masks(tmp_path, file, header, line, stored):
+    write(tmp_path / file, header, *(line.format(*OWN[k], id=k, name=name) for k, name in enumerate(NAMES)))
+    write(tmp_path / "ImageSets/Segmentation/val.txt", STEMS[0])
+    masks = {stem: np.roll(MASK, k, axis=1).clip(0, k) for k, stem in enumerate(STEMS)}
+    for k, (stem, mask) in enumerate(masks.items()):
+        save(tmp_path / f"JPEGImages/{stem}.jpg", frame(0, k))
+        save(tmp_path / f"SegmentationClass/{stem}.png", stored[mask])
+        save(tmp_path / f"SegmentationObject/{stem}.png", VOC[2 - mask])
+        save(tmp_path / f"SegmentationClassVisualization/{stem}.jpg", frame(0, k) // 2)
+    assert [row["image1"] for row in describe(tmp_path) if row["split"] == "val"] == ["JPEGImages/flower.jpg"]
+    expected = {f"JPEGImages/{stem}": NAMES[mask] for stem, mask in masks.items()}
+    np.testing.assert_equal(read_names(tmp_path), expected)
+    assert [entry.common for entry in semraft.open_dataset("files", tmp_path).classes] == [None, 10, None]
+
+
+@pytest.mark.parametrize("value", [1, 255])
+def test_roboflows_binary_masks_are_labels_and_its_copies_share_a_split(tmp_path, value):
+    write(tmp_path / "train/_classes.csv", "Pixel Value, Class", "0, unlabeled", "1, crack")
+    for k in range(6):
+        stem = f"train/clip-{k // 2}_jpg.rf.{k:a>32}"
+        save(tmp_path / f"{stem}.jpg", frame(0, k))
+        save(tmp_path / f"{stem}_mask.png", np.uint8(MASK == 1) * value)
+    assert [row["split"] for row in describe(tmp_path)] == ["train"] * 4 + ["val"] * 2
+    for names in read_names(tmp_path).values():
+        np.testing.assert_array_equal(names, np.where(MASK == 1, "crack", "unlabeled"))
+
+
+def test_each_of_labelmes_masks_follows_its_own_list(tmp_path):
+    for k, stem in enumerate(STEMS):
+        order = np.uint8([0, 2, 1] if k % 2 else [0, 1, 2])
+        save(tmp_path / stem / "img.png", frame(0, k))
+        save(tmp_path / stem / "label_viz.png", frame(0, k) // 2)
+        write_palette(tmp_path / stem / "label.png", order[MASK], VOC)
+        write(tmp_path / stem / "label_names.txt", *NAMES[order])
+    describe(tmp_path)
+    np.testing.assert_equal(read_names(tmp_path), {f"{stem}/img": NAMES[MASK] for stem in STEMS})
+
+
+@pytest.mark.parametrize("table", [range(0, 70, 10), IDS["train-ids"]], ids=["unknown", "public"])
+def test_an_id_in_one_pixel_of_one_mask_gets_a_row(tmp_path, table):
+    for k in range(40):
+        mask = labels(0, table)
+        mask[0, 0] = 99 if k == 1 else mask[0, 0]
+        save(tmp_path / f"images/{k:02}.jpg", frame(0, k))
+        save(tmp_path / f"masks/{k:02}.png", mask)
+    describe(tmp_path)
+    assert read_names(tmp_path)["images/01"][0, 0] == "class 99"
+
+
+@pytest.mark.parametrize("count", [150, 300])
+def test_many_classes_are_read_up_to_the_limit(tmp_path, capsys, count):
+    mask = np.resize(np.arange(count, dtype=np.uint16).repeat(4), MASK.shape)
+    write(tmp_path / "class_names.txt", *(f"c{k}" for k in range(count)))
+    for k in range(3):
+        save(tmp_path / f"images/img_{k}.jpg", frame(0, k))
+        save(tmp_path / f"masks/img_{k}.png", mask)
+    if count > 255:
+        assert "254 classes" in refusal(tmp_path, capsys)
+    else:
+        describe(tmp_path)
+        assert len(np.unique(read_names(tmp_path)["images/img_0"])) == count
+
+
+def test_a_blank_test_split_is_left_out(tmp_path):
+    for k, split in enumerate(["train"] * 3 + ["test"] * 3):
+        stem = f"{split}/ulm_{k:06}_000019"
+        save(tmp_path / f"leftImg8bit/{stem}_leftImg8bit.png", frame(0, k))
+        save(tmp_path / f"gtFine/{stem}_gtFine_labelIds.png", labels(0, IDS["label-ids"]) if k < 3 else MASK)
+        save(tmp_path / f"gtFine/{stem}_gtFine_color.png", labels(0, COLORS) * (k < 3))
+    assert [row["split"] for row in describe(tmp_path)] == ["train", "train", "val"]
+    assert semraft.open_dataset("files", tmp_path).label_table == "label-ids"
+
+
+@pytest.mark.parametrize("options", [[], ["--labels", "v*"]])
+def test_a_name_outranks_numbers_and_a_second_label_is_reported(tmp_path, capsys, options):
+    stems = ("abc", "a1b2", "q1-2", "a3")
+    for k, stem in enumerate([*stems, "unlabeled7"]):
+        save(tmp_path / f"images/{stem}.jpg", frame(0, k))
+    for stem in (*stems, "orphan7", "orphan"):
+        save(tmp_path / f"v1.2/labels/{stem}.png", MASK)
+    save(tmp_path / "v2.0/labels/a3.png", MASK)
+    found = {row["image1"]: row["labels1"] for row in describe(tmp_path, *options)}
+    assert found == {f"images/{stem}.jpg": f"v1.2/labels/{stem}.png" for stem in stems}
+    assert "not v2.0/labels/a3.png" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("options", [[], ["--label-table", "camvid"]])
+def test_the_colors_of_the_original_camvid(tmp_path, options):
+    colors = {name: color for group in CAMVID_GROUPS.values() for name, color in group.items()}
+    mask = labels(0, [colors[name] for name in ("Sky", "Wall", "Tree", "Sidewalk", "Road", "Car", "Child")])
+    for k, split in enumerate(("train", "val")):
+        save(tmp_path / f"{split}/a_{k}.png", frame(0, k))
+        save(tmp_path / f"{split}_labels/a_{k}_L.png", mask)
+    describe(tmp_path, *options)
+    for name, count in (("files", 31), ("camvid", 11)):
+        dataset = semraft.open_dataset(name, tmp_path)
+        np.testing.assert_array_equal(dataset[0].labels1, labels(0, COMMON))
+        assert len(dataset.classes) == count
+
+
+@pytest.mark.parametrize("options", [[], ["--labels", "masks"]])
+def test_jpeg_masks_are_refused(tmp_path, capsys, options):
+    for k in range(3):
+        save(tmp_path / f"images/{k}.jpg", frame(0, k))
+        save(tmp_path / f"masks/{k}.jpg", MASK == 2)
+    assert "masks/0.jpg" in (message := refusal(tmp_path, capsys, *options))
+    assert "as PNG" in message
+
+
+SHAPES = (
+    ("car", {"segmentation": [[10, 10, 20, 10, 20, 15, 10, 15]]}),
+    ("lawn", {"segmentation": [[-5, 5, 40, 5, 40, 30, -5, 30]]}),
+    ("car", {"segmentation": {"size": [HEIGHT, WIDTH], "counts": [HEIGHT * 95, HEIGHT]}, "iscrowd": 1}),
+    ("car", {"segmentation": [], "bbox": [30, 20, 20, 20]}),
+)
+
+
+def save_coco(root, split, names, shapes=SHAPES):
+    """Write two images, of which only the first has annotations."""
+    for k in range(2):
+        save(root / f"images/{split}/{k}.jpg", frame(0, k))
+    content = {
+        "images": [
+            {"id": k, "file_name": f"C:\\a\\{k}.jpg", "height": HEIGHT, "width": WIDTH} for k in (0, 1)
+        ],
+        "categories": [{"id": 500 * k, "name": name, "supercategory": "all"} for k, name in enumerate(names)],
+        "annotations": [
+            {"image_id": 0, "category_id": 500 * names.index(name)} | one for name, one in shapes
+        ],
+    }
+    write(root / f"annotations/instances_{split}.json", json.dumps(content))
+    return root / f"annotations/instances_{split}.json"
+
+
+@pytest.mark.parametrize("options", [[], ["--labels", "annotations"]])
+def test_coco_files_are_parsed_once_and_joined_by_name(tmp_path, monkeypatch, options):
+    files = [
+        save_coco(tmp_path, "train2017", ["all", "car", "lawn"]),
+        save_coco(tmp_path, "val2017", ["lawn", "car"]),
+    ]
+    parse = Mock(wraps=annotations.read_json_file)
+    monkeypatch.setattr(annotations, "read_json_file", parse)
+    out = tmp_path / "tables"
+    assert run(["data", "describe", str(tmp_path), "--out", str(out), *options]) == 0
+    assert [call.args[0] for call in parse.call_args_list] == files
+    for file in files:
+        file.unlink()
+    empty = np.full(MASK.shape, "background")
+    drawn = empty.copy()
+    drawn[20:40, 30:50] = "void"
+    drawn[5:30, :40] = "lawn"
+    drawn[10:15, 10:20] = drawn[:, -1] = "car"
+    for split in ("train", "val"):
+        expected = {f"../images/{split}2017/0": drawn, f"../images/{split}2017/1": empty}
+        np.testing.assert_equal(read_names(out, [split]), expected)
+    assert [entry.name for entry in semraft.open_dataset("files", out).classes] == [
+        "background",
+        "car",
+        "lawn",
+    ]
+
+
+def test_changed_annotations_are_reported_and_can_be_described_again(tmp_path):
+    save_coco(tmp_path, "default", ["car", "lawn"])
+    rows = describe(tmp_path)
+    save_coco(tmp_path, "default", ["car", "lawn"], SHAPES[:1])
+    with pytest.warns(semraft.SemraftWarning, match="instances_default.json has changed"):
+        semraft.open_dataset("files", tmp_path)
+    for table in tmp_path.glob("*.csv"):
+        table.unlink()
+    assert describe(tmp_path) == rows
+    assert "lawn" not in read_names(tmp_path)["images/default/0"]
+
+
+def test_unusable_coco_files_are_refused(tmp_path, capsys):
+    save_coco(tmp_path, "train", ["car"], SHAPES[-1:])
+    assert "instances_train.json holds only boxes" in refusal(tmp_path, capsys)
+    file = save_coco(tmp_path, "train", ["car", "lawn"])
+    file.with_stem("val").write_bytes(file.read_bytes()[:-9])
+    assert "val.json cannot be read" in refusal(tmp_path, capsys)
+    assert "with their images" in refusal(tmp_path, capsys, "--ignore", "images")
+
+
+def test_labelmes_shapes_are_drawn_in_their_order(tmp_path):
+    shapes = [
+        {"label": "hidden", "shape_type": "circle", "points": [[10, 10], [12, 10]]},
+        {"label": "lawn", "shape_type": "polygon", "points": [[0, 0], [30.2, 0], [0, 30.2]]},
+        {"label": "__ignore__", "shape_type": "rectangle", "points": [[4, 3], [0, 0]]},
+        {"label": "lane", "shape_type": "linestrip", "points": [[0, 50], [40, 50], [WIDTH, 50]]},
+    ]
+    for k, stem in enumerate(STEMS):
+        save(tmp_path / f"{stem}.jpg", frame(0, k))
+        write(tmp_path / f"{stem}.json", json.dumps({"shapes": shapes, "imagePath": "..\\old.jpg"}))
+    describe(tmp_path)
+    expected = np.where(np.indices(MASK.shape).sum(0) < 30, "lawn", "background")
+    expected[:3, :4] = "void"
+    expected[45:55] = "lane"
+    np.testing.assert_equal(read_names(tmp_path), dict.fromkeys(STEMS, expected))
