@@ -3,7 +3,7 @@
 import functools
 import hashlib
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any, Literal
 
@@ -35,7 +35,7 @@ from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.heads import given_by
 from semraft.notices import option, warn
 from semraft.runs.schema import TRAIN_SUFFIX, RunData, condition_of
-from semraft.sample import DamagedFile, FlowDataset, Pair, required
+from semraft.sample import DamagedFile, FlowDataset, OwnTable, Pair, required
 from semraft.training.head_training import adapt_to_heads, check_head_training
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
@@ -219,7 +219,8 @@ def require_same_data(
     """Check that a resumed run has the same data as when it started.
 
     A single missing pair changes the sample order and the validation mean. If corrupt pairs may be skipped, a
-    change only prints a warning. Synthetic datasets have no files and are not checked.
+    change only prints a warning. Synthetic datasets have no files and are not checked. A class table may gain
+    rows, because the error about an unknown id asks for that.
 
     Raises:
         ValueError: A dataset has changed. The message gives its previous and current number of pairs.
@@ -237,7 +238,11 @@ def require_same_data(
         digest, were = known.get(name, (None, 0))  # Earlier versions recorded less.
         if dataset.name in MADE or digest in (None, fingerprint(dataset)):
             continue
+        if digest in _fingerprints(dataset, dataset.earlier_readings()):
+            continue
         change = f"{pairs} pairs, but had {were} when the run began" if pairs != were else "changed files"
+        if pairs == were and isinstance(dataset.label_table, OwnTable):
+            change += " or classes (a class table may only gain rows at its end)"
         if damaged == "refuse":
             raise ValueError(
                 f"{name} has {change}: restore its files, or start a new run from the last weights"
@@ -276,11 +281,15 @@ def fingerprint(dataset: FlowDataset) -> str:
     A packed dataset has the digest of its original files. A dataset without files contributes the pixels of
     its first frame. No file is decoded, so a corrupt file cannot raise an error here.
     """
+    return next(_fingerprints(dataset, [dataset.reading]))
+
+
+def _fingerprints(dataset: FlowDataset, readings: Iterable[str]) -> Iterator[str]:
+    """Yield the fingerprint that a dataset would have with each value of `FlowDataset.reading`."""
     digest = hashlib.sha256()
     for pair in dataset.pairs:
         sizes = dataset.origin(pair).sizes if dataset.origin else pair.sizes()
         digest.update(repr((pair.id, sorted(sizes.items()))).encode())
-    digest.update(dataset.reading.encode())
     first = dataset.pairs[0]
     if dataset.origin:
         image1_sha256 = dataset.origin(first).image1_sha256
@@ -289,5 +298,7 @@ def fingerprint(dataset: FlowDataset) -> str:
             first.files["image1"].read_bytes() if "image1" in first.files else dataset[0].image1.tobytes()
         )
         image1_sha256 = hashlib.sha256(image1).hexdigest()
-    digest.update(image1_sha256.encode())
-    return digest.hexdigest()[:16]
+    for reading in readings:
+        whole = digest.copy()
+        whole.update(f"{reading}{image1_sha256}".encode())
+        yield whole.hexdigest()[:16]
