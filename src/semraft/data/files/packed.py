@@ -216,7 +216,10 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
         read_window=reads,
         origin=partial(_origin, origins),
         stills=bool(pairs) and all(pair.is_still for pair in pairs),
-        classes=tuple(NamedClass(*stored) for stored in entry.get("classes", ())),
+        classes=tuple(
+            NamedClass(name, (red, green, blue), common)
+            for name, (red, green, blue), common in entry.get("classes", ())
+        ),
     )
 
 
