@@ -15,7 +15,7 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.kernels.compiled import has_cpu_kernel
-from semraft.kernels.cpu import winograd
+from semraft.kernels.cpu import fused_winograd, winograd
 
 MIN_CHANNELS = 32
 MIN_TILES = 24
@@ -32,6 +32,10 @@ class Kernel(NamedTuple):
     bias: Float[Tensor, " K"] | None
     spectrum: Float[Tensor, "points C K"] | None = None
     mirrored_spectrum: Float[Tensor, "points K C"] | None = None
+
+
+class FusedKernel(Kernel):
+    """The weights of a convolution that `fused_winograd` computes."""
 
 
 def prepare(
@@ -61,6 +65,8 @@ def convolve(
     if spectrum is not None:
         return winograd.convolve([x] if isinstance(x, Tensor) else x, size, spectrum, mirrored, bias)
     x = x if isinstance(x, Tensor) else torch.cat(list(x), dim=1)
+    if isinstance(kernel, FusedKernel):
+        return fused_winograd.convolve_with_gradients(x, weight, bias)
     if size == (1, 1) and x.device.type == "cpu":
         # Use a matrix product over the pixels, which PyTorch does not do for a batch of one image.
         return F.linear(x.permute(0, 2, 3, 1), weight.flatten(1), bias).permute(0, 3, 1, 2)
@@ -145,13 +151,17 @@ def in_fast_format(x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C H W"]:
     return x.contiguous(memory_format=fast_format(x))
 
 
+def has_float32_kernels(weight: Tensor) -> bool:
+    """Return whether a layer with this weight computes in float32 and can use the Numba kernels."""
+    return has_cpu_kernel(weight) and not torch.is_autocast_enabled("cpu")
+
+
 def _suits_winograd(weight: Tensor, like: Tensor) -> bool:
     size = (weight.shape[2], weight.shape[3])
     return (
         size in winograd.KERNELS
         and min(weight.shape[:2]) >= MIN_CHANNELS
-        and has_cpu_kernel(weight)
-        and not torch.is_autocast_enabled("cpu")
+        and has_float32_kernels(weight)
         and like.shape[0] * math.prod(winograd.count_tiles(like.shape, size)) >= MIN_TILES
     )
 
@@ -159,8 +169,11 @@ def _suits_winograd(weight: Tensor, like: Tensor) -> bool:
 class Convolution(nn.Conv2d):
     """A convolution layer that preserves the spatial size, or halves it with a stride of 2.
 
-    If `reads_parts` is true, the layer expects the output of `in_parts` as its input.
+    If `reads_parts` is true, the layer expects the output of `in_parts` as its input. If `is_fused` is set,
+    it prefers `fused_winograd` to `winograd`.
     """
+
+    is_fused = False
 
     def __init__(
         self,
@@ -176,7 +189,18 @@ class Convolution(nn.Conv2d):
 
     def prepare(self, like: Float[Tensor, "B _ H W"]) -> Kernel:
         weight = for_parts(self.weight, like) if self.reads_parts else self.weight
-        return prepare(weight, self.bias, like)
+        return self.prepare_weights(weight, self.bias, like)
+
+    def prepare_weights(self, weight: Tensor, bias: Tensor | None, like: Float[Tensor, "B _ H W"]) -> Kernel:
+        """Prepare weights that were derived from the layer's own."""
+        if self.stride != (1, 1):
+            return Kernel(weight, bias)
+        return FusedKernel(weight, bias) if self.fuses() else prepare(weight, bias, like)
+
+    def fuses(self) -> bool:
+        """Return whether `fused_winograd` computes the layer."""
+        suits = self.is_fused and self.kernel_size == (3, 3) and self.stride == (1, 1)
+        return suits and has_float32_kernels(self.weight)
 
     def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B K h w"]:
         if self.stride == (1, 1):

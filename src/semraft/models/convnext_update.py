@@ -1,14 +1,16 @@
 """SEA-RAFT's update block, in which ConvNeXt blocks take the place of RAFT's recurrent units."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple, cast
 
+import numpy as np
 import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.kernels.conv2d import Convolution, Kernel, convolve, prepare, prepare_all
+from semraft.kernels.conv2d import Convolution, Kernel, convolve, has_float32_kernels, prepare, prepare_all
+from semraft.kernels.cpu import convnext_numba
 from semraft.models.update import Kernels, MotionEncoder
 
 INITIAL_SCALE = 1e-6
@@ -20,6 +22,8 @@ class BlockConstants(NamedTuple):
     expand: Kernel
     from_expanded: Kernel
     from_input: Kernel
+    fused: tuple[np.ndarray, ...] | None
+    """The same for the CPU kernel, if that can be used."""
 
 
 class ConvNeXtBlock(nn.Module):
@@ -43,13 +47,22 @@ class ConvNeXtBlock(nn.Module):
         with torch.autocast(like.device.type, enabled=False):
             scaled = self.to_hidden.weight.flatten(1) * self.scale
             weight, bias = scaled @ self.contract.weight, scaled @ self.contract.bias
+        fused = None
+        if has_float32_kernels(weight) and not torch.is_grad_enabled():
+            last = torch.cat([weight, self.to_hidden.weight.flatten(1)], dim=1)
+            last_bias = bias + cast(Tensor, self.to_hidden.bias)
+            fused = convnext_numba.arrange_weights(self.depthwise, self.norm, self.expand, last, last_bias)
         return BlockConstants(
             prepare(self.expand.weight[..., None, None], self.expand.bias, like),
             prepare(weight[..., None, None], bias, like),
             self.to_hidden.prepare(like),
+            fused,
         )
 
-    def forward(self, x: Float[Tensor, "B C h w"], constants: BlockConstants) -> Float[Tensor, "B H h w"]:
+    def forward(self, parts: Sequence[Tensor], constants: BlockConstants) -> Float[Tensor, "B H h w"]:
+        if constants.fused is not None:
+            return convnext_numba.apply_block(parts, constants.fused, self.norm.eps)
+        x = torch.cat(list(parts), dim=1)
         mixed = self.norm(self.depthwise(x).permute(0, 2, 3, 1)).permute(0, 3, 1, 2)
         expanded = F.gelu(convolve(mixed, constants.expand))
         return convolve(x, constants.from_input) + convolve(expanded, constants.from_expanded)
@@ -90,5 +103,5 @@ class ConvNeXtUpdate(nn.Module):
         # In half precision, the encoder appends the flow's remainder, which a layer norm cannot read.
         motion = motion[:, : self.motion_encoder.out_channels]
         for block, of_block in zip(self.blocks, constants.blocks, strict=True):
-            hidden = block(torch.cat([hidden, constants.context, motion], dim=1), of_block)
+            hidden = block((hidden, constants.context, motion), of_block)
         return hidden

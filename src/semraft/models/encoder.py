@@ -9,7 +9,8 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.kernels.compiled import has_cpu_kernel
-from semraft.kernels.conv2d import Convolution, Kernel, convolve, direct, prepare
+from semraft.kernels.conv2d import Convolution, Kernel, convolve, direct
+from semraft.kernels.cpu import fused_winograd
 from semraft.kernels.cpu.normalization import normalize
 
 STRIDE = 8
@@ -39,8 +40,11 @@ def conv_norm_relu(
 
     Batch norm with frozen statistics is only a scale and a shift, so it is folded into the convolution.
     """
+    if fused := _fused_kernel(convolution, norm, x):
+        return fused_winograd.convolve(x, fused.weight, fused.bias, rectify)
     if isinstance(norm, nn.BatchNorm2d) and not norm.training:
-        y = _convolve_scaled(x, convolution, norm)
+        kernel = _fold_norm(convolution, norm, x)
+        y = convolve(x, kernel) if convolution.stride == (1, 1) else direct(x, kernel, convolution.stride[0])
     else:
         y = convolution(x)
         if not isinstance(norm, nn.Identity) and has_cpu_kernel(y, (torch.float32, torch.bfloat16)):
@@ -51,14 +55,19 @@ def conv_norm_relu(
     return F.relu(y, inplace=True) if rectify else y
 
 
-def _convolve_scaled(x: Tensor, convolution: Convolution, norm: nn.BatchNorm2d) -> Tensor:
+def _fused_kernel(convolution: Convolution, norm: nn.Module, x: Tensor) -> Kernel | None:
+    """Return the folded weights of a layer if one kernel can compute it together with its ReLU."""
+    if convolution.fuses() and not torch.is_grad_enabled() and isinstance(norm, nn.BatchNorm2d):
+        return None if norm.training else _fold_norm(convolution, norm, x)
+    return None
+
+
+def _fold_norm(convolution: Convolution, norm: nn.BatchNorm2d, x: Tensor) -> Kernel:
     mean, variance = cast(Tensor, norm.running_mean), cast(Tensor, norm.running_var)
     bias = cast(Tensor, convolution.bias)
     scale = norm.weight * torch.rsqrt(variance + norm.eps)
     weight, bias = convolution.weight * scale[:, None, None, None], norm.bias + scale * (bias - mean)
-    if convolution.stride != (1, 1):
-        return direct(x, Kernel(weight, bias), convolution.stride[0])
-    return convolve(x, prepare(weight, bias, x))
+    return convolution.prepare_weights(weight, bias, x)
 
 
 def _normalized_by_loops(y: Tensor, norm: nn.Module, rectify: bool) -> Tensor:
@@ -107,6 +116,8 @@ class ResidualBlock(nn.Module):
 
     def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D h w"]:
         y = conv_norm_relu(x, self.conv1, self.norm1)
+        if fused := _fused_kernel(self.conv2, self.norm2, y):
+            return fused_winograd.convolve(y, fused.weight, fused.bias, True, shortcut(x, self.shortcut))
         y = conv_norm_relu(y, self.conv2, self.norm2)
         return _rectified_sum(y, shortcut(x, self.shortcut))
 

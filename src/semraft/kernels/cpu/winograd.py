@@ -110,7 +110,7 @@ class _Convolution(torch.autograd.Function):
             of_all = _convolve([gradient], ctx.kernel_size, mirrored_spectrum, None)
             of_parts = torch.split(of_all, [part.shape[1] for part in parts], dim=1)
         if ctx.needs_input_grad[1]:
-            of_spectrum = _correlate(parts, gradient, ctx.kernel_size)
+            of_spectrum = correlate(parts, gradient, ctx.kernel_size)
         if ctx.needs_input_grad[3]:
             of_bias = gradient.sum((0, 2, 3))
         return None, of_spectrum, None, of_bias, *of_parts
@@ -165,7 +165,7 @@ def _multiply(spectra: Tensor, spectrum: Tensor, products: Tensor) -> None:
         products.baddbmm_(left, right)
 
 
-def _correlate(parts: Sequence[Tensor], gradient: Tensor, kernel_size: tuple[int, int]) -> Tensor:
+def correlate(parts: Sequence[Tensor], gradient: Tensor, kernel_size: tuple[int, int]) -> Tensor:
     """Compute the spectrum's gradient: the sum over tiles of transformed input times transformed gradient."""
     *_, gradient_to_points = _TRANSFORMS[max(kernel_size)]
     points = math.prod(TILE + taps - 1 if taps > 1 else 1 for taps in kernel_size)

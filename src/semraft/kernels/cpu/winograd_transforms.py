@@ -18,7 +18,7 @@ _NEAR2, _NEAR3, _FAR2, _FAR3 = NEAR**2, NEAR**3, FAR**2, FAR**3
 
 
 @expanded
-def _input_6(d0, d1, d2, d3, d4, d5):
+def input_6(d0, d1, d2, d3, d4, d5):
     """Compute the input transform B^T d for 3 taps, from the six values of a tile."""
     a, b = d4 - _FAR2 * d2, NEAR * (d3 - _FAR2 * d1)
     c, d = d4 - _NEAR2 * d2, FAR * (d3 - _NEAR2 * d1)
@@ -28,7 +28,7 @@ def _input_6(d0, d1, d2, d3, d4, d5):
 
 
 @expanded
-def _output_6(m0, m1, m2, m3, m4, m5):
+def output_6(m0, m1, m2, m3, m4, m5):
     """Compute the output transform A^T m, which interpolates six products to four outputs."""
     even, odd, even_far, odd_far = m1 + m2, m1 - m2, m3 + m4, m3 - m4
     second, third = NEAR * odd + FAR * odd_far, _NEAR2 * even + _FAR2 * even_far
@@ -37,7 +37,7 @@ def _output_6(m0, m1, m2, m3, m4, m5):
 
 @expanded
 def _gradient_6(g0, g1, g2, g3):
-    """Compute A g, the transpose of `_output_6`."""
+    """Compute A g, the transpose of `output_6`."""
     a, b = g0 + _NEAR2 * g2, NEAR * g1 + _NEAR3 * g3
     c, d = g0 + _FAR2 * g2, FAR * g1 + _FAR3 * g3
     return g0, a + b, a - b, c + d, c - d, g3
@@ -80,7 +80,7 @@ def _pixel(image, y, x, outside):
 
 
 @expanded
-def _corner(tile, tiles):
+def tile_position(tile, tiles):
     """Return the image that a tile belongs to, and the tile's row and column in that image."""
     image, inside = divmod(tile, tiles[0] * tiles[1])
     row, column = divmod(inside, tiles[1])
@@ -92,7 +92,7 @@ def to_points_3x3(start, stop, images, spectra, offset, first, tiles, down):
     channels = images.shape[3]
     outside, half = np.zeros(channels, np.float32), np.empty((6, 6, channels), np.float32)
     for t in range(start, stop):
-        which, row, column = _corner(first + t, tiles)
+        which, row, column = tile_position(first + t, tiles)
         image, y = images[which], 4 * row - 1
         for j in range(6):
             x = 4 * column - 1 + j
@@ -100,13 +100,13 @@ def to_points_3x3(start, stop, images, spectra, offset, first, tiles, down):
             p2, p3 = _pixel(image, y + 2, x, outside), _pixel(image, y + 3, x, outside)
             p4, p5 = _pixel(image, y + 4, x, outside), _pixel(image, y + 5, x, outside)
             for c in range(channels):
-                v0, v1, v2, v3, v4, v5 = _input_6(p0[c], p1[c], p2[c], p3[c], p4[c], p5[c])
+                v0, v1, v2, v3, v4, v5 = input_6(p0[c], p1[c], p2[c], p3[c], p4[c], p5[c])
                 half[0, j, c], half[1, j, c], half[2, j, c] = v0, v1, v2
                 half[3, j, c], half[4, j, c], half[5, j, c] = v3, v4, v5
         for i in range(6):
             h, s = half[i], 6 * i
             for c in range(channels):
-                v0, v1, v2, v3, v4, v5 = _input_6(h[0, c], h[1, c], h[2, c], h[3, c], h[4, c], h[5, c])
+                v0, v1, v2, v3, v4, v5 = input_6(h[0, c], h[1, c], h[2, c], h[3, c], h[4, c], h[5, c])
                 k = offset + c
                 spectra[s, t, k], spectra[s + 1, t, k], spectra[s + 2, t, k] = v0, v1, v2
                 spectra[s + 3, t, k], spectra[s + 4, t, k], spectra[s + 5, t, k] = v3, v4, v5
@@ -117,18 +117,18 @@ def from_points_3x3(start, stop, products, results, shift, first, tiles, down):
     _, height, width, channels = results.shape
     half, line = np.empty((4, 6, channels), np.float32), np.empty((4, channels), np.float32)
     for t in range(start, stop):
-        which, row, column = _corner(first + t, tiles)
+        which, row, column = tile_position(first + t, tiles)
         result = results[which]
         for j in range(6):
             for c in range(channels):
                 m0, m1, m2 = products[j, t, c], products[6 + j, t, c], products[12 + j, t, c]
                 m3, m4, m5 = products[18 + j, t, c], products[24 + j, t, c], products[30 + j, t, c]
-                r0, r1, r2, r3 = _output_6(m0, m1, m2, m3, m4, m5)
+                r0, r1, r2, r3 = output_6(m0, m1, m2, m3, m4, m5)
                 half[0, j, c], half[1, j, c], half[2, j, c], half[3, j, c] = r0, r1, r2, r3
         for i in range(min(4, height - 4 * row)):
             h = half[i]
             for c in range(channels):
-                r0, r1, r2, r3 = _output_6(h[0, c], h[1, c], h[2, c], h[3, c], h[4, c], h[5, c])
+                r0, r1, r2, r3 = output_6(h[0, c], h[1, c], h[2, c], h[3, c], h[4, c], h[5, c])
                 line[0, c], line[1, c] = r0 + shift[c], r1 + shift[c]
                 line[2, c], line[3, c] = r2 + shift[c], r3 + shift[c]
             for j in range(min(4, width - 4 * column)):
@@ -141,7 +141,7 @@ def gradient_to_points_3x3(start, stop, gradients, spectra, first, tiles, down):
     channels = gradients.shape[3]
     outside, half = np.zeros(channels, np.float32), np.empty((6, 4, channels), np.float32)
     for t in range(start, stop):
-        which, row, column = _corner(first + t, tiles)
+        which, row, column = tile_position(first + t, tiles)
         image, y = gradients[which], 4 * row
         for j in range(4):
             x = 4 * column + j
@@ -166,7 +166,7 @@ def to_points_5(start, stop, images, spectra, offset, first, tiles, down):
     outside = np.zeros(channels, np.float32)
     dy, dx = (1, 0) if down else (0, 1)
     for t in range(start, stop):
-        which, row, column = _corner(first + t, tiles)
+        which, row, column = tile_position(first + t, tiles)
         image = images[which]
         y, x = (4 * row - 2, column) if down else (row, 4 * column - 2)
         p0, p1 = _pixel(image, y, x, outside), _pixel(image, y + dy, x + dx, outside)
@@ -188,7 +188,7 @@ def from_points_5(start, stop, products, results, shift, first, tiles, down):
     _, height, width, channels = results.shape
     line = np.empty((4, channels), np.float32)
     for t in range(start, stop):
-        which, row, column = _corner(first + t, tiles)
+        which, row, column = tile_position(first + t, tiles)
         result = results[which]
         for c in range(channels):
             m0, m1, m2, m3 = products[0, t, c], products[1, t, c], products[2, t, c], products[3, t, c]
@@ -208,7 +208,7 @@ def gradient_to_points_5(start, stop, gradients, spectra, first, tiles, down):
     outside = np.zeros(channels, np.float32)
     dy, dx = (1, 0) if down else (0, 1)
     for t in range(start, stop):
-        which, row, column = _corner(first + t, tiles)
+        which, row, column = tile_position(first + t, tiles)
         image = gradients[which]
         y, x = (4 * row, column) if down else (row, 4 * column)
         p0, p1 = _pixel(image, y, x, outside), _pixel(image, y + dy, x + dx, outside)
