@@ -24,6 +24,7 @@ from semraft.config import (
 from semraft.config.data import IdTable, ScoredClasses, Split
 from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import RECIPES
+from semraft.config.run import flat
 from semraft.config.superseded import announce_successor
 from semraft.data.checks.requirements import refuse_doubtful_table
 from semraft.data.torch_data import Transform, with_transform
@@ -35,7 +36,7 @@ from semraft.models.kernel_choice import use_kernels
 from semraft.models.weights import resolve_arch
 from semraft.notices import warn
 from semraft.plugins.loading import Plugins
-from semraft.plugins.recipe_terms import skip_raft_terms
+from semraft.plugins.other_networks import fit_to_network
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.plugins.registry import use_plugins
 from semraft.runs.directory import CHECKPOINTS, CONFIG
@@ -98,8 +99,10 @@ def train(
     run = Path(output or config.output or f"runs/{config.recipe}-seed{config.seed}").expanduser()
     with use_plugins(plugins):
         config = dataclasses.replace(config, model=resolve_arch(config.model))
-        if isinstance(loss := options.get("loss", {}), Mapping) and "terms" not in loss:
-            config = skip_raft_terms(base, config)
+        if "model" in options:
+            has_whole_loss = dataclasses.is_dataclass(options.get("loss"))
+            given = {*flat(options), *(("loss.terms", "loss.gamma") if has_whole_loss else ())}
+            config = fit_to_network(base, config, given)
         if resume and (run / CONFIG).exists():
             config = _recorded_config(run, config)
         require_parts(config, recorded_plugins(source or run))

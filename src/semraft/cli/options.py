@@ -15,9 +15,9 @@ from semraft.cli.metavars import plain_metavars
 from semraft.compat.options import apply_retired_options, split_retired_options
 from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term_text
 from semraft.config.data import IdTable
-from semraft.plugins.recipe_terms import skip_raft_terms
+from semraft.plugins.other_networks import fit_to_network
 from semraft.runs.find import is_run, resolve_checkpoint
-from semraft.shipped import hugging_face, shipped_names
+from semraft.shipped import hugging_face, public, shipped_names
 
 NAME_LISTS = (
     "--data.validation",
@@ -138,8 +138,13 @@ def _split_at_commas(options: Sequence[str]) -> list[str]:
     return words
 
 
-def run_config(default: RunConfig, options: Sequence[str], command: str) -> RunConfig:
-    """Parse command-line options and return `default` with their values applied."""
+def run_config(
+    default: RunConfig, options: Sequence[str], command: str, fixed: Sequence[str] = ()
+) -> RunConfig:
+    """Parse command-line options and return `default` with their values applied.
+
+    The fields in `fixed` keep their values even if the options select a network with other defaults.
+    """
     options, retired = split_retired_options(_split_at_commas(options))
     named = ""
     for word in options:  # Parse the terms first, because tyro would hide the reason for an invalid one.
@@ -163,9 +168,12 @@ def run_config(default: RunConfig, options: Sequence[str], command: str) -> RunC
     if config.model.weights not in ("", default.model.weights) and not has_arch:
         # The recipe's architecture applies to random weights. Given weights determine the architecture.
         config = replace(config, model=replace(config.model, arch="auto"))
-        if config.model.weights in shipped_names() or Path(config.model.weights).exists():
+        weights = config.model.weights
+        is_unknown = hugging_face.is_repository(weights) and not public.find_downloadable(weights)
+        if weights in shipped_names() or Path(weights).exists() or is_unknown:
             from semraft.models.weights import resolve_arch
 
-            # Parsing downloads nothing: other weights are read when the run starts.
+            # Public weights have a known architecture, and are downloaded when the run starts.
             config = replace(config, model=resolve_arch(config.model))
-    return config if "--loss.terms" in given else skip_raft_terms(default, config)
+    chosen = {flag.removeprefix("--").replace("-", "_") for flag in given}
+    return fit_to_network(default, config, {*chosen, *fixed})
