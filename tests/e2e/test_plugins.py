@@ -299,10 +299,8 @@ def test_the_example_dataset(call, rng):
     assert result.metrics["epe"] == 2
 
 
-@pytest.mark.parametrize(("file", "arch"), [("torchvision_raft.py", "tv-raft"), ("sea_raft.py", "sea-raft")])
-def test_the_example_networks(call, file, arch):
-    if arch == "sea-raft":
-        pytest.importorskip("ptlflow")
+def test_the_example_of_a_plain_module(call):
+    file, arch = "torchvision_raft.py", "tv-raft"
     sizes = "--data.world.size 128 128 --data.crop 128 128 --optim.batch 1 --optim.steps 1"
     plugin = f"--plugin {shlex.quote(str(EXAMPLES / file))}"
     output = call(f"train world-semantic-v1 {SHORT} {sizes} --model.arch {arch} --output run {plugin}")

@@ -13,6 +13,7 @@ from semraft.losses.objective import changing_weights, term_inputs
 from semraft.losses.reduction import refinement_sum
 from semraft.losses.terms import TERMS
 from semraft.metrics import measure, metric_name, pool
+from semraft.models.iterative import IterativeNetwork
 from semraft.ops.classes import CLASSES
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.ops.fetch import copy_to_cpu
@@ -43,8 +44,11 @@ def add_step(window: dict[str, Tensor], result: StepResult, config: LossConfig) 
     window["steps"] = window.get("steps", torch.zeros(())) + 1
 
 
-def window_means(window: dict[str, Tensor], gamma: float) -> dict[str, float]:
-    """Return the means of a window, per iteration for losses that have iterations, and clear the window."""
+def window_means(window: dict[str, Tensor], gamma: float, skipped: int = 0) -> dict[str, float]:
+    """Return the means of a window, per iteration for losses that have iterations, and clear the window.
+
+    The first `skipped` values of a loss precede the first iteration, and count only in its sum.
+    """
     steps = float(window.pop("steps"))
     means: dict[str, float] = {}
     sums = copy_to_cpu(list(window.values()))
@@ -55,7 +59,7 @@ def window_means(window: dict[str, Tensor], gamma: float) -> dict[str, float]:
             continue
         means[name] = float(refinement_sum(value, gamma))
         if len(value) > 1:
-            means |= {f"{name}_iter_{t:03d}": float(part) for t, part in enumerate(value)}
+            means |= {f"{name}_iter_{t:03d}": float(part) for t, part in enumerate(value[skipped:])}
     window.clear()
     return means
 
@@ -64,9 +68,12 @@ def window_metrics(
     state: TrainingState, result: StepResult, batch: FlowBatch, config: RunConfig
 ) -> dict[str, float]:
     """Compute the metrics of the window that ends with this step. All processes must call this together."""
-    values = window_means(state.window, config.loss.gamma)
+    flows = result.prediction.flows
+    # SEA-RAFT's initial flow would shift the numbers of the iterations.
+    skipped = len(flows[: -config.num_updates]) if isinstance(state.model, IterativeNetwork) else 0
+    values = window_means(state.window, config.loss.gamma, skipped)
     if not config.model.has_frozen_flow:
-        values |= batch_metrics(result.prediction, batch)
+        values |= batch_metrics(Prediction(flows=flows[skipped:]), batch)
     values |= motion_by_class(result.prediction, batch, config.loss)
     values |= {"learning_rate": state.optimizer.param_groups[0]["lr"]}
     for group in state.optimizer.param_groups:
