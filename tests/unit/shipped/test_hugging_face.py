@@ -56,7 +56,7 @@ def hub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hub]:
                 self.send_error(404)
                 return
             self.do_HEAD()
-            self.wfile.write(CONTENT)
+            self.wfile.write(CONTENT[:1000] if state.behavior == "cut off" else CONTENT)
 
         def log_message(self, *_: object) -> None:
             pass
@@ -139,6 +139,15 @@ def test_a_failed_download_is_one_line_and_is_not_retried(
     assert f"{hub.url}/{SPRING}" in line
     assert reason in line
     assert len(set(hub.requests)) == len(hub.requests)
+
+
+def test_an_interrupted_download_is_not_cached(hub: Hub, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("time.sleep", lambda _: None)
+    hub.behavior = "cut off"
+    with pytest.raises(OSError, match="cannot download"):
+        weights_file(SPRING)
+    hub.behavior = "serve"
+    assert weights_file(SPRING).read_bytes() == CONTENT
 
 
 @pytest.mark.parametrize("name", ["runs/mine", "trials/mine", "some/mine.pth", "./some/mine", "a/b/c"])
