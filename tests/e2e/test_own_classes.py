@@ -15,6 +15,8 @@ from semraft.cli.main import run
 from semraft.config import AugmentConfig, changed, load_config, parse_term
 from semraft.config.recipes import RECIPES
 from semraft.data.files.pictures import read_colors, read_ids, write_ids, write_image
+from semraft.data.labels.label_images import identify_classes
+from semraft.data.labels.native_classes import native_classes
 from semraft.data.loader import training_sample
 from semraft.distributed import OutOfTime
 from semraft.inference.decoder_objects import DecoderSource
@@ -94,6 +96,7 @@ def test_the_classes_are_learned_and_named_in_every_output(root, tmp_path, capsy
     found = np.stack([read_ids(file) for file in files])
     true = np.stack([true_ids(3), true_ids(4)])
     assert np.array_equal(read_colors(files[0]), COLORS[found[0]])
+    assert native_classes(identify_classes(files).table) == model.class_list
     for label, name in enumerate(NAMES):
         iou = 100 * np.sum((found == label) & (true == label)) / np.sum((found == label) | (true == label))
         assert iou > 50

@@ -18,8 +18,8 @@ from semraft.data.files.formats import Encoding, read_flow
 from semraft.data.files.pictures import JPEG_MASK, holds_ids, read_full_depth, read_ids
 from semraft.data.frames import IMAGES
 from semraft.data.frames.folders import MIN_FLAT_FRAC
-from semraft.data.labels.label_counts import has_common_palette
 from semraft.data.labels.label_images import count_colors, is_panoptic
+from semraft.data.labels.predicted_labels import stated_classes
 from semraft.describe.stated import Role
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
@@ -212,7 +212,7 @@ def _png_encoding(samples: Integer[np.ndarray, "H W C"]) -> Encoding | None:
 
 
 def _kind_of_png(paths: Sequence[Path], name: Path) -> Kind:
-    if all(map(has_common_palette, paths)):
+    if all(map(stated_classes, paths)):
         return Kind("labels", "the palette that semraft writes")
     images = [read_samples(path) for path in paths]
     if encoding := _png_encoding(images[0]):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from semraft.data.file_names import collection_names, series_name
 from semraft.data.frames.folders import find_outputs
-from semraft.data.labels.label_counts import has_common_palette
+from semraft.data.labels.predicted_labels import stated_classes
 from semraft.describe.annotations import Annotations
 from semraft.describe.kinds import Kind, is_named_as_mask, kind_of, name_hint
 from semraft.describe.name_lists import FILE_NAMES
@@ -83,7 +83,7 @@ def _is_beside_classes(folder: Path, path: Path) -> bool:
     """Return whether a file is `instances/NAME` and `classes/NAME` has the palette that semraft writes."""
     places = (place for place, part in enumerate(path.parts[:-1]) if part == "instances")
     return any(
-        has_common_palette(folder.joinpath(*path.parts[:k], "classes", *path.parts[k + 1 :])) for k in places
+        stated_classes(folder.joinpath(*path.parts[:k], "classes", *path.parts[k + 1 :])) for k in places
     )
 
 

@@ -10,8 +10,8 @@ import torch
 from torch import Tensor, nn
 
 from semraft.ops.class_lists import COMMON_LIST, find_class
-from semraft.sample import ClassList, NamedClass
-from semraft.sample.classes import StoredClasses
+from semraft.sample import ClassList
+from semraft.sample.classes import parse_classes
 
 CLASS_DESCRIPTION = "decoder.class_description"
 
@@ -60,8 +60,4 @@ def stored_classes(state: Mapping[str, Tensor]) -> ClassList:
     """
     if CLASS_DESCRIPTION not in state:
         return COMMON_LIST
-    content = bytes(state[CLASS_DESCRIPTION].flatten().byte().tolist())
-    try:
-        return tuple(NamedClass(*entry) for entry in msgspec.json.decode(content, type=StoredClasses))
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise ValueError(f"the list of the decoder's classes is corrupt: {error}") from error
+    return parse_classes(bytes(state[CLASS_DESCRIPTION].flatten().byte().tolist()))

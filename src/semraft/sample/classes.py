@@ -26,3 +26,15 @@ StoredClasses = Annotated[
     list[tuple[str, tuple[_Byte, _Byte, _Byte], _CommonId | None]], msgspec.Meta(max_length=MAX_CLASSES)
 ]
 """The schema of a list of classes in a pack or a checkpoint."""
+
+
+def parse_classes(content: bytes) -> ClassList:
+    """Parse a list of classes from JSON text.
+
+    Raises:
+        ValueError: The text is not such a list.
+    """
+    try:
+        return tuple(NamedClass(*entry) for entry in msgspec.json.decode(content, type=StoredClasses))
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise ValueError(f"the list of classes is corrupt: {error}") from error

@@ -253,14 +253,20 @@ def write_ids(path: Path | str, ids: Integer[np.ndarray, "H W"]) -> None:
     write_bytes(path, encode(".png", ids))
 
 
-def write_palette(path: Path | str, ids: UInt8[np.ndarray, "H W"], palette: UInt8[np.ndarray, "K 3"]) -> None:
-    """Write ids as an 8-bit palette PNG file. Viewers show id k in the RGB color `palette[k]`."""
+def write_palette(
+    path: Path | str, ids: UInt8[np.ndarray, "H W"], palette: UInt8[np.ndarray, "K 3"], text: bytes = b""
+) -> None:
+    """Write ids as an 8-bit palette PNG file. Viewers show id k in the RGB color `palette[k]`.
+
+    `text` is the content of an optional tEXt chunk: a keyword, a zero byte and the text.
+    """
     _require_png(path)
     if ids.max() >= len(palette):
         raise ValueError(f"ids go up to {ids.max()}, but the palette has only {len(palette)} colors")
     chunks = png.split_png(Path(path), encode(".png", ids))
     recast = png.header_of(chunks)._replace(color_type=png.PALETTE)
-    parts = [(b"IHDR", bytes(recast)), (b"PLTE", palette.tobytes()), *chunks[1:]]
+    notes = [(b"tEXt", text)] if text else []
+    parts = [(b"IHDR", bytes(recast)), (b"PLTE", palette.tobytes()), *notes, *chunks[1:]]
     write_bytes(path, png.join_png(parts))
 
 

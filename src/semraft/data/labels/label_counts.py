@@ -13,14 +13,13 @@ from semraft.data.files import png
 from semraft.data.files.channels import read_samples
 from semraft.data.files.pictures import holds_ids, read_ids
 from semraft.data.labels.label_tables import IdCounts
-from semraft.data.labels.taxonomy import CLASSES, PALETTE
+from semraft.data.labels.predicted_labels import stated_classes
 from semraft.ops.classes import Color
-from semraft.sample import DamagedFile
+from semraft.sample import ClassList, DamagedFile
 from semraft.storage.records import read_bytes
 
 ColorCounts = dict[Color, Int64[np.ndarray, " 3"]]
 """The pixel counts of each color in the whole image, in the upper third and in the lower third."""
-_COMMON_PALETTE = PALETTE[: len(CLASSES)].tobytes()
 
 
 class LabelCounts(NamedTuple):
@@ -34,8 +33,8 @@ class LabelCounts(NamedTuple):
     """The color of each palette index that is used, or None if the files disagree on a color."""
     holds_ids: bool
     """Whether all files are grayscale or palette images."""
-    has_common_palette: bool
-    """Whether all files have the palette that semraft writes."""
+    stated: ClassList
+    """The classes that all files state, if semraft wrote them."""
     unreadable: list[str]
     """The error of each file that was skipped."""
 
@@ -45,7 +44,7 @@ def count_labels(paths: Iterable[Path]) -> LabelCounts:
     ids = np.zeros((3, 256), np.int64)
     colors: ColorCounts = defaultdict(lambda: np.zeros(3, np.int64))
     entries: set[tuple[int, Color]] = set()
-    palettes: set[bytes] = set()
+    lists: set[ClassList] = set()
     unreadable = []
     all_ids = True
     for path in paths:
@@ -57,7 +56,7 @@ def count_labels(paths: Iterable[Path]) -> LabelCounts:
             continue
         all_ids &= is_ids
         palette = _palette_bytes(path) if is_ids else b""
-        palettes.add(palette[: len(_COMMON_PALETTE)])
+        lists.add(stated_classes(path) if palette else ())
         if is_ids and values.max() <= 255:
             ids[:, values[:, 0]] += counts.T
         for (red, green, blue), pixels in zip(values.tolist(), counts, strict=True):
@@ -72,14 +71,9 @@ def count_labels(paths: Iterable[Path]) -> LabelCounts:
         colors=dict(sorted(colors.items())),
         palette=shared if len(shared) == len(entries) else None,
         holds_ids=all_ids,
-        has_common_palette=palettes == {_COMMON_PALETTE},
+        stated=lists.pop() if len(lists) == 1 else (),
         unreadable=unreadable,
     )
-
-
-def has_common_palette(path: Path) -> bool:
-    """Return whether a PNG file has the palette of the common classes, which semraft writes."""
-    return _palette_bytes(path).startswith(_COMMON_PALETTE)
 
 
 def _count_values(

@@ -33,6 +33,7 @@ from semraft.data.labels.taxonomy import (
     TABLE_NAMES,
     stuff_ids,
 )
+from semraft.ops.class_lists import COMMON_LIST
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL, DamagedFile, LabelTable, OwnTable, SourceClass
 
@@ -91,9 +92,13 @@ def classes_of_counts(
         return _classes_in_channel(content.colors, channel, series, table)
     if not content.holds_ids:
         return _classes_of_colors(content.colors, series, table)
-    if content.has_common_palette:
+    if content.stated == COMMON_LIST:
         why = "the images have the palette that semraft writes"
         return ClassGuess(COMMON_CLASSES, False, TABLE_NAMES["common-ids"], "sure", why)
+    if content.stated:
+        rows = [SourceClass(number, *entry) for number, entry in enumerate(content.stated)]
+        rows.append(SourceClass(IGNORE_LABEL, "ignored", (0, 0, 0), IGNORE_LABEL))
+        return ClassGuess(tuple(rows), False, "a decoder's classes", "sure", "the images list their classes")
     if (palette := content.palette) is None:
         guess = _classes_of_colors(content.colors, series, table)
         return guess._replace(why=f"the palettes differ, so the images are read by color; {guess.why}")

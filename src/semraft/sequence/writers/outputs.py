@@ -12,13 +12,13 @@ import numpy as np
 
 from semraft.config.formats import FORMATS, HEAD_FORMATS
 from semraft.data.files.formats import write_flow
-from semraft.data.files.pictures import write_ids, write_image, write_mask, write_palette
+from semraft.data.files.pictures import write_ids, write_image, write_mask
 from semraft.data.frames import FramePair
+from semraft.data.labels.predicted_labels import write_labels
 from semraft.drive.camera.travel import Travel, metric_depth
 from semraft.geometry.derived import to_gray
 from semraft.notices import warn
 from semraft.ops import user_arrays
-from semraft.ops.class_lists import COMMON_LIST, palette_of
 from semraft.ops.color import flow_to_color
 from semraft.sample import Estimate, Flow, Mask
 from semraft.sequence.writers.comparison import Comparison
@@ -126,10 +126,10 @@ def _write_labels(output: PairOutput, with_second: bool, place: Callable[[str], 
     for name, labels in frames:
         if labels is not None:
             path = place(f"{name}{FORMATS['labels'].ending}")
-            write_palette(path, labels, palette_of(found.classes or COMMON_LIST))
+            write_labels(path, labels, found.classes)
     if output.against is not None and (decoded := output.against.decoded) is not None:
         path = place(f"{output.pair.name}{FORMATS['against-labels'].ending}")
-        write_palette(path, decoded.labels, palette_of(decoded.classes))
+        write_labels(path, decoded.labels, decoded.classes)
 
 
 _WRITERS: dict[str, tuple[Callable[[PairOutput], Any], Callable[[Path, Any], object]]] = {
