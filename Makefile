@@ -56,8 +56,8 @@ $(VENV)/.ready: $(VENV)/.installed
 
 # Run the original study in miniature, on synthetic files in VIPER's layout.
 demo: install
-	@rm -rf "$(DEMO)/study.json" "$(DEMO)/jobs" "$(DEMO)/runs" "$(DEMO)/synthetic-viper"
-	$(BIN)/semraft data synthesize "$(DEMO)/synthetic-viper" --layout viper --train 60 --val 10 --size 160 320
+	@rm -rf "$(DEMO)/study.json" "$(DEMO)/jobs" "$(DEMO)/runs" "$(DEMO)/start" "$(DEMO)/synthetic-viper"
+	$(BIN)/semraft data synthesize "$(DEMO)/synthetic-viper" --layout viper --train 250 --val 64 --size 128 256
 	$(BIN)/semraft study run viper-mini --data.root "$(DEMO)/synthetic-viper" --out "$(DEMO)" --jobs 3 --device $(DEVICE)
 
 # Pre-train from scratch, which takes many hours. Repeat the command to resume (docs/weights.md).

@@ -38,6 +38,8 @@ def test_the_study_has_the_losses_of_the_full_study_and_enough_data_for_a_verdic
     study = STUDIES["viper-mini"]
     for variant, recipe in {"base": "viper-baseline", "v1": "viper-v1", "heads": "viper-heads"}.items():
         assert study.variants[variant].loss == RECIPES[recipe].config.loss
+    assert study.variants["v1-no-labels"].loss == STUDIES["viper"].variants["v1-no-labels"].loss
+    assert study.start.variants["decoder"].model.has_frozen_flow
     assert len(study.seeds) >= MIN_SEEDS
     assert int(re.search(r"--layout viper .*--val (\d+)", (ROOT / "Makefile").read_text())[1]) >= MIN_SCENES
 
@@ -53,4 +55,7 @@ def test_the_demo_answers_the_four_questions(tmp_path, monkeypatch, capsys):
     assert all(f'<section id="{name}">' in page for name in ("floors", "steps", "iterations", "pairs"))
     summary = json.loads((tmp_path / "demo" / "summary.json").read_text())
     assert all(entry["interval"] for entry in summary["by_step"])
-    assert summary["means"][-1]["metrics"]["miou_pct"] > 20
+    assert summary["means"][-1]["metrics"]["miou_pct"] > 42  # Without its first stage, the decoder has 36.
+    (control,) = summary["controls"]
+    assert (control["variant"], control["against"]) == ("v1", "v1-no-labels")
+    assert control["smallest_visible"] < 0.01 * control["means"][0]

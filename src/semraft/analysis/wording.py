@@ -1,12 +1,14 @@
 """Describe in words how a variant differs from its reference. The report's setup has the exact settings."""
 
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
 from semraft.analysis.conclusion import MAX_LISTED, list_words
 from semraft.analysis.runs import Run
 from semraft.analysis.variants import differences, short_setting
 from semraft.config.run import DECODERS
+from semraft.runs.directory import CHECKPOINTS
 
 TERM_WORDS = {
     "semantic-v1": "the smoothness loss V1",
@@ -57,7 +59,6 @@ _SETTINGS = {
     "model.arch": "architecture",
     "model.conditioning": "labels that the network receives",
     "model.freeze": "frozen parts",
-    "model.weights": "initial weights",
     "optim.batch": "batch size",
     "optim.ema": "decay of the weight average",
     "optim.head_lr": "learning rate of the heads",
@@ -129,12 +130,21 @@ def _describe_changed_term(new: Mapping[str, Any], old: Mapping[str, Any]) -> st
     return f"changes the options of {words}"
 
 
+def _describe_weights(weights: str | None) -> str:
+    if not weights:
+        return "random weights"
+    path = Path(weights)
+    return "the weights of an earlier run" if path.parent.name == CHECKPOINTS else f"the weights {path.name}"
+
+
 def _changed_settings(run: Run, reference: Run) -> Iterator[str]:
     described = {"recipe", "loss.terms", "model.heads"}
     if not (heads_of(run) and heads_of(reference)):
         described |= HEAD_SETTINGS
     for field, values in differences([run, reference]).items():
-        if field not in described:
+        if field == "model.weights":
+            yield f"starts from {_describe_weights(values[0])}"
+        elif field not in described:
             own_words = field.removeprefix("optim.").replace(".", " ").replace("_", " ")
             new, old = (short_setting(value) or "none" for value in values)
             yield f"changes the {_SETTINGS.get(field, own_words)} from {old} to {new}"

@@ -25,7 +25,7 @@ _NEXT_STEPS = (
 
 
 def _miniature(config: RunConfig) -> RunConfig:
-    """Shrink a run to about a minute of a CPU core, with the same loss terms.
+    """Shrink a run to less than a minute of a CPU core, with the same loss terms.
 
     The settings were chosen on files of seed 1, and `make demo` writes those of seed 0.
     """
@@ -33,14 +33,14 @@ def _miniature(config: RunConfig) -> RunConfig:
         config,
         data={
             "validation": ("viper",),
-            "crop": (128, 240),
+            "crop": (96, 192),
             "workers": 0,
             # So few steps cannot teach a decoder to ignore strong changes of color, or to read upside down.
             "augment": {
                 "scale_probability": 1.0,
                 "stretch_probability": 0.0,
                 "min_log2_scale": -0.3,
-                "max_log2_scale": -0.1,
+                "max_log2_scale": 0.0,
                 "vertical_flip_probability": 0.0,
                 "brightness": 0.1,
                 "contrast": 0.1,
@@ -50,12 +50,12 @@ def _miniature(config: RunConfig) -> RunConfig:
             },
         },
         model={"arch": "auto", "weights": "small", "recompute": "nothing"},
-        optim={"steps": 90, "batch": 1, "learning_rate": 5e-5, "ema": 0.9},
+        optim={"steps": 48, "batch": 1, "learning_rate": 5e-5, "ema": 0.9},
         num_updates=3,
         validation_updates=3,
-        log_every=10,
-        health_every=18,
-        validate_every=30,
+        log_every=6,
+        health_every=12,
+        validate_every=24,
         validate_start=False,
     )
 
@@ -83,19 +83,42 @@ VIPER = Study(
     optional=("as-it-was-base", "as-it-was"),
 )
 
+_MINI_DECODER = changed(
+    _miniature(RECIPES["viper-segmentation"].config),
+    data={"validation_pairs": 8},
+    model={"freeze": ("flow",)},
+    optim={"steps": 500, "ema": 0.97, "weight_decay": 0.05},
+    log_every=50,
+    health_every=250,
+    validate_every=500,
+)
+"""A decoder needs ten times the steps of a miniature run to find vehicles, so it is trained once for all
+seeds. The flow is frozen meanwhile, and every variant therefore starts from the same flow."""
+_MINI_HEADS = changed(
+    _miniature(RECIPES["viper-heads"].config), model={"weights": START}, optim={"head_lr": 3e-3}
+)
+
 VIPER_MINI = Study(
     name="viper-mini",
     about="the study of `make demo`: viper in miniature, with both heads; minutes on a CPU",
     question="Do the semantic loss V1, its labels, or two added heads improve RAFT's flow?",
     variants={
         **{name: _miniature(config) for name, config in _ON_VIPER.items()},
-        "heads": _miniature(RECIPES["viper-heads"].config),
+        "heads": _MINI_HEADS,
     },
     base="base",
     seeds=SEEDS,
-    may_differ=_OF_HEADS,
+    may_differ=(*_OF_HEADS, "model.weights"),
+    start=Study(
+        name="viper-mini-start",
+        about="first, train the decoder of the variant heads while the flow is frozen",
+        variants={"decoder": _MINI_DECODER},
+        base="decoder",
+        seeds=(1,),  # With a seed of the study, one run would repeat the first batches.
+    ),
     note="This is the original study in miniature, with few steps on generated frames in VIPER's layout. "
-    "Its result does not predict the full study, which needs the real VIPER, KITTI and a GPU.",
+    "The decoder was trained beforehand, with the flow frozen. "
+    "The result does not predict the full study, which needs the real VIPER, KITTI and a GPU.",
     next_command="semraft study run viper --data.root viper=data/viper,kitti=data/kitti2015 "
     "--weights raft-things",
 )

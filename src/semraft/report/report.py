@@ -283,6 +283,8 @@ def _validation_curves(
     steps = [step for group in groups.values() for run in group for step in run.logged.get(table.split, ())]
     ends = np.array([0, max(steps)])
     starts = [row for row in table.rows if row.is_initial and metric in row.metrics]
+    if len({row.text(metric) for row in starts}) == 1:  # Starts that differ only in their heads share a line.
+        starts = [starts[0]._replace(variant=NAME)]
     levels = [Curve(row.variant, row.color, ends, np.full(2, row.metrics[metric])) for row in starts]
     return [*step_curves(groups, table.split, metric), *levels]
 

@@ -52,7 +52,7 @@ def jobs_of(study: Study, folder: Path) -> list[Job]:
             variant=variant,
             seed=seed,
             steps=config.optim.steps,
-            start=starts.get(seed),
+            start=starts[seed] if variant in study.continuing else None,
             plugins=tuple(map(str, study.plugins)),
             micro_batch=config.optim.micro_batch,
         )

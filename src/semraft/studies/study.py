@@ -53,8 +53,8 @@ class Study:
     """The reference of each variant that is not compared with `base`."""
     start: "Study | None" = None
     """A study with one variant that is run first. Each run then starts from that study's last checkpoint with
-    the same seed, which removes the random differences of early training from the comparison. The variants
-    must have `model.weights="start"`. If the start has a single seed, all runs start from it."""
+    the same seed, which removes the random differences of early training from the comparison. This applies to
+    the variants with `model.weights="start"`. If the start has a single seed, all of them start from it."""
     question: str = ""
     """The question that the report opens with. Default: `about` if it is a question, otherwise whether the
     variants are better than the base."""
@@ -97,9 +97,9 @@ class Study:
                 raise ValueError(
                     f"study {self.name}: its start study must have one variant, and one seed or all seeds"
                 )
-        if any((config.model.weights == START) != bool(self.start) for config in self.variants.values()):
+        if bool(self.continuing) != bool(self.start):
             raise ValueError(
-                f"study {self.name}: model.weights must be {START!r} if and only if `start` is set"
+                f"study {self.name}: some model.weights must be {START!r} if and only if `start` is set"
             )
         if not self.seeds or len(set(self.seeds)) != len(self.seeds):
             raise ValueError(f"study {self.name}: expected one or more distinct seeds, got {self.seeds}")
@@ -114,6 +114,11 @@ class Study:
                     f"study {self.name}: {one} and {two} also differ in {', '.join(foreign)}: use the "
                     f"same value in both, or add the field to `may_differ`"
                 )
+
+    @property
+    def continuing(self) -> list[str]:
+        """The variants that continue from the checkpoint of `start`."""
+        return [name for name, config in self.variants.items() if config.model.weights == START]
 
     def job_config(self, variant: str, seed: int) -> RunConfig:
         """Return the configuration of the run with this variant and seed."""
@@ -168,8 +173,8 @@ def protocol_changes(was: Mapping[str, Any], now: Mapping[str, Any]) -> list[str
 def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:
     """Return a copy of a study with `change` applied to every variant, including the variant of its start."""
     variants = {variant: change(config) for variant, config in study.variants.items()}
-    if study.start:  # Other initial weights replace the start's weights, from which the variants continue.
-        variants = {name: changed(config, model={"weights": START}) for name, config in variants.items()}
+    for name in study.continuing:  # Other initial weights reach these variants through the start.
+        variants[name] = changed(variants[name], model={"weights": START})
     for variant, config in study.variants.items():
         for field in NAMES:
             if getattr(config, field) != getattr(variants[variant], field):

@@ -16,12 +16,12 @@ from pathlib import Path
 import pytest
 
 from semraft.cli import main
-from semraft.config import LossConfig, OptimConfig, RunConfig, with_terms
+from semraft.config import LossConfig, OptimConfig, RunConfig, changed, with_terms
 from semraft.experiments.catalog import STUDIES
 from semraft.studies import runner
 from semraft.studies.job import Job, is_done, is_running, last_step, run_job
 from semraft.studies.preflight import StudyStopped
-from semraft.studies.study import Study, load_stored_study, started_variants
+from semraft.studies.study import Study, load_stored_study, override, started_variants
 from tests.helpers import PATIENCE_S
 
 FAKE = (sys.executable, str(Path(__file__).with_name("fake_training.py")))
@@ -379,3 +379,9 @@ def test_runs_begin_at_the_start_of_their_seed_or_at_the_only_one(tmp_path: Path
         assert list(found.values()) == [
             tmp_path / f"start/runs/base-seed{seed}/checkpoints/last.pt" for seed in starts
         ]
+
+
+def test_only_the_variants_that_ask_for_it_continue_from_the_start(tmp_path: Path) -> None:
+    study = override(STUDIES["viper-mini"], lambda config: changed(config, model={"weights": "mine.pt"}))
+    assert {job.variant for job in runner.jobs_of(study, tmp_path) if job.start} == {"heads"}
+    assert study.variants["v1"].model.weights == study.start.variants["decoder"].model.weights == "mine.pt"
