@@ -102,7 +102,7 @@ def _pictures(
     classes += islice(predicted, 1)
     if len(classes) == COLUMNS:
         compared += classes
-    else:
+    elif first.labels1 is None or len(others) % COLUMNS:  # Labels without a prediction only fill a gap.
         others += classes
     in_full_rows = len(others) - len(others) % COLUMNS
     return [*others[:in_full_rows], *compared, *others[in_full_rows:]]

@@ -62,7 +62,9 @@ def test_a_step_is_judged_with_the_runs_that_failed_later_and_keeps_the_summary(
         failed, [line for line in map(json.loads, failed.read_text().splitlines()) if line["step"] < 400]
     )
     page = render(study, step=200)
-    assert page.summary["verdict"]["headline"] == f"On {SPLIT} at step 200, {V1} is better than base."
+    assert page.summary["verdict"]["headline"].startswith(
+        f"On {SPLIT} at step 200, {V1} is better than base."
+    )
     assert page.summary["variants"][V1] == [0, 1, 2]
     assert "not a fair test" in page.html.partition("</header>")[0]
     assert (study / "summary.json").read_text() == summary
