@@ -14,12 +14,13 @@ import pytest
 import torch
 
 import semraft
+from semraft.cli.study_commands import _as_begun
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.drive.calibration.camera_file import read_camera
+from semraft.experiments.catalog import STUDIES
 from semraft.report.drive_index import read_summary
 from semraft.runs.pair_scores import read_pair_scores
-from semraft.studies.study import load_stored_study
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.releases.documented import stable_table, value_of
 from tests.releases.history import RELEASES, ROOT, has_commit, run_at_commit
@@ -144,16 +145,17 @@ def test_a_study_finishes_its_stopped_run_and_repeats_none(monkeypatch):
 
 
 @files_of("training", RELEASES[1:])
-def test_the_built_in_studies_have_the_same_protocols():
+@pytest.mark.filterwarnings("ignore:.*holds an earlier version of the study")
+def test_the_built_in_studies_have_the_same_protocols(monkeypatch):
     """A study rejects a folder whose variants have other settings, so it could not be resumed."""
     started = {file.parent.name for file in Path("built-in").glob("*/study.json")}
     assert {"smoke", "answer", "movers-start"} <= started
-    # Before 0.3.0, `demo` had other variants, and `study run` continues the stored ones.
-    if "demo" in started and "signed-distance" in load_stored_study(Path("built-in/demo")).variants:
-        started.remove("demo")
     for name in started:  # A study without any run accepts all changes.
         Path("built-in", name, "runs", "any-seed0").mkdir(parents=True)
         Path("built-in", name, "runs", "any-seed0", "config.json").touch()
+    # `study run` continues the stored variants of a study that has other variants today.
+    for name in started & STUDIES.keys():
+        monkeypatch.setitem(STUDIES, name, _as_begun(STUDIES[name], Path("built-in", name), ""))
     prepare_built_in_studies()
 
 
@@ -345,6 +347,15 @@ def test_pickled_datasets_read_their_samples():
         assert not dataset.stills
         np.testing.assert_array_equal(dataset[0].flow, expected.flow)
         np.testing.assert_array_equal(dataset[0].labels1, expected.labels1)
+
+
+@files_of("training", RELEASES[5:])
+def test_pickled_networks_predict_the_same():
+    for model, expected in pickle.loads(Path("networks.pickle").read_bytes()):
+        found = semraft.estimate(model, *made_up_images(), 1)
+        np.testing.assert_allclose(found.flows[-1], expected.flows[-1], atol=1e-3)
+        assert (found.labels1 == expected.labels1).mean() > 0.99
+        assert len(model.class_names) == 12
 
 
 def assert_pickled_fields_are_restored():

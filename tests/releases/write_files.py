@@ -262,6 +262,15 @@ def write_pickled_datasets() -> None:
     Path("datasets.pickle").write_bytes(pickle.dumps([semraft.open_dataset(*place) for place in places]))
 
 
+def write_pickled_networks() -> None:
+    """Pickle whole networks with heads, each with its estimate for `made_up_images`."""
+    choices = [["decoder", "occlusion"]] + [["segmentation", "warp-occlusion"]] * HAS_STILLS
+    models = [semraft.raft_tiny().add_heads(heads, 0).condition_on("decoder") for heads in choices]
+    estimate = import_module("semraft.inference").estimate
+    results = [(model, estimate(model, *made_up_images(), 1)) for model in models]
+    Path("networks.pickle").write_bytes(pickle.dumps(results))
+
+
 def write_pickled_dataclasses() -> None:
     """Pickle an instance of each imported dataclass, in which the value of every field is its name."""
     modules = [module for name, module in sys.modules.items() if name.startswith("semraft.")]
@@ -315,6 +324,7 @@ def write_training_files() -> None:
     if HAS_CAMERAS:
         write_heads()
         write_pickled_datasets()
+        write_pickled_networks()
     if HAS_STILLS:
         write_stills()
         write_frozen_runs()

@@ -7,7 +7,9 @@ from typing import Any
 import numpy as np
 
 from semraft.config.formats import formats_that_need
+from semraft.data.datasets.pairs import SamplePart
 from semraft.data.files.flow_units import FLOW_ENCODINGS
+from semraft.data.files.packed import read_packed_part
 from semraft.data.frames import FramePair, FramePairs
 from semraft.data.labels import label_images
 from semraft.data.labels.label_images import ClassGuess
@@ -103,3 +105,9 @@ def unwrapped(
 def head_scores(sample: FlowSample, found: Estimate, masks: Mapping[str, Mask]) -> dict[str, Ratio]:
     """Call `score_heads`, and return only its ratios."""
     return score_heads(sample, found, masks.get("occluded")).ratios
+
+
+def read_pickled_pack(name: str, sparse: frozenset[str], *arguments: Any) -> SamplePart:
+    """Call `read_packed_part` for a pickled dataset, which did not store `provides` before release 0.6.0."""
+    *provides, pair, choose = arguments
+    return read_packed_part(name, sparse, frozenset().union(*provides), pair, choose)

@@ -102,6 +102,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     },
     "semraft.describe.kinds": {"MOST_CLASSES": "MAX_CLASSES", "MOST_INSTANCES": "MAX_INSTANCES"},
     "semraft.data.files.formats": {"VIPER_LIMIT_PX": "semraft.compat.retired:VIPER_LIMIT_PX"},
+    "semraft.data.files.packed": {"_read_part": "semraft.compat.retired:read_pickled_pack"},
     "semraft.data.files.pictures": {"MOST_JPEG_PIXELS": "MAX_JPEG_PIXELS"},
     "semraft.data.labels.label_images": {
         "classes_of_ids": "semraft.compat.retired:classes_of_ids",
@@ -293,6 +294,7 @@ INSERTED_FIELDS: dict[tuple[str, int], tuple[str, ...]] = {
     ("Evaluation", 10): ("training_overlap", "zero_flow_epe", "photometric_errors", "objects", "fast"),
     ("Evaluation", 16): ("start", "common_settings"),
     ("FlowBatch", 16): ("occluded_by_flow",),
+    ("ModelConfig", 7): ("freeze",),
     ("OptimConfig", 9): ("micro_batch",),
     ("RunConfig", 20): ("clearml_project", "kernels", "deterministic"),
     ("WorldConfig", 5): ("clear_interval_s",),

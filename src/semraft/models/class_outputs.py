@@ -19,9 +19,7 @@ CLASS_DESCRIPTION = "decoder.class_description"
 class Decoder(nn.Module):
     """The base class of the segmentation decoders. A new decoder has the common classes."""
 
-    def __init__(self) -> None:
-        super().__init__()
-        self.class_list = COMMON_LIST
+    class_list = COMMON_LIST  # As an attribute of the class, it also serves decoders from old pickles.
 
     def output_layers(self) -> list[nn.Conv2d]:
         """Return the layers that have one output channel for each class."""

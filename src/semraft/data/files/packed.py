@@ -203,7 +203,7 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
             pairs.append(Pair(id=row["id"], scene=row["scene"], files=files))
             origins[row["id"]] = Origin(row["sizes"], row["image1_sha256"])
     sparse = frozenset(row["id"] for row in entry["pairs"] if row.get("sparse", entry["sparse"]))
-    reads = partial(_read_part, name, sparse, frozenset(entry["provides"]))
+    reads = partial(read_packed_part, name, sparse, frozenset(entry["provides"]))
     return FlowDataset(
         name=name,
         split=split,
@@ -240,9 +240,10 @@ def _read_still(name: str, provides: frozenset[str], pair: Pair, choose: Choose)
     return FlowSample(id=pair.id, scene=pair.scene, dataset=name, **arrays), frame.frame
 
 
-def _read_part(
+def read_packed_part(
     name: str, sparse: frozenset[str], provides: frozenset[str], pair: Pair, choose: Choose
 ) -> SamplePart:
+    """Read a window of a packed pair. A pickled dataset stores the first three arguments."""
     if pair.is_still:
         return _read_still(name, provides, pair, choose)
     own = PackedFile(pair.files["flow"])
