@@ -18,6 +18,8 @@ from semraft.config import DECODERS, ModelConfig, RunConfig
 from semraft.distributed import process_count
 from semraft.losses.objective import TermWeights
 from semraft.losses.terms import TERMS, needed_passes
+from semraft.models.heads import is_of_head
+from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork
 from semraft.models.tensor_files import read_tensors
 from semraft.models.weights import (
@@ -188,11 +190,26 @@ class TrainingState:
             for ending in ("", "_log_variance", "_kept_frac"):
                 self.window.pop(f"{TERMS[name].scalar}{ending}", None)
 
+    def _order_heads(self, names: Iterable[str]) -> None:
+        """Order the heads as the tensor names of a checkpoint do, because its moments are stored by position.
+
+        That order depends on which heads the run's initial weights had.
+        """
+        for part in dict.fromkeys(name.split(".")[0] for name in names if is_of_head(name)):
+            for model in (self.model, self.average):
+                if isinstance(model, IterativeNetwork):
+                    model._modules[part] = model._modules.pop(part)
+        places = {weight: place for place, weight in enumerate(self.model.parameters())}
+        for group in self.optimizer.param_groups:
+            group["params"].sort(key=lambda weight: places.get(weight, 0))
+
     def _restore(self, saved: TrainingCheckpoint, device: torch.device) -> None:
         if self.average is not None:
             self.average.load_state_dict(saved["model"])
         self.model.load_state_dict(saved["model" if self.average is None else "unaveraged"])
         self.model.untrained_heads = tuple(saved.get("untrained_heads", ()))
+        self.model.has_stale_mixtures = self.scored.has_stale_mixtures = saved.get("flow_loss") == "l1"
+        self._order_heads(saved["model"])
         # Unfused AdamW keeps its step counters on the CPU, because reading them would synchronize.
         self.optimizer.load_state_dict(saved["optimizer"])
         for group in self.optimizer.param_groups:  # torch does not check the moments.
