@@ -67,8 +67,12 @@ def run(arguments: Sequence[str]) -> int:
     folder = Path(options.out or f"studies/{found.name}")
     if options.study in STUDIES and started_variants(folder):
         found = _as_begun(found, folder, options.only)
+    compares_iterations = len({(c.num_updates, c.validation_updates) for c in found.variants.values()}) > 1
+    fixed = ("num_updates", "validation_updates") if compares_iterations else ()
     with use_plugins(found.plugins):  # An option may name an architecture that a plugin defines.
-        study = override(found, lambda config: run_config(config, overrides, f"study run {found.name}"))
+        study = override(
+            found, lambda config: run_config(config, overrides, f"study run {found.name}", fixed)
+        )
     announce_successor(f"the study {study.name}", study.superseded_by, study.variants.values())
     failed = _run(resolve_plugins(study, folder), folder, options)
     if study.next_command and not failed:
