@@ -37,9 +37,12 @@ def shared_features(
         return None
     if model.encodes_together(images[0].device) or not accepts_keywords(model.forward, ["features"]):
         return None
+    # A caller may train or move the network between two frames.
+    updates = sum(weight._version for weight in model.parameters() if not weight.is_inference())
+    key = model, updates, images[0].device, images[0].dtype, settings
 
     def take(cache: dict[Hashable, _Slot], image: Tensor) -> Tensor:
-        slot = cache.setdefault((model, settings), _Slot())
+        slot = cache.setdefault(key, _Slot())
         with slot.lock:
             known = slot.features
             features = model.encode(image) if known is None else known

@@ -47,6 +47,10 @@ def train(config: RunConfig, run: Path, *arguments: Any) -> Path:
         raise ValueError(
             f"{option('altered', 'half-overflow')} needs a RAFT, but the network is {config.model.arch}"
         )
+    if "broadcast-flow-mask" in altered and config.loss.flow == "laplace-mixture":
+        raise ValueError(
+            f"{option('altered', 'broadcast-flow-mask')} alters the L1 loss: pass {option('loss.flow', 'l1')}"
+        )
     if config.optim.micro_batch and (of_batch := sorted(altered & OF_WHOLE_BATCH)):
         raise ValueError(
             f"{option('altered', of_batch[0])} is defined on the whole batch: remove "
