@@ -373,7 +373,8 @@ def assert_pickled_fields_are_restored():
         record = pickle.loads(content)
         for field in fields(record):
             default = field.default if field.default_factory is MISSING else field.default_factory()
-            assert getattr(record, field.name) == (field.name if field.name in names else default), path
+            expected = field.name if field.name in names else default
+            assert repr(getattr(record, field.name)) == repr(expected), path  # A default may be NaN.
 
 
 @files_of("training", RELEASES[1:])
