@@ -14,6 +14,7 @@ from semraft.distributed import joined_processes
 from semraft.models.kernel_choice import use_kernels
 from semraft.training.monitor.gradient_stats import separates_terms
 from semraft.training.open_session import open_session
+from semraft.training.refused_files import record_refused_file
 from semraft.training.session import OpenBatches
 from semraft.training.step import training_step
 from semraft.training.step_result import StepResult
@@ -64,6 +65,7 @@ def train(
         device = runtime.choose_training_device(config.device)
         runtime.keep_freed_memory()
         processes = held.enter_context(joined_processes(device, run))
+        held.enter_context(record_refused_file(run))
         while True:
             with open_session(
                 config, run, resume, device, processes, lambda: clock() >= until_s, open_batches, draw_seed

@@ -43,6 +43,7 @@ from semraft.training.monitor.monitor import Monitor
 from semraft.training.plugin_checks import record_plugin_changes, try_plugin_parts
 from semraft.training.provenance import fingerprints
 from semraft.training.recovery import keep_start
+from semraft.training.refused_files import read_refused_files
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
 from semraft.training.state import TrainingState, initial_state, resolve_config, resumed_model
 
@@ -125,7 +126,9 @@ def _prepare(
     validation = run_data.without_left_out(validation, recorded)
     validation = {**validation, **run_data.training_draws(config.data, training)}
     if recorded and processes.is_main:
-        run_data.require_same_data(recorded, training, validation, config.data.damaged)
+        run_data.require_same_data(
+            recorded, training, validation, config.data.damaged, read_refused_files(run)
+        )
     seed = config.seed if draw_seed is None else draw_seed
     data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
     workers = usable_workers(training, data, config.optim.batch // processes.count)

@@ -3,7 +3,8 @@
 import functools
 import hashlib
 import os
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import chain
 from pathlib import Path
 from typing import Any, Literal
 
@@ -37,6 +38,7 @@ from semraft.notices import option, warn
 from semraft.runs.schema import TRAIN_SUFFIX, RunData, condition_of
 from semraft.sample import DamagedFile, FlowDataset, OwnTable, Pair, required
 from semraft.training.head_training import adapt_to_heads, check_head_training
+from semraft.training.refused_files import RefusedFile
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
 """Validation sets whose pairs are all scored, instead of a random subset."""
@@ -214,13 +216,17 @@ def data_record(training: list[FlowDataset], validation: Validation, left_out: l
 
 
 def require_same_data(
-    recorded: RunData, training: list[FlowDataset], validation: Validation, damaged: Literal["refuse", "skip"]
+    recorded: RunData,
+    training: list[FlowDataset],
+    validation: Validation,
+    damaged: Literal["refuse", "skip"],
+    refused: Mapping[str, RefusedFile] | None = None,
 ) -> None:
     """Check that a resumed run has the same data as when it started.
 
     A single missing pair changes the sample order and the validation mean. If corrupt pairs may be skipped, a
     change only prints a warning. Synthetic datasets have no files and are not checked. A class table may gain
-    rows, because the error about an unknown id asks for that.
+    rows, and the `refused` files may change, because the run's own errors ask for that.
 
     Raises:
         ValueError: A dataset has changed. The message gives its previous and current number of pairs.
@@ -238,7 +244,8 @@ def require_same_data(
         digest, were = known.get(name, (None, 0))  # Earlier versions recorded less.
         if dataset.name in MADE or digest in (None, fingerprint(dataset)):
             continue
-        if digest in _fingerprints(dataset, dataset.earlier_readings()):
+        readings = chain([dataset.reading], dataset.earlier_readings())
+        if digest in _fingerprints(dataset, readings, refused or {}):
             continue
         change = f"{pairs} pairs, but had {were} when the run began" if pairs != were else "changed files"
         if pairs == were and isinstance(dataset.label_table, OwnTable):
@@ -281,18 +288,25 @@ def fingerprint(dataset: FlowDataset) -> str:
     A packed dataset has the digest of its original files. A dataset without files contributes the pixels of
     its first frame. No file is decoded, so a corrupt file cannot raise an error here.
     """
-    return next(_fingerprints(dataset, [dataset.reading]))
+    return next(_fingerprints(dataset, [dataset.reading], {}))
 
 
-def _fingerprints(dataset: FlowDataset, readings: Iterable[str]) -> Iterator[str]:
-    """Yield the fingerprint that a dataset would have with each value of `FlowDataset.reading`."""
+def _fingerprints(
+    dataset: FlowDataset, readings: Iterable[str], refused: Mapping[str, RefusedFile]
+) -> Iterator[str]:
+    """Yield the fingerprint for each of the `readings`, with the `refused` files as they were."""
     digest = hashlib.sha256()
     for pair in dataset.pairs:
         sizes = dataset.origin(pair).sizes if dataset.origin else pair.sizes()
+        if refused and not dataset.origin:
+            paths = {role: os.path.abspath(path) for role, path in pair.files.items()}
+            sizes |= {role: refused[path]["size"] for role, path in paths.items() if path in refused}
         digest.update(repr((pair.id, sorted(sizes.items()))).encode())
     first = dataset.pairs[0]
     if dataset.origin:
         image1_sha256 = dataset.origin(first).image1_sha256
+    elif "image1" in first.files and (before := refused.get(os.path.abspath(first.files["image1"]))):
+        image1_sha256 = before["sha256"]
     else:
         image1 = (
             first.files["image1"].read_bytes() if "image1" in first.files else dataset[0].image1.tobytes()

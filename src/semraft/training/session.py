@@ -238,7 +238,7 @@ class Session:
         if isinstance(self.upcoming, RuntimeError):
             raise self.upcoming
         if isinstance(self.upcoming, Exception):
-            raise TrainingStopped(f"{self.upcoming}: {self.stopped()}")
+            raise TrainingStopped(f"{self.upcoming}: {self.stopped()}") from self.upcoming
         if ending is StopReason.LATE:
             raise OutOfTime(self.stopped(f" because of {option('max_minutes')}"))
         is_elsewhere = ending is StopReason.UNREADABLE
