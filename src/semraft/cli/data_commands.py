@@ -149,11 +149,12 @@ def describe(
     subfolder, a quoted glob such as '*_occ.png', or the name of a series as it is printed.
 
     Args:
-        folder: A folder with frames in any layout, and optionally with flow, labels and masks.
+        folder: A folder with frames in any layout, and optionally with flow, labels and masks, such as the
+            export of a labeling tool.
         out: The folder to write the tables to. Default: the described folder.
         frames: The files that are the frames.
         flow: The files that hold the ground-truth flow.
-        labels: The images that hold the class labels.
+        labels: The class labels: PNG images, or the JSON files of COCO or Labelme.
         instances: The images that hold the instance ids.
         occlusion: The masks that are nonzero where a pixel is occluded in the second frame.
         valid: The masks that are nonzero where the flow is known.

@@ -186,7 +186,7 @@ def _add_file(found: Annotations, path: Path, content: DetectionFile, images: _I
     missing = []
     for text in content.images:
         # Users rename an image together with Labelme's file, which then holds the old name.
-        image = (is_labelme and images.find(path.name, path)) or images.find(text, path)
+        image = (is_labelme and images.find(path.as_posix(), path)) or images.find(text, path)
         if image is None:
             missing.append(f"{text} of {path}")
             continue
@@ -199,10 +199,11 @@ def _add_file(found: Annotations, path: Path, content: DetectionFile, images: _I
         found.unusable[path] = f"names images that are missing or ambiguous, such as {text}: {remedy}"
 
 
-def _rank(image: Path, entry: ImageEntry) -> tuple[bool, int, bool]:
+def _rank(image: Path, entry: ImageEntry) -> tuple[bool, bool, int, bool]:
     """Rank the entries of one image. COCO's file of keypoints, for example, has only the people."""
     splits = {entry.split, split_of_folder(image.parent)} - {""}
-    return len(splits) < 2, len(entry.shapes), bool(entry.split)
+    is_beside = entry.file == image.with_suffix(".json")
+    return is_beside, len(splits) < 2, len(entry.shapes), bool(entry.split)
 
 
 def _mask_sizes(
@@ -211,7 +212,7 @@ def _mask_sizes(
     """Return the size in which the annotations of each usable image are drawn, and notes on the others."""
     sizes = {}
     unfit = []
-    scaled = []
+    scaled: list[str] = []
     for image, entry in with_progress(entries.items(), "reading image sizes"):
         try:
             stored, orientation = read_grid(folder / image)

@@ -77,7 +77,8 @@ def listed_classes(listed: NameList, content: LabelCounts, channel: str, source:
     colors = {entry.color for entry in listed if entry.color}
     if not colors and not has_ids:
         return None
-    by_color = bool(colors) and (not has_ids or 2 * len(shown & colors) > len(shown))
+    is_black = not content.holds_ids and not shown
+    by_color = bool(colors) and (not has_ids or is_black or 2 * len(shown & colors) > len(shown))
     if by_color and content.holds_ids and content.palette == {}:  # Grayscale files are read by their values.
         listed = tuple(
             one._replace(id=one.color[0]) for one in listed if one.color and len({*one.color}) == 1

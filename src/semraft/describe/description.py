@@ -10,14 +10,14 @@ from typing import NamedTuple
 from semraft.data.datasets.own_files import CLASSES_FILE
 from semraft.data.datasets.pair_table import COLUMNS, FILES, TABLES
 from semraft.data.files.locate import protect_path
-from semraft.data.files.pictures import write_palette
+from semraft.data.files.pictures import encode_palette
 from semraft.data.labels.class_table import write_classes
 from semraft.data.labels.converted import converted_path, record_sources
 from semraft.data.labels.label_images import ClassGuess, Sure
 from semraft.describe.label_set import LabelSet, with_progress
 from semraft.ops.class_lists import palette_of, with_distinct_colors
 from semraft.sample import IGNORE_LABEL, NamedClass
-from semraft.storage.atomic import write_text
+from semraft.storage.atomic import errors_with_path, write_text
 from semraft.storage.quoting import shell_command
 from semraft.storage.spreadsheet import format_csv
 
@@ -93,7 +93,11 @@ def _write_converted(folder: Path, labels: LabelSet, out: Path) -> None:
     for image, convert in with_progress(labels.conversions.items(), "writing masks"):
         path = out / converted_path(image)
         path.parent.mkdir(parents=True, exist_ok=True)
-        write_palette(path, convert(), palette)
+        content = encode_palette(convert(), palette)
+        # Waiting for the disk after each mask would take most of the time, and no table names them yet.
+        with errors_with_path(path):
+            path.unlink(missing_ok=True)
+            path.write_bytes(content)
 
 
 def as_text(description: Description, out: Path, max_unused: int = 10) -> str:

@@ -49,4 +49,4 @@ def describe_second(image: Path, chosen: Path, other: Path) -> str:
 
 def with_progress(files: Collection[Item], task: str) -> Iterable[Item]:
     """Show a progress bar while iterating over many files."""
-    return tqdm(files, task, unit="file", disable=len(files) < MIN_FILES_FOR_BAR)
+    yield from tqdm(files, task, unit="file", disable=len(files) < MIN_FILES_FOR_BAR)

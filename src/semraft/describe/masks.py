@@ -218,4 +218,4 @@ def _renumber(path: Path, table: OwnTable, ids: Mapping[str, int]) -> Labels:
     for entry in table.classes:
         is_background = entry.common is None and ids[entry.name] == IGNORE_LABEL
         lookup[entry.id] = 0 if is_background else ids[entry.name]
-    return lookup[read_source_ids(path, table)]
+    return lookup.take(read_source_ids(path, table))

@@ -1,6 +1,7 @@
 """The lists of class names that labeling tools write beside their masks."""
 
 import re
+import unicodedata
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -42,11 +43,12 @@ NameList = tuple[ListedClass, ...]
 
 
 def find_lists(masks: Iterable[Path], files: Sequence[Path]) -> dict[Path, Path]:
-    """Return the list of each mask that has one: in its folder, or else in the nearest folder above it."""
+    """Return the list of each mask that has one: the nearest one in or above its folder, or the only one."""
     lists = [path for path in files if path.name.lower() in FILE_NAMES]
     lists.sort(key=lambda path: FILE_NAMES.index(path.name.lower()), reverse=True)
     of_folder = {path.parent: path for path in lists}
-    nearest = {mask: next(filter(None, map(of_folder.get, mask.parents)), None) for mask in masks}
+    only = lists[0] if len(lists) == 1 else None
+    nearest = {mask: next(filter(None, map(of_folder.get, mask.parents)), only) for mask in masks}
     return {mask: path for mask, path in nearest.items() if path}
 
 
@@ -65,7 +67,8 @@ def read_name_list(path: Path) -> NameList:
     entries: dict[int, ListedClass] = {}
     for position, row in enumerate(rows, first):
         number = read_id(row) if has_ids else IGNORE_LABEL if position < 0 else position
-        entry = ListedClass(number, row.values["name"], read_color(row) if has_colors else None)
+        name = unicodedata.normalize("NFC", row.values["name"])
+        entry = ListedClass(number, name, read_color(row) if has_colors else None)
         if entries.setdefault(number, entry) != entry:
             raise row.fault(f"the id {number} already belongs to {entries[number].name!r}: delete one line")
     return tuple(entries[number] for number in sorted(entries))

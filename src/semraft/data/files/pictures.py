@@ -261,13 +261,20 @@ def write_palette(
     `text` is the content of an optional tEXt chunk: a keyword, a zero byte and the text.
     """
     _require_png(path)
+    write_bytes(path, encode_palette(ids, palette, text))
+
+
+def encode_palette(
+    ids: UInt8[np.ndarray, "H W"], palette: UInt8[np.ndarray, "K 3"], text: bytes = b""
+) -> bytes:
+    """Return the bytes of the file that `write_palette` writes."""
     if ids.max() >= len(palette):
         raise ValueError(f"ids go up to {ids.max()}, but the palette has only {len(palette)} colors")
-    chunks = png.split_png(Path(path), encode(".png", ids))
+    chunks = png.split_png(Path(), encode(".png", ids))
     recast = png.header_of(chunks)._replace(color_type=png.PALETTE)
     notes = [(b"tEXt", text)] if text else []
     parts = [(b"IHDR", bytes(recast)), (b"PLTE", palette.tobytes()), *notes, *chunks[1:]]
-    write_bytes(path, png.join_png(parts))
+    return png.join_png(parts)
 
 
 def read_colors(path: Path | str, part: FramePart | None = None) -> UInt8[np.ndarray, "H W 3"]:
