@@ -13,6 +13,17 @@ with `start`, `regime`, `variant`, `seed` and `metrics`, `initial` has the same 
 training, and `comparisons` has the paired differences. REGIMES defines the regime names. The suffix `-mixed`
 marks averaged weights. The suffix `-first` marks runs with a faulty occlusion mask, which treated pixels that
 leave the crop as visible; no table uses these runs.
+
+These commands repeat the runs, whose records are in docs/results/answer.json:
+
+    semraft study run answer --weights raft-small.pth --data.root kitti=kitti2015
+    semraft study run answer --out studies/included --data.root kitti=kitti2015
+    python -m benchmarks.results.answer studies/answer --against static-pictures-twice
+    python -m benchmarks.results.answer --initial raft-small.pth --json docs/results/answer.json
+    python -m benchmarks.results.answer_tables
+
+Labels beat census on moving objects in the regime `static` from raft-small.pth (-9.8 %, interval -16.1 to
+-3.5), and in the regime `dark` (-6.4 %, interval -10.4 to -2.3).
 """
 
 import json
@@ -166,7 +177,7 @@ def add_results(path: Path, start: str, results: Mapping[str, list[dict[str, Any
     for name, records in results.items():
         every = [*known.get(name, []), *({"start": start} | record for record in records)]
         known[name] = list({tuple(map(record.get, IDENTITY)): record for record in every}.values())
-    path.write_text(json.dumps(known, indent=1, allow_nan=False) + "\n")
+    path.write_text(json.dumps(known, separators=(",", ":"), allow_nan=False) + "\n")
 
 
 @dataclass(frozen=True)

@@ -1,9 +1,25 @@
-"""Print the results of docs/divergence.md from the folder of a divergence study.
+"""Print the results of docs/answer.md from the folder of a divergence study.
 
+    semraft study run divergence        # 35 variants with 3 seeds, 2.5 hours on two cores
+    semraft study run divergence-seeds  # the main variants with 8 seeds
     python -m benchmarks.results.divergence FOLDER
 
 Runs with the same seed see the same batches, so their training errors are compared batch by batch. This is
 several times more sensitive than 200 held-out scenes. Intervals are 95 % t intervals over seeds.
+
+On the last 50 training batches, V1 at weight 5 raises the EPE by 0.089 px (0.078 to 0.099). Its mask causes
+about a quarter of that, because it compares the labels at the same pixel of both frames and is no occlusion
+test. Its constant weight keeps the bias while the flow loss falls. `--loss.combine gate`, `schedule=decay`
+and `schedule=learning-rate` seem to remove most of the harm. `--loss.combine project` removes little, because
+the two gradients are nearly orthogonal.
+
+`AS_IT_WAS` in src/semraft/experiments/faults/fault_config.py lists the bugs of the original code. None makes
+V1 significantly worse, although `broadcast-flow-mask` harms even without V1. Their combination and
+`v1-mean-all` ran at V1's original strength, and the others at half of it.
+
+The replacement loss of the study `divergence-cured` gave no significant gain. The runs of 6,000 steps are
+`semraft study run late --weights raft-small.pth`, which has no base. Their curves are in
+docs/results/late.json.
 """
 
 import json

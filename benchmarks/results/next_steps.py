@@ -1,9 +1,9 @@
 """Test whether the decoder or label warping improves the flow, with `viper-next` shortened for a CPU.
 
     semraft data synthesize viper --layout viper --train 150 --val 30 --size 160 320
-    semraft study run benchmarks/results/next_steps.py --data.root viper --weights raft-small --out next-steps
+    semraft study run benchmarks/results/next_steps.py --data.root viper --weights raft-small.pth
 
-The results are in docs/heads.md.
+The results are in docs/head-results.md.
 """
 
 from dataclasses import replace

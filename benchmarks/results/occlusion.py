@@ -1,10 +1,16 @@
-"""Score the occlusion masks and an occlusion head, and time `mask=flow`, for docs/heads.md.
+"""Score the occlusion masks and an occlusion head, and time `mask=flow`, for docs/head-results.md.
 
     python -m benchmarks.results.occlusion scores WEIGHTS [--sintel ROOT] [--first 0]
     python -m benchmarks.results.occlusion times VIPER_ROOT
 
 WEIGHTS is a run of the recipe `occlusion-head`. VIPER_ROOT holds 1080p frames, such as those of
 `semraft data synthesize VIPER_ROOT --layout viper --train 4 --val 1 --size 1080 1920`.
+
+On one core of an AMD EPYC, `mask=flow` raises the time to load a 288 x 960 crop from 104 to 117 ms. A step of
+RAFT small with label warping takes 5.3 s with it, and 5.9 s with `mask=forward-backward`.
+
+A mask should not hide the network's errors from a loss. Of the visible pixels of `world` where raft-small.pth
+is wrong by more than 3 px, `mask=flow` marks 0.8 %, the head 19.4 % and the forward-backward check 38.7 %.
 """
 
 import argparse

@@ -1,10 +1,26 @@
-"""Print the tables of the study `real-drives` for docs/answer.md.
+"""Print the table of the study `real-drives` for docs/answer.md.
 
     python -m benchmarks.results.real_drives studies/real-drives --json docs/results/real_drives.json
     python -m benchmarks.results.real_drives docs/results/real_drives.json
 
 The file holds, by variant, seed and pair, the outliers and the valid pixels of each of REGIONS. Objects are
 the people and vehicles in KITTI 2015's own labels.
+
+These commands run the study, in three to seven CPU minutes per run. `day` is a folder of KITTI raw with the
+drives `a` and `b`.
+
+    semraft label day/a/image_02/data --out day/a
+    semraft label day/b/image_02/data --out day/b
+    FRAMES="day/a/image_02/data day/b/image_02/data"
+    semraft adapt $FRAMES --weights raft-small.pth --steps 0 --out plain
+    semraft adapt $FRAMES --weights raft-small.pth --steps 0 --out labeled \\
+        --objects day/a/instances day/b/instances
+    TARGETS=files-refined=plain/targets,files-refined-labels=labeled/targets
+    semraft study run real-drives --weights raft-small.pth \\
+        --data.root kitti-raw=day,$TARGETS,kitti=kitti2015,kitti-2012=kitti2012
+
+The stored runs used the drives 0013 and 0009. Only every fourth frame was model-labelled, by DETR and SAM 2,
+and the labels were carried along the flow in between.
 """
 
 import argparse
@@ -57,24 +73,27 @@ def sums_of(runs: list[dict[str, list[list[int]]]]) -> Sums:
     return Sums(100 * outliers, valid)
 
 
-def tables(results: Results) -> str:
-    """Format each variant's Fl, and each difference with its interval over seeds and pairs."""
+def table(results: Results) -> str:
+    """Format the Fl without and with labels, and their difference with its interval over seeds and pairs."""
     sums = {name: sums_of(runs) for name, runs in results.items()}
-    lines = [f"| Fl, % | {' | '.join(REGIONS)} |", "| --- " * 4 + "|"]
-    for name, own in sums.items():
-        means = np.divide(*own.over_scenes()).mean(axis=0)
-        lines.append(f"| {name} | {' | '.join(f'{mean:.1f}' for mean in means)} |")
-    lines += ["", f"| labels minus control | {' | '.join(REGIONS)} | detectable |", "| --- " * 5 + "|"]
+    fl = {name: f"{np.divide(*own.over_scenes())[:, 0].mean():.1f}" for name, own in sums.items()}
+    lines = [
+        "| Fl, % | without labels | with labels | difference | difference on objects | detectable |",
+        "| --- " * 6 + "|",
+    ]
+    if START in fl:
+        lines.append(f"| {START} | {fl[START]} | | | | |")
     for name, control in {"lidar-v1": "lidar", **REAL_DRIVES.against}.items():
         if name in sums:
-            found = crossed_interval(sums[name], sums[control], np.eye(3), fewest_scenes=2)
-            cells = (
+            found = crossed_interval(sums[name], sums[control], np.eye(len(REGIONS)), fewest_scenes=2)
+            overall, objects, _ = (
                 f"{mean:+.2f} ({low:+.2f} to {high:+.2f})" for mean, low, high in zip(*found[:3], strict=True)
             )
             # This difference on the nine pairs would be significant in four studies out of five.
             error, freedom = found.error[0], found.freedom[0]
             detectable = half_width(error, freedom) + special.stdtrit(freedom, 0.8) * error
-            lines.append(f"| {name} | {' | '.join(cells)} | {detectable:.1f} |")
+            cells = control, fl[control], fl[name], overall, objects, f"{detectable:.1f}"
+            lines.append(f"| {' | '.join(cells)} |")
     return "\n".join(lines)
 
 
@@ -87,7 +106,7 @@ def main() -> None:
     results = read_study(source) if source.is_dir() else json.loads(source.read_text())
     if arguments.json:
         arguments.json.write_text(json.dumps(results, separators=(",", ":")) + "\n")
-    print(tables(results))
+    print(table(results))
 
 
 if __name__ == "__main__":

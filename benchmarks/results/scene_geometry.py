@@ -3,7 +3,9 @@
     python -m benchmarks.results.scene_geometry --data FOLDER [--public raft-small.pth] [--parts kitti ...]
 
 The script searches FOLDER for KITTI 2015 with its `semantic` and `instance` folders, Middlebury, Sintel,
-FlyingChairs and the folders of `cameras`. Scores are "EPE in pixels / Fl in percent", as means over pairs.
+FlyingChairs and the folders of `cameras`. Scores are "EPE in pixels / Fl in percent". KITTI's are over the
+pixels of all pairs, and the others are means over pairs.
+
 The part `speed` needs the git history. `detected` and `headline`, the README's table, run only on request,
 because they download two models.
 """
@@ -74,7 +76,9 @@ def scores(flows: Sequence[np.ndarray], samples: Sequence[FlowSample]) -> np.nda
 
 
 def cell(flows: Sequence[np.ndarray], samples: Sequence[FlowSample]) -> str:
-    return "{:.2f} / {:.1f}".format(*scores(flows, samples).mean(axis=0))
+    """Format the mean EPE and Fl. KITTI's pixels are pooled, as `semraft evaluate` pools them."""
+    weights = [one.valid.sum() if one.dataset == "kitti" else 1 for one in samples]
+    return "{:.2f} / {:.1f}".format(*np.average(scores(flows, samples), axis=0, weights=weights))
 
 
 def run(weights: str, samples: Sequence[FlowSample], **options: object) -> list[Estimate]:
@@ -147,7 +151,7 @@ def kitti(options: argparse.Namespace) -> None:
         public = last(run(options.public, samples))
         for kept in (1, 0.5, 0.25, 0):
             flows = [selector_inputs.scale_error(*both, kept) for both in zip(public, samples, strict=True)]
-            rows[f"public RAFT small, error x {kept}" if kept else "ground truth"] = flows, flows
+            rows[f"`{Path(options.public).name}`, error x {kept}" if kept else "ground truth"] = flows, flows
     for name, (given, flows) in rows.items():
         print_row(
             name,
@@ -322,7 +326,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--data", type=Path, required=True)
     parser.add_argument("--weights", default="small", help="The network to score.")
-    parser.add_argument("--public", default="", help="The public weights of RAFT small.")
+    parser.add_argument("--public", default="", help="The RAFT authors' raft-small.pth.")
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS)[:-2])
     parser.add_argument("--scenes", type=int, default=20, help="The number of synthetic scenes.")
     options = parser.parse_args()

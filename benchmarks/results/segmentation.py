@@ -1,4 +1,4 @@
-"""Score a decoder's classes in a video, and as objects for the scene geometry, for docs/heads.md.
+"""Score a decoder's classes in a video, and as objects for the scene geometry, for docs/head-results.md.
 
     python -m benchmarks.results.segmentation --data FOLDER --weights FILE [--parts alone control none ...]
 

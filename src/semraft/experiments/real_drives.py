@@ -1,6 +1,6 @@
 """The study `real-drives`, which tests on real frames whether labels make a better network.
 
-docs/answer.md has its results, and the commands that prepare its data.
+docs/answer.md has its results, and benchmarks/results/real_drives.py has the commands that prepare its data.
 """
 
 from semraft.config import ModelConfig, OptimConfig, changed, with_terms

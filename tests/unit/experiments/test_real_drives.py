@@ -1,10 +1,10 @@
-"""The script that computes the tables of the study `real-drives`."""
+"""The script that computes the table of the study `real-drives`."""
 
 import json
 from pathlib import Path
 
 import numpy as np
-from benchmarks.results.real_drives import count_outliers, tables
+from benchmarks.results.real_drives import count_outliers, table
 
 DOCS = Path(__file__).parents[3] / "docs"
 
@@ -19,5 +19,4 @@ def test_outliers_are_counted_on_objects_and_on_the_rest(tmp_path):
 
 def test_the_page_has_the_numbers_of_the_results_file():
     page = (DOCS / "answer.md").read_text(encoding="utf-8")
-    for table in tables(json.loads((DOCS / "results/real_drives.json").read_text())).split("\n\n"):
-        assert table in page
+    assert table(json.loads((DOCS / "results/real_drives.json").read_text())) in page
