@@ -84,7 +84,10 @@ def _warnings(evaluations: dict[str, Evaluation]) -> list[str]:
             f"! {' and '.join(fused)}: the network's flow is fused with a classical flow (DIS); "
             "--start zero --finish none scores only the network"
         )
-    lines += [_geometry_line(name, of) for name, of in evaluations.items() if of.finish == "rigid"]
+    for name, of in evaluations.items():
+        has_pairs = of.stills < len(of.per_sample)
+        if of.finish == "rigid" and has_pairs:
+            lines.append(_geometry_line(name, of))
     return lines
 
 

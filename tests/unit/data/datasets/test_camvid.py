@@ -1,5 +1,7 @@
 """CamVid's layout, and the scores of a decoder on it."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 import torch
@@ -83,6 +85,7 @@ def test_each_frame_is_segmented_once_and_stills_run_no_flow(root, split, pairs)
     text = table({"model": scored})
     assert "flow: not measured" in text
     assert "nan" not in text
+    assert ("--finish rigid" in table({"model": replace(scored, finish="rigid")})) == bool(pairs)
     assert f"road {scored.metrics['iou_pct_road']:.1f}" in " ".join(text.split())
 
 
