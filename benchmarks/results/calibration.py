@@ -4,6 +4,17 @@
 
 FOLDER needs `kitti_raw`, `kitti_odometry_01` and `dashcams`. KITTI's frames are copied away from their
 calibration. Each job is `semraft predict --fast`.
+
+In KITTI's turn, the focal length is off by -0.5 % after cropping and by +0.4 % with simulated distortion. The
+median speed errors are then 4.3 and 3.4 %. On `hills`, whose field of view is only 17 degrees, the yaw is
+0.84 times what the steering angle implies.
+
+Rectification is tested by warping KITTI 0009 through a simulated fisheye lens and passing its camera file.
+The speed is 3.7 % higher than without distortion. The flow has 9.9 % outliers with distortion and 11.0 %
+without, scored on the points that are visible in both versions.
+
+On `hills`, self-calibration, including its video decoding, takes as much CPU time as predicting 207 pairs. On
+`freeway`, which has no turn, it takes 1.5 % of the total time.
 """
 
 import argparse

@@ -6,6 +6,11 @@ The script searches FOLDER for drives of KITTI raw with a file `tracking*.txt` o
 KITTI 2015, and for a folder with `frames` and `car_ahead.csv`. A `Stream` with `fast=True` gets the camera's
 intrinsics and height. The dashcam clips NAME.mp4 get no camera, and their vehicles are the rows of
 NAME_vehicles.csv (frame, left, top, right, bottom). Times are CPU times on one thread, in units of DIS.
+
+In a KITTI traffic jam from Udacity's SFND_3D_Object_Tracking, the time to collision with the car ahead has a
+median error of 7 % and a maximum error of 18 %. The ground truth was computed from lidar by a program that is
+not included. On the two drives, labels lower the Fl of the static scene by 0.2 to 0.4 points.
+`--without-rigid-bodies` raises the Fl on moving vehicles with `detect` from 1.1 to 3.4 %.
 """
 
 import argparse

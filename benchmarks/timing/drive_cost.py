@@ -10,6 +10,16 @@ time of OpenCV's DIS (medium) on the same full frames. All methods take turns, p
     live    frames per second and the slowest push at several working sizes, on an idle machine
     cores   a job on two cores against one, on an idle machine
     plot    time against Fl, as a picture; `--public` adds the authors' `raft-small.pth`
+
+Once the road plane is known, traffic is searched for only near the ground. `--fast` then runs DIS at a third
+to a half of the size. Without labels, it also selects at half the size and skips the subpixel refinement.
+
+On two cores of an AMD EPYC, the part `live` gives:
+
+| `max_side` | 1242 | 932 | 621 | 414 | 310 |
+| --- | --- | --- | --- | --- | --- |
+| frames per second | 4.7 | 6.7 | 11.6 | 18.3 | 19.3 |
+| slowest push, ms | 426 | 197 | 116 | 82 | 69 |
 """
 
 import argparse

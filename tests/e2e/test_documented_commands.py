@@ -77,8 +77,8 @@ def test_the_commands_of_a_page_run(
     """The commands run in order in one folder, because later commands read the files of earlier ones."""
     shutil.copytree(made, tmp_path, dirs_exist_ok=True)
     monkeypatch.chdir(tmp_path)
-    for name in ("raft-kitti", "raft-large", "raft-things", "raft-small"):  # A file replaces the download.
-        shutil.copy("raft-small.pth", name)
+    for name in ("raft-kitti", "raft-large", "raft-things", "raft-small", "sea-raft-things"):
+        shutil.copy("raft-small.pth", name)  # A file replaces the download.
     if page == "submit.md":
         Path("runs/mine/checkpoints").mkdir(parents=True)
         shutil.copy("mine.pth", "runs/mine/checkpoints/best.pt")

@@ -43,5 +43,6 @@ def test_the_page_on_python_runs_from_top_to_bottom(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("page", ["how-to/add-a-loss.md", "how-to/add-a-dataset.md", "reference/plugins.md"])
 def test_a_page_shows_the_tested_example(page):
-    ((name, text),) = files_of(DOCS / page).items()
-    assert text == (ROOT / "examples" / name).read_text()
+    shown = files_of(DOCS / page)
+    assert shown
+    assert shown == {name: (ROOT / "examples" / name).read_text() for name in shown}

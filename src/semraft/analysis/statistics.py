@@ -2,7 +2,16 @@
 
 A difference is the variant minus the base, with the same seed on the same pairs. In shapes, S is the number
 of seeds, C of scenes, M of metrics, P of parts of metrics and R of bootstrap samples.
-docs/reference/statistics.md explains the choice of each method.
+
+- The deciding interval treats seeds and scenes as crossed random effects. It is never narrower than Student's
+  t over only one of them, which covers far less when the other source dominates.
+- The interval over only seeds is Student's t. A bootstrap over 3 seeds would cover only 74 %.
+- The interval over only scenes is a bootstrap with expanded percentiles (Hesterberg 2015). It draws whole
+  scenes, because their frames are correlated.
+- The probability of improvement (Agarwal et al. 2021) takes scenes as tasks.
+- The effect size is Hedges' g of the paired differences.
+- Detectable changes are for a power of 80 %. With few seeds, they are rough estimates.
+- The first significant step comes from a paired t-test at every validation, with Holm's correction.
 """
 
 from bisect import bisect_left

@@ -1,7 +1,43 @@
 """Summarize a comparison of runs: means over seeds, differences with intervals, and the verdict.
 
-The report shows only numbers from this summary, and interrupting a run changes none of them. The fields are
-explained in docs/reference/statistics.md.
+The report shows only numbers from this summary, and interrupting a run changes none of them.
+
+In `summary.json`, undefined values are null and paths are relative to the study. It has these keys:
+
+- `question`, `setup`, `note`: the question, the description of the runs, and a study's remark on its answer.
+- `verdict`: the deciding `metric`; the `headline`, which answers in brief; the full `answer`, which includes
+  the sentences in `initial` and `labels`; `results`, with an entry per variant and validation set;
+  `variants`, with each variant's first result; and `text`, which joins the results.
+- `protocol`, `base`, `against`, `variants`, `splits`: the shared settings, the base variant, each variant's
+  reference, its seeds, and the validation sets.
+- `runs`, `means`: the final metrics of each run, and their mean and standard deviation (`spread`) over the
+  counted seeds.
+- `comparisons`: an entry per variant, validation set and metric.
+- `initial`: the `means` of the initial weights, their `comparisons` with the base, each variant's `changes`
+  from them, and the variants whose score is `missing`.
+- `by_step`: a short comparison in the deciding metric for each `step`, variant and validation set.
+- `step`: the step that `--step` selected, or null for the end of training.
+- `controls`: the comparisons of variants with their controls.
+- `pairs`: each pair's mean EPE by variant, and the differences.
+- `missing`, `duplicate_seeds`, `unpaired_runs`, `without_fingerprints`, `not_healthy`: the runs that are
+  unfinished, failed a check above, or are not healthy.
+
+A result has `variant`, `against`, `split`, `metric`, `state` (`better`, `worse` or `undecided`) and the
+`reason` for an undecided state. Its `text` includes the numbers (`evidence`), and `elsewhere` describes the
+side effects. `differs` describes the variant in words, `control` and `labels` give the control and what it
+shows, and `from_initial` is the direction of the change since the start. A comparison has these fields:
+
+- `state`, `reason`, `interval`: the verdict and the interval that it rests on: `low`, `high`, `confidence`
+  and `basis`.
+- `means`, `difference`, `by_seed`: the means of reference and variant, their difference, and the difference
+  for each seed.
+- `crossed`, `p_holm`, `smallest_visible`: the interval and p-value over seeds and scenes, the corrected
+  p-value, and the minimum detectable difference.
+- `low`, `high`, `p`, `spread`, `effect`, `seeds_for_pct`: the statistics over only seeds.
+- `relative_pct`: `difference`, `low` and `high` in percent of the reference's mean.
+- `scenes`, `probability`, `without_best_scene`: the statistics over scenes.
+- `first_credible`, `area`: the first step with a significant difference, and the mean difference over
+  training.
 """
 
 import json

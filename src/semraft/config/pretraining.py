@@ -7,6 +7,28 @@ steps, the context features became permanently inactive (`inactive-context` in `
 
 `make weights` runs the stages in order. The `cpu` chain takes some hours on one core. The `gpu`
 chain runs as several jobs of a few minutes each, on a GPU with 16 CPU cores that render the scenes.
+
+The included weights were made with these steps:
+
+    semraft train pretrain-1 --out runs/1
+    semraft train pretrain-2 --weights runs/1 --optim.steps 2020 --out runs/2
+    semraft train pretrain-3 --weights runs/2 --optim.steps 480 --out runs/3
+    semraft train pretrain-3 --weights runs/3 --out runs/4 --seed 101 \\
+        --data.train shapes:0.5,world:0.5 --data.world.size 320 640 \\
+        --optim.steps 4000 --optim.learning-rate 3e-4 --optim.ema 0.99
+    semraft train pretrain-3 --weights runs/4 --out runs/5 --seed 102 \\
+        --data.train shapes:0.5,world:0.5 --data.world.size 288 576 --data.world.seed 1 \\
+        --data.world.interval-s 0.15 --data.world.photographs \\
+        --optim.steps 6000 --optim.learning-rate 3e-4 --optim.ema 0.99 --validate-every 1700
+    semraft convert runs/5/checkpoints/step-001700.pt a.pt \\
+        --mix-with runs/5/checkpoints/step-003400.pt --mix-frac 0.5
+    semraft convert runs/5/checkpoints/step-005100.pt b.pt \\
+        --mix-with runs/5/checkpoints/step-006000.pt --mix-frac 0.5
+    semraft convert a.pt small.safetensors --mix-with b.pt --mix-frac 0.5
+
+These commands do not reproduce the included weights exactly. Those were trained on scenes that were rendered
+slightly differently, and with other learning-rate schedules in the first three stages. The file that the
+commands write also lacks the stored settings for prediction.
 """
 
 from typing import Any

@@ -1,1 +1,24 @@
-"""Diagnosis of a running or finished training run, based only on the files in its run directory."""
+"""Diagnosis of a running or finished training run, based only on the files in its run directory.
+
+`no-better-than-zero-flow`, `worse-than-start` and `refinements-undone` must hold in the latest two
+validations, or in the final validation of a finished run. Until then, a run that does not beat zero flow is
+`healthy`, with a note.
+
+In an extended run, each learning-rate cycle is checked as a run that starts from the previous cycle's
+weights. `no-better-than-zero-flow`, `oversized-updates` and the invariants use the whole run.
+
+Each cause is considered after certain symptoms:
+
+- `rate-too-high`: oversized updates, an unstable training error, or a poor result with large updates.
+- `too-little-training`: no set is clearly better than zero flow, and training is stable.
+- `validation-differs`: a validation set gets worse or does not beat zero flow.
+- `overfitting`: a validation set gets worse.
+- `too-few-refinements`: `refinements-undone`.
+- `hard-batches`: a spike or a rise.
+- `half-precision`: an unstable training error.
+- `hasty-start` (a short warm-up): `inactive-context`.
+- `term-too-heavy`, `dead-term`: a symptom of a term, or any symptom if a term has 45% of the gradient.
+
+A cause is ruled out only if the run has enough data to show it and every fact contradicts it. Otherwise it is
+reported as not checked.
+"""

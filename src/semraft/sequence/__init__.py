@@ -1,1 +1,10 @@
-"""The flow of a drive: a stream of frames, and the job that writes its files, tables and overlay."""
+"""The flow of a drive: a stream of frames, and the job that writes its files, tables and overlay.
+
+The entry points are `Stream` and `predict_files`. The subpackages are:
+
+- `pairs`: the work on one pair of frames.
+- `jobs`: the resumable job of one input.
+- `scheduling`: the threads, processes and disk space of the jobs.
+- `writers`: the output files.
+- `calibration`: applying the estimators of `drive/calibration` to videos.
+"""

@@ -2,6 +2,9 @@
 
 The conventions are those of the development kits of KITTI raw and of the tracking benchmark. A point X of the
 lidar appears in the left color image at P_rect_02 R_rect_00 (R|T)_velo_to_cam X.
+
+The reader undoes the car's motion during each scan, refines the poses with tracked points, and drops hidden
+points. It also drops moving objects, which it finds in the neighboring scans and in the drive's boxes.
 """
 
 import dataclasses

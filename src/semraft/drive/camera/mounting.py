@@ -1,4 +1,8 @@
-"""Checks that the camera is upright and rigidly mounted, which the speed estimation assumes."""
+"""Checks that the camera is upright and rigidly mounted, which the speed estimation assumes.
+
+A camera is turned over if the road appears to be above or beside it. It is loose if the heading varies widely
+from pair to pair, and it shakes if the corners deviate from their epipolar lines.
+"""
 
 from dataclasses import dataclass, field
 from typing import Literal

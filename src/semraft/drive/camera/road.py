@@ -164,7 +164,11 @@ def match_road(
 def _odds_of_road(
     costs: Float[np.ndarray, "P L"], patches: np.ndarray, unmoved: np.ndarray, dip: Values, priors: Values
 ) -> Float[np.ndarray, "P L"]:
-    """Compare each patch's match at each level with three other explanations, as in docs/drives.md."""
+    """Compare each patch's match at each level with three other explanations.
+
+    With the likelihood L of a match, the odds that a patch is road and has moved by d are
+    `prior * L(d) / (L(any distance) + L(zero flow) + L(no match))`.
+    """
     variances = patches.var(axis=2).mean(axis=1)[:, None]
     tolerance = NOISE**2 + MISFIT * variances
     likelihoods = np.exp(-SHARPNESS * np.log1p(costs.clip(0) / tolerance))

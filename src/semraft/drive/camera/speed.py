@@ -1,7 +1,29 @@
 """A histogram filter for the camera's speed, with one probability for each of `SPEEDS`.
 
 A video may lack frames although its timestamps are regular, so the state also includes the true duration of
-the last pair. docs/drives.md derives the likelihood of the measurements.
+the last pair.
+
+`predict` blurs the distribution with the process noise, and shifts it by the change of speed that the depths
+of corners in two consecutive pairs show. `update` multiplies it by the likelihood of the distance d that the
+camera would drive at each speed v. `measurements.weigh_distances` sums three terms for its logarithm.
+
+Corners: almost every static point is at least one camera height away from the camera's path. The observed
+parallax therefore needs at least a distance d0, and much shorter distances are penalized:
+
+    -MAX_EVIDENCE * max(1 - 2 d / d0, 0)
+
+Road: R(d) is the evidence of the road's patches, and its median R0 above d0 / 2 is the level of chance. A low
+speed needs more evidence, because traffic can then imitate the road's motion:
+
+    max(R(d) - R0 - ROAD_CHANCE - TRAFFIC * exp(-v / TRAFFIC_M_S), 0)
+
+This term is scaled to at most `MAX_EVIDENCE`, and fades out as d falls from d0 to d0 / 2. If the corners show
+no ego-motion, it counts only above `DRAG_M_S`, unless the camera was already slower and sees landmarks.
+
+Landmarks: if the corners show no ego-motion and n regions have motionless landmarks, the distances that would
+have moved them are penalized:
+
+    -min((d / CREEP_M)^2, n - 1, 2 * MAX_EVIDENCE)
 """
 
 from dataclasses import dataclass, field

@@ -1,4 +1,14 @@
-"""Use of the object tracks in the flow of a pair."""
+"""Use of the object tracks in the flow of a pair.
+
+- A stationary object is treated as part of the static scene. If it is large, a smooth surface is fitted to
+  its depth.
+- The tracked motion of a moving object is one of the candidates for its flow. It also covers pixels that
+  leave the image.
+- A detected or propagated mask may miss parts of a near object. It is extended to the neighboring pixels that
+  follow the object's motion.
+- If the label is a bounding box, it also contains background. Pixels that match the static scene better than
+  the object keep the static flow.
+"""
 
 from dataclasses import replace
 

@@ -3,6 +3,10 @@
 An object's velocity over the ground is the difference of two uncertain velocities. Errors in the object's
 height and the camera's height scale them, so an oncoming vehicle resembles a smaller stationary one. The test
 compares the stationary hypothesis with a Gaussian mixture of the typical motions of traffic.
+
+In places where vehicles are unlikely to park, the test needs less evidence to classify a vehicle as moving.
+This applies near the camera's path when the camera is fast. It also applies in a lane that contains a clearly
+moving vehicle and no parked one.
 """
 
 from typing import NamedTuple
