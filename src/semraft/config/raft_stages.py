@@ -2,6 +2,9 @@
 
 The settings come from train_standard.sh, core/datasets.py and core/utils/augmentor.py in their repository.
 Unlike there, crops of sparse data are placed uniformly instead of favoring the bottom and the sides.
+
+On an unscaled KITTI frame, 19 % of their crops reach the bottom row and 13 % each side, against 1.1 % and 0.4
+% here.
 """
 
 import math

@@ -1,4 +1,17 @@
-"""Group the videos of a camera's memory card into recordings."""
+"""Group the videos of a camera's memory card into recordings.
+
+- Clips with a time in their name, such as `2024_0501_080000_0001F.MP4`, are joined if they have one camera
+  and frame size, and one starts when the other ends.
+- Consecutive segments of a route of openpilot, such as `ROUTE--3/fcamera.hevc`, are joined.
+- GoPro's chapters of one recording, such as `GH020007.MP4`, are joined.
+- Other videos of a folder are joined if their names differ only in numbers other than a date.
+
+The pause or overlap between two clips may be a tenth of the first clip's duration, but at least 2 s and at
+most 6 s are allowed. Event clips and locked clips take their place in the trip, even if they have another
+prefix or folder, such as `EV` or `RO`. Parking clips and copies of an event become separate drives.
+
+Files that are passed in alphabetical order, as by a shell, are sorted by their times and numbers.
+"""
 
 import re
 from bisect import bisect_left, bisect_right
