@@ -1,4 +1,11 @@
-"""The candidate flows among which the selection chooses."""
+"""The candidate flows among which the selection chooses.
+
+Six candidate flows are computed. The first two are the given flow and OpenCV's DIS, initialized with the
+given flow. The next two are the static scene, from semi-global matching along the epipolar lines, and the
+road plane. The last two are an affine motion for each object and, for near labeled objects, a rigid body with
+its own epipole and a curved surface. Objects without a label are found by matching patches that the static
+scene does not explain.
+"""
 
 from typing import NamedTuple
 

@@ -1,4 +1,13 @@
-"""The choice among the proposals."""
+"""The choice among the proposals.
+
+A U-Net of 80,000 parameters chooses among the proposals, and predicts the confidence and the moving pixels.
+It reads the labels, a small gray image, and evidence such as matching costs, occlusion and distances from the
+epipolar lines. A fixed prior, chosen on real pairs, favors the geometry where there is a road. Matching
+costs, colors and outlines then decide the borders.
+
+`python -m benchmarks.tools.train_selector` trains the U-Net in 21 minutes on one core. It uses only synthetic
+scenes, with input flows whose quality ranges from DIS to the ground truth.
+"""
 
 from typing import NamedTuple
 
