@@ -107,6 +107,7 @@ def test_the_classes_are_learned_and_named_in_every_output(root, tmp_path, capsy
         assert f">{escape(name)}</th>" in page
 
 
+@pytest.mark.extended
 def test_false_cars_on_the_background_lower_the_iou_or_cause_a_warning(root, tmp_path, capsys):
     all_cars = color_network()
     all_cars.segment = lambda images: torch.eye(12)[10].view(1, 12, 1, 1).expand(1, 12, *images.shape[2:])

@@ -419,6 +419,8 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
         "trajectory",
         "colmap",
         "report",
+        "labels",
+        "against-labels",
     }
     guide = (request.config.rootpath / "docs/how-to/predict.md").read_text()
     assert [
