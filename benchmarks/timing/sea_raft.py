@@ -51,7 +51,7 @@ def compare_results(reference: Worker, ours: Worker) -> Iterator[str]:
     """Describe the differences of the flow, the loss and the gradients."""
     for size in ((376, 1242), (203, 331)):
         expected, found = (worker.result("pair", size)["flow"] for worker in (reference, ours))
-        yield f"flow at {size}: {(found - expected).abs().max():.1e} px of up to {expected.abs().max():.0f} px"
+        yield f"flow at {size}: {(found - expected).abs().max():.1e} px of {expected.abs().max():.0f} px"
     exact, found_exact = (worker.result("step", WARM_UP, "float64") for worker in (reference, ours))
     expected, found = (worker.result("step", WARM_UP) for worker in (reference, ours))
     weights = sorted(found.keys() - {"loss"})
@@ -65,14 +65,18 @@ def compare_results(reference: Worker, ours: Worker) -> Iterator[str]:
         yield f"{what}: loss {abs(one['loss'] / other['loss'] - 1):.1e}, gradient {gradient:.1e}"
 
 
-def compare_times(reference: Worker, ours: Worker, tasks: list[str], size: Size, rounds: int) -> Iterator[str]:
+def compare_times(
+    reference: Worker, ours: Worker, tasks: list[str], size: Size, rounds: int
+) -> Iterator[str]:
     """Describe the time of each of our tasks beside the reference's time for the first of them."""
     for worker in (reference, ours):
         worker.run(tasks[0], WARM_UP)
     for _ in range(2 if "video" in tasks else 0):
         ours.run("video", size)
     runs = [(reference, tasks[0]), *((ours, task) for task in tasks)]
-    theirs, *own = zip(*([worker.run(task, size)["s"] for worker, task in runs] for _ in range(rounds)), strict=True)
+    theirs, *own = zip(
+        *([worker.run(task, size)["s"] for worker, task in runs] for _ in range(rounds)), strict=True
+    )
     for task, times in zip(tasks, own, strict=True):
         ratios = sorted(one / other for one, other in zip(theirs, times, strict=True))
         spread = f"{median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})"

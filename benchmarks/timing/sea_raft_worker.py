@@ -1,7 +1,7 @@
 """Run semraft's or ptlflow's SEA-RAFT on request. `benchmarks.timing.sea_raft` starts this module.
 
-It imports only torch and the one implementation, so that ptlflow can have an environment of its own. Each line
-of the input is a request in JSON, and the answer is the CPU time and the peak memory.
+It imports only torch and the one implementation, so that ptlflow can have an environment of its own. Each
+line of the input is a request in JSON, and the answer is the CPU time and the peak memory.
 """
 
 import json
@@ -12,10 +12,9 @@ from pathlib import Path
 
 import numpy as np
 import torch
+from benchmarks.timing.memory import memory_mb
 from torch import Tensor, nn
 from torch.nn import functional as F
-
-from benchmarks.timing.memory import memory_mb
 
 GAMMA = 0.85
 
@@ -40,7 +39,7 @@ def randomize(model: nn.Module) -> None:
     """Replace the constant initial values of the norms, biases and layer scales, which hide mistakes."""
     for name, value in model.state_dict().items():
         if value.ndim == 1 and name.endswith(("running_var", "weight")):
-            value.uniform_(0.6, 1.4) if name.endswith("running_var") else value.uniform_(0.5, 1.0)
+            value.uniform_(*((0.6, 1.4) if name.endswith("running_var") else (0.5, 1.0)))
         elif value.ndim == 1:
             value.normal_(0, 0.5 if name.endswith(("gamma", "scale")) else 0.1)
 
@@ -49,7 +48,9 @@ class Reference:
     """ptlflow's network. It writes the random weights that both sides use."""
 
     def __init__(self, size: str, weights: Path) -> None:
-        import benchmarks.tools.torchvision_here  # noqa: F401, I001
+        import benchmarks.tools.torchvision_here  # noqa: F401
+
+        # isort: split
         import ptlflow
 
         torch.manual_seed(0)

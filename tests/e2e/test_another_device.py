@@ -15,10 +15,10 @@ import pytest
 import torch
 
 from semraft.config import ModelConfig, load_config
+from semraft.config.architectures import ARCHITECTURES
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import write_image
 from semraft.losses import terms
-from semraft.models.memory import KEPT_BYTES_PX
 from semraft.models.weights import build_model
 from tests.e2e.needs import needs_stand_in
 from tests.e2e.test_training import ONE_THREAD, lines, semraft, weights
@@ -325,15 +325,18 @@ def test_a_step_waits_for_its_device_once(told: Told) -> None:
         assert not (name.endswith(" 2") and uploads), (name, uploads)
 
 
-@pytest.mark.parametrize("archs", [("tiny", "small"), pytest.param(("large",), marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "archs", [("tiny", "small"), pytest.param(("large", "sea-raft-s", "sea-raft-m"), marks=pytest.mark.slow)]
+)
 def test_the_estimate_of_activation_memory_is_right(told: Told, archs: tuple[str, ...]) -> None:
     """The weights are not counted, because they do not grow with the image."""
     kept = told(
         f"""
-        from semraft.models.raft import ARCHITECTURES
+        from semraft.models.layouts import build_empty_model
 
         def kept(arch, again, size, updates, half):
-            model = ARCHITECTURES[arch](correlation="on-demand").to("standin")
+            model = build_empty_model(arch).to("standin")
+            model.correlation = "on-demand"
             model.recompute, found = again, dict()
             def note(tensor):
                 storage = stand_in.of_here(tensor).untyped_storage()
@@ -357,8 +360,8 @@ def test_the_estimate_of_activation_memory_is_right(told: Told, archs: tuple[str
     )
     assert len(kept) == 2 * len(archs)
     for arch, again, full, half in kept:
-        once, refinement = KEPT_BYTES_PX[again][arch]
-        assert full == pytest.approx((once, refinement), rel=0.15, abs=8)
+        once, refinement = ARCHITECTURES[arch].kept_bytes_px[again]
+        assert full == pytest.approx((once, refinement), rel=0.15, abs=8), str(kept)
         total, total_half = (of_all + 12 * each for of_all, each in (full, half))
         assert 0.4 * total < total_half < 0.75 * total
 

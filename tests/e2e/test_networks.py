@@ -13,6 +13,7 @@ from semraft.cli.options import run_config
 from semraft.config.recipes import RECIPES
 from semraft.data.files.pictures import write_image
 from semraft.export.conversion import made_pair
+from tests.e2e.jobs import run_jobs_in_this_process
 from tests.e2e.test_plugins import EXAMPLES, SHORT, assert_same_weights, call  # noqa: F401
 
 # ruff: noqa: F811
@@ -123,6 +124,36 @@ def test_sea_raft_trains_in_micro_batches_and_writes_its_uncertainty(call):
     assert "laplace-mixture" in call(f"{predict} l1", 2)
     assert "--fast" in call(f"{predict} whole --fast", 2)
     assert "sea-raft-s" in call(f"{TRAIN} --loss.flow laplace-mixture --out raft", 2)
+
+
+@pytest.mark.slow
+def test_the_other_commands_work_with_sea_raft(call, monkeypatch):
+    terms = (
+        "semantic-v1:1 label-warp:1,mask=forward-backward zero-forcing:1 transform-consistency:1 matching:1"
+    )
+    heads = f"--model.heads segmentation occlusion --loss.terms segmentation:1 occlusion:1 {terms}"
+    options = "--model.conditioning decoder --precision bfloat16 --health-every 1 --optim.batch 1"
+    train = f"{TRAIN} --model.arch sea-raft-s --optim.learning-rate 1e-5"
+    call(f"{train} {heads} {options} --optim.steps 1 --out terms")
+    call(f"{train} --optim.steps 2 --optim.ema 0.5 --out run")
+    call(f"{train} --optim.steps 2 --optim.ema 0.5 --out parts --max-minutes 0", 75)
+    call("train --resume parts")
+    assert_same_weights("run", "parts")
+
+    write_frames()
+    for finish in ("none", "fused", "rigid"):
+        call(
+            f"predict a.png b.png --weights run --finish {finish} --formats sheet uncertainty --out {finish}"
+        )
+        assert np.load(next(Path(finish).glob("*_uncertainty.npy"))).shape == (70, 90)
+    call("evaluate run --dataset world --pairs 1 --size 64 96")
+    assert "uncertainty" in call("export run net.onnx --heads --num-updates 1")
+
+    run_jobs_in_this_process(monkeypatch)
+    call("data synthesize viper --layout viper --train 4 --val 2 --size 64 96")
+    call(f"study run viper-overfit --weights run --data.root viper {SHORT} --optim.steps 2 --out study")
+    assert "SEA-RAFT S" in Path("study/report.html").read_text()
+    call("diagnose study/runs/v1-seed0")
 
 
 def protocol(config):

@@ -1,6 +1,6 @@
 """Construction of the networks that plugins define, and loading of their weights."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from typing import Any
 
 import torch
@@ -66,7 +66,7 @@ def build_pretrained(arch: str) -> tuple[FlowNetwork, bool]:
 def reject_iterative_options(config: ModelConfig) -> None:
     """Raise a ValueError if the configuration of a plain module needs the module's features or encoders."""
     # `correlation` and `recompute` change no result, and are ignored.
-    unsupported: dict[str, set[str]] = {
+    unsupported: dict[str, Set[str]] = {
         "heads": {*config.heads} - {"warp-occlusion"},
         "conditioning": {config.conditioning} - {"none"},
         "freeze": {*config.freeze} - {"flow"},

@@ -55,6 +55,10 @@ def test_a_stream_encodes_each_frame_once_and_gives_the_flow_of_single_pairs(bui
     alone = semraft.estimate(model, *frames[-2:], 1)
     np.testing.assert_array_equal([last.flow], alone.flows)
     np.testing.assert_array_equal(last.uncertainty, alone.uncertainty)
+    next(model.parameters()).detach().neg_()
+    np.testing.assert_array_equal(
+        stream.push(frames[0]).flow, semraft.predict(model, frames[-1], frames[0], 1)
+    )
 
 
 @pytest.mark.extended

@@ -45,7 +45,7 @@ def pad_outputs(weight: Tensor) -> Tensor:
 
 def to_panels(weight: Float[Tensor, "K C"]) -> np.ndarray:
     """Arrange the weight of a linear layer as [panel, input, lane]."""
-    return pad_outputs(weight).unflatten(0, (-1, len(LANES))).transpose(1, 2).contiguous().numpy()
+    return pad_outputs(weight).view(-1, len(LANES), weight.shape[1]).transpose(1, 2).contiguous().numpy()
 
 
 @expanded
