@@ -291,7 +291,9 @@ def _format_change(comparison: dict[str, Any], difference: float) -> str:
     metric, (reference, _) = comparison["metric"], comparison["means"]
     if not reference:
         return with_unit(metric, difference, signed=True)
-    return f"{100 * difference / reference:+.1f} %".replace("-", "\N{MINUS SIGN}")
+    change_pct = 100 * difference / reference
+    decimals = 2 if 0 < abs(change_pct) < 0.1 else 1  # A variant may differ very little from its control.
+    return f"{change_pct:+.{decimals}f} %".replace("-", "\N{MINUS SIGN}")
 
 
 def with_unit(metric: str, value: float, signed: bool = False) -> str:

@@ -81,7 +81,7 @@ def describe_difference(run: Run, reference: Run) -> str:
     settings = list(_changed_settings(run, reference))
     if len(settings) > MAX_LISTED + 1:
         settings[MAX_LISTED:] = [f"differs in {len(settings) - MAX_LISTED} more settings"]
-    return list_words([*clauses, *settings]) or "has the same settings"
+    return ", and it ".join(filter(None, [*clauses, list_words(settings)])) or "has the same settings"
 
 
 def terms_of(run: Run) -> dict[str, dict[str, Any]]:
