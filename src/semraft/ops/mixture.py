@@ -13,7 +13,7 @@ MAX_LOG_SCALE = 10.0
 def _wide_component(mixture: Float[Tensor, "*B 4 H W"]) -> tuple[Tensor, Tensor]:
     """Return the log odds and the log scale of the first distribution. The second has a scale of 1 px."""
     wide, narrow, log_scale, _ = mixture.unbind(dim=-3)
-    return wide - narrow, log_scale.clamp(0, MAX_LOG_SCALE)
+    return wide - narrow, log_scale.clamp(0.0, MAX_LOG_SCALE)
 
 
 def negative_log_likelihood(
