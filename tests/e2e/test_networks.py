@@ -69,6 +69,15 @@ def test_a_plugin_that_returns_a_built_in_network_gets_its_heads(call):
     assert semraft.load("mine", plugins="net.py").module.heads == ("warp-occlusion", "segmentation")
 
 
+def test_a_plugin_keeps_a_name_that_is_now_built_in(call):
+    Path("net.py").write_text(EXAMPLE.replace("small-net", "sea-raft-s"))
+    call(f"{TRAIN} --plugin net.py --model.arch sea-raft-s --optim.steps 1 --out run")
+    assert "update_block.1.weight" in weights_of("run")
+    write_frames()
+    assert "--plugin" in call("predict a.png b.png --weights run --out found", 2)
+    call("predict a.png b.png --weights run --out found --plugin net.py")
+
+
 def test_a_plain_module_gets_the_occlusion_head_on_its_frozen_flow(call):
     train = f"{TRAIN} --plugin mine.py --model.arch mynet --optim.steps 2"
     call(f"{train} --out flow")
