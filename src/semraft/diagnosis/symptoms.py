@@ -12,6 +12,7 @@ from jaxtyping import Bool, Float64
 from numpy.lib.stride_tricks import sliding_window_view
 from scipy.special import stdtr
 
+from semraft.config.architectures import architecture_of
 from semraft.diagnosis.record import Record, Values, with_truth
 
 FALSE_ALARM = 1e-5
@@ -130,6 +131,9 @@ def shrinkage(record: Record) -> Iterator[Finding]:
     """
     steps, found, true = with_truth(record.pulse, "length_px", "true_length_px")
     moves = true >= MIN_MOTION_PX
+    if "laplace-mixture" in (record.config.loss.flow, architecture_of(record.config.model.arch).flow_loss):
+        # A random SEA-RAFT predicts noise that is as long as the true flow, and unlearns that first.
+        moves &= steps >= learnt_at(record)
     steps, found, true = steps[moves], found[moves], true[moves]
     lengths = np.minimum(np.log(np.maximum(found, 1e-3) / np.maximum(true, 1e-3)), 0)
     if change := change_point(-lengths, MIN_LINES, SHRUNK_FRAC):

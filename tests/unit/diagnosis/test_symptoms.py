@@ -175,6 +175,13 @@ def test_a_context_that_is_switched_off() -> None:
     assert not found(np.where(steps < middle, 25.0, 49.0))
 
 
+def test_the_noise_of_a_random_sea_raft_may_shrink() -> None:
+    record = replace(quiet(), config=replace(CONFIG, model=ModelConfig(arch="sea-raft-s")))
+    record = changed(record, "first_epe_px", lambda steps, values: np.where(steps < 80, 20 * values, values))
+    assert not list(symptoms.shrinkage(changed(record, "length_px", from_step(50, 0.5))))
+    assert list(symptoms.shrinkage(changed(record, "length_px", from_step(150, 0.5))))
+
+
 def test_flow_that_comes_down_to_its_length_does_not_shrink() -> None:
     """This imitates fine-tuning on frames from a stationary camera."""
     longer = changed(quiet(), "length_px", lambda steps, values: np.where(steps < 60, 20 * values, values))
