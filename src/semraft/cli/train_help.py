@@ -28,7 +28,7 @@ USUAL = {
         *("optim.steps", "optim.batch", "optim.micro-batch", "optim.learning-rate", "optim.weight-decay"),
         *("optim.clip-norm", "optim.ema", "optim.head-lr", "num-updates", "validation-updates"),
     ),
-    "losses": (*("loss.terms", "loss.flow", "loss.gamma", "loss.occluded"),),
+    "losses": (*("loss.terms", "loss.flow", "loss.gamma"),),
     "network": (
         *("model.weights", "model.arch", "model.heads", "model.conditioning", "model.batch-norm"),
         *("model.backbone", "model.freeze", "model.recompute"),

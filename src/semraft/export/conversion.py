@@ -51,7 +51,8 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
     state, others = model.state_dict(), other.state_dict()
     if model.arch != other.arch:
         raise ValueError(
-            f"only weights of the same architecture can be mixed, but got {model.arch} and {other.arch}"
+            f"only weights of the same architecture can be mixed, but got "
+            f"{model.architecture.title} and {other.architecture.title}"
         )
     if model.conditioning != other.conditioning:
         raise ValueError(

@@ -4,6 +4,7 @@ import threading
 from collections.abc import Hashable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
+from typing import Any
 
 from torch import Tensor
 
@@ -41,8 +42,8 @@ def shared_features(
     updates = sum(weight._version for weight in model.parameters() if not weight.is_inference())
     key = model, updates, images[0].device, images[0].dtype, settings
 
-    def take(cache: dict[Hashable, _Slot], image: Tensor) -> Tensor:
-        slot = cache.setdefault(key, _Slot())
+    def take(cache: dict[Hashable, Any], image: Tensor) -> Tensor:
+        slot: _Slot = cache.setdefault(key, _Slot())
         with slot.lock:
             known = slot.features
             features = model.encode(image) if known is None else known

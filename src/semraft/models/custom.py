@@ -52,7 +52,8 @@ class CustomNetwork(FlowNetwork):
         self.validation_updates = _default_updates(inner) or self.validation_updates
         self.has_validation_updates = bool(_default_updates(inner))
         self.plugin = plugin
-        self.predicts_mixtures = getattr(inner, "predicts_mixtures", False)
+        if getattr(inner, "predicts_mixtures", False):
+            self.predicts_mixtures = True
         self._plugin_file = plugin["name"] if plugin else ""
         self.location = locate(inner.forward, CodeLocation(self._plugin_file or self.arch))
         # torchvision's RAFT has the same signature, but gives wrong flow without an error for 0..255.

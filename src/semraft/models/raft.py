@@ -66,6 +66,9 @@ class RAFT(IterativeNetwork):
         self.levels = levels
         self.radius = radius
         self.unit_features = unit_features
+        # The keys of finished jobs depend on the order of the attributes (see `identify_network`).
+        for name in ("correlation", "recompute", "_has_checked_range"):
+            vars(self)[name] = vars(self).pop(name)
 
     def refine(self, pair: EncodedPair) -> Iterator[Refinement]:
         """Yield the kept iterations of `refinements`."""

@@ -210,7 +210,8 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
         model.has_validation_updates = "validation_updates" in tensors
         model.validation_precision = tensors.get("precision", model.validation_precision)
         model.untrained_heads = tuple(tensors.get("untrained_heads", ()))
-        model.has_stale_mixtures = tensors.get("flow_loss") == "l1"
+        if model.predicts_mixtures:
+            model.has_stale_mixtures = tensors.get("flow_loss") == "l1"
         model.validation_start = tensors.get("start", "zero")
         model.validation_finish = tensors["finish"] if tensors.get("finish") in ("fused", "rigid") else "none"
     elif model.has_uncertainty and isinstance(tensors.get("hyper_parameters"), Mapping):

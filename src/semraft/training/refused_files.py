@@ -6,7 +6,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TypedDict
 
-from semraft.runs.directory import ENVIRONMENT
+from semraft.runs.directory import CHECKPOINTS, ENVIRONMENT
 from semraft.storage.atomic import append_line
 from semraft.storage.records import Count, DamagedFile, file_sha256, read_lines
 
@@ -30,6 +30,8 @@ def record_refused_file(run: Path) -> Iterator[None]:
         cause = error if isinstance(error, DamagedFile) else error.__cause__
         if isinstance(cause, DamagedFile) and (run / ENVIRONMENT).exists():
             path = Path(os.path.abspath(cause.path))
+            if path.parent == Path(os.path.abspath(run / CHECKPOINTS)):  # It is not part of the data.
+                raise
             with suppress(OSError, DamagedFile):  # The original error matters more.
                 entry = RefusedFile(path=str(path), size=path.stat().st_size, sha256=file_sha256(path))
                 append_line(run / REFUSED, entry)

@@ -459,7 +459,7 @@ def test_collate_stacks_every_field() -> None:
     assert batch.instances2[0, 5, 9] == samples[0].instances2[5, 9]
     assert batch.valid.dtype == torch.bool
     missing = [field.name for field in dataclasses.fields(batch) if getattr(batch, field.name) is None]
-    assert missing == ["occluded_by_flow"]
+    assert missing == ["occluded_by_flow", "class_ids1", "class_ids2"]
 
 
 def test_collate_gives_none_for_what_any_sample_lacks() -> None:

@@ -61,7 +61,7 @@ def test_two_networks_are_mixed(small: Path, tmp_path: Path) -> None:
     ("options", "says"),
     [
         (["--mix-frac", "1.5"], "--mix-frac is 1.5"),
-        (["--mix-with", "tiny"], "RAFT small and tiny"),
+        (["--mix-with", "tiny"], "RAFT small and RAFT tiny"),
         (["--mix-with", "heads"], "different heads"),
     ],
 )

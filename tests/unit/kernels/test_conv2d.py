@@ -68,9 +68,7 @@ def magnification(taps: int) -> float:
     The error of product p is proportional to its size, which row p of B^T and G determines, and it enters
     output j with weight A_jp. In two dimensions the factor is squared.
     """
-    inputs, outputs = {3: (kernels._input_6, kernels._output_6), 5: (kernels._input_8, kernels._output_8)}[
-        taps
-    ]
+    inputs, outputs = {3: (kernels.input_6, kernels.output_6), 5: (kernels._input_8, kernels._output_8)}[taps]
     points = winograd.TILE + taps - 1
     to_points, from_points = matrix(inputs, points), matrix(outputs, points)
     products = np.square(to_points).sum(1) * np.square(winograd.evaluation(taps).numpy()).sum(1)

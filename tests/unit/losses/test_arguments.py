@@ -32,6 +32,7 @@ def arguments_of(name):
         **{key: normal(B, H, W) for key in ("logits", "occlusion")},
         **{key: normal(B, 12, H, W) for key in ("logits1", "logits2")},
         **{key: normal(B, 6, H // 8, W // 8) for key in ("features1", "features2")},
+        "mixtures": [normal(B, 4, H, W)],
     }
     if name == "occlusion_from_flow":  # Scattered gaps would be sparse ground truth.
         values["valid"] = labels == 0
@@ -47,6 +48,8 @@ def test_one_flow_a_list_and_a_stack_give_the_same_loss(name):
     assert expected > 0
     for flows in (flow, (flow,), flow[None], Prediction(flows=[flow])):
         torch.testing.assert_close(loss(**arguments | {"flows": flows}), expected)
+    if "mixtures" in arguments:
+        arguments["mixtures"] *= 2
     per_iteration = loss(**arguments | {"flows": torch.stack([2 * flow, flow]), "gamma": None})
     torch.testing.assert_close(per_iteration[1], expected)
 
@@ -67,7 +70,7 @@ def test_float_masks_and_uint8_labels_and_images_give_the_same_loss(name):
 def test_a_wrong_shape_or_type_is_named(name):
     loss, arguments = getattr(losses, name), arguments_of(name)
     for place, (key, value) in enumerate(arguments.items()):
-        tensor = value[0] if key == "flows" else value
+        tensor = value[0] if key in ("flows", "mixtures") else value
         wrong = [tensor[0], tensor.numpy()]
         if key in ("flows", "flow_gt", "image1"):
             wrong.append(tensor.permute(0, 2, 3, 1))

@@ -105,7 +105,7 @@ def test_gradients_by_loss_and_module(model: RAFT, batch: FlowBatch) -> None:
     share = 100 * norms["signed-distance"] / torch.stack(list(norms.values())).sum()
     assert values["share_pct_signed-distance"] == pytest.approx(float(share), rel=1e-4)
     for prefix, module in gradient_stats.MODULES.items():
-        if module == "network":  # Only a custom network has it.
+        if prefix in ("initial_state", "flow_head"):  # Only SEA-RAFT has them.
             continue
         both = [key for key in flat["flow"] if key.startswith(prefix) and key in flat["semantic-v1"]]
         one, two = (
