@@ -239,7 +239,7 @@ def floors(
         for label, place in present:
             if "where" not in term.options:
                 values[f"floor_{name}_{label}"] = _on_each_flow(chosen, both, batch, trusted & place)[0]
-            elif chosen.where in ("all", label):
+            elif chosen.where in ("all", label) and chosen.labels != "none":  # A control has no classes.
                 of_class = replace(chosen, where=label)
                 values[f"floor_{name}_{label}"] = _on_each_flow(of_class, both, batch, trusted)[0]
     return values
