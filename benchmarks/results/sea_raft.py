@@ -39,7 +39,7 @@ def gradient_norms(model: torch.nn.Module, samples: list[FlowSample]) -> list[fl
 
 
 def main(
-    weights: str, first: int = 24, pairs: int = 60, batches: int = 6, picture: Path | None = None
+    weights: str, first: int = 24, pairs: int = 40, batches: int = 4, picture: Path | None = None
 ) -> None:
     """Print both measures on the validation scenes of `world`, from scene `first` on."""
     model = semraft.load(weights)

@@ -20,6 +20,7 @@ R = TypeVar("R")
 
 _SHAPES = {
     **dict.fromkeys(("flow", "flows", "flow_gt", "transformed_flow"), "B 2 H W"),
+    "mixtures": "B 4 H W",
     **dict.fromkeys(("image1", "image2"), "B 3 H W"),
     **dict.fromkeys(("valid", "mask", "occluded"), "B H W"),
     **dict.fromkeys(("labels1", "labels2", "segments1"), "B H W"),
@@ -50,13 +51,13 @@ def checked_loss(loss: Callable[P, R]) -> Callable[P, R]:
         bound = signature.bind(*arguments, **options)
         sizes = _Sizes()
         for name, value in bound.arguments.items():
-            if name == "flows":
-                bound.arguments[name] = _to_flows(value, sizes)
+            if name in ("flows", "mixtures"):
+                bound.arguments[name] = _to_iterations(name, value, sizes)
             elif name in _SHAPES and not (value is None and signature.parameters[name].default is None):
                 bound.arguments[name] = _to_tensor(name, value, sizes)
             elif name in choices and value not in choices[name]:
                 raise ValueError(f"{name} is {value!r}: expected one of {', '.join(map(str, choices[name]))}")
-            elif isinstance(value, Tensor) and value.ndim and name != "mixtures":
+            elif isinstance(value, Tensor) and value.ndim:
                 raise ValueError(f"{name}: expected a number, got a tensor of shape {tuple(value.shape)}")
         return loss(*bound.args, **bound.kwargs)
 
@@ -67,7 +68,7 @@ class _Sizes:
     """The sizes of the axes and the device that the arguments of one call have established so far."""
 
     def __init__(self) -> None:
-        self.axes = {"2": 2, "3": 3}
+        self.axes = {"2": 2, "3": 3, "4": 4}
         self.first: tuple[str, torch.device] | None = None
 
     def require(self, name: str, tensor: Tensor, axes: list[str]) -> None:
@@ -82,18 +83,19 @@ class _Sizes:
             raise ValueError(f"{name} is on {tensor.device}, but {first} is on {device}")
 
 
-def _to_flows(flows: object, sizes: _Sizes) -> Tensor | list[Tensor]:
-    if isinstance(flows, Prediction):
-        flows = flows.flows
-    if isinstance(flows, Tensor) and flows.ndim == 5 and len(flows):
-        sizes.require("flows", flows, ["T", *_SHAPES["flows"].split()])
-        _require_float("flows", flows)
-        return flows
-    if not isinstance(flows, list | tuple):
-        flows = [flows]
-    if not flows:
-        raise ValueError("flows is empty: expected at least one flow of shape (B, 2, H, W)")
-    return [_to_tensor("flows", flow, sizes) for flow in flows]
+def _to_iterations(name: str, values: object, sizes: _Sizes) -> Tensor | list[Tensor]:
+    axes = _SHAPES[name].split()
+    if isinstance(values, Prediction):
+        values = getattr(values, name)
+    if isinstance(values, Tensor) and values.ndim == 5 and len(values):
+        sizes.require(name, values, ["T", *axes])
+        _require_float(name, values)
+        return values
+    if not isinstance(values, list | tuple):
+        values = [values]
+    if not values:
+        raise ValueError(f"{name} is empty: expected at least one tensor of shape ({', '.join(axes)})")
+    return [_to_tensor(name, value, sizes) for value in values]
 
 
 def _to_tensor(name: str, value: object, sizes: _Sizes) -> Tensor:

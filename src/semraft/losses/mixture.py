@@ -10,7 +10,7 @@ from torch import Tensor
 from semraft.losses.arguments import checked_loss
 from semraft.losses.reduction import Flows, Loss, at_least_float32, over_counts, refinement_sum
 from semraft.ops.mixture import negative_log_likelihood
-from semraft.sample import MAX_FLOW_PX, trusted_pixels
+from semraft.sample import MAX_FLOW_PX, required, trusted_pixels
 
 
 @checked_loss
@@ -44,12 +44,9 @@ def laplace_mixture(
         >>> round(loss.item(), 3)  # log(2) + 1
         1.693
     """
-    listed = [] if mixtures is None else list(mixtures)
-    shape = (len(valid), 4, *valid.shape[1:])
-    if [getattr(mixture, "shape", None) for mixture in listed] != [shape] * len(flows):
-        raise ValueError(
-            f"mixtures: expected a list of {len(flows)} tensors {shape}, as SEA-RAFT predicts it"
-        )
+    listed = list(required(mixtures))
+    if len(listed) != len(flows):
+        raise ValueError(f"mixtures: expected one for each of the {len(flows)} flows, got {len(listed)}")
     values = mixture_values(flows, listed, flow_gt, trusted_pixels(flow_gt, valid, max_flow_px))
     return values if gamma is None else refinement_sum(values, gamma)
 

@@ -23,7 +23,7 @@ def test_the_size_of_a_block_is_known_in_advance(rng: np.random.Generator) -> No
     fields = (*OPTIONAL_FIELDS, "occluded_by_flow", "class_ids1", "class_ids2")
     masks = {name: sample.valid for name in fields if getattr(sample, name) is None}
     masks |= {"class_ids1": sample.labels1, "class_ids2": sample.labels2}
-    block = block_of([dataclasses.replace(sample, **masks)] * 3)
+    block = block_of([dataclasses.replace(sample, **masks)] * 3, fields)
     assert block.places.keys() == BYTES_PER_PIXEL.keys()
     assert 0 <= block_bytes(3, sample.valid.shape, fields) - len(block.content) < 1000
 

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from semraft import SemraftWarning
-from semraft.sample import Estimate, NamedClass
+from semraft.sample import NamedClass
 from semraft.sequence.writers import lettering
 from semraft.sequence.writers.overlay_layout import _draw_legend
 from semraft.sequence.writers.panels import draw_class_legend
@@ -32,8 +32,7 @@ def test_a_name_without_a_font_is_replaced_by_its_id(monkeypatch):
 def test_a_video_with_many_classes_shows_the_largest_in_a_fixed_height():
     classes = numbered(0, 150)
     few, many = (
-        _draw_legend(Estimate(flows=[], labels1=np.array([ids], np.uint8), classes=classes), 300, 24)
-        for ids in ([3, 149, 149, 255], range(150))
+        _draw_legend(np.array([ids], np.uint8), classes, 300, 24) for ids in ([3, 149, 149, 255], range(150))
     )
     assert few.shape == many.shape
     assert np.array_equal(few[:24], draw_class_legend([149, 3], 300, 24, classes))
