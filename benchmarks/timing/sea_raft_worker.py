@@ -48,6 +48,7 @@ class Reference:
     """ptlflow's network. It writes the random weights that both sides use."""
 
     def __init__(self, size: str, weights: Path) -> None:
+        # This import makes torchvision, which ptlflow needs, work beside the CPU build of torch.
         import benchmarks.tools.torchvision_here  # noqa: F401
 
         # isort: split

@@ -16,6 +16,7 @@ from semraft.export.conversion import made_pair
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.e2e.test_plugins import EXAMPLES, SHORT, assert_same_weights, call  # noqa: F401
 
+# ruff takes the imported fixture `call` for unused, and each use for a redefinition.
 # ruff: noqa: F811
 pytestmark = pytest.mark.extended
 

@@ -15,6 +15,7 @@ def accept_old_pickles(module: ModuleType) -> None:
     """Make the dataclasses that a module defines fill in the fields that a pickle lacks."""
     for value in vars(module).values():
         if isinstance(value, type) and value.__module__ == module.__name__ and is_dataclass(value):
+            # mypy knows no `__setstate__` on a dataclass.
             value.__setstate__ = _restore  # type: ignore[attr-defined]
 
 

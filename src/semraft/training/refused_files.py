@@ -26,7 +26,7 @@ def record_refused_file(run: Path) -> Iterator[None]:
     """Record the file that an error, or the cause of an error, is about, if the run has begun."""
     try:
         yield
-    except Exception as error:
+    except Exception as error:  # Any error may wrap a DamagedFile, and each is raised again.
         cause = error if isinstance(error, DamagedFile) else error.__cause__
         if isinstance(cause, DamagedFile) and (run / ENVIRONMENT).exists():
             path = Path(os.path.abspath(cause.path))

@@ -62,7 +62,8 @@ def apply_block(
 @kernel
 def _apply(start, stop, padded, taps, expand, expand_bias, project, bias, epsilon, result, lanes):
     _, height, width, outputs = result.shape
-    channels, hidden = padded.shape[3], len(expand_bias)
+    channels = padded.shape[3]
+    hidden = len(expand_bias)
     mixed = np.empty((BLOCK, channels), np.float32)
     both = np.empty((BLOCK, hidden + channels), np.float32)
     projected = np.empty((BLOCK, outputs), np.float32)
@@ -76,7 +77,8 @@ def _apply(start, stop, padded, taps, expand, expand_bias, project, bias, epsilo
                 _standardize(mixed[x], epsilon)
             multiply(mixed, rows, expand, both, lanes)
             for x in range(rows):
-                own, given = both[x], padded[image, y + MARGIN, left + x + MARGIN]
+                own = both[x]
+                given = padded[image, y + MARGIN, left + x + MARGIN]
                 for c in range(0, hidden, len(lanes)):
                     store(own, c, _gelu(load(own, c, lanes) + load(expand_bias, c, lanes)))
                 for c in range(0, channels, len(lanes)):

@@ -133,7 +133,8 @@ def _to_points(images, first, count, tiles, spectra):
     for tile in range(count):
         image, row, column = tile_position(first + tile, tiles)
         top, left = 4 * row - 1, 4 * column - 1
-        source, corner = images, ((image * height + top) * width + left) * channels
+        source = images
+        corner = ((image * height + top) * width + left) * channels
         if top < 0 or left < 0 or top + 6 > height or left + 6 > width:
             border[:] = 0
             for y in range(max(0, -top), min(6, height - top)):
@@ -141,7 +142,8 @@ def _to_points(images, first, count, tiles, spectra):
                     for c in range(0, channels, 8):
                         pixel = load(images, corner + (y * width + x) * channels + c, 8)
                         store(border, (6 * y + x) * channels + c, pixel)
-            source, corner = border, 0
+            source = border
+            corner = 0
         for at in range(0, 6 * channels, 8):
             d0, d1, d2, d3, d4, d5 = load_six(source, corner + at, source.shape[2] * channels, 8)
             store_six(half, at, 6 * channels, input_6(d0, d1, d2, d3, d4, d5))

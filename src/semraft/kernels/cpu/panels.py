@@ -58,7 +58,8 @@ def whole_rows(count):
 def multiply(left, rows, panels, result, lanes):
     """Write the product of the first `rows` rows of `left` and `panels`. `rows` is a multiple of ROWS."""
     count, depth, _ = panels.shape
-    width, stride = len(lanes), result.shape[1]
+    width = len(lanes)
+    stride = result.shape[1]
     for panel in range(count):
         for row in range(0, rows, ROWS):
             to = row * stride + panel * width
