@@ -4,10 +4,8 @@ import hashlib
 import os
 import subprocess
 import sys
-import threading
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -18,6 +16,7 @@ import semraft
 from semraft.cli import main
 from semraft.shipped import catalog, public, weights_file
 from tests.helpers import PATIENCE_S
+from tests.unit.shipped.server import QuietHandler, serve
 
 CONTENT = weights_file("small").read_bytes()
 SPRING = "MemorySlices/Tartan-C-T-TSKH-spring540x960-M"
@@ -33,13 +32,12 @@ class Hub:
 @pytest.fixture
 def hub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hub]:
     """A server whose repositories all hold the included weights."""
-    released = threading.Event()
 
-    class Handler(BaseHTTPRequestHandler):
+    class Handler(QuietHandler):
         def do_HEAD(self) -> None:
             state.requests.append(self.path)
             if state.behavior == "silent":
-                released.wait()
+                self.stay_silent()
                 return
             status = {"RepoNotFound": 401, "EntryNotFound": 404, "busy": 503}.get(state.behavior, 200)
             self.send_response(status if "/resolve/" in self.path else 404)
@@ -58,29 +56,20 @@ def hub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hub]:
             self.do_HEAD()
             self.wfile.write(CONTENT[:1000] if state.behavior == "cut off" else CONTENT)
 
-        def log_message(self, *_: object) -> None:
-            pass
-
-    server = HTTPServer(("127.0.0.1", 0), Handler)
-    state = Hub(f"http://127.0.0.1:{server.server_port}")
-    template = constants.HUGGINGFACE_CO_URL_TEMPLATE.replace(constants.ENDPOINT, state.url)
-    for module in (constants, file_download):  # Older clients keep a copy.
-        monkeypatch.setattr(module, "HUGGINGFACE_CO_URL_TEMPLATE", template, raising=False)
-    assert file_download.hf_hub_url("some/flow", "file").startswith(state.url)
-    monkeypatch.setattr(constants, "ENDPOINT", state.url)
-    monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path / "home" / "hub"))
-    monkeypatch.setattr(constants, "HF_HUB_DISABLE_TELEMETRY", True)
-    monkeypatch.setattr(constants, "HF_HUB_DISABLE_IMPLICIT_TOKEN", True)
-    monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
-    monkeypatch.setenv("no_proxy", "127.0.0.1")
-    monkeypatch.chdir(tmp_path)
-    thread = threading.Thread(target=server.serve_forever, args=(0.01,))
-    thread.start()
-    yield state
-    released.set()
-    server.shutdown()
-    thread.join()
-    server.server_close()
+    with serve(Handler) as address:
+        state = Hub(address)
+        template = constants.HUGGINGFACE_CO_URL_TEMPLATE.replace(constants.ENDPOINT, state.url)
+        for module in (constants, file_download):  # Older clients keep a copy.
+            monkeypatch.setattr(module, "HUGGINGFACE_CO_URL_TEMPLATE", template, raising=False)
+        assert file_download.hf_hub_url("some/flow", "file").startswith(state.url)
+        monkeypatch.setattr(constants, "ENDPOINT", state.url)
+        monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path / "home" / "hub"))
+        monkeypatch.setattr(constants, "HF_HUB_DISABLE_TELEMETRY", True)
+        monkeypatch.setattr(constants, "HF_HUB_DISABLE_IMPLICIT_TOKEN", True)
+        monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        monkeypatch.chdir(tmp_path)
+        yield state
 
 
 @pytest.mark.parametrize(("name", "repository"), [("sea-raft-spring", SPRING), ("some/flow", "some/flow")])

@@ -2,10 +2,8 @@
 
 import hashlib
 import io
-import threading
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -16,6 +14,7 @@ from semraft.cli import main
 from semraft.models.weights import revert
 from semraft.shipped import public, weights_file
 from tests.parity.torchvision_shim import optical_flow
+from tests.unit.shipped.server import QuietHandler, serve
 
 
 @dataclass
@@ -38,13 +37,12 @@ def content() -> bytes:
 @pytest.fixture
 def mirror(content: bytes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Mirror]:
     """A server of `content` under the name raft-small."""
-    released = threading.Event()
 
-    class Handler(BaseHTTPRequestHandler):
+    class Handler(QuietHandler):
         def do_GET(self) -> None:
             state.requests.append(self.path)
             if state.behavior == "silent":
-                released.wait()
+                self.stay_silent()
                 return
             if state.behavior == "not found":
                 self.send_error(404)
@@ -55,25 +53,18 @@ def mirror(content: bytes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> I
             self.end_headers()
             self.wfile.write(body[:1000] if state.behavior == "cut off" else body)
 
-        def log_message(self, *_: object) -> None:
-            pass
-
-    server = HTTPServer(("127.0.0.1", 0), Handler)
-    known = replace(public.NAMED["raft-small"], sha256=hashlib.sha256(content).hexdigest()[:8])
-    url = f"http://127.0.0.1:{server.server_port}/models"
-    state = Mirror(f"{url}/{known.file}", tmp_path / "torch" / "hub" / "checkpoints" / known.file, content)
-    monkeypatch.setitem(public.NAMED, "raft-small", known)
-    monkeypatch.setenv(public.MIRROR_VARIABLE, url)
-    monkeypatch.setenv("TORCH_HOME", str(tmp_path / "torch"))
-    monkeypatch.setenv("no_proxy", "127.0.0.1")
-    monkeypatch.chdir(tmp_path)
-    thread = threading.Thread(target=server.serve_forever, args=(0.01,))
-    thread.start()
-    yield state
-    released.set()
-    server.shutdown()
-    thread.join()
-    server.server_close()
+    with serve(Handler) as address:
+        known = replace(public.NAMED["raft-small"], sha256=hashlib.sha256(content).hexdigest()[:8])
+        url = f"{address}/models"
+        state = Mirror(
+            f"{url}/{known.file}", tmp_path / "torch" / "hub" / "checkpoints" / known.file, content
+        )
+        monkeypatch.setitem(public.NAMED, "raft-small", known)
+        monkeypatch.setenv(public.MIRROR_VARIABLE, url)
+        monkeypatch.setenv("TORCH_HOME", str(tmp_path / "torch"))
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        monkeypatch.chdir(tmp_path)
+        yield state
 
 
 def test_weights_are_downloaded_once_into_the_cache_of_torch(mirror: Mirror) -> None:
