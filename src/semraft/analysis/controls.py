@@ -18,6 +18,7 @@ from semraft.config.term import LABEL_TERMS, ONLY_LABEL_TERMS, WITHOUT_CLASSES
 
 LABEL_CLAIMS = {
     "better": "The labels help",
+    "no gain": "The labels improve on the control, but no overall gain is shown",
     "worse": "The labels do harm",
     "undecided": "No effect of the labels is shown",
 }
@@ -48,6 +49,9 @@ def explain_results(results: Sequence[dict[str, Any]], counted: Counted, base: s
     for split, found in tested.items():
         judged([entry for _, entry in found])
         for result, entry in found:
+            # A control that does harm is easy to beat, even for a term that does nothing.
+            lacks_gain = entry["state"] == "better" and result["state"] != "better"
+            entry["claim"] = "no gain" if lacks_gain else entry["state"]
             result["labels"] = describe_control(entry, gains.get((entry["against"], split)))
     return [entry for found in tested.values() for _, entry in found]
 
@@ -78,7 +82,7 @@ def describe_control(comparison: dict[str, Any], control_gain: float | None) -> 
         why = OUTCOMES[comparison["reason"]]
         return f"A gain of {variant} cannot be credited to the labels: the test against {control} has {why}."
     relation = f"is {state} than" if state != "undecided" else "shows no significant difference from"
-    claim = LABEL_CLAIMS[state]
+    claim = LABEL_CLAIMS[comparison["claim"]]
     is_minor = state == "worse" or abs(comparison["difference"]) < abs(control_gain or 0)
     if control_gain and state != "better" and is_minor:
         claim = f"The control {control} explains the gain, not the labels"
@@ -119,7 +123,10 @@ def _equal_without_labels(one: Run, two: Run) -> bool:
     if first.keys() != second.keys() or heads[0] != heads[1]:
         return False
     for name, term in first.items():
-        ignored = dict.fromkeys(["labels", "boundary", *_label_options(term), *_label_options(second[name])])
-        if term | ignored != second[name] | ignored:
+        other = second[name]
+        ignored = dict.fromkeys(["labels", "boundary", *_label_options(term), *_label_options(other)])
+        if not {term.get("mask"), other.get("mask")} <= {"auto", "none", "same-label"}:
+            ignored.pop("mask", None)  # An occlusion mask removes pixels even without labels.
+        if term | ignored != other | ignored:
             return False
     return True

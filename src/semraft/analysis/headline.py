@@ -60,8 +60,8 @@ def _reservations(results: Sequence[Mapping[str, Any]]) -> Iterator[str]:
 def _about_labels(numbers: Mapping[str, Any]) -> Iterator[str]:
     """Yield what the tests against the controls show, and name the gains that have no such test."""
     tests = [entry for entry in numbers["controls"] if entry["interval"]]
-    for state, claim in LABEL_CLAIMS.items():
-        if found := [entry for entry in tests if entry["state"] == state]:
+    for outcome, claim in LABEL_CLAIMS.items():
+        if found := [entry for entry in tests if entry["claim"] == outcome]:
             yield f"{claim}: {_describe_tests(found, names_split=len(numbers['splits']) > 1)}."
     tested = {(entry["variant"], entry["split"]) for entry in tests}
     gains = [r for r in numbers["verdict"]["results"] if r["state"] == "better" and r["labels"]]

@@ -147,6 +147,13 @@ def test_the_answer_says_whether_v1_helps_and_whether_the_labels_do(tmp_path, ef
     assert [entry["against"] for entry in summary["controls"]] == list(effects)
 
 
+def test_beating_a_harmful_control_is_no_gain(tmp_path):
+    text, header, *_ = report(plant(tmp_path, 2.5, base=0.0, v1=0.0, control=0.6))
+    for shown in (text, header):
+        assert "labels help" not in shown
+        assert "no overall gain is shown: v1 is better than control" in shown
+
+
 def test_an_unfinished_control_credits_nothing_to_the_labels(tmp_path):
     study = plant(tmp_path, 2.5, base=0.0, v1=-0.3, control=0.0)
     shutil.rmtree(study / "runs" / "control-seed2")
@@ -159,6 +166,7 @@ def test_an_unfinished_control_credits_nothing_to_the_labels(tmp_path):
         ("semantic-v1:1", "semantic-v1:0.5,labels=none", None),
         ("semantic-v1:1,normalize=valid", "semantic-v1:1,labels=none", None),
         ("smoothness:1,boundary=instance,mask=same-label", "smoothness:1,labels=none", "candidate"),
+        ("semantic-v1:1,mask=same-label", "semantic-v1:1,labels=none,mask=flow", None),
         ("label-warp:1", "smoothness:1,labels=none", "base"),
     ],
 )
