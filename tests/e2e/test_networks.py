@@ -13,6 +13,7 @@ from semraft.cli.options import run_config
 from semraft.config.recipes import RECIPES
 from semraft.data.files.pictures import write_image
 from semraft.export.conversion import made_pair
+from semraft.plugins.registry import use_plugins
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.e2e.test_plugins import EXAMPLES, SHORT, assert_same_weights, call  # noqa: F401
 
@@ -178,6 +179,7 @@ def protocol(config):
         ("--model.weights sea-raft-things", (4, 4, "laplace-mixture", [0.5])),
         ("--model.arch sea-raft-m --num-updates 12", (12, 12, "laplace-mixture", [0.5])),
         ("--model.arch sea-raft-s --loss.flow l1", (4, 4, "l1", [1])),
+        ("--model.arch sea-raft-s --data.truth-frac 0", (4, 4, "l1", [1])),
         ("--model.arch sea-raft-s --loss.terms semantic-v1:1", (4, 4, "laplace-mixture", [1])),
     ],
 )
@@ -196,3 +198,10 @@ def test_one_option_moves_a_study_to_sea_raft(call, monkeypatch, name, iteration
     variants = studies[0].variants.values()
     assert {config.num_updates for config in variants} == iterations
     assert {config.loss.flow for config in variants} == {"laplace-mixture"}
+
+
+def test_a_plugin_that_predicts_mixtures_keeps_the_strength_of_v1(call):
+    Path("net.py").write_text("import semraft\nARCHITECTURES = {'mine': semraft.sea_raft_s}\n")
+    with use_plugins(["net.py"]):
+        config = run_config(RECIPES["viper-v1"].config, ["--model.arch", "mine"], "train")
+    assert protocol(config) == (4, 4, "laplace-mixture", [0.5])

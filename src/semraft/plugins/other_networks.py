@@ -28,9 +28,13 @@ def fit_to_network(recipe: RunConfig, config: RunConfig, given: Collection[str])
     if (config.model.weights, config.model.arch) == (recipe.model.weights, recipe.model.arch):
         return config
     if any(config.model.arch in plugin.parts["ARCHITECTURES"] for plugin in active_plugins()):
-        is_settled = "loss.terms" in given or arch == recipe.model.arch
-        return config if is_settled else _skip_feature_terms(config)
-    wanted = architecture_of(arch)
+        if arch == recipe.model.arch:
+            return config
+        wanted, keeps_feature_terms = _inspect_plugin_network(arch)
+        if not keeps_feature_terms and "loss.terms" not in given:
+            config = _skip_feature_terms(config)
+    else:
+        wanted = architecture_of(arch)
     is_suited = wanted.flow_loss in (
         "l1",
         recipe.loss.flow,
@@ -53,12 +57,13 @@ def _follow_protocol(config: RunConfig, wanted: Architecture, given: Collection[
         config = replace(config, validation_updates=config.num_updates)
     if config.model.has_frozen_flow:
         return config
-    loss: dict[str, Any] = {}
+    loss: dict[str, Any] = {"flow": config.loss.flow}
     if config.loss.flow == "auto":
-        loss["flow"] = wanted.flow_loss
+        # Without ground truth nothing trains the mixture, and `l1` marks the uncertainty as out of date.
+        loss["flow"] = wanted.flow_loss if config.data.truth_frac else "l1"
     if "loss.gamma" not in given and config.loss.gamma == LossConfig().gamma:
         loss["gamma"] = wanted.gamma
-    if "loss.terms" not in given and config.loss.flow != "l1":
+    if "loss.terms" not in given and loss["flow"] != "l1":
         loss["terms"] = tuple(
             term if term.share is not None else replace(term, weight=MIXTURE_OVER_L1 * term.weight)
             for term in config.loss.terms
@@ -69,23 +74,25 @@ def _follow_protocol(config: RunConfig, wanted: Architecture, given: Collection[
     return config
 
 
-def _skip_feature_terms(config: RunConfig) -> RunConfig:
-    """Remove the terms on the features if a plugin's network is a plain module, which need not return any."""
+def _inspect_plugin_network(arch: str) -> tuple[Architecture, bool]:
+    """Build a plugin's network. Return its protocol, and whether it gets a recipe's terms on the features."""
     import torch  # Commands without a plugin may not need it.
 
     from semraft.models.custom_weights import build_custom
     from semraft.models.iterative import IterativeNetwork
     from semraft.models.raft import RAFT
 
+    with torch.random.fork_rng(devices=[]):
+        network = build_custom(arch)
+    # The stored runs of a plugin that returns a RAFT lack these terms, and their commands must resume them.
+    keeps_feature_terms = isinstance(network, IterativeNetwork) and not isinstance(network, RAFT)
+    return replace(network.architecture, flow_loss=network.flow_loss), keeps_feature_terms
+
+
+def _skip_feature_terms(config: RunConfig) -> RunConfig:
+    """Remove the terms on the features, which a plain module need not return."""
     terms = registries()["TERMS"]
     skipped = [t.name for t in config.loss.terms if t.name in terms and terms[t.name].acts_on == "features"]
-    if not skipped:
-        return config
-    with torch.random.fork_rng(devices=[]):
-        network = build_custom(config.model.arch)
-    # The stored runs of a plugin that returns a RAFT lack these terms, and their commands must resume them.
-    if isinstance(network, IterativeNetwork) and not isinstance(network, RAFT):
-        return config
     for name in skipped:
         warn(f"the recipe's loss term {name!r} needs RAFT's features: skipped for {config.model.arch!r}")
     return changed(config, loss={"terms": tuple(t for t in config.loss.terms if t.name not in skipped)})
