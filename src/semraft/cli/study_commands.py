@@ -111,7 +111,9 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
     wanted = {name: fnmatch.filter(study.variants, name) for name in patterns}
     if unknown := [name for name, found in wanted.items() if not found]:
         raise ValueError(f"--only {unknown[0]}: the variants are {', '.join(study.variants)}")
-    if study.start:
+    if study.start and set(study.continuing).isdisjoint(chain(*wanted.values())):
+        runner.prepare(study.start, folder / START, ())  # Its settings are a part of the stored study.
+    elif study.start:
         for variant in chain(*wanted.values()):  # Check first: the start study may train for days.
             _require_roots(variant, study.variants[variant].data)
         if failed := _run(study.start, folder / START, replace(options, only="*")):

@@ -385,3 +385,18 @@ def test_only_the_variants_that_ask_for_it_continue_from_the_start(tmp_path: Pat
     study = override(STUDIES["viper-mini"], lambda config: changed(config, model={"weights": "mine.pt"}))
     assert {job.variant for job in runner.jobs_of(study, tmp_path) if job.start} == {"heads"}
     assert study.variants["v1"].model.weights == study.start.variants["decoder"].model.weights == "mine.pt"
+
+
+def test_a_start_that_no_selected_variant_uses_is_not_trained(tmp_path, monkeypatch):
+    variants = set()
+
+    def record(jobs, *_):
+        variants.update(job.variant for job in jobs)
+        return {}
+
+    monkeypatch.setattr(runner, "run_jobs", record)
+    options = ["--only", "base,v1", "--data.root", "viper", "--out", str(tmp_path)]
+    assert main.run(["study", "run", "viper-mini", *options]) == 0
+    assert variants == {"base", "v1"}
+    assert main.run(["study", "status", str(tmp_path)]) == 0
+    assert load_stored_study(tmp_path).start.base == "decoder"
