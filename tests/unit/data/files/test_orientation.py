@@ -7,6 +7,7 @@ from PIL import Image, ImageOps
 import semraft
 from semraft.cli.main import run
 from semraft.data.frames import single_frames
+from semraft.evaluation.flow_files import flow_files
 from semraft.inference.conversions import to_images
 from tests.unit.data.streets import FLOW, frame, save
 
@@ -67,5 +68,8 @@ def test_frames_with_flow_keep_the_stored_pixels(tmp_path):
     for name in "ab":
         save_photograph(tmp_path / f"{name}.png", 3)
     save(tmp_path / "a.flo", FLOW)
-    sample = open_files(tmp_path, "image1,image2,flow\na.png,b.png,a.flo")[0]
+    dataset = open_files(tmp_path, "image1,image2,flow\na.png,b.png,a.flo")
+    with pytest.warns(semraft.SemraftWarning, match="a.png has an EXIF"):
+        flow_files(tmp_path, dataset, [0])
+    sample = dataset[0]
     np.testing.assert_array_equal([sample.image1, sample.image2], [frame(0)] * 2)
