@@ -1,4 +1,4 @@
-"""Score the commands that users run on cameras that nobody has calibrated, for docs/how-to/calibrate.md.
+"""Score the commands that users run on cameras that nobody has calibrated, for docs/drives.md.
 
     python -m benchmarks.results.calibration --data FOLDER [--parts turn hills ...]
 

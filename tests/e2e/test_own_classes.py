@@ -19,6 +19,7 @@ from semraft.data.labels.label_images import identify_classes
 from semraft.data.labels.native_classes import native_classes
 from semraft.data.loader import training_sample
 from semraft.distributed import OutOfTime
+from semraft.export.conversion import mix_weights
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.settings import resolve_settings
 from semraft.losses.objective import term_inputs
@@ -207,3 +208,48 @@ def test_the_decoders_objects_follow_the_common_classes(root):
     assert np.array_equal(found.ids > 0, true_ids(0) == 1)
     with pytest.raises(ValueError, match=r"'cone'.*column `common`"):
         DecoderSource(color_network(classes=named("background cone")), settings)
+
+
+def test_the_terms_of_the_flow_do_not_need_common_classes(root, tmp_path):
+    semraft.write_flow(root / "0.flo", np.ones((64, 96, 2), np.float32))
+    table = "image1,image2,labels1,labels2,flow\n0.png,1.png,mask0.png,mask1.png,0.flo"
+    (root / "pairs.csv").write_text(table)
+    terms = ("semantic-v1:1", "signed-distance:1,mask=none", "label-warp:1,mask=none", "boundary-weight:1")
+    config = changed(
+        configure(root, validation=()),
+        model={"heads": (), "freeze": ()},
+        loss={"terms": tuple(map(parse_term, terms))},
+        num_updates=1,
+    )
+    losses = {}
+    for name, commons in {"own": ("", "car", "", ""), "common": ("road", "car", "sky", "person")}.items():
+        write_classes(root, commons)
+        train(config, tmp_path / name)
+        line = json.loads((tmp_path / name / "metrics.jsonl").read_text().splitlines()[0])
+        losses[name] = {key: value for key, value in line.items() if key.endswith("_loss")}
+    assert losses["common"]["semantic_loss"] > 0
+    assert losses["own"] == pytest.approx(losses["common"], rel=1e-4)
+
+
+def test_a_control_does_not_see_the_classes_of_the_decoder(root):
+    batch = semraft.collate([semraft.open_dataset("files", root)[0]])
+    term = parse_term("smoothness:1,labels=none")
+    batch = replace(batch, class_ids1=torch.from_numpy(true_ids(0))[None].long())
+    assert term_inputs(term, Prediction(flows=[batch.flow]), batch, batch.valid).batch.class_ids1 is None
+
+
+def test_augment_keeps_the_classes_and_another_transform_says_that_it_does_not(root):
+    crop = semraft.Augment((40, 56), AugmentConfig(enabled=False))
+    sample = semraft.open_dataset("files", root, transform=crop)[0]
+    assert np.array_equal(COLORS[sample.class_ids1], sample.image1)
+    with pytest.warns(semraft.SemraftWarning, match="only the common classes"):
+        semraft.open_dataset("files", root, transform=lambda sample: sample)
+
+
+def test_decoders_with_their_classes_in_another_order_are_not_mixed():
+    first = random_network("segmentation")
+    second = random_network("segmentation")
+    first.decoder.set_classes(named("cone bump"), 0)
+    second.decoder.set_classes(named("bump cone"), 0)
+    with pytest.raises(ValueError, match="same order"):
+        mix_weights(first, second, 0.5)

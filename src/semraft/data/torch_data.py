@@ -12,6 +12,8 @@ from semraft.config import AugmentConfig
 from semraft.data.augment import augment, draw_window, resize
 from semraft.data.block import block_of
 from semraft.data.checks.sample_checks import find_sample_fault
+from semraft.notices import warn
+from semraft.ops.class_lists import has_own_classes
 from semraft.sample import FlowBatch, FlowDataset, FlowSample, Pair
 
 Transform = Callable[[FlowSample], FlowSample]
@@ -73,18 +75,32 @@ class Augment:
             raise ValueError(f"crop is {self.crop}: expected (height, width) in pixels")
 
     def __call__(self, sample: FlowSample) -> FlowSample:
+        return self._augment_all_fields(sample.without_class_ids())
+
+    def _augment_all_fields(self, sample: FlowSample) -> FlowSample:
         rng = np.random.default_rng(int(torch.randint(2**62, ())))
         frame, crop = sample.valid.shape, (self.crop[0], self.crop[1])
         window = draw_window(frame, crop, self.config, rng)
-        return augment(sample.without_class_ids().part(window), frame, window, self.config, crop, rng, resize)
+        return augment(sample.part(window), frame, window, self.config, crop, rng, resize)
 
 
 def with_transform(dataset: FlowDataset, transform: Transform) -> FlowDataset:
     """Return a dataset that applies `transform` to every sample that it reads."""
-    # A partial rather than a closure, because spawned loader workers receive it pickled.
+    # Partials rather than closures, because spawned loader workers receive them pickled.
+    if has_own_classes(dataset.classes):
+        if type(transform) is Augment:
+            return replace(dataset, read=partial(_read_augmented, dataset.read, transform), read_window=None)
+        warn(
+            f"{dataset.name}: with this transform the samples have only the common classes; to keep "
+            "class_ids1 and class_ids2, use semraft.Augment, or transform the samples after reading them"
+        )
     return replace(
         dataset, read=partial(_read_transformed, dataset.read, transform), read_window=None, classes=()
     )
+
+
+def _read_augmented(read: Callable[[Pair], FlowSample], transform: Augment, pair: Pair) -> FlowSample:
+    return transform._augment_all_fields(read(pair))
 
 
 def _read_transformed(read: Callable[[Pair], FlowSample], transform: Transform, pair: Pair) -> FlowSample:

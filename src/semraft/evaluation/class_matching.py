@@ -23,7 +23,8 @@ def match_classes(predicted: ClassList, labeled: ClassList) -> Matching:
     """Match the classes of a decoder with those of a dataset.
 
     Classes are matched by their names. Where the lists divide a common class differently, its parts are
-    merged. A class without a counterpart counts as the other list's background, or else as an error.
+    merged. A class without a counterpart counts as the other list's background, or else as an error. A
+    labeled class is always an error if the labels have a background, or if the lists share no class.
     """
     namesakes = [_namesake(entry, labeled) for entry in predicted]
     # Each dict maps a class to the name under which it is scored.
@@ -41,7 +42,9 @@ def match_classes(predicted: ClassList, labeled: ClassList) -> Matching:
             of_prediction |= dict.fromkeys(found, name)
 
     rest = None
-    if (background := background_of(predicted)) is not None:
+    # Labels with a background name only the classes that matter, and a lone background would score 100 %.
+    has_rest = bool(of_truth) and background_of(labeled) is None
+    if has_rest and (background := background_of(predicted)) is not None:
         rest = of_prediction.setdefault(predicted[background], predicted[background].name)
     of_truth = {entry: of_truth.get(entry, rest or entry.name) for entry in labeled}
     if (background := background_of(labeled)) is not None:

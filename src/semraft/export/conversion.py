@@ -63,6 +63,11 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
             f"weights with different heads cannot be mixed: pass {option('drop_heads')} to mix only the flow "
             "networks"
         )
+    if model.class_names != other.class_names:
+        raise ValueError(
+            f"decoders can be mixed only if they have the same classes in the same order: pass "
+            f"{option('drop_heads')} to mix only the flow networks"
+        )
     model = copy.deepcopy(model)
     model.has_stale_mixtures = model.has_stale_mixtures or other.has_stale_mixtures
     model.untrained_heads = tuple(dict.fromkeys(model.untrained_heads + other.untrained_heads))

@@ -13,7 +13,7 @@ from torch import Tensor
 from semraft.config import TermConfig
 from semraft.losses.masks import occluded_pixels, region
 from semraft.losses.reduction import Flows
-from semraft.ops.labels import segment_ids
+from semraft.ops.labels import segment_ids, separate_own_classes
 from semraft.sample import FlowBatch, Prediction, required
 
 DECODED = ("segmentation1", "segmentation2")
@@ -72,18 +72,16 @@ class TermInputs:
     @property
     def segments1(self) -> Int64[Tensor, "B H W"]:
         """The segment ids of frame 1, by class or by instance according to the option `boundary`."""
-        by_instance = self.config.boundary == "instance"
-        return segment_ids(
-            required(self.batch.labels1), required(self.batch.instances1) if by_instance else None
-        )
+        return self._segments(self.batch.labels1, self.batch.class_ids1, self.batch.instances1)
 
     @property
     def segments2(self) -> Int64[Tensor, "B H W"]:
         """The segment ids of frame 2."""
-        by_instance = self.config.boundary == "instance"
-        return segment_ids(
-            required(self.batch.labels2), required(self.batch.instances2) if by_instance else None
-        )
+        return self._segments(self.batch.labels2, self.batch.class_ids2, self.batch.instances2)
+
+    def _segments(self, labels: Tensor | None, class_ids: Tensor | None, instances: Tensor | None) -> Tensor:
+        classes = separate_own_classes(required(labels), class_ids)
+        return segment_ids(classes, required(instances) if self.config.boundary == "instance" else None)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -9,6 +9,7 @@ from semraft.ops import occlusion
 from semraft.ops.classes import THINGS, class_ids
 from semraft.ops.collisions import derive_occlusion
 from semraft.ops.image_range import describe_range, normalized_range
+from semraft.ops.labels import separate_own_classes
 from semraft.sample import IGNORE_LABEL, FlowBatch, Prediction, required
 
 MAX_GAP_FRAC = 0.1
@@ -45,7 +46,10 @@ def occluded_pixels(mask: str, prediction: Prediction, batch: FlowBatch) -> Bool
     if mask == "predicted":
         return occlusion.occlusion_mask(required(prediction.occlusion))
     if mask == "same-label":
-        return occlusion.label_mismatch(required(batch.labels1), required(batch.labels2))
+        return occlusion.label_mismatch(
+            separate_own_classes(required(batch.labels1), batch.class_ids1),
+            separate_own_classes(required(batch.labels2), batch.class_ids2),
+        )
     return None
 
 

@@ -190,6 +190,7 @@ def term_inputs(
     elif config.labels == "none":
         zeros = torch.zeros_like(batch.valid, dtype=torch.int64)
         batch = replace(batch, labels1=zeros, labels2=zeros, instances1=zeros, instances2=zeros)
+        batch = replace(batch, class_ids1=None, class_ids2=None)
     return TermInputs(
         prediction=prediction,
         batch=batch,

@@ -120,7 +120,7 @@ def _smoothness(inputs: TermInputs, *, order: Order = 2, penalty: Penalty = "l1"
 
 
 def _semantic_v1(inputs: TermInputs, *, normalize: Literal["masked", "valid"] = "masked") -> Loss:
-    roughness = _roughness(inputs.labels1, inputs.acting & inputs.trusted, 1, "l1")
+    roughness = _roughness(inputs.segments1, inputs.acting & inputs.trusted, 1, "l1")
 
     def over_valid_pixels(flows: Float[Tensor, "t B 2 H W"]) -> PixelValues:
         # With the divisor of the flow loss, the ratio of the two losses is the same as in the original study.

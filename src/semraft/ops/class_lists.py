@@ -61,6 +61,7 @@ def find_class(classes: ClassList, name: str) -> int | None:
     return next((number for number, other in enumerate(names) if _plain(other) == _plain(name)), None)
 
 
+@lru_cache(maxsize=8)
 def missing_from(classes: ClassList, others: ClassList) -> ClassList:
     """Return those of `others` whose names are not in a list."""
     return tuple(entry for entry in others if find_class(classes, entry.name) is None)

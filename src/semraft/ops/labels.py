@@ -27,6 +27,19 @@ def segment_ids(
     return labels + INSTANCE_STEP * torch.where(things, instances, 0)
 
 
+def separate_own_classes(
+    labels: Int64[Tensor, "B H W"], class_ids: Int64[Tensor, "B H W"] | None
+) -> Int64[Tensor, "B H W"]:
+    """Add a segment id to the common `labels` for each native class that has no common class.
+
+    These ids equal `IGNORE_LABEL` modulo `INSTANCE_STEP`, so they form segments but have no meaning.
+    """
+    if class_ids is None:
+        return labels
+    is_own = (labels == IGNORE_LABEL) & (class_ids != IGNORE_LABEL)
+    return labels + INSTANCE_STEP * torch.where(is_own, class_ids + 1, 0)
+
+
 def unique_labels(labels: Int64[Tensor, "B H W"]) -> tuple[Int64[Tensor, " K"], Int64[Tensor, "B H W"]]:
     """Return the sorted ids that occur, except `IGNORE_LABEL`, and each pixel's index into them.
 

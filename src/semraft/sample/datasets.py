@@ -202,7 +202,7 @@ class FlowDataset:
     """The native classes, which `class_ids1` and `class_ids2` of a sample refer to. It is empty if the labels
     have only the common classes."""
     target_classes: ClassList = ()
-    """The classes that the training loader converts the labels to, if a decoder has its own list."""
+    """The classes that the training loader converts the labels to, if a run has its own list."""
     earlier_readings: Callable[[], Iterable[str]] = tuple
     """A function that lists what `reading` may have been before the user added rows to the class table."""
 

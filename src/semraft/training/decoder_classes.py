@@ -8,6 +8,8 @@ import torch
 
 from semraft.config import DECODERS, RunConfig
 from semraft.data.checks.ignored_pixels import count_labeled, ignored_warning
+from semraft.losses.auxiliary_term import DECODED
+from semraft.losses.terms import TERMS
 from semraft.models.class_outputs import Decoder
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
@@ -45,7 +47,7 @@ def settle_classes(
                 f"{option('data.classes', 'native')} needs a decoder that is trained: add "
                 f"{option('model.heads', 'segmentation')} and {option('loss.terms', 'segmentation:1')}"
             )
-        return datasets
+        return _keep_own_classes(config, datasets)
     classes = _choose_classes(config, datasets, before)
     if resume:
         classes = before if COMMON_LIST in (before, classes) else join_lists([before, classes])
@@ -57,6 +59,18 @@ def settle_classes(
         _report(state.model, before, datasets)
     if classes == COMMON_LIST:
         return datasets
+    return [replace(dataset, target_classes=classes) for dataset in datasets]
+
+
+def _keep_own_classes(config: RunConfig, datasets: list[FlowDataset]) -> list[FlowDataset]:
+    """Let the flow's terms see the classes that have no common class, in a run that trains no decoder."""
+    own = [dataset.classes for dataset in datasets if has_own_classes(dataset.classes)]
+    terms = [TERMS[chosen.name] for chosen in config.loss.terms]
+    # Such a term would take these ids for the outputs of the decoder.
+    scores_decoder = any(term.is_supervision and set(DECODED) & set(term.heads) for term in terms)
+    if not own or scores_decoder or config.data.classes == "common":
+        return datasets
+    classes = join_lists(own)
     return [replace(dataset, target_classes=classes) for dataset in datasets]
 
 

@@ -12,6 +12,8 @@ from tests.unit.ops.test_class_lists import named
         ("van:car cone car:car", "car:car van:car Cone", "van Cone car", "car van Cone"),
         ("road:road car:car", "background auto:car", "background auto", "background auto"),
         ("background auto:car", "sky:sky car:car cone", "background car", "background car background"),
+        ("background car cone", "background car bump", "background car background", "background car bump"),
+        ("background cone", "sky:sky road:road", "- -", "sky road"),
         ("taxi:car van:car", "van:car suv:car", "car car", "car car"),
         ("road:road cone", "road:road bump", "road -", "road bump"),
         ("background car:car", "car:car", "- car", "car"),

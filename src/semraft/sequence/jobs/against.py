@@ -11,11 +11,11 @@ from semraft.inference.segmentation import has_decoder, require_decoder
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
-from semraft.ops.class_lists import COMMON_LIST, quote_names
+from semraft.ops.class_lists import COMMON_LIST, missing_from, quote_names
 from semraft.sample import Estimate
 from semraft.sequence.jobs.identity import digest, identify_network
 from semraft.sequence.jobs.job_options import JobOptions
-from semraft.sequence.writers.class_comparison import compare_classes, missing_from
+from semraft.sequence.writers.class_comparison import compare_classes
 from semraft.sequence.writers.comparison import Comparison
 
 

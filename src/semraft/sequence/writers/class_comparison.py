@@ -6,7 +6,14 @@ from typing import NamedTuple
 import cv2
 
 from semraft.geometry.derived import to_gray
-from semraft.ops.class_lists import COMMON_LIST, Lookup, find_class, make_lookup, with_distinct_colors
+from semraft.ops.class_lists import (
+    COMMON_LIST,
+    Lookup,
+    find_class,
+    make_lookup,
+    missing_from,
+    with_distinct_colors,
+)
 from semraft.sample import IGNORE_LABEL, ClassList, Estimate, Image, Labels, Mask, required
 from semraft.sequence.writers.panels import draw_classes, tint
 
@@ -75,12 +82,6 @@ def compare_classes(first: Estimate, second: Estimate) -> ClassComparison:
     unmatched = ~compared & (labels != IGNORE_LABEL) & (other_labels != IGNORE_LABEL)
     counts = ClassCounts(*(int(mask.sum()) for mask in (different, compared, unmatched)))
     return ClassComparison(other_labels, _recolor(others, classes), different, unmatched, counts)
-
-
-@lru_cache(maxsize=8)
-def missing_from(known: ClassList, classes: ClassList) -> ClassList:
-    """Return the classes whose names are not in the list `known`."""
-    return tuple(entry for entry in classes if find_class(known, entry.name) is None)
 
 
 @lru_cache(maxsize=8)
