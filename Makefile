@@ -55,10 +55,11 @@ $(VENV)/.ready: $(VENV)/.installed
 	@touch $@
 
 # Run the original study in miniature, on synthetic files in VIPER's layout.
+# Each run gets one thread, so that the result does not depend on the number of cores.
 demo: install
 	@rm -rf "$(DEMO)/study.json" "$(DEMO)/jobs" "$(DEMO)/runs" "$(DEMO)/start" "$(DEMO)/synthetic-viper"
 	$(BIN)/semraft data synthesize "$(DEMO)/synthetic-viper" --layout viper --train 250 --val 64 --size 128 256
-	$(BIN)/semraft study run viper-mini --data.root "$(DEMO)/synthetic-viper" --out "$(DEMO)" --jobs 3 --device $(DEVICE)
+	OMP_NUM_THREADS=1 $(BIN)/semraft study run viper-mini --data.root "$(DEMO)/synthetic-viper" --out "$(DEMO)" --device $(DEVICE)
 
 # Pre-train from scratch, which takes many hours. Repeat the command to resume (docs/weights.md).
 weights: setup

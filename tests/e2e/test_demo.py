@@ -40,6 +40,7 @@ def test_the_study_has_the_losses_of_the_full_study_and_enough_data_for_a_verdic
         assert study.variants[variant].loss == RECIPES[recipe].config.loss
     assert study.variants["v1-no-labels"].loss == STUDIES["viper"].variants["v1-no-labels"].loss
     assert study.start.variants["decoder"].model.has_frozen_flow
+    assert study.start.start.variants["occlusion-head"].model.has_frozen_flow
     assert len(study.seeds) >= MIN_SEEDS
     assert int(re.search(r"--layout viper .*--val (\d+)", (ROOT / "Makefile").read_text())[1]) >= MIN_SCENES
 
@@ -50,12 +51,15 @@ def test_the_demo_answers_the_four_questions(tmp_path, monkeypatch, capsys):
     commands = re.findall(r"/semraft ((?:data|study) .*)", planned_commands("demo", tmp_path))
     monkeypatch.chdir(tmp_path)
     assert [run(shlex.split(command)) for command in commands] == [0, 0]
-    assert "semraft study run viper " in capsys.readouterr().out.splitlines()[-1]
+    printed = capsys.readouterr().out
+    assert printed.count("Answer:") == 1
+    assert "semraft study run viper " in printed.splitlines()[-1]
     page = (tmp_path / "demo" / "report.html").read_text()
     assert all(f'<section id="{name}">' in page for name in ("floors", "steps", "iterations", "pairs"))
     summary = json.loads((tmp_path / "demo" / "summary.json").read_text())
     assert all(entry["interval"] for entry in summary["by_step"])
-    assert summary["means"][-1]["metrics"]["miou_pct"] > 42  # Without its first stage, the decoder has 36.
+    assert summary["means"][-1]["metrics"]["miou_pct"] > 50  # Without its own stage, the decoder has 36.
+    assert summary["means"][-1]["metrics"]["covered_f1_pct"] > 15  # Without its own stage, the head has 7.
     (control,) = summary["controls"]
     assert (control["variant"], control["against"]) == ("v1", "v1-no-labels")
     assert control["smallest_visible"] < 0.01 * control["means"][0]

@@ -39,7 +39,7 @@ MEANINGS = {
     "constant class also achieves",
     "covered_precision_pct": "percentage of the pixels marked as occluded inside the frame that are covered",
     "covered_recall_pct": "percentage of the covered pixels that are marked",
-    "covered_f1_pct": "their harmonic mean, averaged over pairs",
+    "covered_f1_pct": "harmonic mean of precision and recall on covered pixels, averaged over pairs",
     "occlusion_f1_pct": "F1 score of the predicted occlusion, including the pixels that leave the frame",
     "occlusion_f1_pct_by_labels": "F1 score against the occlusion that the labels reveal, including the "
     "pixels that leave the frame",

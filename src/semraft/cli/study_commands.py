@@ -101,7 +101,7 @@ def _as_begun(study: Study, folder: Path, only: str) -> Study:
     )
 
 
-def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
+def _run(study: Study, folder: Path, options: RunOptions, is_start: bool = False) -> dict[str, str]:
     """Run a study and any study that it starts from, and return the error message of each failed run."""
     from semraft.studies import runner
 
@@ -112,11 +112,11 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
     if unknown := [name for name, found in wanted.items() if not found]:
         raise ValueError(f"--only {unknown[0]}: the variants are {', '.join(study.variants)}")
     if study.start and set(study.continuing).isdisjoint(chain(*wanted.values())):
-        runner.prepare(study.start, folder / START, ())  # Its settings are a part of the stored study.
+        _store_starts(study, folder)
     elif study.start:
         for variant in chain(*wanted.values()):  # Check first: the start study may train for days.
             _require_roots(variant, study.variants[variant].data)
-        if failed := _run(study.start, folder / START, replace(options, only="*")):
+        if failed := _run(study.start, folder / START, replace(options, only="*"), is_start=True):
             return failed
     jobs = runner.prepare(study, folder, set(chain(*wanted.values())))
     jobs = [*runner.prepare_initial(study, jobs), *jobs]
@@ -127,10 +127,21 @@ def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
     first = [job for job in jobs if job.seed == study.seeds[0]]
     for part in (first, jobs) if options.first_seed else (jobs,):
         failed = runner.run_jobs(part, study.base, engine)
-        print(runner.report(folder, study))
+        text = runner.report(folder, study)
+        # A start shows only the path of its report, so that the command prints one answer.
+        print(text.splitlines()[-1] if is_start else text)
     for name, why in failed.items():
         print(f"! {name} failed: {why} ({(folder / name).parent / 'jobs' / Path(name).name}.log)")
     return failed
+
+
+def _store_starts(study: Study, folder: Path) -> None:
+    """Write the settings of a study's starts without running them, so that the stored study is complete."""
+    from semraft.studies import runner
+
+    if study.start:
+        runner.prepare(study.start, folder / START, ())
+        _store_starts(study.start, folder / START)
 
 
 def _with_architecture(config: RunConfig) -> RunConfig:

@@ -83,20 +83,43 @@ VIPER = Study(
     optional=("as-it-was-base", "as-it-was"),
 )
 
+_MINI_HEADS = changed(
+    _miniature(RECIPES["viper-heads"].config), model={"weights": START}, optim={"head_lr": 1e-3}
+)
+
+
+def _head_stage(head: str, config: RunConfig, steps: int, start: Study | None = None) -> Study:
+    """Return a study that trains one head of the demo for all seeds, because a miniature run is too short.
+
+    The flow is frozen meanwhile, and every variant therefore starts from the same flow.
+    """
+    config = changed(
+        config,
+        data={"validation_pairs": 8},
+        model={"freeze": ("flow",)},
+        optim={"steps": steps, "ema": 0.0, "weight_decay": 0.05},
+        log_every=50,
+        health_every=steps,
+        validate_every=steps,
+    )
+    return Study(
+        name=f"viper-mini-{head}",
+        about=f"prepare the {head.replace('-', ' ')} of the variant heads while the flow is frozen",
+        variants={head: config},
+        base=head,
+        seeds=(1,),  # With a seed of the study, one run would repeat the first batches.
+        start=start,
+    )
+
+
+_MINI_OCCLUSION = changed(_miniature(RECIPES["viper-occlusion-head"].config), optim={"head_lr": 1e-2})
 _MINI_DECODER = changed(
     _miniature(RECIPES["viper-segmentation"].config),
-    data={"validation_pairs": 8},
-    model={"freeze": ("flow",)},
-    optim={"steps": 500, "ema": 0.97, "weight_decay": 0.05},
-    log_every=50,
-    health_every=250,
-    validate_every=500,
+    # The two frames are nearly equal, so different colors make the second one worth its time.
+    data={"augment": {"hue_turns": 0.05, "asymmetric_probability": 1.0}},
+    model={"weights": START, "heads": _MINI_HEADS.model.heads},
 )
-"""A decoder needs ten times the steps of a miniature run to find vehicles, so it is trained once for all
-seeds. The flow is frozen meanwhile, and every variant therefore starts from the same flow."""
-_MINI_HEADS = changed(
-    _miniature(RECIPES["viper-heads"].config), model={"weights": START}, optim={"head_lr": 3e-3}
-)
+"""The decoder has its own stage, because it needs many steps but none of the flow's iterations."""
 
 VIPER_MINI = Study(
     name="viper-mini",
@@ -109,15 +132,9 @@ VIPER_MINI = Study(
     base="base",
     seeds=SEEDS,
     may_differ=(*_OF_HEADS, "model.weights"),
-    start=Study(
-        name="viper-mini-start",
-        about="first, train the decoder of the variant heads while the flow is frozen",
-        variants={"decoder": _MINI_DECODER},
-        base="decoder",
-        seeds=(1,),  # With a seed of the study, one run would repeat the first batches.
-    ),
+    start=_head_stage("decoder", _MINI_DECODER, 1000, _head_stage("occlusion-head", _MINI_OCCLUSION, 100)),
     note="This is the original study in miniature, with few steps on generated frames in VIPER's layout. "
-    "The decoder was trained beforehand, with the flow frozen. "
+    "The heads were trained beforehand, with the flow frozen. "
     "The result does not predict the full study, which needs the real VIPER, KITTI and a GPU.",
     next_command="semraft study run viper --data.root viper=data/viper,kitti=data/kitti2015 "
     "--weights raft-things",

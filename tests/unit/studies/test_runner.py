@@ -384,7 +384,8 @@ def test_runs_begin_at_the_start_of_their_seed_or_at_the_only_one(tmp_path: Path
 def test_only_the_variants_that_ask_for_it_continue_from_the_start(tmp_path: Path) -> None:
     study = override(STUDIES["viper-mini"], lambda config: changed(config, model={"weights": "mine.pt"}))
     assert {job.variant for job in runner.jobs_of(study, tmp_path) if job.start} == {"heads"}
-    assert study.variants["v1"].model.weights == study.start.variants["decoder"].model.weights == "mine.pt"
+    first_stage = study.start.start.variants["occlusion-head"]
+    assert study.variants["v1"].model.weights == first_stage.model.weights == "mine.pt"
 
 
 def test_a_start_that_no_selected_variant_uses_is_not_trained(tmp_path, monkeypatch):
