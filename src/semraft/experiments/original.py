@@ -126,8 +126,10 @@ VIPER_MINI = Study(
     about="the study of `make demo`: viper in miniature, with both heads; minutes on a CPU",
     question="Do the semantic loss V1, its labels, or two added heads improve RAFT's flow?",
     variants={
-        **{name: _miniature(config) for name, config in _ON_VIPER.items()},
-        "heads": _MINI_HEADS,
+        "base": _miniature(_ON_VIPER["base"]),
+        "v1": _miniature(_ON_VIPER["v1"]),
+        "heads": _MINI_HEADS,  # If these longest runs came last, the other cores would wait for them.
+        "v1-no-labels": _miniature(_ON_VIPER["v1-no-labels"]),
     },
     base="base",
     seeds=SEEDS,
