@@ -129,7 +129,7 @@ def _run(study: Study, folder: Path, options: RunOptions, is_start: bool = False
         failed = runner.run_jobs(part, study.base, engine)
         text = runner.report(folder, study)
         # A start shows only the path of its report, so that the command prints one answer.
-        print(text.splitlines()[-1] if is_start else text)
+        print(text.rpartition("\n")[2] if is_start else text)
     for name, why in failed.items():
         print(f"! {name} failed: {why} ({(folder / name).parent / 'jobs' / Path(name).name}.log)")
     return failed
