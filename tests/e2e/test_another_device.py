@@ -93,7 +93,8 @@ def test_terms_and_heads_give_the_same_values_on_another_device(told: Told, tmp_
         assert other == pytest.approx(one, rel=1e-4, abs=1e-6)
 
 
-@pytest.mark.parametrize("precision", ["bfloat16", pytest.param("float16", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("precision", ["bfloat16", "float16"])
+@pytest.mark.slow
 def test_the_recipe_with_both_heads_trains_and_predicts_in_half_precision(told, precision, tmp_path):
     command = ("train", "viper-heads", *SMALL, "--data.train", "world", "--data.validation", "world")
     command += ("--weights", "small", "--optim.steps", "2", "--data.workers", "0", "--no-validate-start")
@@ -398,6 +399,7 @@ def test_tensors_of_the_cpu_are_refused_where_cuda_refuses_them(told: Told) -> N
     assert all(refused.values()), refused
 
 
+@pytest.mark.slow
 def test_adapt_trains_there_and_takes_the_targets_of_a_cpu(told: Told, tmp_path: Path) -> None:
     """The first program is the part `adapt` of `make gpu-check`."""
     rows = told(

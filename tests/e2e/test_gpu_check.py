@@ -45,6 +45,7 @@ def test_a_part_runs_in_miniature(part: str, tmp_path: Path) -> None:
     assert not [row for row in rows if "error" in row]
 
 
+@pytest.mark.slow
 def test_the_command_of_the_part_resume_trains(tmp_path: Path) -> None:
     """Only the command is checked here, because the whole part starts four training runs."""
     setting, run = small_setting(tmp_path), tmp_path / "run"

@@ -268,6 +268,7 @@ def test_a_study_file_may_use_the_names_of_the_dicts_for_settings(call):
     assert load_study(Path("study.py")).plugins == ()
 
 
+@pytest.mark.slow
 def test_the_example_loss_reaches_the_runs_of_its_study(call):
     text = (EXAMPLES / "edge_loss.py").read_text()
     assert text.count("\n") <= 30

@@ -65,7 +65,7 @@ def test_each_step_of_a_job_meets_at_its_own_first_host_and_port(script: Path) -
     assert all(15000 <= int(port) < 30000 for _, port in met)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_two_tasks_of_a_step_train_together(script: Path) -> None:
     joined = (
         "import torch, torch.distributed as d; from semraft import distributed; "

@@ -47,10 +47,10 @@ from tests.releases.write_files import (
 def files_of(kind, releases=RELEASES):
     """Run a test on the files of "training" or of "prediction" that each of these releases writes.
 
-    The runs of 0.1.0 pass through every conversion, and those of the last release have every field. Training
-    with the releases between them is therefore left to `make test-all`.
+    The runs of 0.1.0 and the jobs of 0.3.0 are the oldest, and the files of the last release have every
+    field. The releases between them are left to `make test-all`.
     """
-    slow = RELEASES[2:-1] if kind == "training" else ()
+    slow = RELEASES[2:-1] if kind == "training" else RELEASES[4:-1]
     cases = [
         pytest.param((commit, kind), id=commit, marks=pytest.mark.slow if commit in slow else ())
         for commit in releases

@@ -204,13 +204,14 @@ def save_with_heads(path: Path, heads: str) -> RAFT:
 @pytest.mark.parametrize(
     ("heads", "arguments"),
     [
-        pytest.param("segmentation warp-occlusion", "a.pt2 --size 152 200", marks=pytest.mark.extended),
-        pytest.param("segmentation warp-occlusion backbone", "a.onnx", marks=pytest.mark.slow),
-        pytest.param("segmentation warp-occlusion backbone", "a.pt2", marks=pytest.mark.slow),
-        pytest.param("decoder-down occlusion", "a.onnx --opset 20", marks=pytest.mark.slow),
-        pytest.param("decoder occlusion", "a.pt2", marks=pytest.mark.slow),
+        ("segmentation warp-occlusion", "a.pt2 --size 152 200"),
+        ("segmentation warp-occlusion backbone", "a.onnx"),
+        ("segmentation warp-occlusion backbone", "a.pt2"),
+        ("decoder-down occlusion", "a.onnx --opset 20"),
+        ("decoder occlusion", "a.pt2"),
     ],
 )
+@pytest.mark.slow
 def test_the_heads_are_exported(
     heads: str, arguments: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

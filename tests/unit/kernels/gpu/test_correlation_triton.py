@@ -278,6 +278,7 @@ print(*sorted({kernel.metadata.target.arch for kernel in compiled}))
 """
 
 
+@pytest.mark.slow
 def test_the_kernels_compile_once_for_all_sizes(tmp_path: Path) -> None:
     """Compiling needs no GPU, and rejects some code that Triton's interpreter accepts."""
     environment = {**os.environ, "TRITON_INTERPRET": "0", "TRITON_CACHE_DIR": str(tmp_path)}
