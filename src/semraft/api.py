@@ -283,8 +283,8 @@ def evaluate(
         kernels: "plain" computes the correlation with PyTorch's operations.
         json: Write all metrics to this file.
         per_sample: Write one row per pair to this CSV file.
-        classes: The classes on which a decoder is scored. "auto" matches its classes with those of the
-            dataset, and "common" converts both to the twelve common classes.
+        classes: The classes on which a decoder is scored. "auto" matches its classes with the dataset's
+            classes, and "common" converts both to the twelve common classes.
 
     Returns:
         An `Evaluation`, whose `metrics` holds the pooled scores, such as "epe" in pixels and "fl" in percent,

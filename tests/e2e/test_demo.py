@@ -58,8 +58,9 @@ def test_the_demo_answers_the_four_questions(tmp_path, monkeypatch, capsys):
     assert all(f'<section id="{name}">' in page for name in ("floors", "steps", "iterations", "pairs"))
     summary = json.loads((tmp_path / "demo" / "summary.json").read_text())
     assert all(entry["interval"] for entry in summary["by_step"])
-    assert summary["means"][-1]["metrics"]["miou_pct"] > 50  # Without its own stage, the decoder has 36.
-    assert summary["means"][-1]["metrics"]["covered_f1_pct"] > 15  # Without its own stage, the head has 7.
+    (heads,) = (mean["metrics"] for mean in summary["means"] if mean["variant"] == "heads")
+    assert heads["miou_pct"] > 50  # Without its own stage, the decoder has 36.
+    assert heads["covered_f1_pct"] > 15  # Without its own stage, the head has 7.
     (control,) = summary["controls"]
     assert (control["variant"], control["against"]) == ("v1", "v1-no-labels")
     assert control["smallest_visible"] < 0.01 * control["means"][0]

@@ -83,8 +83,8 @@ def evaluate(
         objects: The objects that may move: `dataset` for the dataset's labels, masks or detections as for
             `semraft predict`, `detect` to label the frames with a pretrained model, or `decoder` for the
             network's own classes. Implies --finish rigid. By default no labels are used.
-        classes: The classes on which a decoder is scored. `auto` matches its classes with those of the
-            dataset, and `common` converts both to the twelve common classes.
+        classes: The classes on which a decoder is scored. `auto` matches its classes with the dataset's
+            classes, and `common` converts both to the twelve common classes.
     """
     with fast_imports():
         from semraft import runtime
