@@ -15,7 +15,7 @@ import jaxtyping
 from beartype import BeartypeConf, beartype
 from jaxtyping import jaxtyped
 
-CHECKED_CALLS = 2
+CHECKED_CALLS = 5
 """The number of calls per function that are checked in each test."""
 
 _calls: Counter[str] = Counter()
