@@ -115,7 +115,7 @@ def _head_stage(head: str, config: RunConfig, steps: int, start: Study | None = 
 _MINI_OCCLUSION = changed(_miniature(RECIPES["viper-occlusion-head"].config), optim={"head_lr": 1e-2})
 _MINI_DECODER = changed(
     _miniature(RECIPES["viper-segmentation"].config),
-    # The two frames are nearly equal, so different colors make the second one worth its time.
+    # The two frames are nearly equal, so each gets its own colors.
     data={"augment": {"hue_turns": 0.05, "asymmetric_probability": 1.0}},
     model={"weights": START, "heads": _MINI_HEADS.model.heads},
 )
