@@ -104,6 +104,9 @@ BY_LABELS = "occlusion_f1_pct_by_labels"
 ALL = "all"
 """The stratum of all valid pixels. The names of its metrics have no suffix."""
 
+OBJECTS = "objects"
+"""The stratum of people and vehicles, which all labeled data has."""
+
 STRATA: dict[str, str] = {
     "ground": "sidewalk or terrain, which some datasets do not distinguish",
     "boundary": "at most 5 px from a boundary between labels",
@@ -122,8 +125,15 @@ STRATA: dict[str, str] = {
     "speed_0_10": "|flow_gt| below 10 px",
     "speed_10_40": "|flow_gt| from 10 to below 40 px",
     "speed_40": "|flow_gt| of 40 px and more",
+    OBJECTS: "labeled as a person or a vehicle, whether it moves or not",
 }
 """The pixels of each stratum. Each class of the taxonomy is also a stratum, under its class name."""
+
+CLASS_GROUPS = {
+    "ground": ("sidewalk", "terrain"),
+    OBJECTS: ("person", "two_wheeler", "car", "large_vehicle"),
+}
+"""The strata that join several classes. OBJECTS names `ops.classes.THINGS`, whose module imports torch."""
 
 SPEEDS = ("speed_0_10", "speed_10_40", "speed_40")
 SPEED_EDGES_PX = (10, 40)
@@ -287,8 +297,9 @@ def measure(
     for axis, (_, names) in enumerate(divisions):
         rows = table.sum(axis=tuple(other for other in axes if other != axis))
         record |= {name: _sums(row) for name, row in zip(names, rows, strict=True) if name is not None}
-    if {"sidewalk", "terrain"} <= record.keys():
-        record["ground"] = _add([record["sidewalk"], record["terrain"]])
+    for stratum, members in CLASS_GROUPS.items():
+        if record.keys() >= set(members):
+            record[stratum] = _add(record[name] for name in members)
     return record
 
 

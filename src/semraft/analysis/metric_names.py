@@ -49,6 +49,7 @@ MEANINGS = {
 _REGION_LABELS = {
     "by_labels": "against the occlusion that labels reveal",
     "moving": "on moving objects",
+    "objects": "on people and vehicles",
     "boundary": "near class boundaries",
     "interior": "away from class boundaries",
     "foreground": "on foreground objects",

@@ -23,6 +23,8 @@ from semraft.evaluation.photometric import photometric_error
 from semraft.metrics import (
     ALL,
     COVERED,
+    METRICS,
+    OBJECTS,
     Ratio,
     Record,
     endpoint_error,
@@ -158,7 +160,9 @@ def write_per_sample(path: Path, evaluations: Mapping[str, Evaluation]) -> None:
     ordered = dict.fromkeys(name for scored in evaluations.values() for name in scored.metrics)
     columns = ["split", "id", "scene", *(name for name in ordered if name in found)]
     columns += sorted(found.difference(columns))
-    columns.sort(key=lambda name: name.endswith(COVERED))  # The columns of earlier releases keep their place.
+    # The columns of earlier releases keep their place.
+    of_objects = {metric_name(metric, OBJECTS) for metric in METRICS if metric != "iou_pct"}
+    columns.sort(key=lambda name: (name in of_objects, name.endswith(COVERED)))
     cells = ([row.get(name, "") for name in columns] for row in rows)
     write_text(path, format_csv([columns, *cells], line_end="\r\n"))
 

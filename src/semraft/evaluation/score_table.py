@@ -1,7 +1,7 @@
 """The table that `semraft evaluate` prints."""
 
 from semraft.evaluation.evaluate import Evaluation
-from semraft.metrics import CONSISTENCY, COVERED_F1, IOU_PREFIX, METRICS, MIOU
+from semraft.metrics import CONSISTENCY, COVERED_F1, IOU_PREFIX, METRICS, MIOU, OBJECTS
 from semraft.runs.scores import head_texts
 from semraft.sample.datasets import count_text
 
@@ -25,6 +25,7 @@ def table(evaluations: dict[str, Evaluation]) -> str:
     lines = [_title(first)]
     if has_flow:
         lines += _flow_rows(evaluations)
+        lines += _object_lines(evaluations)
     else:
         lines.append("flow: not measured, because no pair has ground-truth flow")
     lines += _warnings(evaluations)
@@ -57,6 +58,17 @@ def _flow_rows(evaluations: dict[str, Evaluation]) -> list[str]:
         row = "".join(f"{of.metrics[metric]:15.4f}" for metric in SHOWN)
         lines.append(f"{name:{width}}{row}{of.num_updates or '-':>15}{of.precision or '-':>15}")
     return lines
+
+
+def _object_lines(evaluations: dict[str, Evaluation]) -> list[str]:
+    """Format the errors on people and vehicles, which are too few pixels to show in the overall scores."""
+    title = f"  on people and vehicles ({OBJECTS})"
+    lines = [
+        f"{title}, {name}: epe {of.metrics['epe_objects']:.4f}, fl {of.metrics['fl_objects']:.4f}"
+        for name, of in evaluations.items()
+        if "epe_objects" in of.metrics
+    ]
+    return lines or [f"{title}: not measured, because no pixel with ground truth is labeled as one"]
 
 
 def _warnings(evaluations: dict[str, Evaluation]) -> list[str]:

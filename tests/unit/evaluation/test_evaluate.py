@@ -18,7 +18,9 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
 from semraft.evaluation.baselines import BASELINES, baseline, best_constant
 from semraft.evaluation.evaluate import derive_occlusion, evaluate, sample_masks, write_per_sample
+from semraft.evaluation.score_table import table
 from semraft.metrics import STRATA, evaluate_flow, split_metric_name
+from semraft.ops.classes import CLASSES, THINGS
 from semraft.sample import DamagedFile, FlowDataset, FlowSample, Pair
 from semraft.scene.dense import opencv_flow
 from tests.helpers import PATIENCE_S, REAL_DATA, make_sample, needs_real_data
@@ -65,12 +67,32 @@ def test_strata_come_from_the_fields_of_the_sample(samples: list[FlowSample]) ->
         "epe_noc": by_hand(samples, [s.valid_noc for s in samples]),
         "epe_road": by_hand(samples, [s.labels1 == 0 for s in samples]),
         "epe_ground": by_hand(samples, [s.labels1 == 2 for s in samples]),
+        "epe_objects": by_hand(samples, [np.isin(s.labels1, THINGS) for s in samples]),
         "epe_car": by_hand(samples, [s.labels1 == 10 for s in samples]),
     }
     for name, value in expected.items():
         assert metrics[name] == pytest.approx(value, rel=1e-12), name
     for name in metrics:
         split_metric_name(name)  # Raises for a name that is not in the table.
+
+
+@pytest.mark.parametrize("label", [*range(len(CLASSES)), 255, None])
+def test_objects_are_measured_only_on_people_and_vehicles(samples: list[FlowSample], label) -> None:
+    labels = None if label is None else np.full((37, 53), label, dtype=np.uint8)
+    scored = evaluate(shifted, make_dataset([dataclasses.replace(samples[0], labels1=labels)]))
+    (line,) = [line for line in table({"run": scored}).splitlines() if "people and vehicles" in line]
+    for scores in (scored.metrics, scored.per_sample[0]):
+        assert scores.get("epe_objects") == (scores["epe"] if label in THINGS else None)
+        assert scores.get("fl_objects") == (scores["fl"] if label in THINGS else None)
+    assert (f"{scored.metrics['epe']:.4f}" if label in THINGS else "not measured") in line
+
+
+def test_the_columns_of_the_objects_come_last(samples: list[FlowSample], tmp_path: Path) -> None:
+    write_per_sample(tmp_path / "scores.csv", {"val": evaluate(shifted, make_dataset(samples))})
+    columns = (tmp_path / "scores.csv").read_text(encoding="utf-8").splitlines()[0].split(",")
+    of_objects = [name for name in columns if name.endswith("_objects")]
+    assert "epe_objects" in of_objects
+    assert columns[-len(of_objects) :] == of_objects
 
 
 def test_boundary_is_within_five_pixels(samples: list[FlowSample]) -> None:
