@@ -20,7 +20,7 @@ CARRY ?= pretrained-gpu.pt
 GPU_PYTHON ?= $(or $(wildcard $(BIN)/python),$(PYTHON))
 GPU_CHECK ?=
 
-.PHONY: setup install demo weights weights-gpu test test-extended test-all test-slurm test-cluster test-processors soak benchmark gpu-check docs lint type fmt golden clean
+.PHONY: setup install demo weights weights-gpu test test-extended test-all test-slurm test-cluster test-processors test-windows soak benchmark gpu-check docs lint type fmt golden clean
 
 # Install semraft with the development tools.
 setup: $(VENV)/.ready $(VENV)/.compiled
@@ -98,6 +98,12 @@ test-cluster: setup
 test-processors: setup
 	$(BIN)/python -m tests.processors
 
+# Run the quick tests with Windows' Python under Wine. WINE_FOLDER names the folder to install it into.
+# Needs micromamba and `apt-get install wine wine64 gcc-mingw-w64-x86-64-win32`.
+test-windows:
+	tests/wine/setup.sh
+	OMP_NUM_THREADS=1 tests/wine/python.sh -m pytest -m '$(TESTS)' -rfEs
+
 # Kill and stop runs and studies at random times, for hours. Repeat the command to resume (docs/reliability.md).
 soak: setup
 	$(BIN)/python -m benchmarks.tools.soak kills --count 100 --out $(SOAK)
@@ -139,4 +145,4 @@ golden: setup
 	$(BIN)/python -m pytest tests/golden --update-golden
 
 clean:
-	rm -rf $(VENV) build dist $(DEMO) runs
+	rm -rf $(VENV) .wine build dist $(DEMO) runs

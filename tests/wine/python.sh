@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# Run Windows' Python under Wine, on the source of this checkout. setup.sh installs it.
+set -euo pipefail
+source "$(dirname "$0")/environment.sh"
+
+PYTHONPATH="$(windows_path "$checkout/src");$(windows_path "$checkout")"
+export PYTHONPATH
+# Without bytecode files, each process would compile torch again.
+unset PYTHONDONTWRITEBYTECODE
+# Under Wine, Python cannot open a standard stream that is a file, so both outputs go through pipes.
+{ wine "$folder/python/python.exe" "$@" 2>&1 >&3 3>&- | cat >&2; } 3>&1 | cat
