@@ -21,7 +21,8 @@ MODULES = {
     for file in sorted(SOURCE.rglob("*.py"))
 }
 LAYERS = [
-    ["extras", "limits", "notices"],
+    ["system"],
+    ["extras", "notices"],
     ["storage"],
     ["shipped", "geometry"],
     ["kernels", "sample", "distributed"],
@@ -94,7 +95,7 @@ def forbidden_imports(module: str) -> set[str]:
     package = package_of(module)
     layer = next(index for index, packages in enumerate(LAYERS) if package in packages)
     below = {name for packages in LAYERS[:layer] for name in packages} | {package}
-    allowed = READS_FILES_ONLY.get(package, below) | {"notices"}
+    allowed = READS_FILES_ONLY.get(package, below) | {"notices", "system"}
     imported = imports_of(MODULES[module])
     return {name for name in imported if name not in MODULES or package_of(name) not in allowed}
 

@@ -22,7 +22,7 @@ from jaxtyping import Float
 from torch import Tensor
 
 from semraft.notices import option
-from semraft.storage.quoting import shell_command
+from semraft.system.quoting import shell_command
 
 Item = TypeVar("Item")
 

@@ -1,6 +1,6 @@
 """The optional dependencies, and the command that installs them."""
 
-import shlex
+from semraft.system.quoting import shell_command
 
 EXTRAS = {
     "clearml": ["clearml>=2.1"],
@@ -14,4 +14,4 @@ EXTRAS = {
 
 def install_command(extra: str) -> str:
     """Return the command that installs an extra. It names the packages, because semraft is not on PyPI."""
-    return shlex.join(["pip", "install", *EXTRAS[extra]])
+    return shell_command("pip", "install", *EXTRAS[extra])

@@ -26,11 +26,11 @@ from semraft.config.data import CORES
 from semraft.distributed import Processes
 from semraft.kernels.conv2d import exact_float32
 from semraft.kernels.gpu.hardware import unusable_gpu
-from semraft.limits import usable_cores, usable_memory
 from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
 from semraft.notices import inform, option, warn
 from semraft.storage.versions import FORMAT_VERSIONS
+from semraft.system.limits import usable_cores, usable_memory
 
 MAX_WORKERS, MAX_WORKERS_ON_CPU = 16, 2
 """Maximum number of loader workers that `auto` starts for training on a GPU and on a CPU."""

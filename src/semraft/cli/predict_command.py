@@ -48,9 +48,9 @@ from semraft.cli.options import (
 from semraft.config.formats import DEFAULT_FORMATS, FORMATS, Format, formats_that_need
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.engine.worker import start_early
-from semraft.limits import usable_cores, usable_memory
 from semraft.notices import inform
 from semraft.runs.find import is_run
+from semraft.system.limits import usable_cores, usable_memory
 
 if TYPE_CHECKING:
     from semraft.sequence.jobs.summary import JobResult

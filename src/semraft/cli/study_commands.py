@@ -1,7 +1,6 @@
 """The commands `semraft study run`, `semraft study status` and `semraft study list`."""
 
 import fnmatch
-import shlex
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -24,6 +23,7 @@ from semraft.config.superseded import announce_successor
 from semraft.notices import warn
 from semraft.plugins.registry import use_plugins
 from semraft.studies.study import START, Study, load_stored_study, load_study, override, started_variants
+from semraft.system.quoting import split_command
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -105,6 +105,10 @@ def _run(study: Study, folder: Path, options: RunOptions, is_start: bool = False
     """Run a study and any study that it starts from, and return the error message of each failed run."""
     from semraft.studies import runner
 
+    try:
+        launcher = split_command(options.launcher)
+    except ValueError as error:
+        raise ValueError(f"--launcher {options.launcher}: {str(error).lower()}") from None
     study = override(study, _with_architecture)
     usual = [name for name in study.variants if name not in study.optional]
     patterns = options.only.split(",") if options.only else usual
@@ -120,7 +124,6 @@ def _run(study: Study, folder: Path, options: RunOptions, is_start: bool = False
             return failed
     jobs = runner.prepare(study, folder, set(chain(*wanted.values())))
     jobs = [*runner.prepare_initial(study, jobs), *jobs]
-    launcher = shlex.split(options.launcher)
     engine = runner.engine(study, jobs=options.jobs, ray=options.ray, launcher=launcher)
     print(f"Study {study.name}: {study.question or study.about}", file=sys.stderr)
     failed = {}

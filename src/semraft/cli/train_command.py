@@ -16,7 +16,7 @@ from semraft.cli.train_help import train_help
 from semraft.config import RunConfig, load_config, to_json
 from semraft.config.superseded import announce_successor
 from semraft.runs.find import is_run
-from semraft.storage.quoting import shell_command
+from semraft.system.quoting import shell_command
 
 MACHINE_OPTIONS = ("--device", "--kernels", "--optim.micro-batch")
 WEIGHTS_SUFFIXES = (".pt", ".pth", ".ckpt", ".safetensors")

@@ -7,6 +7,8 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.tracking": "semraft.runs.directory",
     "semraft.run_records": "semraft.runs.schema",
     "semraft.run_lock": "semraft.runs.lock",
+    "semraft.limits": "semraft.system.limits",
+    "semraft.storage.quoting": "semraft.system.quoting",
     "semraft.agreement": "semraft.distributed",
     "semraft.prediction": "semraft.sequence.writers.outputs",
     "semraft.overlay": "semraft.sequence.writers.overlay",

@@ -18,8 +18,8 @@ from semraft.describe.label_set import LabelSet, with_progress
 from semraft.ops.class_lists import palette_of, with_distinct_colors
 from semraft.sample import IGNORE_LABEL, NamedClass
 from semraft.storage.atomic import errors_with_path, write_text
-from semraft.storage.quoting import shell_command
 from semraft.storage.spreadsheet import format_csv
+from semraft.system.quoting import shell_command
 
 MIN_CROP_PX = 64
 """The smallest side of a training crop."""

@@ -11,7 +11,7 @@ from semraft.diagnosis.invariants import Invariant
 from semraft.diagnosis.record import Record
 from semraft.diagnosis.zero_flow import largest_update, update_limit
 from semraft.plugins.records import plugin_options_of
-from semraft.storage.quoting import shell_command
+from semraft.system.quoting import shell_command
 
 
 @dataclass(frozen=True, slots=True)

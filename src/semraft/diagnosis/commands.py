@@ -7,7 +7,7 @@ from typing import Literal
 from semraft.config import DataConfig
 from semraft.config.data import parse_roots
 from semraft.plugins.records import plugin_options_of
-from semraft.storage.quoting import shell_command
+from semraft.system.quoting import shell_command
 
 
 def check_command(data: DataConfig, plugins: Sequence[str] = ()) -> str:

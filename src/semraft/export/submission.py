@@ -33,7 +33,7 @@ from semraft.notices import inform, option, warn
 from semraft.objects import InputFrames, ObjectOptions
 from semraft.sample import Flow
 from semraft.storage.atomic import atomic_write, write_text
-from semraft.storage.quoting import shell_command
+from semraft.system.quoting import shell_command
 
 PACKED_BY = {
     "kitti": "",

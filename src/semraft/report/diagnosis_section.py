@@ -20,7 +20,7 @@ from semraft.report.page import write_html
 from semraft.runs.directory import METRICS
 from semraft.runs.schema import MetricsLine
 from semraft.runs.scores import EPE, zero_flow_name
-from semraft.storage.quoting import shell_command
+from semraft.system.quoting import shell_command
 
 WIDTH = 96
 """Line width of the terminal text. Commands are never wrapped."""

@@ -44,7 +44,7 @@ from semraft.report.tables import HEAD_METRICS, Table, describe_heads, tables
 from semraft.report.terminal import final_table, shown_results, unbroken
 from semraft.runs.directory import CHECKPOINTS, scalar_name
 from semraft.runs.find import find_runs
-from semraft.storage.quoting import shell_command
+from semraft.system.quoting import shell_command
 
 EXTREMES = 5
 """The number of pairs that are listed with the largest gains, and with the largest losses."""

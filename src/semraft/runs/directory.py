@@ -15,8 +15,8 @@ from semraft.notices import option
 from semraft.runs.schema import StepLine
 from semraft.storage.atomic import append_line as append_line
 from semraft.storage.atomic import write_text as write_text
-from semraft.storage.quoting import shell_command
 from semraft.storage.records import DamagedFile, read_lines
+from semraft.system.quoting import shell_command
 
 CONFIG = "config.json"
 CURVES = "events.out.tfevents.*"

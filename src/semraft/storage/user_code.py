@@ -9,7 +9,7 @@ from typing import NamedTuple, TypedDict
 
 from semraft import notices
 from semraft.notices import option
-from semraft.storage.quoting import shell_command
+from semraft.system.quoting import shell_command
 
 
 class PluginError(ValueError):

@@ -21,9 +21,9 @@ from semraft.engine.worker import GRACE_S
 from semraft.runs.directory import CHECKPOINTS, CONFIG, METRICS, is_same_file
 from semraft.runs.schema import MetricsLine
 from semraft.storage.locks import lock_file
-from semraft.storage.quoting import shell_command
 from semraft.storage.records import lines_of
 from semraft.studies.study import JOBS
+from semraft.system.quoting import shell_command
 
 STOPPED = -signal.SIGTERM
 """The exit code of a job that did not start because the study was stopped."""

@@ -21,7 +21,6 @@ from semraft.config import LossConfig, RunConfig, to_json
 from semraft.engine.local import local_engine, share_cores, visible_gpus
 from semraft.engine.ray_cluster import ray_engine
 from semraft.engine.tasks import Engine
-from semraft.limits import usable_cores
 from semraft.notices import option, warn
 from semraft.plugins.records import describe_changes, recorded_plugins, require_parts
 from semraft.plugins.registry import active_plugins, use_plugins
@@ -32,6 +31,7 @@ from semraft.storage.records import DamagedFile
 from semraft.studies.job import Job, complaint, is_done, is_running, last_step
 from semraft.studies.preflight import check_comparable, started_jobs
 from semraft.studies.study import JOBS, START, Study, settings_of, settle, started_variants
+from semraft.system.limits import usable_cores
 
 WATCH_S = 1.0
 WORKERS_ON_RAY = 4

@@ -31,8 +31,8 @@ from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.runs import directory
 from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.schema import TRAIN_SUFFIX, Environment, RunData
-from semraft.storage.quoting import shell_command
 from semraft.storage.records import read_json
+from semraft.system.quoting import shell_command
 from semraft.training import run_data
 from semraft.training.clearml_tracker import ClearMLSession, check_credentials
 from semraft.training.decoder_classes import label_warnings, settle_classes

@@ -19,8 +19,8 @@ from semraft.runs.scores import (
     head_texts,
     read_scores,
 )
-from semraft.storage.quoting import shell_command
 from semraft.storage.records import read_json
+from semraft.system.quoting import shell_command
 
 
 def validation_line(scores: Mapping[int, Sequence[ValidationScore]], step: int) -> str:

@@ -21,8 +21,8 @@ from semraft.notices import inform, option, warn
 from semraft.runs import directory
 from semraft.runs.scores import DECODER_FROZEN, FLOW_FROZEN, read_scores
 from semraft.sample import DamagedFile, FlowBatch
-from semraft.storage.quoting import shell_command
 from semraft.storage.user_code import PluginError, plugin_options
+from semraft.system.quoting import shell_command
 from semraft.training.clearml_tracker import ClearMLSession
 from semraft.training.head_training import supervised_heads
 from semraft.training.monitor.monitor import Monitor, is_judged

@@ -34,10 +34,10 @@ from semraft.plugins.records import used_plugins
 from semraft.runs import directory
 from semraft.runs.pair_scores import forget_pair_scores
 from semraft.storage.atomic import atomic_write
-from semraft.storage.quoting import shell_command
 from semraft.storage.records import Count, DamagedFile
 from semraft.storage.user_code import PluginRecord
 from semraft.storage.versions import LaterFormat
+from semraft.system.quoting import copy_command
 from semraft.training.optim import make_optimizer
 
 
@@ -301,7 +301,7 @@ def load_last_checkpoint(run: Path) -> TrainingCheckpoint:
             step = load_checkpoint(older)["step"]
         except UNREADABLE:
             continue
-        remedy = f"run `{shell_command('cp', older, last)}`, then resume"
+        remedy = f"run `{copy_command(older, last)}`, then resume"
         raise DamagedFile(last, f"{reason}: the checkpoint of step {step} is intact; {remedy}")
     raise DamagedFile(last, f"{reason}: no other checkpoint is intact, so the run must start again")
 

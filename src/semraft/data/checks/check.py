@@ -21,11 +21,11 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.labels.class_table import COMMON, COMMON_NAMES
 from semraft.data.labels.label_tables import contradiction, count_ids, label_files
 from semraft.data.labels.taxonomy import classes_of, read_source_ids, table_name
-from semraft.limits import usable_cores
 from semraft.notices import option
 from semraft.ops.class_lists import has_own_classes
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Pair, Problem, WrongSize, spread
 from semraft.sample.datasets import count_text
+from semraft.system.limits import usable_cores
 
 LABEL_FILES = 50
 """Number of evenly spaced label files that are read to identify the label table."""

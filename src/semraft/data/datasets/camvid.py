@@ -13,7 +13,7 @@ from pathlib import Path
 from semraft.data.datasets import pairs
 from semraft.data.labels.public_classes import CAMVID_CLASSES, CAMVID_GROUPS
 from semraft.sample import AnyTable, FlowDataset, LabelTable, OwnTable, Pair
-from semraft.storage.quoting import shell_command
+from semraft.system.quoting import shell_command
 
 SUFFIXES = (".png", ".jpg", ".jpeg")
 """The formats of frames. If a frame exists in several formats, the first one is read."""

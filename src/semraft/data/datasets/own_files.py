@@ -46,7 +46,7 @@ from semraft.sample import (
     Pair,
     spread,
 )
-from semraft.storage.quoting import shell_command
+from semraft.system.quoting import shell_command
 
 CLASSES_FILE = "classes.csv"
 

@@ -14,10 +14,10 @@ import torch
 from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 
 from semraft.inference.network import is_reentrant
-from semraft.limits import usable_memory
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.notices import option, warn
 from semraft.runtime import own_cores
+from semraft.system.limits import usable_memory
 
 Given = TypeVar("Given")
 Result = TypeVar("Result")

@@ -15,7 +15,7 @@ from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
 from semraft.runs import directory
 from semraft.sample import FlowBatch
-from semraft.storage.quoting import shell_command
+from semraft.system.quoting import shell_command
 from semraft.training.monitor import gradient_stats
 from semraft.training.monitor.gradient_stats import ActivationRanges, has_statistics
 from semraft.training.monitor.step_stats import (

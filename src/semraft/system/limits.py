@@ -26,9 +26,9 @@ def usable_memory() -> float:
 
     The tasks that `srun` starts on one node share that memory equally. A batch script gets all of it.
     """
-    limits = [math.inf]
-    with suppress(AttributeError, ValueError):  # Windows does not report its memory in this way.
-        limits.append(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"))
+    import psutil  # Most commands never need it.
+
+    limits: list[int] = [psutil.virtual_memory().total]
     for group in _groups("memory"):
         limits += _read_numbers(group, "memory.max", "memory.high", "memory.limit_in_bytes")
     per_node, per_cpu, cpus = (

@@ -6,9 +6,10 @@ import pytest
 import torch
 
 import semraft
-from semraft import limits, runtime
+from semraft import runtime
 from semraft.notices import SemraftWarning
 from semraft.sequence.scheduling.workers import choose_workers
+from semraft.system import limits
 
 GB = 2**30
 NO_LIMIT_V1 = "9223372036854771712"
