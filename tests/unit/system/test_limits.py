@@ -1,7 +1,9 @@
 """The limits of containers and SLURM jobs, and the numbers of workers that follow from them."""
 
 import os
+from types import SimpleNamespace
 
+import psutil
 import pytest
 import torch
 
@@ -38,8 +40,7 @@ def large_node(tmp_path, monkeypatch):
     for name in [name for name in os.environ if name.startswith(("SLURM_", "SEMRAFT_CORES", "LOCAL_WORLD"))]:
         monkeypatch.delenv(name)
     monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(16)), raising=False)
-    sizes, ask = {"SC_PAGE_SIZE": 4096, "SC_PHYS_PAGES": 256 * GB // 4096}, os.sysconf
-    monkeypatch.setattr(os, "sysconf", lambda name: sizes.get(name) or ask(name))
+    monkeypatch.setattr(psutil, "virtual_memory", lambda: SimpleNamespace(total=256 * GB))
     monkeypatch.setattr(limits, "MEMBERSHIPS", tmp_path / "cgroup")
     monkeypatch.setattr(limits, "GROUPS", tmp_path)
 
