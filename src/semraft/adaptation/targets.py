@@ -1,6 +1,5 @@
 """Turn copied frames into a `files` dataset whose flow is semraft's refined flow, where that is confident."""
 
-import csv
 import warnings
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -28,6 +27,7 @@ from semraft.sequence.calibration.automatic import find_camera
 from semraft.sequence.jobs.job_options import JobOptions
 from semraft.sequence.predict_files import run_jobs
 from semraft.storage.atomic import write_text
+from semraft.storage.records import read_table
 from semraft.storage.spreadsheet import format_csv
 
 TABLE = "pairs.csv"
@@ -132,7 +132,7 @@ def _read_targets(root: Path, folder: Path) -> Iterator[tuple[str, _Target | Non
     """Yield for each pair of a folder "moving" or a key of `_OUTCOMES`, and its target if it is usable."""
     moments = read_moments(folder)
     table = folder / "flow" / f"frames{FORMATS['pairs'].ending}"
-    for row in csv.DictReader(table.read_text().splitlines()):
+    for row in read_table(table):
         name = row["name"]
         status = row["status"]
         if status not in ("driving", "standing", "unknown"):

@@ -147,7 +147,7 @@ def load_run(path: Path) -> Run:
         if zipfile.is_zipfile(file):
             pair_files.setdefault(file.parent.name, []).append(file)
         else:
-            torn.append(str(file.relative_to(path)))
+            torn.append(file.relative_to(path).as_posix())
     notes = [f"{part} is incomplete and was ignored" for part in torn]
     per_sample, scenes = _read_per_sample(path / PER_SAMPLE)
     logged = _by_split(lines[METRICS].records)

@@ -127,7 +127,7 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], di
     numbers["question"] = described["question"] or default_question(described["about"], numbers["against"])
     numbers["note"] = described.get("note", "")
     for entry in numbers["runs"]:
-        entry["path"] = str(Path(entry["path"]).relative_to(study))
+        entry["path"] = Path(entry["path"]).relative_to(study).as_posix()
     finished = {run.path for run in runs}
     numbers["missing"] = [path.name for path in _run_folders(study) if path not in finished]
     if step is None:

@@ -1,6 +1,5 @@
 """The description of a folder, as tables for the `files` dataset and as text for the terminal."""
 
-import os
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -18,6 +17,7 @@ from semraft.describe.label_set import LabelSet, with_progress
 from semraft.ops.class_lists import palette_of, with_distinct_colors
 from semraft.sample import IGNORE_LABEL, NamedClass
 from semraft.storage.atomic import errors_with_path, write_text
+from semraft.storage.paths import relative_path
 from semraft.storage.spreadsheet import format_csv
 from semraft.system.quoting import shell_command
 
@@ -71,7 +71,7 @@ def write(description: Description, out: Path) -> list[Path]:
 
     def cell(column: str, text: str) -> str | float:
         if text and column in FILES and not (is_converted and column.startswith("labels")):
-            return protect_path(os.path.relpath(description.folder / text, out))
+            return protect_path(relative_path(description.folder / text, out))
         return float(text) if text and column.startswith("scale_") else protect_path(text)
 
     used = [name for name in COLUMNS if any(name in row for row in description.rows)]

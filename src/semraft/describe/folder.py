@@ -36,6 +36,7 @@ from semraft.describe.splits import is_split_list, stated_splits
 from semraft.describe.stated import Role, Stated
 from semraft.describe.stills import is_video, separate_stills
 from semraft.sample import DamagedFile, spread
+from semraft.storage.paths import with_slashes
 
 FRAMES_LOOKED_AT = 8
 """Number of frames or pairs, spread evenly, that are opened for their size, bit depth and continuity."""
@@ -289,7 +290,7 @@ def _rows(
         }
         if pair.is_still:
             cells = {name: cell for name, cell in cells.items() if name not in OF_PAIRS}
-        yield {name: str(cell) for name, cell in cells.items() if cell}
+        yield {name: with_slashes(str(cell)) for name, cell in cells.items() if cell}
 
 
 def _guess_of_frames(series: Series, bits: int | None, stated: Stated) -> Guess:

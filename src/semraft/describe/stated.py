@@ -11,6 +11,7 @@ from semraft.config.data import IdTable
 from semraft.data.file_names import series_name
 from semraft.data.files.channels import Channels
 from semraft.data.files.flow_units import FlowUnits
+from semraft.storage.paths import relative_path, with_slashes
 
 Role = Literal["frames", "flow", "labels", "instances", "occlusion", "valid", "invalid", "ignore"]
 """The role of a file. Each role has a command-line option of the same name."""
@@ -57,7 +58,7 @@ class Stated:
 
 def _select(folder: Path, paths: Sequence[Path], role: Role, pattern: str) -> list[Path]:
     """Return the files that match a pattern, which is relative to the folder or to the working directory."""
-    for text in (os.path.normpath(pattern), os.path.relpath(pattern or ".", folder)):
+    for text in (with_slashes(os.path.normpath(pattern)), relative_path(pattern or ".", folder)):
         if found := [path for path in paths if _matches(path, text)]:
             return found
     example = f", such as {series_name(paths[0])}" if paths else ""

@@ -76,7 +76,7 @@ def write_verdict(run: Path, verdict: Verdict, rollbacks: Sequence[str] = ()) ->
     more = {"rollbacks": list(rollbacks), "notes": validation_notes(run)}
     content = verdict.to_json() | {name: texts for name, texts in more.items() if texts}
     path, text = run / VERDICT, json.dumps(content, indent=2) + "\n"
-    if not path.exists() or path.read_text() != text:
+    if not path.exists() or path.read_text(encoding="utf-8") != text:
         write_text(path, text)
 
 

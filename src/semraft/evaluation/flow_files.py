@@ -1,6 +1,5 @@
 """A predictor that reads existing flow files, which are matched to pairs by the name of the first frame."""
 
-import os
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -16,6 +15,7 @@ from semraft.describe.kinds import FLOW_SUFFIXES
 from semraft.evaluation.evaluate import Predict
 from semraft.notices import option, warn
 from semraft.sample import FlowDataset, FlowSample, Pair, require_size
+from semraft.storage.paths import below_common_folder
 
 SUFFIXES = (*FLOW_SUFFIXES, ".png")
 """If a folder holds several kinds of flow files, as `semraft predict` writes them, the first kind is read."""
@@ -33,8 +33,8 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
     if not folder.is_dir():
         raise ValueError(f"{given}: no such folder")
     frames = {pair.id: pair.files.get("image1", Path(pair.id)).absolute() for pair in dataset.pairs}
-    above = os.path.commonpath([frame.parent for frame in frames.values()])
-    names = {pair_id: frame.relative_to(above) for pair_id, frame in frames.items()}
+    relative = below_common_folder(list(frames.values()), (frame.parent for frame in frames.values()))
+    names = dict(zip(frames, relative, strict=True))
     known, found = FrameNames(list(names.values())), dict[Path, Path]()
     wanted = [dataset.pairs[index].id for index in indices]
     for path in _usable(folder):

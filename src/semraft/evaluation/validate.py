@@ -28,6 +28,7 @@ from semraft.runs.scores import EPE, PHOTOMETRIC, deciding_score, score_of, zero
 from semraft.sample import ClassList, Estimate, FlowDataset, FlowSample, Image, Labels
 from semraft.sample.datasets import is_still
 from semraft.storage.atomic import atomic_write
+from semraft.storage.paths import portable_name
 
 PADDED_BELOW = ("kitti", "kitti-2012")
 """Datasets whose published results were computed with all of the padding below the image."""
@@ -242,7 +243,7 @@ def keep_pair(folder: Path, sample: FlowSample, found: Estimate, classes: ClassL
         for name in ("labels1", "occluded1")
         if (array := getattr(of, name)) is not None
     }
-    with atomic_write(folder / f"{sample.id.replace('/', '_')}.npz") as file:
+    with atomic_write(folder / portable_name(f"{sample.id.replace('/', '_')}.npz")) as file:
         np.savez_compressed(
             file,
             id=np.array(sample.id),

@@ -174,11 +174,12 @@ def _begin(folder: Path, call: list[Any], is_refined: bool) -> None:
     """Create the folder of a submission, or check that the existing folder was written by the same call."""
     record = folder / ".semraft.json"
     text = json.dumps([*call, {"revision": METHOD_REVISION}] if is_refined else call)
-    if record.exists() and record.read_text() == text:
+    earlier = record.read_text(encoding="utf-8") if record.exists() else ""
+    if earlier == text:
         return
     if folder.exists() and any(folder.iterdir()):
         start = json.dumps(call)[:-1]  # A record of an earlier release has no revision.
-        is_older = record.exists() and record.read_text().startswith((f"{start}]", f"{start}, {{"))
+        is_older = earlier.startswith((f"{start}]", f"{start}, {{"))
         origin = "another version of the refinement" if is_older else "other weights, options or frames"
         raise ValueError(f"{folder} holds flow of {origin}: delete it, or change {option('out')}")
     folder.mkdir(parents=True, exist_ok=True)

@@ -39,7 +39,7 @@ def load_from_hub(name: str, purpose: str, load: Callable[[Any, str], Loaded]) -
         raise ValueError(
             f"the model {name} is a file: pass the folder that holds its config.json and weights"
         )
-    if name.startswith(("/", ".", "~")) and not Path(name).is_dir():
+    if (name.startswith((".", "~")) or Path(name).anchor) and not Path(name).is_dir():
         raise ValueError(f"cannot load the model {name}: the folder does not exist, so check the path")
     with imported_transformers(purpose) as transformers:
         try:

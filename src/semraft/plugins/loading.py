@@ -169,7 +169,7 @@ def _digest(path: Path) -> str:
 
 def _find_line(file: str, *patterns: str) -> CodeLocation:
     """Search a file for each pattern in turn, starting at the previous match. Return the last match."""
-    lines = Path(file).read_text(errors="replace").splitlines() if os.path.isfile(file) else []
+    lines = Path(file).read_text("utf-8", "replace").splitlines() if os.path.isfile(file) else []
     found = 0
     for pattern in patterns:
         numbers = range(max(found, 1), len(lines) + 1)

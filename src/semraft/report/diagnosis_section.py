@@ -72,7 +72,7 @@ def _first_and_last(curves: Sequence[Curve]) -> str:
 
 def overview(folder: Path, diagnoses: Sequence[Diagnosis]) -> str:
     """Format the diagnoses of the runs in a folder, with one line per run."""
-    names = [str(found.run.relative_to(folder)) for found in diagnoses]
+    names = [found.run.relative_to(folder).as_posix() for found in diagnoses]
     width, lines = max(map(len, names), default=0), []
     for name, found in zip(names, diagnoses, strict=True):
         remark = ""

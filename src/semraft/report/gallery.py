@@ -79,7 +79,7 @@ def file_for_browser(path: Path) -> tuple[bytes, str]:
 
 
 def _figure(relative: Path) -> str:
-    source, name = f"/{quote(os.fsencode(relative))}", html.escape(relative.as_posix())
+    source, name = f"/{quote(os.fsencode(relative.as_posix()))}", html.escape(relative.as_posix())
     if relative.suffix.lower() in VIDEOS:
         return f'<figure><video controls src="{source}"></video><figcaption>{name}</figcaption></figure>'
     return f'<figure><img loading="lazy" src="{source}" alt=""><figcaption>{name}</figcaption></figure>'

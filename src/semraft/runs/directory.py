@@ -78,7 +78,7 @@ def _holds_config(path: Path, config: str) -> bool:
     The micro-batch may differ too, so that a run that was out of memory can start again with a smaller one.
     """
     try:
-        if path.read_text() == config:
+        if path.read_text(encoding="utf-8") == config:
             return True
         micro_batch = json.loads(config)["optim"]["micro_batch"]
         return to_json(changed(load_config(path), optim={"micro_batch": micro_batch})) == config

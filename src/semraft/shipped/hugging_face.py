@@ -26,7 +26,7 @@ def is_repository(name: str) -> bool:
 def file_in(folder: Path) -> Path | None:
     """Find the weights in a copy of a repository, in a snapshot, or in a repository's folder in the cache."""
     if (reference := folder / "refs" / "main").is_file():
-        folder = folder / "snapshots" / reference.read_text().strip()
+        folder = folder / "snapshots" / reference.read_text(encoding="utf-8").strip()
     return next((folder / name for name in FILES if (folder / name).is_file()), None)
 
 

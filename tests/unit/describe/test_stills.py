@@ -19,7 +19,7 @@ HASHES = tuple(hashlib.sha256(bytes([number])).hexdigest()[:12] for number in ra
 
 def describe(root, *options):
     assert run(["data", "describe", str(root), *options]) == 0
-    return list(csv.DictReader((root / "pairs.csv").read_text().splitlines()))
+    return list(csv.DictReader((root / "pairs.csv").read_text(encoding="utf-8").splitlines()))
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@ import os
 import unicodedata
 from pathlib import Path
 
+from semraft.storage.paths import with_slashes
 from semraft.storage.spreadsheet import looks_like_formula, unescape_formula
 
 
@@ -37,15 +38,15 @@ class FileLocator:
         self._folder = functools.cache(self._correct)
 
     def locate(self, text: str) -> str:
-        """Return a path as the file system spells it.
+        """Return a path as the file system spells it, with `/` between its folders.
 
-        A path that exists as written is returned unchanged. Otherwise backslashes separate folders, and a
-        name matches the one file that differs from it only in letter case or Unicode form.
+        A path that exists as written keeps its names. Otherwise backslashes separate folders, and a name
+        matches the one file that differs from it only in letter case or Unicode form.
         """
         folder, name = os.path.split(text)
         if name in self._names(folder):
-            return text
-        return self._correct(unescape_formula(text).replace("\\", "/"))
+            return with_slashes(text)
+        return with_slashes(self._correct(unescape_formula(text).replace("\\", "/")))
 
     def _correct(self, text: str) -> str:
         folder, name = os.path.split(text)

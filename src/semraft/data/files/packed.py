@@ -12,7 +12,6 @@ pack by its manifest and opens it with `index`.
 
 import hashlib
 import json
-import os
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -41,6 +40,7 @@ from semraft.sample import (
 from semraft.sample.classes import StoredClasses
 from semraft.sample.samples import CLASS_FIELDS
 from semraft.storage.atomic import write_bytes, write_text
+from semraft.storage.paths import portable_name, relative_path
 from semraft.storage.records import Count, DamagedFile, read_json, validate_schema
 from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
 
@@ -129,7 +129,7 @@ def pack(
         identity = f"{dataset.name}{files}{dataset.reading or dataset.label_table}"
         sources[split] = hashlib.sha256(identity.encode()).hexdigest()[:16]
     begun = {"format": FORMAT_VERSIONS["pack"], "images": images, "sources": sources}
-    if (out / UNFINISHED).exists() and (out / UNFINISHED).read_text() == json.dumps(begun):
+    if (out / UNFINISHED).exists() and (out / UNFINISHED).read_text(encoding="utf-8") == json.dumps(begun):
         # The frames that are already in this pack have no class ids.
         datasets = {split: replace(dataset, classes=()) for split, dataset in datasets.items()}
     elif any(dataset.classes for dataset in datasets.values()):
@@ -266,7 +266,7 @@ def _begin(out: Path, begun: dict[str, Any]) -> None:
     if (out / MANIFEST).exists():
         raise ValueError(f"{out} is a finished pack and is not overwritten: choose a new folder")
     if (out / UNFINISHED).exists():
-        if (out / UNFINISHED).read_text() != text:
+        if (out / UNFINISHED).read_text(encoding="utf-8") != text:
             raise ValueError(
                 f"{out} is an unfinished pack with different data or options: delete it or use a new folder"
             )
@@ -331,7 +331,7 @@ def _pack_pair(
     return {
         "id": pair.id,
         "scene": pair.scene,
-        "files": {role: (str(path), (out / path).stat().st_size) for role, path in paths.items()},
+        "files": {role: (path.as_posix(), (out / path).stat().st_size) for role, path in paths.items()},
         "sizes": pair.sizes(),
         "image1_sha256": hashlib.sha256(image1).hexdigest(),
         "sparse": is_sparse,
@@ -347,11 +347,12 @@ def _has_frame_files(pair: Pair) -> bool:
 def _place(pair: Pair, role: str, root: Path, provides: frozenset[str]) -> Path:
     """Return the path of a frame, or of a pair's flow and masks, in the pack, based on its source path."""
     source = pair.files.get(role, pair.files["image1"])  # A pair without flow has this file too.
-    path = Path(os.path.relpath(source, root))
-    if ".." in path.parts:
+    relative = Path(relative_path(source, root))
+    if ".." in relative.parts or relative.is_absolute():
         raise ValueError(f"{source} lies outside {root}: only files in the dataset's folder can be packed")
+    path = Path(*map(portable_name, relative.parts))
     if role == "flow":
-        partner = "" if "flow" in pair.files else f"+{pair.files['image2'].name}"
+        partner = "" if "flow" in pair.files else f"+{portable_name(pair.files['image2'].name)}"
         return Path("pairs", path.with_name(f"{path.name}{partner}.pack"))
     # A frame with labels in one pair and none in another needs two files. "u" marks a placeholder field.
     fields = {f"{kind}{role[-1]}": kind[0] for kind in OF_A_FRAME}

@@ -44,7 +44,7 @@ def name_frames(folder: Path, notices: list[str]) -> dict[Path, str]:
     if labels:
         example = labels[0].relative_to(folder)
         notices.append(f"skipped {len(labels)} images that hold labels or measurements, such as {example}")
-    stems = {path: str(path.relative_to(folder).with_suffix("")) for path in frames}
+    stems = {path: path.relative_to(folder).with_suffix("").as_posix() for path in frames}
     counts = Counter(stems.values())
     return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
 

@@ -4,13 +4,13 @@ Training reads these masks, so no process parses the annotations again or holds 
 """
 
 import json
-import os
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
 from semraft.data.files.table_rows import notify_once
 from semraft.storage.atomic import write_text
+from semraft.storage.paths import relative_path
 from semraft.storage.records import file_sha256, read_json
 
 CONVERTED = "converted-labels"
@@ -31,7 +31,7 @@ def record_sources(root: Path, sources: Iterable[Path]) -> None:
     if any((root / CONVERTED).glob("[!.]*")) and not (root / _RECORD).exists():
         raise ValueError(f"{root / CONVERTED} already exists and will not be overwritten: rename it")
     (root / CONVERTED).mkdir(exist_ok=True)
-    digests = {os.path.relpath(path, root): file_sha256(path) for path in sources}
+    digests = {relative_path(path, root): file_sha256(path) for path in sources}
     write_text(root / _RECORD, json.dumps(digests, indent=1))
 
 

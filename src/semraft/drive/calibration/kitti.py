@@ -7,6 +7,7 @@ from pathlib import Path
 import numpy as np
 
 from semraft.geometry.camera import STATED, Camera
+from semraft.storage.records import read_text
 
 HEIGHT_M = 1.65
 """The height of KITTI's cameras above the road (Geiger et al., 2013)."""
@@ -28,7 +29,7 @@ def find_kitti_camera(frame: Path) -> tuple[Camera, Path] | None:
 def _read(path: Path, matrix: str, size: str = "", distortion: str = "") -> tuple[Camera, Path] | None:
     """Read the lines with these names. A file without them is not KITTI's."""
     try:
-        lines = dict(line.split(":", 1) for line in path.read_text().splitlines() if ":" in line)
+        lines = dict(line.split(":", 1) for line in read_text(path).splitlines() if ":" in line)
         values = {name: np.array(lines[name].split(), float) for name in (matrix, size, distortion) if name}
         camera = Camera(
             size=(round(values[size][1]), round(values[size][0])) if size else None,

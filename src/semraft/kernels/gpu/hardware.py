@@ -65,8 +65,8 @@ def _is_on_pci_bus() -> bool:
     """Check for an NVIDIA display controller, which Linux lists even without a driver."""
     try:
         return any(
-            vendor.read_text().strip() == NVIDIA_VENDOR
-            and vendor.with_name("class").read_text().startswith(DISPLAY_CLASS)
+            vendor.read_text(encoding="utf-8").strip() == NVIDIA_VENDOR
+            and vendor.with_name("class").read_text(encoding="utf-8").startswith(DISPLAY_CLASS)
             for vendor in PCI_DEVICES.glob("*/vendor")
         )
     except OSError:

@@ -27,6 +27,7 @@ from semraft.scene.dense import opencv_flow
 from semraft.sequence.jobs.job_options import JobOptions
 from semraft.sequence.writers.overlay import choose_scale, is_overlay
 from semraft.storage.hashes import digest_files
+from semraft.storage.paths import below_common_folder
 
 SCALE_PAIRS = 7
 """The overlay's scale is chosen from this many pairs, which are spread over the input."""
@@ -182,8 +183,8 @@ def find_videos(inputs: Sequence[Path]) -> dict[Path, str]:
         return {}
     places = {Path(os.path.abspath(path)): path for path in videos}
     folders = [Path(os.path.abspath(inputs[0]))] if len(inputs) == 1 else [path.parent for path in places]
-    top = os.path.commonpath(folders)
-    stems = {path: place.relative_to(top).with_suffix("").as_posix() for place, path in places.items()}
+    names = zip(places.values(), below_common_folder(list(places), folders), strict=True)
+    stems = {path: name.with_suffix("").as_posix() for path, name in names}
     counts = Counter(stems.values())
     return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
 
