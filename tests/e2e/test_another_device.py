@@ -35,6 +35,7 @@ SMALL = (
 TERMS = (
     *("semantic-v1:0.5", "smoothness:0.1", "gradient-matching:0.1", "motion-model:0.1", "census:0.1"),
     *("label-warp:0.5,mask=predicted", "label-distance:0.1", "signed-distance:0.1", "boundary-weight:0.1"),
+    "class-weight:0.1,labels=none",
     *("matching:0.5", "segmentation:1", "temporal-consistency:0.5", "occlusion:1", "zero-forcing:0.2"),
     "transform-consistency:0.2,where=things",
 )

@@ -19,7 +19,7 @@ from semraft.ops.classes import PLANAR, THINGS
 from semraft.sample import FlowBatch, Prediction, View, Viewed
 
 BATCH, HEIGHT, WIDTH, UPDATES, CLASSES = 2, 32, 40, 2, 12
-NEED_TRUTH = {"semantic-v1", "gradient-matching", "boundary-weight", "matching"}
+NEED_TRUTH = {"semantic-v1", "gradient-matching", "boundary-weight", "matching", "class-weight"}
 VARIANTS = [
     *(TermConfig(name=name, weight=0.7) for name in TERMS),
     TermConfig(

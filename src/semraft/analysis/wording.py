@@ -16,6 +16,7 @@ TERM_WORDS = {
     "gradient-matching": "a loss on the flow's spatial gradients",
     "motion-model": "a loss that favors simple motions",
     "boundary-weight": "a flow loss that emphasizes boundaries",
+    "class-weight": "more weight",
     "label-warp": "a loss that warps the labels along the flow",
     "label-distance": "a loss that pulls each match toward its class",
     "signed-distance": "a loss that aligns the class boundaries of both frames",
@@ -108,7 +109,9 @@ def _added_parts(run: Run, reference: Run) -> Iterator[str]:
 
 def _describe_term(term: Mapping[str, Any]) -> str:
     words = [TERM_WORDS.get(term["name"], f"the custom loss {term['name']}")]
-    if term.get("labels") == "none":
+    if term["name"] == "class-weight":
+        words.append(f"on {_weighted_pixels(term)}")
+    elif term.get("labels") == "none":
         words.append("with all pixels treated as one class")
     elif term["name"] in _INSIDE_SEGMENTS:
         words.append(f"inside each {term.get('boundary', 'class')}")
@@ -119,6 +122,14 @@ def _describe_term(term: Mapping[str, Any]) -> str:
     if term.get("mask") in _MASKS:
         words.append(f"(with occlusion from {_MASKS[term['mask']]})")
     return " ".join(words)
+
+
+def _weighted_pixels(term: Mapping[str, Any]) -> str:
+    classes = str(term.get("options", {}).get("classes", "things"))
+    named = "people and vehicles" if classes == "things" else list_words(classes.split("+"))
+    if term.get("labels") == "none":
+        return f"the largest errors, for as many pixels as show {named}"
+    return named
 
 
 def _describe_changed_term(new: Mapping[str, Any], old: Mapping[str, Any]) -> str:

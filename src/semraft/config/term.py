@@ -10,7 +10,7 @@ from typing import Any, Literal
 from semraft.config.data import require, require_range
 
 LABEL_TERMS = (
-    *("semantic-v1", "smoothness", "gradient-matching", "motion-model", "boundary-weight"),
+    *("semantic-v1", "smoothness", "gradient-matching", "motion-model", "boundary-weight", "class-weight"),
     *("label-warp", "label-distance", "signed-distance", "segmentation", "temporal-consistency"),
 )
 """The built-in terms that are computed from labels. Reports need this list without importing torch."""
@@ -58,7 +58,8 @@ class TermConfig:
     and `none` for the others."""
     labels: Literal["truth", "decoder", "none"] = "truth"
     """The source of the labels: the ground truth or the network's segmentation decoder. `none` treats all
-    pixels as one class, which is the control that shows whether a term's effect comes from the labels."""
+    pixels as one class, which is the control that shows whether a term's effect comes from the labels. For
+    `class-weight` it moves the weights to the pixels with the largest errors."""
     boundary: Literal["class", "instance"] = "class"
     """Whether segments are bounded by classes or by object instances."""
     options: dict[str, str | int | float] = field(default_factory=dict)

@@ -33,6 +33,7 @@ from semraft.data.still_motion import move_still
 from semraft.notices import option
 from semraft.sample import (
     OPTIONAL_FIELDS,
+    ClassList,
     DamagedFile,
     FlowBatch,
     FlowDataset,
@@ -199,7 +200,7 @@ def training_batches(
         # Keeps DataLoader from drawing its workers' seed from the global generator.
         generator=torch.Generator(),
     )
-    return _on_their_way(loader, device)
+    return _on_their_way(loader, device, datasets[0].target_classes)
 
 
 def start_method() -> str:
@@ -269,7 +270,9 @@ class _Steps(Dataset[_Result]):
         return _Loaded(block, skipped)
 
 
-def _on_their_way(loader: Iterable[_Result], device: torch.device) -> Generator[TrainingBatch, None, None]:
+def _on_their_way(
+    loader: Iterable[_Result], device: torch.device, classes: ClassList
+) -> Generator[TrainingBatch, None, None]:
     before = signal.getsignal(signal.SIGCHLD) if hasattr(signal, "SIGCHLD") else None  # Not on Windows.
     batches: Any = _start_loader(loader)
     if before is not None and threading.current_thread() is threading.main_thread():
@@ -279,7 +282,8 @@ def _on_their_way(loader: Iterable[_Result], device: torch.device) -> Generator[
         while (loaded := _next_loaded(batches)) is not None:
             if isinstance(loaded, DamagedFile | PluginError | OSError):
                 raise loaded
-            yield TrainingBatch(loaded.block.on(device), tuple(loaded.skipped))
+            batch = dataclasses.replace(loaded.block.on(device), classes=classes)
+            yield TrainingBatch(batch, tuple(loaded.skipped))
     finally:
         if hasattr(batches, "_shutdown_workers"):
             # Shut down explicitly. A traceback can keep the iterator alive, and Python would then wait

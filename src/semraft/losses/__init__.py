@@ -9,6 +9,7 @@ iteration t. With `gamma=None` it returns the mean of each iteration.
 """
 
 from semraft.losses.boundary import boundary_weight
+from semraft.losses.class_weight import class_weight
 from semraft.losses.label_consistency import label_distance, label_warp, signed_distance
 from semraft.losses.masks import occlusion_from_flow
 from semraft.losses.matching import matching
@@ -24,6 +25,7 @@ from semraft.losses.smoothness import gradient_matching, semantic_smoothness_v1,
 __all__ = [
     "boundary_weight",
     "census",
+    "class_weight",
     "gradient_matching",
     "label_distance",
     "label_warp",

@@ -51,9 +51,11 @@ def checked_loss(loss: Callable[P, R]) -> Callable[P, R]:
         bound = signature.bind(*arguments, **options)
         sizes = _Sizes()
         for name, value in bound.arguments.items():
+            if value is None and signature.parameters[name].default is None:
+                continue
             if name in ("flows", "mixtures"):
                 bound.arguments[name] = _to_iterations(name, value, sizes)
-            elif name in _SHAPES and not (value is None and signature.parameters[name].default is None):
+            elif name in _SHAPES:
                 bound.arguments[name] = _to_tensor(name, value, sizes)
             elif name in choices and value not in choices[name]:
                 raise ValueError(f"{name} is {value!r}: expected one of {', '.join(map(str, choices[name]))}")

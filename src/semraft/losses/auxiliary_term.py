@@ -10,7 +10,7 @@ import torch
 from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
-from semraft.config import TermConfig
+from semraft.config import LossConfig, TermConfig
 from semraft.losses.masks import occluded_pixels, region
 from semraft.losses.reduction import Flows
 from semraft.ops.labels import segment_ids, separate_own_classes
@@ -38,6 +38,8 @@ class TermInputs:
     """The pixels whose ground truth is valid, finite and shorter than `--loss.max-flow-px`."""
     flows: Flows
     """The predicted flow of each iteration: a list on a CPU, and a stack shared by all terms on a GPU."""
+    loss: LossConfig = LossConfig()  # noqa: RUF009  # It is frozen.
+    """The settings of the run's flow loss."""
 
     @property
     def mask(self) -> str:
@@ -116,6 +118,9 @@ class Term:
     unless it reads the classes of both frames and no labels, as a consistency loss does."""
     skips_unlabeled_frame2: bool = False
     """Whether the term reads `segmentation2` only if the batch has `labels2`, which can save a pass."""
+    weights_flow_loss: bool = False
+    """Whether the term is the run's own flow loss with other weights. Its weight then suits every flow loss,
+    and with `labels=none` it still gets the labels, from which its control takes the number of pixels."""
 
     @property
     def options(self) -> tuple[str, ...]:
@@ -137,7 +142,7 @@ class Term:
         needs += of_mask.get(self.mask_of(config), [])
         if config.labels == "decoder":
             needs = [name for name in needs if not name.startswith("labels")]
-        elif config.labels == "none":
+        elif config.labels == "none" and not self.weights_flow_loss:
             needs = [name for name in needs if not name.startswith(("labels", "instances"))]
         return tuple(dict.fromkeys(needs))
 

@@ -8,8 +8,8 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 
 from semraft.losses.arguments import checked_loss
-from semraft.losses.reduction import Flows, Loss, at_least_float32, over_counts, refinement_sum
-from semraft.ops.mixture import negative_log_likelihood
+from semraft.losses.flow_loss import pixel_losses
+from semraft.losses.reduction import Flows, Loss, over_counts, refinement_sum
 from semraft.sample import MAX_FLOW_PX, required, trusted_pixels
 
 
@@ -44,10 +44,8 @@ def laplace_mixture(
         >>> round(loss.item(), 3)  # log(2) + 1
         1.693
     """
-    listed = list(required(mixtures))
-    if len(listed) != len(flows):
-        raise ValueError(f"mixtures: expected one for each of the {len(flows)} flows, got {len(listed)}")
-    values = mixture_values(flows, listed, flow_gt, trusted_pixels(flow_gt, valid, max_flow_px))
+    trusted = trusted_pixels(flow_gt, valid, max_flow_px)
+    values = mixture_values(flows, list(required(mixtures)), flow_gt, trusted)
     return values if gamma is None else refinement_sum(values, gamma)
 
 
@@ -59,10 +57,6 @@ def mixture_values(
     normalize: Literal["valid", "all"] = "valid",
 ) -> Float[Tensor, " T"]:
     """Compute the unweighted loss of each flow on the `trusted` pixels."""
-    target = at_least_float32(torch.where(trusted[:, None], flow_gt, 0))
-    sums = [
-        torch.where(trusted, negative_log_likelihood(flow - target, at_least_float32(mixture)), 0).sum()
-        for flow, mixture in zip(flows, mixtures, strict=True)
-    ]
+    sums = [torch.where(trusted, some, 0).sum() for some in pixel_losses(flows, mixtures, flow_gt, trusted)]
     counted = torch.ones_like(trusted) if normalize == "all" else trusted
     return over_counts(torch.stack(sums), counted.sum().view(1))

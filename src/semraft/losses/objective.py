@@ -14,6 +14,7 @@ from semraft.config import LossConfig, RunConfig, TermConfig
 from semraft.distributed import mean_over_processes
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import TermInputs, option_values
+from semraft.losses.flow_loss import supervised_pixels, uses_mixture
 from semraft.losses.mixture import mixture_values
 from semraft.losses.reduction import (
     Flows,
@@ -100,19 +101,6 @@ def sequence_values(
     return refinement_means(pixel_loss, flows)
 
 
-def supervised_pixels(batch: FlowBatch, config: LossConfig) -> Bool[Tensor, "B H W"]:
-    """Return the pixels of the flow loss: all trusted pixels, or only those that are visible in frame 2."""
-    trusted = batch.trusted(config.max_flow_px)
-    if config.occluded == "keep":
-        return trusted
-    return trusted & ~required(batch.occluded1)  # `check_terms` has checked that the field exists.
-
-
-def uses_mixture(prediction: Prediction, config: LossConfig) -> bool:
-    """Return whether the flow loss of a prediction is `laplace-mixture`, and not `l1`."""
-    return config.flow == "laplace-mixture" or (config.flow == "auto" and prediction.mixtures is not None)
-
-
 def objective(
     prediction: Prediction,
     batch: FlowBatch,
@@ -148,7 +136,7 @@ def objective(
         # A term with a `share` needs a gradient while its weight is still 0, to measure that weight.
         has_gradient = torch.is_grad_enabled() and (weight != 0 or chosen.share is not None)
         with record_function(chosen.name), torch.set_grad_enabled(has_gradient):
-            values[term.scalar] = term_values(chosen, prediction, batch, trusted, flows)
+            values[term.scalar] = term_values(chosen, prediction, batch, trusted, flows, config)
             if weight != 0:
                 total = total + weight * refinement_sum(values[term.scalar], config.gamma)
     return Objective(total=total, values=values)
@@ -160,9 +148,10 @@ def term_values(
     batch: FlowBatch,
     trusted: Bool[Tensor, "B H W"],
     flows: Flows | None = None,
+    loss: LossConfig | None = None,
 ) -> Float[Tensor, " N"]:
     """Compute the unweighted values of a term, one per iteration or a single one. See `term_inputs`."""
-    inputs = term_inputs(config, prediction, batch, trusted, flows)
+    inputs = term_inputs(config, prediction, batch, trusted, flows, loss)
     options = option_values(inputs.term, config) if config.options else {}
     return inputs.term.values(inputs, **options)
 
@@ -173,21 +162,24 @@ def term_inputs(
     batch: FlowBatch,
     trusted: Bool[Tensor, "B H W"],
     flows: Flows | None = None,
+    loss: LossConfig | None = None,
 ) -> TermInputs:
     """Collect the inputs of a term, with the labels that the option `labels` selects.
 
     Args:
         flows: The result of `stack_unless_cpu(prediction.flows)`, if it has already been computed.
+        loss: The settings of the run's flow loss. Default: those of `LossConfig()`.
     """
+    term = TERMS[config.name]
     if config.labels == "decoder":  # The decoder receives no gradient from this.
         logits = required(prediction.segmentation1), required(prediction.segmentation2)
         labels1, labels2 = (of_frame.detach().argmax(dim=1) for of_frame in logits)
         if has_other_ids(prediction.classes):
-            batch = replace(batch, class_ids1=labels1, class_ids2=labels2)
+            batch = replace(batch, class_ids1=labels1, class_ids2=labels2, classes=prediction.classes)
             lookup = labels1.new_tensor(common_lookup(prediction.classes))
             labels1, labels2 = lookup[labels1], lookup[labels2]
         batch = replace(batch, labels1=labels1, labels2=labels2, instances1=None, instances2=None)
-    elif config.labels == "none":
+    elif config.labels == "none" and not term.weights_flow_loss:
         zeros = torch.zeros_like(batch.valid, dtype=torch.int64)
         batch = replace(batch, labels1=zeros, labels2=zeros, instances1=zeros, instances2=zeros)
         batch = replace(batch, class_ids1=None, class_ids2=None)
@@ -195,9 +187,10 @@ def term_inputs(
         prediction=prediction,
         batch=batch,
         config=config,
-        term=TERMS[config.name],
+        term=term,
         trusted=trusted,
         flows=stack_unless_cpu(prediction.flows) if flows is None else flows,
+        loss=loss or LossConfig(),
     )
 
 

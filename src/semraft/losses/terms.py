@@ -3,6 +3,7 @@
 from semraft.config import LossConfig
 from semraft.losses.auxiliary_term import PASSES, Term, check_options
 from semraft.losses.boundary import BOUNDARY_WEIGHT
+from semraft.losses.class_weight import CLASS_WEIGHT
 from semraft.losses.label_consistency import LABEL_DISTANCE, LABEL_WARP, SIGNED_DISTANCE
 from semraft.losses.matching import MATCHING
 from semraft.losses.motion import MOTION_MODEL
@@ -29,6 +30,7 @@ TERMS: dict[str, Term] = {
     "occlusion": OCCLUSION,
     "zero-forcing": ZERO_FORCING,
     "transform-consistency": TRANSFORM_CONSISTENCY,
+    "class-weight": CLASS_WEIGHT,
 }
 
 

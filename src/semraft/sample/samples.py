@@ -9,6 +9,8 @@ import numpy as np
 import torch
 from jaxtyping import Bool, Float, Float32, Int32, Int64, UInt8
 
+from semraft.sample.classes import ClassList
+
 Image = UInt8[np.ndarray, "H W 3"]
 """An RGB image as a uint8 array (H, W, 3)."""
 Flow = Float32[np.ndarray, "H W 2"]
@@ -145,6 +147,8 @@ class FlowBatch:
     class_ids1: Int64[torch.Tensor, "B H W"] | None = None
     """The labels of frame 1 as ids of the decoder's classes. It is None if these are the common classes."""
     class_ids2: Int64[torch.Tensor, "B H W"] | None = None
+    classes: ClassList = ()
+    """The classes that `class_ids1` and `class_ids2` refer to."""
 
     def trusted(self, max_flow_px: float = MAX_FLOW_PX) -> Bool[torch.Tensor, "B H W"]:
         """Return the batch's `trusted_pixels`. The mask is cached, because losses and monitoring share it."""

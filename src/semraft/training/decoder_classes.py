@@ -25,6 +25,7 @@ from semraft.ops.class_lists import (
 from semraft.sample import IGNORE_LABEL, ClassList, DamagedFile, FlowDataset, OwnTable, spread
 from semraft.training.head_training import supervised_heads
 from semraft.training.state import TrainingState
+from semraft.training.weighted_classes import named_classes, require_kept_classes
 
 MEASURED_LABELS = 20
 """Number of samples per dataset whose ignored pixels are counted."""
@@ -47,10 +48,14 @@ def settle_classes(
                 f"{option('data.classes', 'native')} needs a decoder that is trained: add "
                 f"{option('model.heads', 'segmentation')} and {option('loss.terms', 'segmentation:1')}"
             )
-        return _keep_own_classes(config, datasets)
+        datasets = _keep_own_classes(config, datasets)
+        is_decoded = any(term.labels == "decoder" for term in config.loss.terms)
+        require_kept_classes(config, before if is_decoded else datasets[0].target_classes)
+        return datasets
     classes = _choose_classes(config, datasets, before)
     if resume:
         classes = before if COMMON_LIST in (before, classes) else join_lists([before, classes])
+    require_kept_classes(config, classes)
     for model in (state.model, state.scored):
         assert isinstance(model.decoder, Decoder)
         model.decoder.set_classes(classes, config.seed)
@@ -63,8 +68,9 @@ def settle_classes(
 
 
 def _keep_own_classes(config: RunConfig, datasets: list[FlowDataset]) -> list[FlowDataset]:
-    """Let the flow's terms see the classes that have no common class, in a run that trains no decoder."""
-    own = [dataset.classes for dataset in datasets if has_own_classes(dataset.classes)]
+    """Let the flow's terms see the classes that have no common class or that they name, without a decoder."""
+    is_named = named_classes(config.loss) is not None
+    own = [one.classes for one in datasets if has_own_classes(one.classes) or (is_named and one.classes)]
     terms = [TERMS[chosen.name] for chosen in config.loss.terms]
     # Such a term would take these ids for the outputs of the decoder.
     scores_decoder = any(term.is_supervision and set(DECODED) & set(term.heads) for term in terms)

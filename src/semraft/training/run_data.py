@@ -39,6 +39,7 @@ from semraft.runs.schema import TRAIN_SUFFIX, RunData, condition_of
 from semraft.sample import DamagedFile, FlowDataset, OwnTable, Pair, required
 from semraft.training.head_training import adapt_to_heads, check_head_training
 from semraft.training.refused_files import RefusedFile
+from semraft.training.weighted_classes import check_weighted_classes
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
 """Validation sets whose pairs are all scored, instead of a random subset."""
@@ -115,6 +116,7 @@ def checked_training_data(config: RunConfig) -> tuple[list[FlowDataset], list[fl
     check_terms(config.loss, provides, given_by(heads) | {"features1", "features2"})
     require_labels(config.model.conditioning, training)
     check_head_training(config, training)
+    check_weighted_classes(config, training)
     return training, weights
 
 

@@ -227,6 +227,8 @@ def test_defaults_of_the_command_line_are_those_of_the_functions() -> None:
         for option, own in own_options(term).items():
             if option in ("along", "balanced"):  # These select the inputs or another function.
                 continue
+            if option == "classes":  # The function takes ids instead of names.
+                continue
             renamed = {"fit_gradient": "gradient"}.get(option, option)
             assert parameters[renamed].default == own.default, (name, option)
 

@@ -13,7 +13,8 @@ from torch import Tensor
 from semraft.config import LossConfig
 from semraft.data.augment import GREY, resize
 from semraft.data.labels.taxonomy import CLASSES
-from semraft.losses.objective import Objective, objective, supervised_pixels, term_inputs
+from semraft.losses.flow_loss import supervised_pixels
+from semraft.losses.objective import Objective, objective, term_inputs
 from semraft.losses.reduction import distance_from, iterate_flows, refinement_sum, stack_unless_cpu
 from semraft.losses.terms import TERMS
 from semraft.sample import IGNORE_LABEL, FlowBatch, FlowSample, Prediction

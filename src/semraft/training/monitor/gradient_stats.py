@@ -233,7 +233,7 @@ def floors(
         ]
     for chosen in config.terms:
         name, term = chosen.name, TERMS[chosen.name]
-        if term.acts_on != "flow":
+        if term.acts_on != "flow" or term.weights_flow_loss:  # A flow loss is lowest on the ground truth.
             continue
         values[f"floor_{name}"], values[f"value_{name}"] = _on_each_flow(chosen, both, batch, trusted)
         for label, place in present:

@@ -13,7 +13,7 @@ import torch
 from torch import Tensor, nn
 
 from semraft.config import RunConfig
-from semraft.losses.objective import supervised_pixels, uses_mixture
+from semraft.losses.flow_loss import supervised_pixels, uses_mixture
 from semraft.losses.reduction import masked_mean
 from semraft.losses.terms import TERMS
 from semraft.ops.fetch import copy_to_cpu
