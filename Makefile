@@ -1,4 +1,4 @@
-# New users need only `make demo` and `make test`. Both create .venv if it is missing.
+# On Linux, new users need only `make demo` and `make test`. Both create .venv if it is missing.
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
@@ -7,11 +7,9 @@ DEMO ?= demo
 DEVICE ?= cpu
 BENCHMARK ?= benchmark-results
 SOAK ?= soak
-# One single-threaded process per core, because tiny networks are slower on two threads.
-# By default, xdist would leave the files with few but long tests to the end, when the other cores are idle.
-PYTEST := OMP_NUM_THREADS=1 $(BIN)/python -m pytest -n logical --maxprocesses 8 --dist loadfile --no-loadscope-reorder
-# The markers of the tests that `make test` runs.
-TESTS := not extended and not slow
+PYTEST := $(BIN)/python -m tests
+# The markers of the tests that `make test` runs. Default: the quick tests.
+TESTS :=
 PEERS ?=
 WEIGHTS ?= pretrained
 CARRY ?= pretrained-gpu.pt
@@ -55,11 +53,8 @@ $(VENV)/.ready: $(VENV)/.installed
 	@touch $@
 
 # Run the original study in miniature, on synthetic files in VIPER's layout.
-# Each run gets one thread, so that the result does not depend on the number of cores.
 demo: install
-	@rm -rf "$(DEMO)/study.json" "$(DEMO)/jobs" "$(DEMO)/runs" "$(DEMO)/start" "$(DEMO)/synthetic-viper"
-	$(BIN)/semraft data synthesize "$(DEMO)/synthetic-viper" --layout viper --train 250 --val 64 --size 128 256
-	OMP_NUM_THREADS=1 $(BIN)/semraft study run viper-mini --data.root "$(DEMO)/synthetic-viper" --out "$(DEMO)" --device $(DEVICE)
+	$(BIN)/semraft demo --out "$(DEMO)" --device $(DEVICE)
 
 # Pre-train from scratch, which takes many hours. Repeat the command to resume (docs/weights.md).
 weights: setup
@@ -70,7 +65,7 @@ weights-gpu:
 	PYTHONPATH=src $(GPU_PYTHON) -m benchmarks.tools.pretrain --chain gpu --out $(WEIGHTS) --minutes 8 --carry $(CARRY)
 
 test: setup
-	$(PYTEST) -m '$(TESTS)'
+	$(PYTEST) $(if $(TESTS),-m '$(TESTS)')
 
 # The tests that start several processes, a browser or an old release, or that take several seconds each.
 test-extended: setup
@@ -102,7 +97,7 @@ test-processors: setup
 # Needs micromamba and `apt-get install wine wine64 gcc-mingw-w64-x86-64-win32`.
 test-windows:
 	tests/wine/setup.sh
-	OMP_NUM_THREADS=1 tests/wine/python.sh -m pytest -m '$(TESTS)' -rfEs
+	tests/wine/python.sh -m tests -rfEs
 
 # Kill and stop runs and studies at random times, for hours. Repeat the command to resume (docs/reliability.md).
 soak: setup

@@ -73,8 +73,9 @@ def bound_kernel_caches() -> None:
 def choose_device(name: str) -> torch.device:
     """Select a device for prediction or evaluation, and make it torch's current device.
 
-    `auto` selects this process's accelerator (cuda, xpu or mps) if it passes a trial against the CPU, and
-    reports its name. If an accelerator is present but unusable, `auto` warns and selects the CPU.
+    `auto` selects this process's accelerator (cuda or xpu) if it passes a trial against the CPU, and reports
+    its name. If an accelerator is present but unusable, `auto` warns and selects the CPU. The GPU of a Mac is
+    used only if it is named as `mps`.
 
     Raises:
         ValueError: The device does not exist, or one of several processes cannot use its accelerator.
@@ -99,9 +100,6 @@ def choose_training_device(name: str) -> torch.device:
         ValueError: The device does not exist, or an accelerator is present but unusable and `name` is not
             "cpu".
     """
-    if name == "auto" and torch.backends.mps.is_available():
-        warn(f"device: cpu, because training on mps is untested; pass {option('device', 'mps')} to try it")
-        name = "cpu"
     device, problem = _find_device(name, trial=True)
     if problem:
         raise ValueError(f"{problem}; to train on the CPU instead, pass {option('device', 'cpu')}")
@@ -124,6 +122,9 @@ def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
     known = f"use auto, cpu, {kind} or {kind}:N" if kind else "use auto or cpu"
     if name == "auto" and not kind:
         return cpu, unusable_gpu(torch_warning)
+    if name == "auto" and kind == "mps":
+        inform(f"device: cpu, because semraft is untested on mps; pass {option('device', 'mps')} to try it")
+        return cpu, ""
     try:
         device = torch.device(kind if name == "auto" else name)
     except RuntimeError as error:

@@ -91,7 +91,7 @@ def test_each_process_of_a_machine_has_a_device_of_its_own(
     assert current == [own]
 
 
-@pytest.mark.parametrize("kind", ["cuda", "xpu", "mps"])
+@pytest.mark.parametrize("kind", ["cuda", "xpu"])
 def test_any_accelerator_is_taken_and_named(have: Have, caplog: pytest.LogCaptureFixture, kind: str) -> None:
     caplog.set_level("INFO", "semraft")
     current = have(kind, 2)
@@ -114,15 +114,15 @@ def test_devices_that_compute_nothing_are_refused(have: Have) -> None:
 
 
 def test_a_device_that_computes_something_else_is_left(have: Have, monkeypatch: pytest.MonkeyPatch) -> None:
-    have("mps", 1)
+    have("xpu", 1)
     monkeypatch.setattr(runtime, "misfit", lambda device: "it has no float64")
-    with pytest.warns(SemraftWarning, match=r"cpu.*mps:0.*no float64"):
+    with pytest.warns(SemraftWarning, match=r"cpu.*xpu:0.*no float64"):
         assert runtime.choose_device("auto") == CPU
-    for name in ("auto", "mps"):
+    for name in ("auto", "xpu"):
         with pytest.raises(ValueError, match=r"it has no float64.*device=.cpu"):
             runtime.choose_training_device(name)
     assert runtime.choose_training_device("cpu") == CPU
-    assert runtime.choose_device("mps") == torch.device("mps", 0)  # An explicit request is honored.
+    assert runtime.choose_device("xpu") == torch.device("xpu", 0)  # An explicit request is honored.
     monkeypatch.setenv("WORLD_SIZE", "2")
     with pytest.raises(ValueError, match="device='cpu'"):
         runtime.choose_device("auto")
@@ -288,12 +288,13 @@ def test_an_installation_from_git_records_its_commit(tmp_path, monkeypatch):
     assert runtime.environment_record(CPU, "float32", distributed.Processes())["commit"] is None
 
 
-def test_a_mac_trains_on_the_cpu_unless_its_gpu_is_named(have, monkeypatch):
+@pytest.mark.parametrize("choose", [runtime.choose_device, runtime.choose_training_device])
+def test_a_mac_uses_the_cpu_unless_its_gpu_is_named(have, caplog, choose):
+    caplog.set_level("INFO", "semraft")
     have("mps", 1)
-    monkeypatch.setattr(torch.backends.mps, "is_available", lambda: True)
-    with pytest.warns(SemraftWarning, match="mps"):
-        assert runtime.choose_training_device("auto") == CPU
-    assert runtime.choose_training_device("mps").type == "mps"
+    assert choose("auto") == CPU
+    assert "device='mps'" in caplog.text
+    assert choose("mps") == torch.device("mps", 0)
 
 
 def test_the_trial_asks_a_device_for_no_float64(monkeypatch):

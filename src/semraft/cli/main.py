@@ -18,6 +18,7 @@ import semraft
 from semraft.cli import data_commands, export_commands, network_commands, stop, study_commands
 from semraft.cli.adapt_command import adapt
 from semraft.cli.calibrate_command import calibrate
+from semraft.cli.demo_command import demo
 from semraft.cli.diagnose_command import diagnose
 from semraft.cli.label_command import label
 from semraft.cli.listings import recipes
@@ -28,6 +29,7 @@ from semraft.cli.plugin_option import command_plugins, split_plugins
 from semraft.cli.predict_command import predict
 from semraft.cli.predict_help import exit_with_help
 from semraft.cli.spellings import translate_spellings
+from semraft.cli.streams import accept_any_text, is_output_closed
 from semraft.cli.train_command import train
 from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig
@@ -107,6 +109,7 @@ def completion() -> None:
 
 
 COMMANDS: dict[str, Callable[..., int | None]] = {
+    "demo": demo,
     "train": train,
     "adapt": adapt,
     "study run": study_commands.run,
@@ -140,6 +143,7 @@ GROUPS = ("data", "study")
 
 def main() -> None:
     """Run the command in `sys.argv` and exit with its exit code."""
+    accept_any_text()
     if not sys.stderr.isatty():
         os.environ.setdefault("TQDM_MININTERVAL", "10")  # Keep progress bars from flooding a log file.
     # Small training steps are faster with spinning threads.
@@ -151,7 +155,10 @@ def main() -> None:
     try:
         code = run(sys.argv[1:])
         sys.stdout.flush()
-    except BrokenPipeError:  # A reader such as `head` closed the pipe, and Python flushes again at exit.
+    except OSError as error:
+        if not is_output_closed(error):
+            raise
+        # Python flushes the output again at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         code = 1
     sys.exit(code)
@@ -184,9 +191,9 @@ def run(arguments: Sequence[str]) -> int:
     except KeyboardInterrupt:
         print("semraft: stopped", file=sys.stderr)
         return 1
-    except BrokenPipeError:
-        raise
     except (ValueError, OSError, RuntimeError) as error:
+        if isinstance(error, OSError) and is_output_closed(error):
+            raise
         code = _exit_code(error)
         if code is None or os.environ.get("SEMRAFT_TRACEBACK"):
             raise

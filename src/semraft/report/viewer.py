@@ -17,6 +17,7 @@ from semraft.report.drive_index import find_drives, read_summary, render_index
 from semraft.report.gallery import file_for_browser, gallery_page, is_shown, simple_page
 from semraft.report.report import write_report
 from semraft.runs.find import find_runs, is_run
+from semraft.system import IS_WINDOWS
 
 HTML = "text/html; charset=utf-8"
 REFRESH_S = 10
@@ -34,7 +35,14 @@ def make_server(folder: Path, port: int) -> ThreadingHTTPServer:
     if not folder.is_dir():
         raise ValueError(f"{folder} {'is not a folder' if folder.exists() else 'does not exist'}")
     pages = Pages(folder.resolve())
-    return ThreadingHTTPServer(("127.0.0.1", port), partial(Handler, pages))
+    return Server(("127.0.0.1", port), partial(Handler, pages))
+
+
+class Server(ThreadingHTTPServer):
+    """A server that is refused a port which another one uses."""
+
+    # On Windows, this option would let two servers share a port, and the browser would show either folder.
+    allow_reuse_address = not IS_WINDOWS
 
 
 class Pages:
@@ -95,7 +103,10 @@ class Pages:
 
     def file(self, path: str) -> Path | None:
         """Return the flow file, image, video or drive's page at an address, or None if there is none."""
-        found = (self.folder / unquote(path, errors="surrogateescape").lstrip("/")).resolve()
+        relative = Path(unquote(path, errors="surrogateescape").lstrip("/"))
+        if relative.anchor:  # Windows would resolve the name of a share by connecting to its host.
+            return None
+        found = (self.folder / relative).resolve()
         if not (found.is_relative_to(self.folder) and found.is_file()):
             return None
         return found if is_shown(found) or read_summary(found) else None

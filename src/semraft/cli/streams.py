@@ -1,0 +1,34 @@
+"""The standard output and the standard error of a command."""
+
+import errno
+import io
+import os
+import sys
+
+
+def accept_any_text() -> None:
+    """Write redirected output as UTF-8, and escape the characters that a terminal's encoding lacks.
+
+    Windows would use its code page for a file or a pipe, and a class name outside it would end the command.
+    An encoding in PYTHONIOENCODING is kept.
+    """
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):
+            is_chosen = stream.isatty() or os.environ.get("PYTHONIOENCODING")
+            encoding = stream.encoding if is_chosen else "utf-8"
+            # This handler restores the bytes of file names, and UTF-8 has all other characters.
+            restores_names = stream.errors == "surrogateescape" and encoding == "utf-8"
+            stream.reconfigure(
+                encoding=encoding, errors="surrogateescape" if restores_names else "backslashreplace"
+            )
+
+
+def is_output_closed(error: OSError) -> bool:
+    """Return whether an error arose because a reader such as `head` has closed the standard output."""
+    if error.errno != errno.EINVAL:
+        return isinstance(error, BrokenPipeError)
+    try:  # Windows reports a closed pipe as an invalid argument, which has other causes too.
+        sys.stdout.flush()
+    except OSError:
+        return True
+    return False
