@@ -41,18 +41,18 @@ def example(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 
 
 def read_table(path: Path) -> list[dict[str, str]]:
-    return list(csv.DictReader(path.read_text().splitlines()))
+    return list(csv.DictReader(path.read_text(encoding="utf-8").splitlines()))
 
 
 def test_the_example_has_the_true_speed(example: Path) -> None:
     speeds = [float(row["speed_m_s"]) for row in read_table(example / "flow" / "drive_pairs.csv")]
     assert np.median(speeds) == pytest.approx(TRUE_SPEED_M_S, rel=0.05)
     assert speeds == pytest.approx([TRUE_SPEED_M_S] * len(speeds), rel=0.15)
-    assert f"{3.6 * TRUE_SPEED_M_S:.0f} km/h" in (ROOT / "README.md").read_text()
+    assert f"{3.6 * TRUE_SPEED_M_S:.0f} km/h" in (ROOT / "README.md").read_text(encoding="utf-8")
 
 
 def test_the_example_tells_driving_vehicles_from_parked_ones(example: Path) -> None:
-    labels = json.loads((example / "drive.labels.json").read_text())
+    labels = json.loads((example / "drive.labels.json").read_text(encoding="utf-8"))
     classes = {one["id"]: one["name"] for one in labels["categories"]}
     rows = read_table(example / "flow" / "drive_objects.csv")
     found = {(int(row["frame"]), int(row["id"])): row for row in rows if row["source"] == "labeled"}
@@ -118,14 +118,25 @@ def test_the_flow_of_two_images(tmp_path: Path, rng: np.random.Generator) -> Non
 
 
 def test_no_page_replaces_the_editable_installation() -> None:
-    text = "".join(page.read_text() for page in [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])
+    text = "".join(
+        page.read_text(encoding="utf-8") for page in [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]
+    )
     of_the_clone = re.findall(r"""pip install[^`\n]*? ['"]?\.(?![\w/])""", text)
     assert of_the_clone
     assert [command for command in of_the_clone if " -e " not in command] == []
 
 
+def test_uv_installs_the_tested_versions() -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+    (group,) = project["tool"]["uv"]["default-groups"]
+    tested = (ROOT / "constraints.txt").read_text(encoding="utf-8").splitlines()
+    assert set(project["dependency-groups"][group]) <= set(tested)
+
+
 def test_the_package_describes_itself_as_the_readme_does() -> None:
-    description = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["description"]
+    description = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"][
+        "description"
+    ]
     assert semraft.__doc__ == f"{description}."
     for page in ("README.md", "docs/index.md"):
-        assert (ROOT / page).read_text().startswith(f"# semraft\n\nsemraft is {description}.")
+        assert (ROOT / page).read_text(encoding="utf-8").startswith(f"# semraft\n\nsemraft is {description}.")

@@ -30,7 +30,8 @@ VERSIONS = textwrap.dedent("""
 
 def readme_block(words: str) -> str:
     """Return the README's only code block that contains some words."""
-    blocks = re.findall(r"^```\w+\n(.*?)^```$", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)
+    text = (ROOT / "README.md").read_text(encoding="utf-8")
+    blocks = re.findall(r"^```\w+\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
     (block,) = (block for block in blocks if words in block)
     return block
 
