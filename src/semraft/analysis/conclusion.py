@@ -1,11 +1,11 @@
-"""Decide whether each variant is better or worse than its reference, and state the result in sentences.
+"""Decide whether a variant is better or worse than its reference in one metric, and state it in words.
 
 A verdict is always shown with the interval that it rests on (see `deciding_interval`), so that the interval
 excludes zero if and only if the verdict is `better` or `worse`.
 """
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
 import numpy as np
@@ -15,7 +15,7 @@ from semraft.analysis.paired_effects import number
 from semraft.analysis.statistics import CONFIDENCE, MIN_SCENES, POWER, half_width, holm
 from semraft.analysis.study_file import DEFAULT_METRIC
 from semraft.analysis.variants import definition, format_value, lower_is_better
-from semraft.metrics import COMPLEMENTS, CONSISTENCY, COVERED, MIOU, metric_name, split_metric_name
+from semraft.metrics import OBJECTS, metric_name, split_metric_name
 
 METRIC = DEFAULT_METRIC
 """The overall error. It is reported beside the deciding metric, and decides where that metric is missing."""
@@ -43,11 +43,8 @@ OUTCOMES = {
 }
 """The short label of each outcome of a comparison: its state if it is decided, otherwise its reason."""
 
-SIDE_EFFECTS = ("fl", METRIC)
-"""The metrics that are checked for adverse side effects of a variant: Fl, and the EPE in every region."""
 
-
-def reason_of(comparison: dict[str, Any]) -> Reason | None:
+def reason_of(comparison: Mapping[str, Any]) -> Reason | None:
     """Return the first reason that prevents a verdict, or None if the comparison is decided.
 
     A verdict needs MIN_SEEDS seeds and MIN_SCENES scenes, a Holm-corrected p-value below 0.05 over seeds and
@@ -85,7 +82,7 @@ def deciding_interval(comparison: dict[str, Any], tests: int) -> dict[str, Any] 
 
     Args:
         comparison: A comparison with its `p_holm`.
-        tests: The number of variants that Holm's correction was applied to.
+        tests: The number of tests that Holm's correction was applied to.
     """
     reason, crossed = reason_of(comparison), comparison["crossed"]
     if reason not in (None, "not-significant", "one-scene"):
@@ -103,15 +100,23 @@ def deciding_interval(comparison: dict[str, Any], tests: int) -> dict[str, Any] 
     return {"low": low, "high": high, "confidence": number(confidence), "basis": basis}
 
 
-def judged(comparisons: list[dict[str, Any]]) -> list[dict[str, Any]]:
+def tested_together(metric: str) -> tuple[str, ...]:
+    """Return a metric, followed by the same measure on all pixels and on people and vehicles."""
+    measure = split_metric_name(metric)[0]
+    return tuple(dict.fromkeys((metric, measure, metric_name(measure, OBJECTS))))
+
+
+def judged(comparisons: list[dict[str, Any]], deciding: str = METRIC) -> list[dict[str, Any]]:
     """Add the corrected p-value, the state and the deciding interval to the comparisons of a validation set.
 
-    Holm's correction is applied over the variants, separately for each metric.
+    Holm's correction is applied over the variants. The answer claims a gain in any of the metrics that are
+    `tested_together` with the deciding one or with the EPE, so these are also corrected for each other.
     """
-    by_metric: dict[str, list[dict[str, Any]]] = {}
+    family_of = {metric: main for main in (METRIC, deciding) for metric in tested_together(main)}
+    families: dict[str, list[dict[str, Any]]] = {}
     for entry in comparisons:
-        by_metric.setdefault(entry["metric"], []).append(entry)
-    for entries in by_metric.values():
+        families.setdefault(family_of.get(entry["metric"], entry["metric"]), []).append(entry)
+    for entries in families.values():
         p = np.array([(entry["crossed"] or {}).get("p") for entry in entries], dtype=np.float64)
         for entry, adjusted in zip(entries, holm(p).tolist(), strict=True):
             entry["p_holm"] = None if math.isnan(adjusted) else adjusted
@@ -120,113 +125,15 @@ def judged(comparisons: list[dict[str, Any]]) -> list[dict[str, Any]]:
     return comparisons
 
 
-def verdict(
-    comparisons: Sequence[dict[str, Any]], base: str, are_paired: bool, metric: str = DEFAULT_METRIC
-) -> dict[str, Any]:
-    """Return the verdict on every variant and validation set.
-
-    Args:
-        comparisons: The comparisons of a summary, with their states.
-        are_paired: Whether any variant shares a counted seed with its reference.
-
-    Returns:
-        `answer` is one sentence per validation set, `results` has an entry per variant and validation set,
-        `variants` has each variant's result on its first validation set, and `text` joins the results.
-    """
-    groups: dict[tuple[str, str], dict[str, dict[str, Any]]] = {}
-    for entry in comparisons:
-        groups.setdefault((entry["split"], entry["variant"]), {})[entry["metric"]] = entry
-    results = [_result(group, metric) for group in groups.values() if {metric, METRIC} & group.keys()]
-    first: dict[str, dict[str, Any]] = {}
-    for result in results:
-        first.setdefault(result["variant"], result)
-    why = f"no variant shares a counted seed with {base}"
-    if are_paired:
-        why = "the runs have no validation set with the same pairs, data and step"
-    nothing = f"Nothing is compared: {why}."
-    return {
-        "metric": metric,
-        "answer": " ".join(_answers(results)) or nothing,
-        "text": " ".join(result["text"] for result in results) or nothing,
-        "variants": list(first.values()),
-        "results": results,
-    }
-
-
-def _result(by_metric: dict[str, dict[str, Any]], metric: str) -> dict[str, Any]:
-    """Return the verdict on one variant and validation set, given its comparisons by metric."""
-    entry = by_metric.get(metric) or by_metric[METRIC]
-    note = ""
-    if entry["metric"] != metric:
-        note = f" The {metric_label(metric)} is not available for this set, so the overall EPE decides."
-    return {
-        **{name: entry[name] for name in ("variant", "against", "split", "metric", "state", "reason")},
-        "difference": entry["difference"],
-        "text": sentence(entry) + note,
-        "evidence": _describe_evidence(entry) + note,
-        "elsewhere": _describe_side_effects(by_metric, entry["metric"]),
-    }
-
-
-def _describe_side_effects(by_metric: dict[str, dict[str, Any]], metric: str) -> str:
-    """Describe the overall EPE, the pixels that the deciding metric leaves out, and the largest cost."""
-    name, region = split_metric_name(metric)
-    opposite = (COMPLEMENTS | {other: one for one, other in COMPLEMENTS.items()}).get(region)
-    beside = [METRIC, *([metric_name(name, opposite)] if opposite else [])]
-    for together in ((MIOU, CONSISTENCY), COVERED):
-        beside += together if metric in together else ()
-    shown = [by_metric[other] for other in beside if other != metric and other in by_metric]
-    searched = [entry for other, entry in by_metric.items() if other != metric and _is_side_effect(other)]
-    # All SIDE_EFFECTS are errors, so a positive difference is a cost.
-    costs = [entry for entry in searched if entry["state"] == "worse"]
-    largest = max(costs, key=lambda entry: entry["relative_pct"][0] or 0, default=None)
-    parts = [f"Other metrics: {', '.join(map(_describe_briefly, shown))}."] if shown else []
-    if largest is not None:
-        parts.append(f"Largest cost: {_describe_briefly(largest)}.")
-    elif any(entry["interval"] for entry in searched):
-        parts.append(f"No {'other ' if region else ''}region is significantly worse.")
-    return " ".join(parts)
-
-
-def _is_side_effect(metric: str) -> bool:
-    name, region = split_metric_name(metric)
-    return metric in SIDE_EFFECTS or (name == METRIC and not region.startswith(("iter_", "invalid_as_zero")))
-
-
-def describe_change(comparison: dict[str, Any]) -> str:
+def describe_change(comparison: Mapping[str, Any]) -> str:
     """Format a comparison's relative change, followed by the ends of its interval if it has one."""
-    change, interval = _format_change(comparison, comparison["difference"]), comparison["interval"]
-    ends = [_format_change(comparison, interval[end]) for end in ("low", "high")] if interval else []
+    change, interval = format_change(comparison, comparison["difference"]), comparison["interval"]
+    ends = [format_change(comparison, interval[end]) for end in ("low", "high")] if interval else []
     return f"{change}, interval {' to '.join(ends)}" if ends else change
 
 
-def _describe_briefly(comparison: dict[str, Any]) -> str:
-    text = f"{metric_label(comparison['metric'])} {_format_change(comparison, comparison['difference'])}"
-    if comparison["interval"] is None:
-        return text
-    return f"{text} ({OUTCOMES[comparison['reason']] if comparison['reason'] else 'significant'})"
-
-
-def _answers(results: Sequence[dict[str, Any]]) -> Iterator[str]:
-    """Yield one sentence per validation set that sorts the variants by their outcome."""
-    for split in dict.fromkeys(result["split"] for result in results):
-        on_split = [result for result in results if result["split"] == split]
-        yield f"On {split}, {describe_outcomes(on_split)}."
-
-
-def describe_outcomes(results: Sequence[dict[str, Any]]) -> str:
-    """Sort the results of one validation set by their outcome, with one clause per outcome."""
-    references = {result["against"] for result in results}
-    reference = references.pop() if len(references) == 1 else "the reference"
-    clauses = []
-    for outcome in OUTCOMES:
-        if names := [r["variant"] for r in results if (r["reason"] or r["state"]) == outcome]:
-            subject = list_words(names) if len(names) <= MAX_LISTED else f"{len(names)} variants"
-            clauses.append(_clause(outcome, subject, reference, plural=len(names) > 1))
-    return "; ".join(clauses)
-
-
-def _clause(outcome: str, subject: str, reference: str, plural: bool = False) -> str:
+def describe_relation(outcome: str, subject: str, reference: str, plural: bool = False) -> str:
+    """State one of OUTCOMES as a clause, as in "v1 is better than base"."""
     is_, shows, differs = ("are", "show", "differ") if plural else ("is", "shows", "differs")
     match outcome:
         case "better" | "worse":
@@ -244,25 +151,26 @@ def _clause(outcome: str, subject: str, reference: str, plural: bool = False) ->
 def sentence(comparison: dict[str, Any]) -> str:
     """Describe one comparison: its outcome, the change with its interval, and what prevents a verdict."""
     outcome = comparison["reason"] or comparison["state"]
-    clause = _clause(outcome, comparison["variant"], comparison["against"])
-    return f"On {comparison['split']}, {clause}: {_describe_evidence(comparison)}"
+    clause = describe_relation(outcome, comparison["variant"], comparison["against"])
+    return f"On {comparison['split']}, {clause}: {describe_evidence(comparison)}"
 
 
-def _describe_evidence(comparison: dict[str, Any]) -> str:
+def describe_evidence(comparison: Mapping[str, Any]) -> str:
+    """Give the figures of a comparison, and explain what prevents a verdict."""
     metric, scenes = comparison["metric"], comparison["scenes"]
     before, after = comparison["means"]
     details = [f"from {format_value(metric, before)} to {with_unit(metric, after)}"]
     if interval := comparison["interval"]:
-        low, high = (_format_change(comparison, interval[end]) for end in ("low", "high"))
+        low, high = (format_change(comparison, interval[end]) for end in ("low", "high"))
         basis = {"corrected": "corrected ", "without-best-scene": "without that scene, "}
         level = f"{100 * interval['confidence']:.4g} %"
         details.append(f"{basis.get(interval['basis'], '')}{level} interval {low} to {high}")
     counts = [counted(comparison["seeds"], "seed"), *([counted(scenes["count"], "scene")] if scenes else [])]
-    change = f"{metric_label(metric)} {_format_change(comparison, comparison['difference'])}"
+    change = f"{metric_label(metric)} {format_change(comparison, comparison['difference'])}"
     return f"{change} ({'; '.join([*details, ', '.join(counts)])}). {explain_undecided(comparison)}".rstrip()
 
 
-def explain_undecided(comparison: dict[str, Any]) -> str:
+def explain_undecided(comparison: Mapping[str, Any]) -> str:
     """Explain what an undecided comparison lacks. Return an empty string for a decided comparison."""
     match reason_of(comparison):
         case "too-few-seeds":
@@ -278,7 +186,7 @@ def explain_undecided(comparison: dict[str, Any]) -> str:
         case "no-variation":
             return "The difference is the same for every seed and scene, so its uncertainty is unknown."
         case "not-significant":
-            size = _format_change(comparison, comparison["smallest_visible"]).removeprefix("+")
+            size = format_change(comparison, comparison["smallest_visible"]).removeprefix("+")
             return f"Minimum detectable change: {size} ({100 * POWER:g} % power)."
         case "one-scene":
             return f"That scene is {comparison['without_best_scene']['scene']}."
@@ -286,7 +194,7 @@ def explain_undecided(comparison: dict[str, Any]) -> str:
             return ""
 
 
-def _format_change(comparison: dict[str, Any], difference: float) -> str:
+def format_change(comparison: Mapping[str, Any], difference: float) -> str:
     """Format a difference as a percentage of the reference's mean, or in its own unit if that mean is 0."""
     metric, (reference, _) = comparison["metric"], comparison["means"]
     if not reference:

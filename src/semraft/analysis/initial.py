@@ -11,8 +11,9 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from semraft.analysis.conclusion import MAX_LISTED, METRIC, counted, judged, list_words, with_unit
+from semraft.analysis.conclusion import MAX_LISTED, counted, judged, list_words, with_unit
 from semraft.analysis.metric_names import metric_label
+from semraft.analysis.outcome import answer_metrics, find_outcomes
 from semraft.analysis.paired_effects import compare_variant
 from semraft.analysis.runs import Run, load_run
 from semraft.analysis.study_file import INITIAL, RUNS, start_of
@@ -60,13 +61,13 @@ def compare_with_initial(
             label = NAME if len(starts) == 1 else f"{NAME} of {names[0]}"
             means = mean_metrics(split, {label: dict(enumerate(distinct.values()))})
             found["means"] += [mean | {"variants": names} for mean in means]
-        changes = [
-            compare_variant(name, NAME, split, pairs, (metric, METRIC)) for name, pairs in paired.items()
-        ]
-        found["changes"] += judged(list(chain(*changes)))
+        metrics = answer_metrics(metric)
+        changes = [compare_variant(name, NAME, split, pairs, metrics) for name, pairs in paired.items()]
+        for outcome in find_outcomes(judged(list(chain(*changes)), metric), metric):
+            found["changes"].append({**outcome.deciding.comparison, **outcome.to_json()})
         if reference := next((name for name in references if name in paired), None):
             swapped = [(replace(start, seed=run.seed), run) for run, start in paired[reference]]
-            found["comparisons"] += judged(list(compare_variant(NAME, reference, split, swapped)))
+            found["comparisons"] += judged(list(compare_variant(NAME, reference, split, swapped)), metric)
     return found
 
 
@@ -94,13 +95,28 @@ def describe_changes(initial: Mapping[str, Any], splits: Mapping[str, Any]) -> l
 
 
 def direction(change: Mapping[str, Any]) -> str:
-    """Return whether a variant's mean is `better` or `worse` than its start, or rounds to `no different`."""
+    """Return whether a variant's mean is `better` or `worse` than its start, or rounds to `no different`.
+
+    The result is `trade` if the metrics disagree: significantly, or the mean with a significant change.
+    """
+    of_mean = _direction_of_mean(change)
+    is_contradicted = (
+        change["worse_in"] if of_mean == "better" else of_mean == "worse" and change["better_in"]
+    )
+    return "trade" if change["state"] == "trade" or is_contradicted else of_mean
+
+
+def _direction_of_mean(change: Mapping[str, Any]) -> str:
     if len({with_unit(change["metric"], mean) for mean in change["means"]}) == 1:
         return "no different"
     return "better" if (change["difference"] < 0) == lower_is_better(change["metric"]) else "worse"
 
 
 def _clauses(changes: Sequence[Mapping[str, Any]], is_everyone: bool) -> Iterator[str]:
+    for entry in changes:
+        if direction(entry) == "trade":
+            end = with_unit(entry["metric"], entry["means"][1])
+            yield f"{entry['variant']} ends at {end} ({entry['outcome']})"
     for outcome in ("worse", "no different", "better"):
         own = [entry for entry in changes if direction(entry) == outcome]
         if not own:

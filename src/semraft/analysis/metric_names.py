@@ -77,11 +77,17 @@ def metric_label(metric: str) -> str:
         return "overall EPE" if name == "epe" else label
     if name == "iou_pct":  # A class may be named like a region, as the background is.
         return f"{label} on {display_name(region)} pixels"
+    return f"{label} {region_phrase(metric)}"
+
+
+def region_phrase(metric: str) -> str:
+    """Say which pixels a metric of the flow covers, as in "on moving objects" or "on all pixels"."""
+    region = split_metric_name(metric)[1]
     if region.startswith("iter_") and region.removeprefix("iter_").isdecimal():
-        return f"{label} after iteration {int(region.removeprefix('iter_')) + 1}"
+        return f"after iteration {int(region.removeprefix('iter_')) + 1}"
     if region.startswith("condition_"):
-        return f"{label} in {region.removeprefix('condition_')} scenes"
-    return f"{label} {_REGION_LABELS.get(region) or 'on ' + region.replace('_', ' ') + ' pixels'}"
+        return f"in {region.removeprefix('condition_')} scenes"
+    return _REGION_LABELS.get(region) or f"on {region.replace('_', ' ')} pixels"
 
 
 def explain_metrics(metrics: Sequence[str]) -> str:

@@ -24,8 +24,8 @@ def compare_variant(
 ) -> Iterator[dict[str, Any]]:
     """Yield one comparison per metric, with its statistics over seeds, scenes and training steps.
 
-    `pairs` holds each run of the variant together with the base run of the same seed. With `only`, the
-    first of these metrics that all runs have is the only one that is compared.
+    `pairs` holds each run of the variant together with the base run of the same seed. `only` restricts the
+    metrics. A metric is compared only if all runs have it.
     """
     pairs = [(run, other) for run, other in pairs if split in run.splits and split in other.splits]
     finals = [run.final(split)[1] for pair in pairs for run in pair]
@@ -33,7 +33,7 @@ def compare_variant(
         metric
         for metric in ((only or finals[0]) if finals else ())
         if is_compared(metric) and all(math.isfinite(final.get(metric, math.nan)) for final in finals)
-    ][: 1 if only else None]
+    ]
     if not metrics:
         return
     values = np.array([[final[metric] for metric in metrics] for final in finals])

@@ -5,7 +5,9 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any
 
-from semraft.analysis.conclusion import METRIC, MIN_SEEDS, judged
+from semraft.analysis.conclusion import MIN_SEEDS, judged
+from semraft.analysis.earlier_runs import add_objects
+from semraft.analysis.outcome import answer_metrics, find_outcomes
 from semraft.analysis.paired_effects import compare_variant
 from semraft.analysis.runs import Run, add_conditions
 from semraft.analysis.statistics import CONFIDENCE
@@ -15,8 +17,8 @@ from semraft.runs.pair_scores import read_pair_scores, scored_steps
 ONLY_SEEDS = "only-seeds"
 """The basis of an interval that ignores the variation between scenes, and therefore decides nothing."""
 
-_KEPT = ("variant", "against", "split", "metric", "means", "difference", "state", "reason", "interval")
-"""The fields of a comparison that the summary keeps for every step."""
+_KEPT = ("variant", "against", "split", "metric", "means", "difference", "interval")
+"""The fields of the deciding comparison that the summary keeps for every step."""
 
 
 def validated_steps(run: Run) -> set[int]:
@@ -50,6 +52,8 @@ def at_step(run: Run, step: int) -> Run:
     if is_kept:
         scores = read_pair_scores(run.path, step)
         per_sample = scores.rows()
+        for values in per_sample.values():
+            add_objects(values)
         scenes = dict(zip(scores.pairs, scores.scenes, strict=True))
     logged = dict(run.logged)
     for split in run.splits:
@@ -65,7 +69,7 @@ def compare_each_step(
     splits: Sequence[str],
     metric: str,
 ) -> Iterator[dict[str, Any]]:
-    """Yield each variant's comparison in the deciding metric, at every step that all its seeds have reached.
+    """Yield each variant's outcome at every step that all its seeds have reached.
 
     Each step is tested like the last one, without a correction for the number of steps.
     """
@@ -80,12 +84,14 @@ def compare_each_step(
         }
         for split in splits:
             found = [
-                compare_variant(name, references[name], split, pairs, (metric, METRIC))
+                compare_variant(name, references[name], split, pairs, answer_metrics(metric))
                 for name, pairs in complete.items()
             ]
-            for entry in judged(list(chain(*found))):
-                entry["interval"] = entry["interval"] or _over_only_seeds(entry)
-                yield {"step": step} | {name: entry[name] for name in _KEPT}
+            for outcome in find_outcomes(judged(list(chain(*found)), metric), metric):
+                entry = outcome.deciding.comparison
+                kept = {name: entry[name] for name in _KEPT}
+                kept["interval"] = entry["interval"] or _over_only_seeds(entry)
+                yield {"step": step} | kept | outcome.to_json()
 
 
 def _over_only_seeds(entry: Mapping[str, Any]) -> dict[str, Any] | None:

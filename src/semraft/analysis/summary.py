@@ -17,15 +17,22 @@ In `summary.json`, undefined values are null and paths are relative to the study
   from them, and the variants whose score is `missing`.
 - `by_step`: a short comparison in the deciding metric for each `step`, variant and validation set.
 - `step`: the step that `--step` selected, or null for the end of training.
-- `controls`: the comparisons of variants with their controls.
+- `controls`: the comparisons of variants with their controls, each with its `claim` about the labels.
 - `pairs`: each pair's mean EPE by variant, and the differences.
 - `missing`, `duplicate_seeds`, `unpaired_runs`, `without_fingerprints`, `not_healthy`: the runs that are
   unfinished, failed a check above, or are not healthy.
 
-A result has `variant`, `against`, `split`, `metric`, `state` (`better`, `worse` or `undecided`) and the
-`reason` for an undecided state. Its `text` includes the numbers (`evidence`), and `elsewhere` describes the
-side effects. `differs` describes the variant in words, `control` and `labels` give the control and what it
-shows, and `from_initial` is the direction of the change since the start. A comparison has these fields:
+An entry of `results`, `controls`, `by_step` or the initial `changes` covers the deciding `metric`, and the
+same measure on all pixels and on people and vehicles. `changes` has each of them with its interval.
+`better_in`, `worse_in` and `not_measured` sort them, and `outcome` says this in words. The entry's `state` is
+`trade` if one is better and another is worse. Otherwise it is the state of the deciding metric: `better`,
+`worse`, or `undecided` with a `reason`.
+
+A result also has `variant`, `against` and `split`. Its `text` includes the numbers (`evidence`), and
+`elsewhere` describes the side effects. `differs` describes the variant in words, `control` and `labels` give
+the control and what it shows, and `from_initial` is the direction of the change since the start.
+
+A comparison concerns one metric, and has these fields:
 
 - `state`, `reason`, `interval`: the verdict and the interval that it rests on: `low`, `high`, `confidence`
   and `basis`.
@@ -53,17 +60,20 @@ from semraft.analysis.comparability import (
     require_one_protocol,
     without_fingerprints,
 )
-from semraft.analysis.conclusion import MAX_LISTED, METRIC, judged, verdict
-from semraft.analysis.controls import explain_results
+from semraft.analysis.conclusion import MAX_LISTED, METRIC, judged
+from semraft.analysis.earlier_runs import complete_objects
 from semraft.analysis.headline import headline
 from semraft.analysis.initial import compare_with_initial, describe_changes, direction, scored_starts
 from semraft.analysis.introduction import default_question, describe_setup
+from semraft.analysis.label_claims import compare_with_controls, describe_labels, pair_with_controls
 from semraft.analysis.metric_names import require_deciding_metric
+from semraft.analysis.outcome import find_outcomes
 from semraft.analysis.paired_effects import compare_variant
 from semraft.analysis.runs import Run, health_of, load_run
 from semraft.analysis.steps import at_step, compare_each_step, require_step, validated_steps
 from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, read_study, selected_variants
 from semraft.analysis.variants import Counted, comparable, mean_metrics, variants
+from semraft.analysis.verdict import verdict
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.runs.scores import HEAD_TITLES
@@ -165,6 +175,7 @@ def compare(
         ValueError: No run belongs to `base`, or `metric` cannot decide a comparison.
     """
     require_deciding_metric(metric, "metric")
+    complete_objects([*runs, *scored], metric)
     groups = variants(runs)
     if base not in groups:
         raise ValueError(f"no run of {base!r} to compare with: the variants are {', '.join(groups)}")
@@ -194,7 +205,7 @@ def compare(
         splits[split] = {"pairs": sizes.pop() if len(sizes) == 1 else None, "comparable": is_comparable}
         if is_comparable:
             found = [compare_variant(name, references[name], split, pairs) for name, pairs in paired.items()]
-            comparisons += judged(list(chain(*found)))
+            comparisons += judged(list(chain(*found)), metric)
     named = [(name, run) for name, group in groups.items() for run in group]
     numbers: dict[str, Any] = {
         "question": default_question("", references),
@@ -240,10 +251,18 @@ def compare(
         "step": step if any(run.steps != step for run in runs) else None,
         "by_step": list(compare_each_step(paired, references, _with_same_pairs(runs, list(splits)), metric)),
     }
-    numbers["controls"] = explain_results(numbers["verdict"]["results"], counted, base)
+    outcomes = find_outcomes(comparisons, metric)
+    pairings = pair_with_controls(outcomes, counted, base)
+    tests = list(compare_with_controls(outcomes, pairings, counted))
+    numbers["controls"] = [test.to_json() for test in tests]
+    for result, outcome in zip(numbers["verdict"]["results"], outcomes, strict=True):
+        pairing = pairings[outcome.variant]
+        result["differs"] = pairing.differs
+        result["control"] = pairing.control
+        result["labels"] = describe_labels(outcome, pairing, tests, outcomes)
     _complete_answer(numbers)
     numbers = dict(json_ready(numbers))
-    numbers["verdict"]["headline"] = headline(numbers)
+    numbers["verdict"]["headline"] = headline(numbers, outcomes, tests)
     return numbers
 
 
@@ -263,7 +282,9 @@ def _complete_answer(numbers: dict[str, Any]) -> None:
         result["text"] = " ".join(filter(None, [result["text"], result["differs"], result["labels"]]))
     found["initial"] = describe_changes(numbers["initial"], splits)
     # A control matters for the answer if it was tested, or if its absence leaves a decided result open.
-    claims = [r for r in found["results"] if r["labels"] and (r["control"] or r["state"] != "undecided")]
+    claims = [
+        r for r in found["results"] if r["labels"] and (r["control"] or r["better_in"] or r["worse_in"])
+    ]
     found["labels"] = [r["labels"] for r in claims if r["split"] == claims[0]["split"]][:MAX_LISTED]
     # With one seed and scores on the training pairs, the question is whether the variants fit those pairs.
     has_one_seed = all(len(seeds) == 1 for seeds in numbers["variants"].values())

@@ -58,7 +58,11 @@ MOVED_MODULES: dict[str, str] = {
 """Maps each old module path to its current path. An entry for a package also covers its submodules."""
 
 OLD_NAMES: dict[str, dict[str, str]] = {
-    "semraft.analysis.conclusion": {"FEWEST_SEEDS": "MIN_SEEDS", "doubt": "explain_undecided"},
+    "semraft.analysis.conclusion": {
+        "FEWEST_SEEDS": "MIN_SEEDS",
+        "doubt": "explain_undecided",
+        "verdict": "semraft.analysis.verdict:verdict",
+    },
     "semraft.analysis.statistics": {
         "FEWEST_SCENES": "MIN_SCENES",
         "MOST_SEEDS": "MAX_SEEDS",

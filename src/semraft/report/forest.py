@@ -6,11 +6,15 @@ This module computes only positions and colors. All numbers that are shown come 
 import math
 from typing import Any, NamedTuple
 
+from semraft.analysis.conclusion import tested_together
 from semraft.analysis.initial import NAME
 from semraft.analysis.variants import lower_is_better
-from semraft.metrics import ALL, OF_HEADS, display_name, split_metric_name
+from semraft.metrics import ALL, OBJECTS, OF_HEADS, display_name, split_metric_name
 
-FOREST_METRICS = ("epe", "fl", "1px", "epe_moving", "epe_static", "epe_occluded", "epe_boundary", *OF_HEADS)
+FOREST_METRICS = (
+    *("epe", "epe_objects", "fl", "1px"),
+    *("epe_moving", "epe_static", "epe_occluded", "epe_boundary", *OF_HEADS),
+)
 """The metrics that the forest plot shows after the deciding metric."""
 
 MAP_METRICS = ("epe", "fl", "1px", "iou_pct", "occlusion_f1_pct")
@@ -24,6 +28,7 @@ FULL_SHADE_PCT = 20.0
 
 _PLACES = {
     "All": (ALL, "invalid_as_zero"),
+    "Objects": (OBJECTS,),
     "Boundary": ("boundary", "interior"),
     "Motion": ("moving", "static", "foreground", "background"),
     "Visibility": ("visible", "occluded", "out_of_frame", "covered", "noc", "by_labels"),
@@ -34,6 +39,7 @@ _REGION_LABELS = {
     ALL: "all pixels",
     "invalid_as_zero": "with invalid pixels as zero flow",
     "noc": "non-occluded (noc)",
+    OBJECTS: "people and vehicles",
     "ground": "sidewalk or terrain",
 }
 
@@ -61,7 +67,7 @@ class Forest(NamedTuple):
 def forests(numbers: dict[str, Any], split: str) -> list[Forest]:
     """Return the forest plots of a validation set, one per metric."""
     found = []
-    for metric in dict.fromkeys((numbers["verdict"]["metric"], *FOREST_METRICS)):
+    for metric in dict.fromkeys((*tested_together(numbers["verdict"]["metric"]), *FOREST_METRICS)):
         entries = [entry for entry in _comparisons(numbers, split) if entry["metric"] == metric]
         ends = [entry["interval"][end] for entry in entries if entry["interval"] for end in ("low", "high")]
         seeds = [value for entry in entries for value in entry["by_seed"].values()]

@@ -1,13 +1,16 @@
 """Choose and draw the validation pair that the report shows on its first screen."""
 
+import math
 from collections.abc import Mapping, Sequence
 from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
+import cv2
 import numpy as np
 
 from semraft.analysis.runs import Run, SavedPair, load_pair
+from semraft.report.close_up import CloseUp, Window, draw_close_up, object_ids
 from semraft.report.pair_pictures import (
     Picture,
     class_legend,
@@ -25,6 +28,9 @@ COLUMNS = 2
 MAX_CANDIDATES = 12
 """The number of saved pairs to choose from."""
 
+WINDOW_COLOR = (255, 220, 0)
+"""The color of the box that marks the close-up in the frame."""
+
 
 class Highlight(NamedTuple):
     """The images of one pair, with the colors of its classes. `flow_scale_px` is None for a still image."""
@@ -34,12 +40,14 @@ class Highlight(NamedTuple):
     caption: str
     flow_scale_px: float | None
     classes: list[tuple[str, str]]
+    close_up: CloseUp | None
 
 
-def choose_highlight(runs: Sequence[Run]) -> Highlight | None:
+def choose_highlight(runs: Sequence[Run], against: Mapping[str, str]) -> Highlight | None:
     """Draw the saved pair that is easiest to read, or return None if no run saved a pair.
 
-    The choice depends only on the frame and its labels, so it favors no variant.
+    The choice depends only on the frame and its ground truth, so it favors no variant. `against` names the
+    reference of each variant.
     """
     shown: dict[str, Run] = {}
     for run, _, variant in shown_runs(runs):
@@ -49,31 +57,71 @@ def choose_highlight(runs: Sequence[Run]) -> Highlight | None:
         return None
     first = next(iter(shown.values()))
     split = next(name for name in (*first.splits, *first.pair_files) if name in first.pair_files)
-    chosen = max(first.pair_files[split][:MAX_CANDIDATES], key=_legibility)
-    pairs = {
-        variant: load_pair(path)
+    source = next((run for run in shown.values() if split in run.pair_files and object_ids(run)), first)
+    ids = [] if all(run.is_flow_frozen for run in shown.values()) else object_ids(source)
+    chosen = max(source.pair_files[split][:MAX_CANDIDATES], key=lambda path: _legibility(path, ids))
+    versions = {
+        variant: (run, load_pair(path))
         for variant, run in shown.items()
         for path in run.pair_files.get(split, ())
         if path.name == chosen.name
     }
+    pairs = {variant: pair for variant, (_, pair) in versions.items()}
     pair = next(iter(pairs.values()))
     flow_px = None if pair.is_still else flow_scale_px(pair)
+    labels = load_pair(chosen).labels1
+    close_up = None if labels is None else draw_close_up(np.isin(labels, ids), versions, split, against)
     return Highlight(
         id=pair.id,
-        pictures=_pictures(shown, pairs, flow_px),
+        pictures=_overview(shown, pairs, close_up.window) if close_up else _pictures(shown, pairs, flow_px),
         caption=f"{pair.id} of {split}, seed {first.seed}",
         flow_scale_px=flow_px,
-        classes=class_legend([(shown[variant], saved) for variant, saved in pairs.items()]),
+        classes=class_legend(list(versions.values())),
+        close_up=close_up,
     )
 
 
-def _legibility(path: Path) -> float:
-    """Score a pair by the contrast of its frame, times the number of classes that cover 1 % of it."""
+def _legibility(path: Path, objects: Sequence[int]) -> tuple[float, float]:
+    """Score how well a pair shows its objects and, to break ties, its classes.
+
+    Each score is the frame's contrast, times the size of the objects or the number of classes that cover 1 %.
+    """
     pair = load_pair(path)
     contrast = float(shrink(pair.image1).std())
     if pair.labels1 is None:
-        return contrast
-    return contrast * int((np.bincount(pair.labels1.ravel()) > pair.labels1.size / 100).sum())
+        return 0.0, contrast
+    size = math.sqrt((np.isin(pair.labels1, objects) & pair.valid).mean())
+    classes = int((np.bincount(pair.labels1.ravel()) > pair.labels1.size / 100).sum())
+    return contrast * size, contrast * classes
+
+
+def _overview(runs: Mapping[str, Run], pairs: Mapping[str, SavedPair], window: Window) -> list[Picture]:
+    """Return the row above a close-up: the frame with its window, the true flow and the predicted classes."""
+    variant, first = next(iter(pairs.items()))
+    frame = shrink(first.image1)
+    ratio = frame.shape[1] / first.image1.shape[1]
+    rows, columns = window
+    top_left = round(ratio * columns.start), round(ratio * rows.start)
+    bottom_right = round(ratio * columns.stop) - 1, round(ratio * rows.stop) - 1
+    cv2.rectangle(frame, top_left, bottom_right, WINDOW_COLOR, 1 + frame.shape[1] // 400)
+    truth = flow_picture(first.flow_gt, first.valid, flow_scale_px(first))
+    classes = _predicted_classes(runs, pairs)
+    classes += mask_pictures(runs[variant], {"Ground-truth classes": first.labels1})
+    return [
+        Picture("Frame 1", data_uri(frame, "sharp")),
+        Picture("Ground-truth flow", data_uri(truth, "sharp")),
+        *classes[:1],
+    ]
+
+
+def _predicted_classes(runs: Mapping[str, Run], pairs: Mapping[str, SavedPair]) -> list[Picture]:
+    """Return the classes that the first variant with a decoder predicts, or nothing."""
+    predicted = (
+        picture
+        for variant, pair in pairs.items()
+        for picture in mask_pictures(runs[variant], {f"Classes predicted by {variant}": pair.found_labels1})
+    )
+    return list(islice(predicted, 1))
 
 
 def _pictures(
@@ -93,13 +141,8 @@ def _pictures(
         if first.valid.any():
             truth = flow_picture(first.flow_gt, first.valid, flow_px)
             compared += [Picture("Ground-truth flow", data_uri(truth, "sharp")), others.pop()]
-    predicted = (
-        picture
-        for variant, pair in pairs.items()
-        for picture in mask_pictures(runs[variant], {f"Classes predicted by {variant}": pair.found_labels1})
-    )
     classes = list(mask_pictures(run, {"Ground-truth classes": first.labels1}))
-    classes += islice(predicted, 1)
+    classes += _predicted_classes(runs, pairs)
     if len(classes) == COLUMNS:
         compared += classes
     elif first.labels1 is None or len(others) % COLUMNS:  # Labels without a prediction only fill a gap.

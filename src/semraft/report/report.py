@@ -23,8 +23,9 @@ from semraft.analysis.variants import differences, lower_is_better, short_settin
 from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
 from semraft.notices import option
 from semraft.ops.color import color_wheel_legend
-from semraft.report import forest
+from semraft.report import forest, trade_plot
 from semraft.report.caveats import caveats
+from semraft.report.changes import change_tables, shown_results
 from semraft.report.figures import INITIAL_COLOR, Chart, Curve, Mark, make_chart, step_curves
 from semraft.report.highlight import choose_highlight
 from semraft.report.hover_data import STEPS_PER_PX, UNKNOWN
@@ -41,7 +42,7 @@ from semraft.report.pair_pictures import (
 )
 from semraft.report.step_section import step_histories
 from semraft.report.tables import HEAD_METRICS, Table, describe_heads, tables
-from semraft.report.terminal import final_table, shown_results, unbroken
+from semraft.report.terminal import final_table, unbroken
 from semraft.runs.directory import CHECKPOINTS, scalar_name
 from semraft.runs.find import find_runs
 from semraft.system.quoting import shell_command
@@ -53,9 +54,9 @@ MAX_COLUMNS = 5
 """A table with one column per variant is split after this many variants, so that it fits on the page."""
 
 MAIN_CHARTS = 2
-"""The number of validation charts that fit on the first screen."""
+"""The number of plots that fit on the first screen."""
 
-VALIDATION_CURVES = ("epe", "fl", "1px", "epe_moving", "epe_occluded", "epe_boundary")
+VALIDATION_CURVES = ("epe", "fl", "1px", "epe_objects", "epe_moving", "epe_occluded", "epe_boundary")
 """The metrics that get a chart for every validation set, with the same title as in TensorBoard."""
 
 TRAINING_CURVES = ("total_loss", "flow_loss", "epe", "1px", "gradient_norm", "learning_rate")
@@ -138,6 +139,7 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path, scored: 
     ]
     if numbers.get("step"):
         marks.append(Mark(numbers["step"], "the step of this report", INITIAL_COLOR))
+    trades = list(trade_plot.trade_plots(found, numbers["base"]))
     values: dict[str, Any] = {
         "setting": short_setting,
         "metric_label": metric_label,
@@ -146,6 +148,9 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path, scored: 
         "initial": NAME,
         "colors": {NAME: INITIAL_COLOR} | {name: color for color, name in enumerate(groups)},
         "results": shown_results(numbers),
+        "changes": list(change_tables(numbers)),
+        "trades": trades,
+        "trade_layout": trade_plot,
         "outcomes": OUTCOMES,
         "max_columns": MAX_COLUMNS,
         "forest": forest,
@@ -172,7 +177,7 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path, scored: 
         "validation": [
             (table.split, list(_validation_charts(groups, table, marks, scored))) for table in found
         ],
-        "main_charts": list(_main_charts(groups, found, marks, scored))[:MAIN_CHARTS],
+        "main_charts": list(_main_charts(groups, found, marks, scored))[: MAIN_CHARTS - bool(trades)],
         "head_scores": list(describe_heads(found)),
         "floors": list(loss_floors(groups)),
         "histories": list(step_histories(numbers, marks)),
@@ -180,7 +185,7 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path, scored: 
         "iteration_losses": list(losses_at_iterations(groups)),
         "against_command": _against_command(runs, numbers),
         "health": [health_of(run) for run in runs],
-        "highlight": choose_highlight(runs),
+        "highlight": choose_highlight(runs, numbers["against"]),
         "pairs": list(pair_pictures(runs, numbers, scored)),
         "error_scale": data_uri(error_colors(ramp), "flat"),
         "change_scale": data_uri(change_colors(2 * ramp - 1), "flat"),

@@ -46,11 +46,11 @@ def _describe(entries: Sequence[dict[str, Any]]) -> str:
     """State at which steps a variant was significantly better or worse, and where its mean was best."""
     variant, reference, split = (entries[0][name] for name in ("variant", "against", "split"))
     untested = [e for e in entries if not e["interval"] or e["interval"]["basis"] == ONLY_SEEDS]
-    decided = [
-        f"{state} than {reference} at {steps}"
-        for state in ("better", "worse")
-        if (steps := _describe_steps(entries, state))
-    ]
+    outcomes = sorted({entry["outcome"] for entry in entries if entry["better_in"] or entry["worse_in"]})
+    decided = []
+    for outcome in outcomes:
+        state, space, places = outcome.partition(" ")
+        decided.append(f"{state} than {reference}{space}{places} at {_describe_steps(entries, outcome)}")
     if decided:
         text = f"On {split}, {variant} is {', and '.join(decided)}."
     elif tested := len(entries) - len(untested):
@@ -59,7 +59,8 @@ def _describe(entries: Sequence[dict[str, Any]]) -> str:
     else:
         text = f"On {split}, {variant} cannot be tested against {reference}."
     best = (min if lower_is_better(entries[0]["metric"]) else max)(entries, key=lambda e: e["difference"])
-    text += f" Its most favorable step is {best['step']} ({describe_change(best)})."
+    metric = f" in the {metric_label(best['metric'])}" if len(best["changes"]) > 1 else ""
+    text += f" Its most favorable step{metric} is {best['step']} ({describe_change(best)})."
     if untested:
         text += (
             f" There is no verdict for {counted(len(untested), 'step')} ({OUTCOMES[untested[0]['reason']]})."
@@ -69,10 +70,10 @@ def _describe(entries: Sequence[dict[str, Any]]) -> str:
     return text
 
 
-def _describe_steps(entries: Sequence[dict[str, Any]], state: str) -> str:
-    """Name the steps that have this state, as in "steps 5000 to 20000 and step 40000"."""
+def _describe_steps(entries: Sequence[dict[str, Any]], outcome: str) -> str:
+    """Name the steps that have this outcome, as in "steps 5000 to 20000 and step 40000"."""
     spans = [
-        [e["step"] for e in span] for own, span in groupby(entries, lambda e: e["state"]) if own == state
+        [e["step"] for e in span] for own, span in groupby(entries, lambda e: e["outcome"]) if own == outcome
     ]
     texts = [f"steps {span[0]} to {span[-1]}" if len(span) > 1 else f"step {span[0]}" for span in spans]
-    return list_words(texts) if texts else ""
+    return list_words(texts)

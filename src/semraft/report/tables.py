@@ -18,6 +18,7 @@ KEY_METRICS = (
     "epe",
     "epe_image_mean",
     "epe_moving",
+    "epe_objects",
     "1px",
     "3px",
     "5px",

@@ -2,12 +2,14 @@
 
 import textwrap
 from collections.abc import Sequence
+from itertools import chain
 from typing import Any
 
-from semraft.analysis.conclusion import OUTCOMES, counted, describe_change, with_unit
+from semraft.analysis.conclusion import counted
 from semraft.analysis.metric_names import explain_metrics, metric_label
 from semraft.analysis.runs import Run
 from semraft.report.caveats import caveats
+from semraft.report.changes import ChangeTable, change_tables, shown_results
 from semraft.report.tables import Row, Table, describe_heads, tables
 
 WIDTH = 110
@@ -37,23 +39,17 @@ def final_table(runs: Sequence[Run], numbers: dict[str, Any]) -> str:
     blocks.append(_wrap(explain_metrics(columns), "Columns:  ") if found else "No validation yet.")
     if warnings := [f"! {caveat.text}" for caveat in caveats(runs, numbers) if caveat.level != "note"]:
         blocks.append("\n".join(warnings))
-    blocks += filter(None, (_format_verdicts(table, numbers) for table in found))
+    blocks += map(_format_changes, change_tables(numbers))
     closing = [_wrap(text, "Heads:    ") for text in describe_heads(found)]
     closing.append(_wrap(f"{verdict['headline']} {numbers.get('note', '')}", "Answer:   "))
     return "\n\n".join([*blocks, "\n".join(closing)])
 
 
-def shown_results(numbers: dict[str, Any]) -> list[dict[str, Any]]:
-    """Return the verdicts on the variants, or none if the study only checks that they fit their data."""
-    return [] if numbers["verdict"]["checks_fit"] else list(numbers["verdict"]["results"])
-
-
 def _format_result(result: dict[str, Any]) -> str:
-    outcome = OUTCOMES[result["reason"] or result["state"]]
-    title = f"{result['variant']} against {result['against']} on {result['split']}: {outcome}"
+    title = f"{result['variant']} against {result['against']} on {result['split']}: {result['outcome']}"
     title += " (ends worse than it began)" if result["from_initial"] == "worse" else ""
     parts = ("differs", "evidence", "elsewhere", "labels")
-    return "\n".join([title, *(_wrap(result[part], "  ") for part in parts if result[part])])
+    return "\n".join([_wrap(title, ""), *(_wrap(result[part], "  ") for part in parts if result[part])])
 
 
 def _format_table(table: Table, metrics: Sequence[str], rows: Sequence[Row]) -> str:
@@ -68,25 +64,13 @@ def _format_table(table: Table, metrics: Sequence[str], rows: Sequence[Row]) -> 
     return f"{title}\n{_align(cells)}"
 
 
-def _format_verdicts(table: Table, numbers: dict[str, Any]) -> str:
-    """Format each variant's deciding metric, change and verdict. Return "" if nothing is compared."""
-    metric = next((r["metric"] for r in shown_results(numbers) if r["split"] == table.split), None)
-    if metric is None:
-        return ""
-    compared = {
-        entry["variant"]: [
-            describe_change(entry),
-            entry["against"],
-            OUTCOMES[entry["reason"] or entry["state"]],
-        ]
-        for entry in numbers["comparisons"]
-        if (entry["split"], entry["metric"]) == (table.split, metric)
-    }
-    cells = [[table.split, metric_label(metric), "change", "against", "verdict"]]
-    for row in table.variant_rows:
-        value = with_unit(metric, row.metrics[metric]) if metric in row.metrics else "-"
-        cells.append([row.variant, value, *compared.get(row.variant, ["", "", ""])])
-    return _align(cells)
+def _format_changes(table: ChangeTable) -> str:
+    """Format each variant's changes side by side. Its verdict may be long, so it gets the next line."""
+    heading = [table.split, "against", *map(metric_label, table.metrics)]
+    cells = [[entry["variant"], entry["against"], *texts] for entry, texts in table.rows]
+    title, *lines = _align([heading, *cells]).splitlines()
+    verdicts = [_wrap(entry["outcome"], "  ") for entry, _ in table.rows]
+    return "\n".join([title, *chain(*zip(lines, verdicts, strict=True))])
 
 
 def _align(cells: Sequence[Sequence[str]]) -> str:

@@ -211,3 +211,18 @@ def make_study(
     }
     (study / "study.json").write_text(json.dumps(described))
     return study
+
+
+def scale(run: Run, split: str, factors: Mapping[str, float]) -> Run:
+    """Return a run with scaled metrics, on a copy of its validation set. The factor 0 removes a metric."""
+
+    def scaled(row):
+        return {name: value * factors.get(name, 1) for name, value in row.items() if factors.get(name) != 0}
+
+    pairs = {(split, pair): (SPLIT, pair) for found, pair in run.per_sample if found == SPLIT}
+    return dataclasses.replace(
+        run,
+        logged=run.logged | {split: {step: scaled(row) for step, row in run.logged[SPLIT].items()}},
+        per_sample=run.per_sample | {new: scaled(run.per_sample[old]) for new, old in pairs.items()},
+        scenes=run.scenes | {new: run.scenes[old] for new, old in pairs.items()},
+    )

@@ -2,7 +2,6 @@
 
 import json
 import re
-from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -13,7 +12,7 @@ from semraft.analysis.summary import compare, finished_runs, summarize_study
 from semraft.config import changed
 from semraft.config.recipes import WORLD
 from semraft.studies import Study
-from tests.unit.analysis.fake_runs import SPLIT, make_config, make_run, make_study
+from tests.unit.analysis.fake_runs import SPLIT, make_config, make_run, make_study, scale
 
 GOOD = (-0.3, -0.25, -0.35, -0.3, -0.31)
 NULL = (0.1, -0.1, 0.2, -0.2, 0.01)
@@ -29,21 +28,6 @@ def printed_interval(text):
     """Return the ends of the interval in a sentence, or None if it has none."""
     found = re.search(r"interval (\S+) % to (\S+) %", text.replace("\N{MINUS SIGN}", "-"))
     return found and (found[1], found[2])
-
-
-def scale(run, split, factors):
-    """Return a run with scaled metrics, on a copy of its validation set."""
-
-    def scaled(row):
-        return {name: value * factors.get(name, 1) for name, value in row.items() if factors.get(name) != 0}
-
-    pairs = {(split, pair): (SPLIT, pair) for found, pair in run.per_sample if found == SPLIT}
-    return replace(
-        run,
-        logged=run.logged | {split: {step: scaled(row) for step, row in run.logged[SPLIT].items()}},
-        per_sample=run.per_sample | {new: scaled(run.per_sample[old]) for new, old in pairs.items()},
-        scenes=run.scenes | {new: run.scenes[old] for new, old in pairs.items()},
-    )
 
 
 def test_the_sentence_has_the_change_and_its_interval(tmp_path):
@@ -65,9 +49,10 @@ def test_the_deciding_metric_decides_and_the_cost_is_reported(tmp_path):
     assert compare(runs, {}, "base")["verdict"]["variants"][0]["state"] == "worse"
     verdict = compare(runs, {}, "base", metric="epe_moving")["verdict"]
     (result,) = verdict["variants"]
-    assert (verdict["metric"], result["metric"], result["state"]) == ("epe_moving", "epe_moving", "better")
+    assert (verdict["metric"], result["metric"], result["state"]) == ("epe_moving", "epe_moving", "trade")
     assert "moving objects \N{MINUS SIGN}27.9 %" in result["text"]
-    assert "overall EPE +3.0 % (significant)" in result["elsewhere"]
+    assert "v1 is better than base on moving objects but worse on all pixels" in result["text"]
+    assert "Overall EPE +3.0 %" in result["evidence"]
     assert "occluded pixels +23.6 % (significant)" in result["elsewhere"]
 
 

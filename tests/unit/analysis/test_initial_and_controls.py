@@ -121,12 +121,13 @@ def test_a_control_may_differ_only_in_what_uses_labels(tmp_path):
 
     base, both = run("base"), run("both", "census:1,where=things", LABELS)
     others = {
-        "stronger": run("stronger", "census:2,where=unsupervised"),
-        "longer": run("longer", CENSUS, optim={"steps": 800}),
+        "stronger": run("stronger", "census:2"),
+        "longer": run("longer", "census:1", optim={"steps": 800}),
+        "other-pixels": run("other-pixels", CENSUS),
         "on-things": run("on-things", "census:1,where=things"),
     }
     assert find_control(both, base, others) is None
-    assert find_control(both, base, others | {"census": run("census", CENSUS)}) == "census"
+    assert find_control(both, base, others | {"census": run("census", "census:1")}) == "census"
     assert "number of steps from 400 to 800" in describe_difference(others["longer"], base)
 
 
@@ -168,12 +169,39 @@ def test_an_unfinished_control_credits_nothing_to_the_labels(tmp_path):
         ("smoothness:1,boundary=instance,mask=same-label", "smoothness:1,labels=none", "candidate"),
         ("semantic-v1:1,mask=same-label", "semantic-v1:1,labels=none,mask=flow", None),
         ("label-warp:1", "smoothness:1,labels=none", "base"),
+        ("census:1,mask=same-label", "census:1", None),
+        ("census:1,mask=same-label", "census:1,mask=none", "candidate"),
+        ("class-weight:0.5", "class-weight:0.5,labels=none", "candidate"),
+        ("class-weight:0.5,classes=car", "class-weight:0.5,classes=car,labels=none", "candidate"),
+        ("class-weight:0.5,classes=car", "class-weight:0.5,labels=none", None),
+        ("class-weight:0.5", "class-weight:0.1,labels=none", None),
+        ("class-weight:0.5", "class-weight:0.5,classes=road+building+vegetation+car", None),
+        ("class-weight:0.5", "boundary-weight:0.5,labels=none", None),
     ],
 )
 def test_a_control_keeps_what_a_term_does_without_labels(tmp_path, term, candidate, expected):
     runs = {
         name: load_run(make_run(tmp_path / name, config=with_terms(make_config(), *terms)))
         for name, terms in {"base": (), "run": (term,), "candidate": (candidate,)}.items()
+    }
+    assert find_control(runs["run"], runs["base"], runs) == expected
+
+
+@pytest.mark.parametrize(
+    ("data", "expected"),
+    [
+        ({}, None),
+        ({"truth": "static"}, None),
+        ({"truth_frac": 0.5}, None),
+        ({"truth_frac": 0.0}, "candidate"),
+    ],
+)
+def test_pixels_without_ground_truth_are_a_control_only_if_they_are_all_pixels(tmp_path, data, expected):
+    runs = {
+        name: load_run(
+            make_run(tmp_path / name, config=changed(with_terms(make_config(), *terms), data=data))
+        )
+        for name, terms in {"base": (), "run": ("census:1,where=things",), "candidate": (CENSUS,)}.items()
     }
     assert find_control(runs["run"], runs["base"], runs) == expected
 
