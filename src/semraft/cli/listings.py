@@ -36,6 +36,7 @@ ORIGINAL_RECIPES = (
     "viper-warp-predicted",
     "viper-occlusion-head",
     "viper-heads",
+    "viper-objects",
 )
 """The recipes of the original study and of its next steps, in the order of that study."""
 

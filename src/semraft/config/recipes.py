@@ -40,6 +40,8 @@ class Recipe:
 
 ORIGINAL_V1 = "semantic-v1:1,normalize=valid"
 """The semantic smoothness loss with the original study's ratio to the flow loss."""
+OBJECT_WEIGHT = "class-weight:0.2"
+"""The recommended extra weight on people and vehicles (docs/answer.md)."""
 V1 = TermConfig(name="semantic-v1", weight=0.5)
 """The semantic smoothness loss of the original study, at about half of its original strength. That study used
 the same weight, but averaged its flow loss over the two components."""
@@ -289,6 +291,8 @@ def _head_recipes() -> dict[str, Recipe]:
     viper = changed(STUDY, data={"train": "viper"})
     about = "viper-baseline with the semantic loss V1 at its original strength"
     recipes = {"viper-v1": Recipe(about, with_terms(viper, ORIGINAL_V1))}
+    about = "viper-baseline with more weight on people and vehicles"
+    recipes["viper-objects"] = Recipe(about, with_terms(viper, OBJECT_WEIGHT))
     described = head_recipes.on_viper(viper) | head_recipes.ON_LABELS
     return recipes | {name: Recipe(*entry) for name, entry in described.items()}
 

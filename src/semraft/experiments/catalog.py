@@ -7,6 +7,7 @@ from semraft.config import RunConfig, changed, with_terms
 from semraft.config.recipes import CENSUS_AUGMENT, RECIPES
 from semraft.experiments.answer import ANSWER, LATE, REAL, RECOMMENDED, STATIC
 from semraft.experiments.divergence import DIVERGENCE, DIVERGENCE_CURED, DIVERGENCE_SEEDS
+from semraft.experiments.objects import OBJECTS
 from semraft.experiments.original import ORIGINAL_STUDIES, SEEDS
 from semraft.experiments.real_drives import REAL_DRIVES
 from semraft.studies.study import START, Study
@@ -111,6 +112,7 @@ STUDIES = {
     study.name: study
     for study in (
         *ORIGINAL_STUDIES,
+        OBJECTS,
         _study(
             name=SMOKE,
             about="check the installation: base and V1 for 20 steps; under three minutes on two cores",

@@ -3,6 +3,7 @@
 from semraft.config import RunConfig, changed, with_terms
 from semraft.config.recipes import ORIGINAL_V1, RECIPES
 from semraft.experiments.faults.altered_recipes import with_original_bugs
+from semraft.experiments.objects import objects_and_control
 from semraft.studies.study import START, Study
 
 SEEDS = (0, 42, 1234)
@@ -70,17 +71,18 @@ def _with_v1_and_control(base: RunConfig) -> dict[str, RunConfig]:
 
 
 _ON_VIPER = _with_v1_and_control(_BASE) | {"v1": _V1}  # These runs record the recipe viper-v1.
+_ON_OBJECTS = objects_and_control(_BASE) | {"objects": RECIPES["viper-objects"].config}
 
 VIPER = Study(
     name="viper",
     about="base, V1 and V1 without labels on VIPER; a GPU day per run",
     question="Does the semantic loss V1 improve RAFT's flow on VIPER, and do its labels help?",
-    variants={**_ON_VIPER, "as-it-was-base": _BASE_AS_IT_WAS, "as-it-was": _V1_AS_IT_WAS},
+    variants={**_ON_VIPER, "as-it-was-base": _BASE_AS_IT_WAS, "as-it-was": _V1_AS_IT_WAS, **_ON_OBJECTS},
     base="base",
     seeds=SEEDS,
     may_differ=("loss", "altered"),
     against={"as-it-was": "as-it-was-base"},
-    optional=("as-it-was-base", "as-it-was"),
+    optional=("as-it-was-base", "as-it-was", *_ON_OBJECTS),
 )
 
 _MINI_HEADS = changed(
@@ -124,12 +126,13 @@ _MINI_DECODER = changed(
 VIPER_MINI = Study(
     name="viper-mini",
     about="the study of `make demo`: viper in miniature, with both heads; minutes on a CPU",
-    question="Do the semantic loss V1, its labels, or two added heads improve RAFT's flow?",
+    question="Does RAFT's flow improve with more weight on the objects, the semantic loss V1, or two heads?",
     variants={
         "base": _miniature(_ON_VIPER["base"]),
         "v1": _miniature(_ON_VIPER["v1"]),
         "heads": _MINI_HEADS,  # If these longest runs came last, the other cores would wait for them.
         "v1-no-labels": _miniature(_ON_VIPER["v1-no-labels"]),
+        **{name: _miniature(config) for name, config in _ON_OBJECTS.items()},
     },
     base="base",
     seeds=SEEDS,
@@ -144,9 +147,13 @@ VIPER_MINI = Study(
 
 VIPER_NEXT = Study(
     name="viper-next",
-    about="the next steps: a decoder, temporal consistency, label warping and occlusion masks",
+    about="the next steps: a decoder, temporal consistency, label warping, occlusion, weight on objects",
     question="Which of the original study's next steps improve RAFT on VIPER?",
-    variants={"base": _BASE, **{name: RECIPES[f"viper-{name}"].config for name in _NEXT_STEPS}},
+    variants={
+        "base": _BASE,
+        **{name: RECIPES[f"viper-{name}"].config for name in _NEXT_STEPS},
+        **_ON_OBJECTS,
+    },
     base="base",
     seeds=SEEDS,
     may_differ=(*_OF_HEADS, "num_updates"),
