@@ -47,8 +47,13 @@ LAYERS = [
     ["cli"],
 ]
 """From bottom to top. A package imports from lower layers only, and never from its own layer."""
-UPWARD_IMPORTS = {("semraft.sequence.jobs.finished", "semraft.compat.job_keys")}
-"""The only exception: a job recognizes the results of old releases by the keys that `compat` computes."""
+UPWARD_IMPORTS = {
+    ("semraft.config.run", "semraft.compat.configs"),
+    ("semraft.analysis.runs", "semraft.compat.configs"),
+    ("semraft.training.state", "semraft.compat.optimizer_groups"),
+    ("semraft.sequence.jobs.finished", "semraft.compat.job_keys"),
+}
+"""The only exceptions: the readers of stored files ask `compat` about those of earlier releases."""
 READS_FILES_ONLY = {
     "analysis": {"analysis", "config", "metrics", "runs", "storage"},
     "report": {"report", "analysis", "diagnosis", "config", "data", "metrics", "ops", "runs", "storage"},

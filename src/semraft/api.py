@@ -12,6 +12,7 @@ import torch
 from torch import nn
 
 from semraft import data
+from semraft.compat.stored_runs import as_begun
 from semraft.config import (
     KernelChoice,
     RunConfig,
@@ -36,7 +37,8 @@ from semraft.models.kernel_choice import use_kernels
 from semraft.models.weights import resolve_arch
 from semraft.notices import warn
 from semraft.plugins.loading import Plugins
-from semraft.plugins.other_networks import fit_to_network
+from semraft.plugins.other_networks import fit_to_network, reset_batch_norm
+from semraft.plugins.own_weights import select_own_weights
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.plugins.registry import use_plugins
 from semraft.runs.directory import CHECKPOINTS, CONFIG
@@ -98,10 +100,12 @@ def train(
         output = source
     run = Path(output or config.output or f"runs/{config.recipe}-seed{config.seed}").expanduser()
     with use_plugins(plugins):
+        config = select_own_weights(base, config, is_stored=source is not None)
         config = dataclasses.replace(config, model=resolve_arch(config.model))
         if "model" in options:
-            has_whole_loss = dataclasses.is_dataclass(options.get("loss"))
-            given = {*flat(options), *(("loss.terms", "loss.gamma") if has_whole_loss else ())}
+            given = _given_fields(options)
+            if source is not None:
+                config = reset_batch_norm(base, config, given)
             config = fit_to_network(base, config, given)
         if resume and (run / CONFIG).exists():
             config = _recorded_config(run, config)
@@ -123,6 +127,16 @@ def _base_config(source: PathName | RunConfig) -> tuple[RunConfig, Path | None]:
             f"recipe_or_config: {os.fspath(source)!r} is neither a recipe (see `semraft recipes`) nor a run"
         )
     return dataclasses.replace(load_config(file), output=""), file.parent
+
+
+def _given_fields(options: Mapping[str, Any]) -> set[str]:
+    """Return the dotted names of the fields that options set. A whole `LossConfig` sets all of its own."""
+    parts = {
+        name: dataclasses.asdict(value)
+        for name, value in options.items()
+        if dataclasses.is_dataclass(value) and not isinstance(value, type)
+    }
+    return set(flat({**options, **parts}))
 
 
 def _apply_options(config: RunConfig, options: Mapping[str, Any]) -> RunConfig:
@@ -155,7 +169,7 @@ def _recorded_config(run: Path, wanted: RunConfig) -> RunConfig:
     recorded = load_config(run / CONFIG)
     if wanted.optim.micro_batch:  # It may change to suit another machine.
         recorded = changed(recorded, optim={"micro_batch": wanted.optim.micro_batch})
-    asked, found = settings_of(wanted), settings_of(recorded)
+    asked, found = settings_of(as_begun(wanted, recorded)), settings_of(recorded)
     for name in [*differing_fields(asked, found), "seed"]:
         if asked[name] not in ("auto", found[name]):  # A run records what "auto" resolved to.
             raise ValueError(

@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 import numpy as np
 from jaxtyping import Bool, Float16, Float64, UInt8
 
+from semraft.compat.configs import read_upgraded
 from semraft.config import flat
-from semraft.config.earlier_versions import read_upgraded
 from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, SKIPPED, VERDICT
 from semraft.runs.schema import (
     PAIR_LAYOUT,

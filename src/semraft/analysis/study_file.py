@@ -67,9 +67,7 @@ def selected_variants(study: Mapping[str, Any]) -> list[str]:
 def machine_fields(config: Mapping[str, Any]) -> tuple[str, ...]:
     """Return MICRO_BATCH if it affects only the memory of a run, because no batch norm is trained."""
     mode = config.get("model.batch_norm")
-    freezes_by_default = config.get("model.weights") or {"context", "flow"} & {
-        *config.get("model.freeze", ())
-    }
+    freezes_by_default = config.get("model.weights") or "flow" in config.get("model.freeze", ())
     is_frozen = mode == "freeze" or (mode == "auto" and freezes_by_default)
     has_batch_norm = architecture_of(str(config.get("model.arch"))).has_batch_norm
     return (MICRO_BATCH,) if is_frozen or not has_batch_norm else ()

@@ -13,9 +13,10 @@ from tyro.conf import arg
 
 from semraft.cli.metavars import plain_metavars
 from semraft.compat.options import apply_retired_options, split_retired_options
-from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term_text
+from semraft.config import KernelChoice, ModelConfig, RunConfig, TermConfig, parse_term, term_text
 from semraft.config.data import IdTable
-from semraft.plugins.other_networks import fit_to_network
+from semraft.plugins.other_networks import fit_to_network, reset_batch_norm
+from semraft.plugins.own_weights import select_own_weights
 from semraft.runs.find import is_run, resolve_checkpoint
 from semraft.shipped import hugging_face, public, shipped_names
 
@@ -139,11 +140,16 @@ def _split_at_commas(options: Sequence[str]) -> list[str]:
 
 
 def run_config(
-    default: RunConfig, options: Sequence[str], command: str, fixed: Sequence[str] = ()
+    default: RunConfig,
+    options: Sequence[str],
+    command: str,
+    fixed: Sequence[str] = (),
+    is_stored: bool = False,
 ) -> RunConfig:
     """Parse command-line options and return `default` with their values applied.
 
     The fields in `fixed` keep their values even if the options select a network with other defaults.
+    `is_stored` states that `default` was read from a file, such as the config.json of a run.
     """
     options, retired = split_retired_options(_split_at_commas(options))
     named = ""
@@ -163,17 +169,25 @@ def run_config(
     registry.primitive_rule(lambda info: term if info.type is TermConfig else None)
     config = tyro.cli(RunConfig, default=default, args=options, prog=f"semraft {command}", registry=registry)
     config = apply_retired_options(config, retired)
-    given = {word.partition("=")[0] for word in options}
-    has_arch = "--model.arch" in given and config.model.arch != "auto"
-    if config.model.weights not in ("", default.model.weights) and not has_arch:
+    flags = {word.partition("=")[0] for word in options if word.startswith("--")}
+    given = {*fixed, *(flag.removeprefix("--").replace("-", "_") for flag in flags)}
+    has_arch = "model.arch" in given and config.model.arch != "auto"
+    has_other_weights = config.model.weights not in ("", default.model.weights)
+    if has_other_weights and not has_arch:
         # The recipe's architecture applies to random weights. Given weights determine the architecture.
         config = replace(config, model=replace(config.model, arch="auto"))
-        weights = config.model.weights
-        is_unknown = hugging_face.is_repository(weights) and not public.find_downloadable(weights)
-        if weights in shipped_names() or Path(weights).exists() or is_unknown:
-            from semraft.models.weights import resolve_arch
+    config = select_own_weights(default, config, is_stored)
+    if has_other_weights and _must_be_read(config.model):
+        from semraft.models.weights import resolve_arch
 
-            # Public weights have a known architecture, and are downloaded when the run starts.
-            config = replace(config, model=resolve_arch(config.model))
-    chosen = {flag.removeprefix("--").replace("-", "_") for flag in given}
-    return fit_to_network(default, config, {*chosen, *fixed})
+        config = replace(config, model=resolve_arch(config.model))
+    if is_stored:
+        config = reset_batch_norm(default, config, given)
+    return fit_to_network(default, config, given)
+
+
+def _must_be_read(model: ModelConfig) -> bool:
+    """Return whether only the weights tell their architecture. Public weights are downloaded later."""
+    weights = model.weights
+    is_unknown = hugging_face.is_repository(weights) and not public.find_downloadable(weights)
+    return model.has_plugin_weights or weights in shipped_names() or Path(weights).exists() or is_unknown

@@ -16,12 +16,13 @@ from semraft.analysis.study_file import STUDY, read_study
 from semraft.cli.listings import All, Entry, print_groups
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
+from semraft.compat.stored_runs import study_as_begun
 from semraft.config import RunConfig
 from semraft.config.data import DataConfig, parse_roots
 from semraft.config.purpose import purpose_of
 from semraft.config.superseded import announce_successor
 from semraft.notices import warn
-from semraft.plugins.registry import use_plugins
+from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.studies.study import START, Study, load_stored_study, load_study, override, started_variants
 from semraft.system.quoting import split_command
 
@@ -73,6 +74,8 @@ def run(arguments: Sequence[str]) -> int:
         study = override(
             found, lambda config: run_config(config, overrides, f"study run {found.name}", fixed)
         )
+        if active_plugins():
+            study = study_as_begun(study, folder)
     announce_successor(f"the study {study.name}", study.superseded_by, study.variants.values())
     failed = _run(resolve_plugins(study, folder), folder, options)
     if study.next_command and not failed:

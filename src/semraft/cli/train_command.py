@@ -55,7 +55,7 @@ def train(arguments: Sequence[str]) -> None:
         config, resume = load_config(run / "config.json"), (run / "checkpoints" / "last.pt").exists()
         # A resumed run may change these options to suit another machine.
         if of_machine := [word for name in MACHINE_OPTIONS for word in _take(further, name)]:
-            config = run_config(config, of_machine, "train --resume")
+            config = run_config(config, of_machine, "train --resume", is_stored=True)
         steps = _take_number(further, "--extend", "a number of steps", lambda n: n >= 1 and n.is_integer())
         if steps is not None:
             peak = _take_number(further, "--peak", "a learning rate above 0", lambda n: 0 < n < math.inf)
@@ -86,7 +86,7 @@ def train(arguments: Sequence[str]) -> None:
         if {"-h", "--help", "--help-all"} & set(rest):
             print(train_help(named, base, "--help-all" in rest))
             return
-        config = run_config(base, rest, f"train {first}")
+        config = run_config(base, rest, f"train {first}", is_stored=first == "--from")
         if is_main:
             announce_successor(f"the recipe {first}", successor, [config])
         run, resume = Path(config.output or f"runs/{config.recipe}-seed{config.seed}"), False

@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from semraft.compat.configs import OF_V1, RETIRED
 from semraft.config import RunConfig, changed
-from semraft.config.earlier_versions import OF_V1, RETIRED
 from semraft.experiments.faults.fault_config import FAULTS, FaultConfig, fault_of
 
 _ALTERATIONS = {"--" + ".".join(path).replace("_", "-"): meanings for path, meanings in RETIRED.items()}

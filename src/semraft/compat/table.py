@@ -50,6 +50,7 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.sequence.motions": "semraft.drive.objects.motions",
     "semraft.drive.motions": "semraft.drive.objects.motions",
     "semraft.sequence.overlay": "semraft.sequence.writers.overlay",
+    "semraft.config.earlier_versions": "semraft.compat.configs",
     # Paths of the first release.
     "semraft.recipes": "semraft.compat.recipes",
     "semraft.cli.__main__": "semraft.__main__",
@@ -83,7 +84,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "MOST_LINES": "semraft.cli.frame_options:MAX_LINES",
         "predict": "semraft.cli.predict_command:predict",
     },
-    "semraft.config.earlier_versions": {"upgraded": "upgrade_config"},
+    "semraft.compat.configs": {"upgraded": "upgrade_config"},
     "semraft.config.recipes": {"named": "assign_recipe_names"},
     "semraft.data.checks.alignment": {
         "MIN_ESTIMATE_SIDE_PX": "semraft.data.checks.alignment_errors:MIN_ESTIMATE_SIDE_PX",

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, NamedTuple, TypeVar
 
+from semraft.compat.configs import read_upgraded
 from semraft.config.architectures import FlowLoss
 from semraft.config.data import DataConfig, require, require_range
-from semraft.config.earlier_versions import read_upgraded
 from semraft.config.term import TermConfig, parse_term
 from semraft.notices import option
 from semraft.storage.records import validate_schema
@@ -46,6 +46,10 @@ EXTRA_STEPS = 100
 Conditioning = Literal["none", "truth", "decoder"]
 """The source of the labels that are fed to the context: none, the ground truth, or the network's decoder."""
 
+PLUGIN_WEIGHTS = "plugin:"
+"""Before the name of an architecture, this stands for the weights that its plugin loads. The name alone could
+also be that of a folder."""
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ModelConfig:
@@ -56,11 +60,11 @@ class ModelConfig:
     that a --plugin defines. With --model.weights it is read from the weights, and this option only checks
     it. Without weights, `auto` is large."""
     weights: str = ""
-    """Weights to start from: a name that `semraft weights` lists, such as raft-things, or a file of semraft,
-    RAFT, SEA-RAFT or torchvision. Default: random weights."""
+    """Weights to start from: a name that `semraft weights` lists, such as raft-things, a file of semraft,
+    RAFT, SEA-RAFT or torchvision, or the name of a plugin's pretrained network. Default: random weights."""
     batch_norm: Literal["auto", "train", "freeze"] = "auto"
-    """Whether batch norm statistics are updated. `auto` freezes them if `weights` are given, or if the
-    context encoder, which holds RAFT's batch norm, is frozen."""
+    """Whether batch norm statistics are updated. `auto` freezes them if the network is pretrained. A frozen
+    encoder always keeps its statistics."""
     freeze: tuple[Literal[Encoder, "flow"], ...] = ()
     """The parts whose weights are not trained: an encoder, or with `flow` everything except the heads. They
     need no backward pass, which saves time and memory."""
@@ -86,6 +90,16 @@ class ModelConfig:
         """Whether only the heads are trained."""
         return "flow" in self.freeze
 
+    @property
+    def has_plugin_weights(self) -> bool:
+        """Whether the initial weights are those that the architecture's plugin loads."""
+        return self.weights.startswith(PLUGIN_WEIGHTS)
+
+    @property
+    def automatic_batch_norm(self) -> Literal["train", "freeze"]:
+        """The value that `batch_norm="auto"` stands for."""
+        return "freeze" if self.weights or self.has_frozen_flow else "train"
+
     def is_frozen(self, encoder: Encoder) -> bool:
         """Return whether an encoder is frozen, by itself or as a part of the flow network."""
         return encoder in self.freeze or self.has_frozen_flow
@@ -104,8 +118,8 @@ class ModelConfig:
             require(not self.has_frozen_flow, "model.freeze", "flow", expected)
         has_reader = not self.backbone or "segmentation" in self.heads
         require(has_reader, "model.backbone", self.backbone, f"{option('model.heads', 'segmentation')} too")
-        is_contradictory = self.is_frozen("context") and self.batch_norm == "train"
-        expected = f"auto or freeze with {option('model.freeze', 'context')} or flow"
+        is_contradictory = self.has_frozen_flow and self.batch_norm == "train"
+        expected = f"auto or freeze with {option('model.freeze', 'flow')}"
         require(not is_contradictory, "model.batch-norm", self.batch_norm, expected)
 
 

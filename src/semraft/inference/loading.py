@@ -10,16 +10,15 @@ from semraft.config import CorrelationKind
 from semraft.config.architectures import ARCHITECTURES
 from semraft.inference.settings import require_one_of
 from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork, as_network, unwrap_module
-from semraft.models.custom_weights import build_pretrained
+from semraft.models.custom_weights import build_custom, names_plugin_network
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.models.plugin_facts import inspect_network
 from semraft.models.tensor_files import digest_of
 from semraft.models.weights import load_model
 from semraft.notices import option, warn
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import active_plugins, use_plugins
-from semraft.runs.find import is_run
-from semraft.shipped import public
 
 
 def load(
@@ -62,7 +61,7 @@ def load(
     where = None if device is None else runtime.choose_device(str(device))
     source = "" if path_or_state_dict is None else path_or_state_dict
     with use_plugins(plugins):
-        if isinstance(source, str) and _names_architecture(source):
+        if isinstance(source, str) and names_plugin_network(source):
             model = _load_pretrained(source)
         elif source == "" and arch is not None and arch in CUSTOM_ARCHITECTURES:
             model = _load_pretrained(arch)
@@ -102,16 +101,6 @@ def fingerprint_of(network: FlowNetwork) -> str:
     return digest_of(unwrap_module(network).state_dict()) + (f"-{plugin['sha256'][:16]}" if plugin else "")
 
 
-def _names_architecture(name: str) -> bool:
-    """Check whether a name is a plugin's architecture, and not also the name of weights."""
-    if name not in CUSTOM_ARCHITECTURES:
-        return False
-    # Only torchvision's names are reserved, so that further names never hide a plugin's network.
-    known = public.find_downloadable(name)
-    is_reserved = known is not None and known.source == shipped.TORCHVISION
-    return not (is_reserved or Path(name).is_file() or is_run(Path(name)))
-
-
 def _default_network() -> FlowNetwork:
     """Return the only network of the active plugins if it is pretrained, or else the included weights."""
     if len(CUSTOM_ARCHITECTURES) > 1:
@@ -126,12 +115,14 @@ def _default_network() -> FlowNetwork:
 
 def _load_pretrained(arch: str, *, is_default: bool = False) -> FlowNetwork:
     """Build a plugin's network with the weights that the plugin gives it."""
-    model, is_trained = build_pretrained(arch)
-    if not is_trained:
+    if not inspect_network(arch).is_pretrained:
         effect = "the included weights run instead" if is_default else "its flow is meaningless"
         warn(f"the plugin's network {arch!r} has random weights, so {effect}: name a file of its weights")
         if is_default:
             return load_model("")
+    with torch.random.fork_rng(devices=[]):
+        torch.default_generator.manual_seed(0)
+        model = build_custom(arch)
     source = f"from the plugin {model.plugin['name'] if model.plugin else arch}"
     # A plugin may return one of semraft's networks, which has its own settings.
     if isinstance(model, CustomNetwork) and isinstance(unwrap_module(model.module), FlowNetwork):

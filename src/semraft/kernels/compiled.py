@@ -123,9 +123,9 @@ def has_cpu_kernel(x: Tensor, dtypes: tuple[torch.dtype, ...] = (torch.float32, 
     """Return whether the Numba kernels support this tensor. If not, the caller uses PyTorch operations.
 
     Float64 tensors always use PyTorch operations, which the tests use as the reference for the kernels.
-    Export uses them too, because an exported graph cannot contain Numba kernels.
+    torch.export and torch.compile use them too, because their graphs cannot contain Numba kernels.
     """
-    return x.device.type == "cpu" and x.dtype in dtypes and not torch.compiler.is_exporting()
+    return x.device.type == "cpu" and x.dtype in dtypes and not torch.compiler.is_compiling()
 
 
 class _CompilationNotice(event.Listener):

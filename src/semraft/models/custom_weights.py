@@ -1,9 +1,9 @@
 """Construction of the networks that plugins define, and loading of their weights."""
 
 from collections.abc import Mapping, Sequence, Set
+from pathlib import Path
 from typing import Any
 
-import torch
 from torch import Tensor
 
 from semraft.config import ModelConfig
@@ -13,6 +13,8 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import add_extras, extras_of
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
+from semraft.runs.find import is_run
+from semraft.shipped import TORCHVISION, public
 from semraft.storage.user_code import PluginError, PluginRecord, describe_change, describe_missing
 
 
@@ -48,19 +50,14 @@ def load_custom(arch: str, state: Mapping[str, Any], recorded: Sequence[PluginRe
     return model
 
 
-def build_pretrained(arch: str) -> tuple[FlowNetwork, bool]:
-    """Build the network of an active plugin, and find out whether the plugin gives it trained weights.
-
-    The network is built with two seeds. It is untrained if most of its values depend on the seed.
-    """
-    with torch.random.fork_rng(devices=[]):
-        torch.default_generator.manual_seed(1)
-        other = build_custom(arch)
-        torch.default_generator.manual_seed(0)
-        model = build_custom(arch)
-    pairs = list(zip(model.parameters(), other.parameters(), strict=True))
-    random = sum(first.numel() for first, second in pairs if not torch.equal(first, second))
-    return model, 2 * random <= sum(first.numel() for first, _ in pairs)
+def names_plugin_network(name: str) -> bool:
+    """Check whether a name is a plugin's architecture, and not also the name of weights."""
+    if name not in CUSTOM_ARCHITECTURES:
+        return False
+    # Only torchvision's names are reserved, so that further names never hide a plugin's network.
+    known = public.find_downloadable(name)
+    is_reserved = known is not None and known.source == TORCHVISION
+    return not (is_reserved or Path(name).is_file() or is_run(Path(name)))
 
 
 def reject_iterative_options(config: ModelConfig) -> None:

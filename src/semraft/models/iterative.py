@@ -379,7 +379,7 @@ class IterativeNetwork(FlowNetwork):
         return self
 
     def freeze_encoder(self, encoder: Encoder) -> None:
-        """Disable the gradients of `feature_encoder` or `context_encoder`."""
+        """Freeze the weights and the batch norm statistics of `feature_encoder` or `context_encoder`."""
         name = "feature_encoder" if encoder == "features" else "context_encoder"
         if not isinstance(part := getattr(self, name, None), nn.Module):
             raise ValueError(
@@ -387,6 +387,7 @@ class IterativeNetwork(FlowNetwork):
                 f"{self.arch!r} does not have: give its encoder that name, or omit the option"
             )
         part.requires_grad_(False)
+        self._keep_frozen_statistics()
 
     def train_heads(self, fields: Collection[str]) -> None:
         """Enable gradients only for the heads that fill one of these fields of a prediction.

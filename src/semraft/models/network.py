@@ -8,10 +8,10 @@ from typing import Any, Literal
 import torch
 from jaxtyping import Float, Int64
 from torch import Tensor, nn
-from torch.nn.modules.batchnorm import _BatchNorm
 
 from semraft.config import Conditioning, Head
 from semraft.config.architectures import Architecture, FlowLoss
+from semraft.models.batch_norm import batch_norms, norms_of_frozen_parts
 from semraft.notices import option
 from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import PluginRecord
@@ -49,6 +49,7 @@ class FlowNetwork(nn.Module):
     pads_evenly = False
     predicts_mixtures = False
     has_stale_mixtures = False
+    _frozen_norms: tuple[str, ...] = ()
 
     def __init__(self, arch: str) -> None:
         super().__init__()
@@ -136,12 +137,18 @@ class FlowNetwork(nn.Module):
         self.batch_norm_is_frozen = True
         return self.train(self.training)
 
+    def _keep_frozen_statistics(self) -> None:
+        """Keep the batch norm of the parts without gradients in evaluation mode, also after `train()`."""
+        self._frozen_norms = norms_of_frozen_parts(self)
+        for name in self._frozen_norms:
+            self.get_submodule(name).eval()
+
     def train(self, mode: bool = True) -> "FlowNetwork":
         super().train(mode)
-        if self.batch_norm_is_frozen:
-            for module in self.modules():
-                if isinstance(module, _BatchNorm):
-                    module.eval()
+        if self.batch_norm_is_frozen or self._frozen_norms:
+            for name, norm in batch_norms(self).items():
+                if self.batch_norm_is_frozen or name in self._frozen_norms:
+                    norm.eval()
         return self
 
 

@@ -15,6 +15,7 @@ from torch import Tensor
 
 from semraft.config import Head, ModelConfig, Precision
 from semraft.config.architectures import ARCHITECTURES, FlowLoss
+from semraft.config.run import PLUGIN_WEIGHTS
 from semraft.models.backbone import Backbone, load_backbone
 from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork
 from semraft.models.custom_weights import build_custom, load_custom, reject_iterative_options
@@ -53,10 +54,8 @@ C = TypeVar("C")
 
 
 def settle_batch_norm(config: ModelConfig) -> ModelConfig:
-    """Resolve `batch_norm="auto"`: statistics are frozen with given weights or a frozen context."""
-    is_frozen = config.weights or config.is_frozen("context")
-    resolved: Literal["train", "freeze"] = "freeze" if is_frozen else "train"
-    return replace(config, batch_norm=resolved) if config.batch_norm == "auto" else config
+    """Replace `batch_norm="auto"` with the value that it stands for."""
+    return replace(config, batch_norm=config.automatic_batch_norm) if config.batch_norm == "auto" else config
 
 
 def resolve_arch(config: ModelConfig) -> ModelConfig:
@@ -66,6 +65,8 @@ def resolve_arch(config: ModelConfig) -> ModelConfig:
     """
     if config.arch != "auto":
         return config
+    if config.has_plugin_weights:
+        return replace(config, arch=config.weights.removeprefix(PLUGIN_WEIGHTS))
     model = load_model(config.weights)
     if config.has_frozen_flow:
         others = [head for head in model.heads if not given_by([head]) & given_by(config.heads)]
@@ -80,10 +81,8 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
         ValueError: The weights have another architecture, do not match it exactly, or have a head or
             conditioning that the configuration does not list.
     """
-    if config.weights:
+    if config.weights and not config.has_plugin_weights:
         model = load_model(config.weights, arch=None if config.arch == "auto" else config.arch)
-        if config.has_frozen_flow:
-            model.initial_settings = inference_settings(model)
         of_plugin = build_custom(model.arch).heads if model.plugin and model.heads else ()
         if unnamed := [head for head in model.heads if head not in (*config.heads, *of_plugin)]:
             raise ValueError(
@@ -101,6 +100,8 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
             torch.manual_seed(seed)
             is_built_in = config.arch in ARCHITECTURES.keys() - CUSTOM_ARCHITECTURES.keys()
             model = build_empty_model(config.arch) if is_built_in else build_custom(config.arch)
+    if config.weights and config.has_frozen_flow:
+        model.initial_settings = inference_settings(model)
     # Every run is validated with RAFT's protocol, regardless of its initial weights.
     model.validation_start, model.validation_finish = "zero", "none"
     # Heads are made last, so that one seed gives networks with and without heads the same other weights.
@@ -117,6 +118,7 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
             model.add_occlusion_head(seed)
     if config.has_frozen_flow:
         model.requires_grad_(False).train_heads(given_by(config.heads))
+    model._keep_frozen_statistics()  # A plugin may have frozen a part too.
     return model.freeze_batch_norm() if settle_batch_norm(config).batch_norm == "freeze" else model
 
 

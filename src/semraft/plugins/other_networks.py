@@ -1,19 +1,19 @@
-"""Adaptation of a recipe that was written for RAFT to the network that its options select."""
+"""Adaptation of a recipe, or of an earlier run, to another network that the options select."""
 
 from collections.abc import Collection
 from dataclasses import replace
-from typing import Any
 
-from semraft.config import LossConfig, ModelConfig, RunConfig, changed, term_text
-from semraft.config.architectures import Architecture, architecture_of
+from semraft.config import LossConfig, ModelConfig, RunConfig, TermConfig, changed, term_text
+from semraft.config.architectures import Architecture, FlowLoss, architecture_of
+from semraft.config.recipes import RECIPES
 from semraft.notices import inform, warn
 from semraft.plugins.loading import registries
-from semraft.plugins.registry import active_plugins
+from semraft.plugins.registry import defines_network
 from semraft.shipped.public import find_downloadable
 
-MIXTURE_OVER_L1 = 0.5
-"""The gradient of `laplace-mixture` over that of `l1` where the flow is certain. The first averages the two
-components of the flow, and the second sums them."""
+GRADIENT_SCALES: dict[FlowLoss, float] = {"l1": 1.0, "laplace-mixture": 0.5}
+"""The size of each flow loss's gradient where the flow is certain. The mixture averages the two components of
+the flow, and `l1` sums them."""
 
 
 def fit_to_network(recipe: RunConfig, config: RunConfig, given: Collection[str]) -> RunConfig:
@@ -25,22 +25,40 @@ def fit_to_network(recipe: RunConfig, config: RunConfig, given: Collection[str])
         given: The dotted names of the fields that the user chose. They are kept.
     """
     arch = _arch_of(config.model)
-    if (config.model.weights, config.model.arch) == (recipe.model.weights, recipe.model.arch):
+    if arch in ("auto", _arch_of(recipe.model)):
         return config
-    if any(config.model.arch in plugin.parts["ARCHITECTURES"] for plugin in active_plugins()):
-        if arch == recipe.model.arch:
-            return config
-        wanted, keeps_feature_terms = _inspect_plugin_network(arch)
-        if not keeps_feature_terms and "loss.terms" not in given:
-            config = _skip_feature_terms(config)
+    if "loss.terms" not in given and not _returns_features(arch):
+        config = _skip_feature_terms(config)
+    network = _describe(arch)
+    before = _describe(_arch_of(recipe.model))
+    had_mixtures = "laplace-mixture" in (recipe.loss.flow, before.flow_loss)
+    has_mixtures = network.flow_loss == "laplace-mixture"
+    if has_mixtures == had_mixtures:
+        return config
+    if has_mixtures:
+        config = _limit_iterations(config, network, given)
     else:
-        wanted = architecture_of(arch)
-    is_suited = wanted.flow_loss in (
-        "l1",
-        recipe.loss.flow,
-        architecture_of(_arch_of(recipe.model)).flow_loss,
-    )
-    return config if is_suited else _follow_protocol(config, wanted, given)
+        config = _restore_iterations(config, before, given)
+    if config.model.has_frozen_flow:
+        return config
+    config = replace(config, loss=_fit_loss(recipe, config, network, given))
+    losses = " + ".join([config.loss.flow, *map(term_text, config.loss.terms)])
+    inform(f"{network.title} trains with {config.num_updates} iterations and the loss {losses}")
+    return config
+
+
+def reset_batch_norm(stored: RunConfig, config: RunConfig, given: Collection[str]) -> RunConfig:
+    """Let other weights decide about batch norm again, because a run stores the result of `auto`."""
+    was_automatic = stored.model.batch_norm == stored.model.automatic_batch_norm
+    if was_automatic and config.model.weights != stored.model.weights and "model.batch_norm" not in given:
+        return changed(config, model={"batch_norm": "auto"})
+    return config
+
+
+def without_feature_terms(terms: tuple[TermConfig, ...]) -> tuple[TermConfig, ...]:
+    """Return the loss terms that do not act on the features."""
+    known = registries()["TERMS"]
+    return tuple(term for term in terms if term.name not in known or known[term.name].acts_on != "features")
 
 
 def _arch_of(model: ModelConfig) -> str:
@@ -49,50 +67,81 @@ def _arch_of(model: ModelConfig) -> str:
     return public.arch if public else model.arch
 
 
-def _follow_protocol(config: RunConfig, wanted: Architecture, given: Collection[str]) -> RunConfig:
-    """Use an architecture's iterations and loss, and keep the strength of the terms beside that loss."""
-    if "num_updates" not in given:
-        config = replace(config, num_updates=min(config.num_updates, wanted.num_updates))
-    if "validation_updates" not in given:
-        config = replace(config, validation_updates=config.num_updates)
-    if config.model.has_frozen_flow:
-        return config
-    loss: dict[str, Any] = {"flow": config.loss.flow}
-    if config.loss.flow == "auto":
-        # Without ground truth nothing trains the mixture, and `l1` marks the uncertainty as out of date.
-        loss["flow"] = wanted.flow_loss if config.data.truth_frac else "l1"
-    if "loss.gamma" not in given and config.loss.gamma == LossConfig().gamma:
-        loss["gamma"] = wanted.gamma
-    if "loss.terms" not in given and loss["flow"] != "l1":
-        loss["terms"] = tuple(
-            term if term.share is not None else replace(term, weight=MIXTURE_OVER_L1 * term.weight)
-            for term in config.loss.terms
-        )
-    config = changed(config, loss=loss)
-    losses = " + ".join([config.loss.flow, *map(term_text, config.loss.terms)])
-    inform(f"{wanted.title} trains with {config.num_updates} iterations and the loss {losses}")
-    return config
+def _describe(arch: str) -> Architecture:
+    """Return the record of a built-in network or of an active plugin's."""
+    if not defines_network(arch):
+        return architecture_of(arch)
+    from semraft.models.plugin_facts import inspect_network  # Commands without a plugin may not need torch.
+
+    return inspect_network(arch).architecture
 
 
-def _inspect_plugin_network(arch: str) -> tuple[Architecture, bool]:
-    """Build a plugin's network. Return its protocol, and whether it gets a recipe's terms on the features."""
-    import torch  # Commands without a plugin may not need it.
+def _returns_features(arch: str) -> bool:
+    """Return whether a network's features are known to be in its predictions. A plain module's are not."""
+    if not defines_network(arch):
+        return True
+    from semraft.models.plugin_facts import inspect_network
 
-    from semraft.models.custom_weights import build_custom
-    from semraft.models.iterative import IterativeNetwork
-    from semraft.models.raft import RAFT
-
-    with torch.random.fork_rng(devices=[]):
-        network = build_custom(arch)
-    # The stored runs of a plugin that returns a RAFT lack these terms, and their commands must resume them.
-    keeps_feature_terms = isinstance(network, IterativeNetwork) and not isinstance(network, RAFT)
-    return replace(network.architecture, flow_loss=network.flow_loss), keeps_feature_terms
+    return inspect_network(arch).is_iterative
 
 
 def _skip_feature_terms(config: RunConfig) -> RunConfig:
-    """Remove the terms on the features, which a plain module need not return."""
-    terms = registries()["TERMS"]
-    skipped = [t.name for t in config.loss.terms if t.name in terms and terms[t.name].acts_on == "features"]
-    for name in skipped:
-        warn(f"the recipe's loss term {name!r} needs RAFT's features: skipped for {config.model.arch!r}")
-    return changed(config, loss={"terms": tuple(t for t in config.loss.terms if t.name not in skipped)})
+    kept = without_feature_terms(config.loss.terms)
+    for term in config.loss.terms:
+        if term not in kept:
+            warn(
+                f"the recipe's loss term {term.name!r} needs the features of a semraft.IterativeNetwork: "
+                f"skipped for {config.model.arch!r}"
+            )
+    return changed(config, loss={"terms": kept})
+
+
+def _limit_iterations(config: RunConfig, network: Architecture, given: Collection[str]) -> RunConfig:
+    """Train and validate with at most the iterations of a network's authors."""
+    if "num_updates" not in given:
+        config = replace(config, num_updates=min(config.num_updates, network.num_updates))
+    if "validation_updates" not in given:
+        config = replace(config, validation_updates=config.num_updates)
+    return config
+
+
+def _restore_iterations(config: RunConfig, before: Architecture, given: Collection[str]) -> RunConfig:
+    """Undo `_limit_iterations` for the network `before`. Numbers that the user chose for it are kept."""
+    original = _named_recipe(config)
+    limited = min(original.num_updates, before.num_updates)
+    for name in ("num_updates", "validation_updates"):
+        if name not in given and getattr(config, name) == limited:
+            config = changed(config, **{name: getattr(original, name)})
+    return config
+
+
+def _named_recipe(config: RunConfig) -> RunConfig:
+    """Return the built-in recipe that a configuration began as, or else the defaults."""
+    return RECIPES[config.recipe].config if config.recipe in RECIPES else RunConfig()
+
+
+def _fit_loss(
+    recipe: RunConfig, config: RunConfig, network: Architecture, given: Collection[str]
+) -> LossConfig:
+    """Use a network's flow loss and gamma, and keep the strength of the terms beside that loss."""
+    loss = config.loss
+    before = _describe(_arch_of(recipe.model))
+    old_flow = before.flow_loss if recipe.loss.flow == "auto" else recipe.loss.flow
+    new_flow = loss.flow
+    if new_flow == "auto" or (new_flow == "laplace-mixture" and "loss.flow" not in given):
+        # Without ground truth nothing trains the mixture, and `l1` marks the uncertainty as out of date.
+        new_flow = network.flow_loss if config.data.truth_frac else "l1"
+    loss = replace(loss, flow=new_flow)
+    if "loss.gamma" not in given and loss.gamma == before.gamma:
+        gamma = _named_recipe(config).loss.gamma if network.flow_loss == "l1" else network.gamma
+        loss = replace(loss, gamma=gamma)
+    if "loss.terms" not in given:
+        factor = GRADIENT_SCALES[new_flow] / GRADIENT_SCALES[old_flow]
+        loss = replace(loss, terms=tuple(_scale_term(term, factor) for term in loss.terms))
+    return loss
+
+
+def _scale_term(term: TermConfig, factor: float) -> TermConfig:
+    """Scale a term's weight, unless its strength is already relative to the flow loss."""
+    is_relative = term.share is not None
+    return term if is_relative else replace(term, weight=factor * term.weight)

@@ -5,8 +5,10 @@ from collections.abc import Callable
 from dataclasses import fields, replace
 from typing import Any
 
+import torch
 from torch import Tensor, nn
 
+from semraft.distributed import process_count
 from semraft.losses.auxiliary_term import Term, TermInputs, own_options
 from semraft.models.custom import CustomNetwork
 from semraft.models.heads import is_of_head
@@ -49,11 +51,24 @@ def checked_term(plugin: Plugin, name: str, term: object) -> Term:
                 f"{where}: {what} returned {found}; expected a tensor with one value for each of the {count} "
                 "iterations, or a scalar tensor"
             )
+        if process_count() > 1 and torch.is_grad_enabled() and not result.requires_grad:
+            result = result + _zero_with_gradient(term, inputs)
         return result.reshape(-1)
 
     # The options of a term are read from the signature of its function.
     functools.update_wrapper(values, function)
     return replace(term, values=values, scalar=scalar, about=term.about or _summary(function, plugin))
+
+
+def _zero_with_gradient(term: Term, inputs: TermInputs) -> Tensor | float:
+    """Return a zero that depends on the outputs that a term reads.
+
+    A term may return a constant for some batches. Its backward pass must still reach synchronized batch norm,
+    because the other processes wait there.
+    """
+    names = {"flow": ("flow",), "features": ("features1", "features2")}.get(term.acts_on, term.heads)
+    outputs: list[Tensor | None] = [getattr(inputs.prediction, name) for name in names]
+    return sum(output.flatten()[:0].sum() for output in outputs if output is not None)
 
 
 def checked_architecture(plugin: Plugin, name: str, build: object) -> Callable[[], FlowNetwork]:

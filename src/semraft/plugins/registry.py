@@ -22,6 +22,11 @@ def active_plugins() -> tuple[Plugin, ...]:
     return tuple(_active)
 
 
+def defines_network(name: str) -> bool:
+    """Return whether an active plugin defines an architecture of this name."""
+    return any(name in plugin.parts["ARCHITECTURES"] for plugin in _active)
+
+
 def has_parts(plugin: Plugin) -> bool:
     """Return whether a module defines at least one loss term, dataset or architecture."""
     return any(plugin.parts.values())

@@ -105,6 +105,8 @@ class Study:
             raise ValueError(f"study {self.name}: expected one or more distinct seeds, got {self.seeds}")
         tables = {variant: settings_of(config) for variant, config in self.variants.items()}
         groups = tuple(f"{group}." for group in self.may_differ)
+        if all(c.model.has_plugin_weights or not c.model.weights for c in self.variants.values()):
+            groups += ("model.weights.",)  # They follow from the architecture.
         for one, two in combinations(tables, 2):
             fields = differing_fields(tables[one], tables[two])
             if not fields:

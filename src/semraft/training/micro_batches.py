@@ -5,7 +5,6 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 import torch
 from torch import nn
-from torch.nn.modules.batchnorm import _BatchNorm
 from torch.nn.parallel import DistributedDataParallel
 
 from semraft.config import LossConfig, OptimConfig, RunConfig
@@ -14,8 +13,7 @@ from semraft.losses.objective import Objective
 from semraft.losses.pixel_counts import Counts, MicroBatchCounts, add_counts, using_counts
 from semraft.losses.terms import TERMS
 from semraft.models.encoder import STRIDE
-from semraft.models.network import FlowNetwork
-from semraft.notices import option, warn
+from semraft.notices import option
 from semraft.sample import FlowBatch, Prediction
 
 LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]], Objective]
@@ -99,18 +97,6 @@ def exchanging_gradients(network: nn.Module, is_last: bool) -> AbstractContextMa
     if isinstance(network, DistributedDataParallel) and not is_last:
         return network.no_sync()
     return nullcontext()
-
-
-def warn_of_batch_norm(model: FlowNetwork, optim: OptimConfig) -> None:
-    """Warn if micro-batches change the result, because batch norm computes its statistics from them."""
-    is_split = pairs_at_once(optim) < optim.batch // process_count()
-    has_batch_norm = any(isinstance(module, _BatchNorm) for module in model.modules())
-    if is_split and has_batch_norm and not model.batch_norm_is_frozen:
-        warn(
-            f"with {option('optim.micro_batch', optim.micro_batch)}, batch norm takes its statistics from "
-            f"each micro-batch, so the result differs from the whole batch's; it is the same with "
-            f"{option('model.batch_norm', 'freeze')}"
-        )
 
 
 @contextmanager

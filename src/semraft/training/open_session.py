@@ -13,24 +13,22 @@ from tqdm import tqdm
 
 from semraft import distributed, runtime
 from semraft.config import RunConfig, load_config, to_json
-from semraft.config.architectures import architecture_of
-from semraft.config.recipes import RECIPES
 from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.distributed import TrainingStopped, by_all
-from semraft.evaluation.training_overlap import scene_records, training_overlap
+from semraft.evaluation.training_overlap import scene_records
 from semraft.evaluation.validate import Validation
 from semraft.extras import install_command
 from semraft.losses.shares import never_acting
 from semraft.losses.terms import TERMS
 from semraft.models.custom import HEAD_PREFIX, CustomNetwork
-from semraft.models.heads import given_by, is_of_head
+from semraft.models.heads import is_of_head
 from semraft.notices import inform, option, warn
 from semraft.ops.class_lists import class_records, has_other_ids
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.runs import directory
 from semraft.runs.lock import LOCK, lock_run
-from semraft.runs.schema import TRAIN_SUFFIX, Environment, RunData
+from semraft.runs.schema import Environment, RunData
 from semraft.storage.records import read_json
 from semraft.system.quoting import shell_command
 from semraft.training import run_data
@@ -38,14 +36,15 @@ from semraft.training.clearml_tracker import ClearMLSession, check_credentials
 from semraft.training.decoder_classes import label_warnings, settle_classes
 from semraft.training.gradient_sums import NoShare
 from semraft.training.head_training import head_warnings, record_frame_height
-from semraft.training.micro_batches import warn_of_batch_norm
 from semraft.training.monitor.monitor import Monitor
-from semraft.training.plugin_checks import record_plugin_changes, try_plugin_parts
+from semraft.training.plugin_checks import record_plugin_changes, try_plugin_parts, try_validation_pair
 from semraft.training.provenance import fingerprints
 from semraft.training.recovery import keep_start
 from semraft.training.refused_files import read_refused_files
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
+from semraft.training.shared_batch_norm import share_batch_norm
 from semraft.training.state import TrainingState, initial_state, resolve_config, resumed_model
+from semraft.training.weight_warnings import weight_warnings
 
 
 @contextmanager
@@ -66,9 +65,11 @@ def open_session(
         with by_all(processes):
             if prepared.first is not None:
                 try_plugin_parts(prepared.state, prepared.first.batch, prepared.config)
+                try_validation_pair(prepared.state, prepared.validation, prepared.config)
         with by_all(processes):  # Nothing is written until every process has passed its checks.
             session = _begin(prepared, asked, run, device, processes, is_late, held)
         del prepared  # It holds the first batch, which occupies shared memory.
+        share_batch_norm(session.state, session.config, device, processes.is_main)
         session.state.share(device)
         session.state.model.train()
         try:
@@ -192,7 +193,6 @@ def _begin(
         if not prepared.is_locked:
             held.enter_context(lock_run(run))
         inform(runtime.describe_device(device, config.precision, processes, prepared.workers))
-        warn_of_batch_norm(state.model, config.optim)
         if prepared.record is None:
             state.truncate_records(run)
             record_plugin_changes(run, state, config)
@@ -266,7 +266,7 @@ def _add_setup(
     if idle := never_acting(config.loss, config.optim.steps):
         measured = f"its share is measured first, and the run has {config.optim.steps} steps"
         warn(f"{' and '.join(idle)} never acts: {measured}")
-    record["warnings"] += _weights_warnings(config, validation) + _freeze_warnings(config)
+    record["warnings"] += weight_warnings(config, state.model, validation)
     record["warnings"] += head_warnings(config, state.model)
     if not state.model.architecture.builder:
         record["warnings"].append(
@@ -277,51 +277,6 @@ def _add_setup(
         record["plugins"] = state.plugins
         names = [chosen.name for chosen in config.loss.terms]
         record["label_terms"] = [name for name in names if {"labels1", "labels2"} & {*TERMS[name].needs}]
-
-
-def _weights_warnings(config: RunConfig, validation: Validation) -> list[str]:
-    """Warn if a fine-tuning recipe has random weights, or if the weights were trained on validation data."""
-    if weights := config.model.weights:
-        overlaps = {
-            split: training_overlap(
-                weights, dataset, scenes=[dataset.pairs[index].scene for index in indices]
-            )
-            for split, (dataset, indices) in validation.items()
-            if not split.endswith(TRAIN_SUFFIX)
-        }
-        return [f"{split}: {weights} was {overlap}" for split, overlap in overlaps.items() if overlap]
-    if config.recipe in RECIPES and RECIPES[config.recipe].fine_tunes:
-        return [
-            f"{config.recipe} is a fine-tuning recipe, but it starts from random weights: give "
-            f"{option('model.weights')} with a file or a name such as raft-things"
-        ]
-    if architecture_of(config.model.arch).layouts:  # It has public weights.
-        return [
-            f"starts from random weights; to fine-tune, give {option('model.weights')} with a file or a name"
-        ]
-    return []
-
-
-def _freeze_warnings(config: RunConfig) -> list[str]:
-    """Warn of frozen encoders that have random weights, and of terms that could only train frozen weights."""
-    frozen = config.model.freeze
-    warnings = []
-    if frozen and not config.model.weights:
-        warnings.append(f"{option('model.freeze')} keeps random weights: give {option('model.weights')}")
-    if config.model.has_frozen_flow:
-        warnings += [
-            f"loss term {chosen.name!r} has no effect, because it trains no head and the flow is frozen"
-            for chosen in config.loss.terms
-            if given_by(config.model.heads).isdisjoint(TERMS[chosen.name].taught_heads(chosen))
-        ]
-    elif "features" in frozen:
-        warnings += [
-            f"loss term {chosen.name!r} has no effect, because the features are frozen: to save its time, "
-            f"set {option('loss.terms')} without it"
-            for chosen in config.loss.terms
-            if TERMS[chosen.name].acts_on == "features"
-        ]
-    return warnings
 
 
 def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:

@@ -8,17 +8,19 @@ from pathlib import Path
 import torch
 
 from semraft.config import RunConfig
+from semraft.evaluation.validate import Validation, network_predictor
 from semraft.losses.objective import objective
 from semraft.losses.shares import gradients_of
 from semraft.losses.terms import TERMS
 from semraft.models.custom import CustomNetwork
+from semraft.models.network import reference_tensor
 from semraft.notices import option, warn
 from semraft.plugins.loading import KINDS
 from semraft.plugins.records import describe_changes
 from semraft.runs import directory
 from semraft.runs.schema import Environment
 from semraft.sample import FlowBatch, Prediction, join_predictions
-from semraft.storage.records import read_json
+from semraft.storage.records import DamagedFile, read_json
 from semraft.storage.user_code import CodeLocation, PluginError, report_errors
 from semraft.training.micro_batches import (
     add_losses,
@@ -82,6 +84,32 @@ def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) 
     model.zero_grad(set_to_none=True)
     for buffer, kept in zip(model.buffers(), buffers, strict=False):
         buffer.detach().copy_(kept)
+
+
+def try_validation_pair(state: TrainingState, validation: Validation, config: RunConfig) -> None:
+    """Run a plugin's network on one pair of each validation set, whose frames have other sizes than a crop.
+
+    Raises:
+        PluginError: The network failed.
+    """
+    if state.model.plugin is None:
+        return
+    assert config.precision != "auto"
+    predict_sample = network_predictor(state.model, 1, config.precision, "zero", "none")
+    for split, (dataset, indices) in validation.items():
+        try:
+            sample = dataset[indices[0]]
+        except (IndexError, DamagedFile, OSError):  # The validation reports these.
+            continue
+        try:
+            with seeded_step(config.seed, state.step, reference_tensor(state.model).device):
+                predict_sample(sample)
+        except PluginError as error:
+            height, width = sample.valid.shape
+            raise PluginError(
+                f"{error}; this was a pair of {split} with {height} x {width} px: if the sides must be "
+                "multiples of a number, give the network that number as the attribute `size_multiple`"
+            ) from error
 
 
 @torch.no_grad()

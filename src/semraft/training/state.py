@@ -14,6 +14,7 @@ from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
 from semraft import runtime
+from semraft.compat.optimizer_groups import regroup_as_saved
 from semraft.config import DECODERS, ModelConfig, RunConfig
 from semraft.distributed import process_count
 from semraft.losses.objective import TermWeights
@@ -54,6 +55,7 @@ class TrainingCheckpoint(Checkpoint, total=False):
     flow_level: Tensor
     log_variances: dict[str, Tensor]
     pulses: list[dict[str, Tensor]]
+    batch_norm_revision: int
 
 
 RECORDS = (directory.METRICS, directory.HEALTH, directory.PULSE, directory.SKIPPED, directory.WEIGHTS)
@@ -80,6 +82,8 @@ class TrainingState:
     """The plugins whose parts the run uses."""
     can_separate_terms: bool = True
     """Whether the plugins allow one backward pass for each loss term, which some statistics need."""
+    has_earlier_batch_norm: bool = False
+    """Whether the run began when batch norm was neither synchronized nor frozen with its encoder."""
     step: int = 0
     """Number of completed steps."""
     window: dict[str, Tensor] = field(default_factory=dict)
@@ -156,6 +160,8 @@ class TrainingState:
             saved["untrained_heads"] = list(self.model.untrained_heads)
         if self.model.predicts_mixtures:
             saved["flow_loss"] = self.model.flow_loss
+        if not self.has_earlier_batch_norm:
+            saved["batch_norm_revision"] = 1
         if self.plugins:
             saved["plugins"] = self.plugins
         if self.average is not None:
@@ -209,6 +215,10 @@ class TrainingState:
         self.model.load_state_dict(saved["model" if self.average is None else "unaveraged"])
         self.model.untrained_heads = tuple(saved.get("untrained_heads", ()))
         self.model.has_stale_mixtures = self.scored.has_stale_mixtures = saved.get("flow_loss") == "l1"
+        self.has_earlier_batch_norm = "batch_norm_revision" not in saved
+        if self.has_earlier_batch_norm:
+            self.model._frozen_norms = ()
+        regroup_as_saved(self.optimizer, self.model, saved["optimizer"])
         self._order_heads(saved["model"])
         # Unfused AdamW keeps its step counters on the CPU, because reading them would synchronize.
         self.optimizer.load_state_dict(saved["optimizer"])

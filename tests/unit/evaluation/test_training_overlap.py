@@ -16,10 +16,11 @@ from semraft.data import open_dataset
 from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.models import correlation
+from semraft.models.raft import raft_tiny
 from semraft.sample import FlowDataset
 from semraft.shipped import public, weights_file
 from semraft.training import loop
-from semraft.training.open_session import _weights_warnings
+from semraft.training.weight_warnings import weight_warnings
 from tests.unit.data.fake_trees import enlarge_frames, write_sintel
 from tests.unit.training.test_loop import CONFIG
 
@@ -58,8 +59,8 @@ def test_a_run_inherits_the_training_data_of_its_start(tmp_path: Path) -> None:
     second, kitti = write_run(tmp_path / "second", config), named("kitti", "val")
     assert "raft-large" in training_overlap(second, kitti)
     assert "raft-large" in training_overlap(str(tmp_path / "second"), kitti)
-    (warning,) = _weights_warnings(
-        config, {"kitti": (kitti, (0,)), "viper-val": (named("viper", "val"), (0,))}
+    (warning,) = weight_warnings(
+        config, raft_tiny(), {"kitti": (kitti, (0,)), "viper-val": (named("viper", "val"), (0,))}
     )
     assert warning.startswith("kitti: ")
 

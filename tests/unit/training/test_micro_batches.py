@@ -290,7 +290,7 @@ def test_a_frozen_context_keeps_its_batch_norm_statistics() -> None:
         if isinstance(module, torch.nn.BatchNorm2d)
     )
     with pytest.raises(ValueError, match="batch_norm"):
-        changed(config, model={"batch_norm": "train"})
+        changed(config, model={"batch_norm": "train", "freeze": ("flow",)})
 
 
 @pytest.mark.extended

@@ -18,10 +18,12 @@ from semraft.config.recipes import RECIPES
 from semraft.data import shared_memory
 from semraft.distributed import Processes
 from semraft.models.kernel_choice import prefers_plain
+from semraft.models.raft import raft_tiny
 from semraft.models.weights import build_model
 from semraft.runs.directory import require_new_run
 from semraft.sample import DamagedFile
 from semraft.training import loop, open_session, run_data
+from semraft.training.weight_warnings import weight_warnings
 from tests.unit.data.fake_trees import write_viper
 from tests.unit.training.test_loop import CONFIG
 
@@ -53,8 +55,9 @@ def test_a_fine_tuning_recipe_reports_random_weights(
 ) -> None:
     assert main.run(["train", "world-divergence-base", *TINY, "--output", str(tmp_path / "a")]) == 0
     assert "random weights" in capsys.readouterr().err
+    model = raft_tiny()
     for name in ("world-base", "world-movers-start"):
-        assert not open_session._weights_warnings(RECIPES[name].config, {})
+        assert not weight_warnings(RECIPES[name].config, model, {})
     for name in (
         "viper-semantic-v1",
         "viper-overfit-100",
@@ -63,7 +66,7 @@ def test_a_fine_tuning_recipe_reports_random_weights(
         "world-movers-decoder",
     ):
         tiny = changed(RECIPES[name].config, model={"arch": "tiny"})
-        assert "model.weights" in open_session._weights_warnings(tiny, {})[0]
+        assert "model.weights" in weight_warnings(tiny, model, {})[0]
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,39 @@
+"""The settings with which release 0.7.0 began a run of a plugin's network, for commands that continue it."""
+
+from dataclasses import replace
+from pathlib import Path
+
+from semraft.config import RunConfig, changed
+from semraft.notices import warn
+from semraft.plugins.other_networks import without_feature_terms
+from semraft.plugins.registry import defines_network
+from semraft.studies.study import START, Study, load_stored_study, started_variants
+
+
+def as_begun(wanted: RunConfig, stored: RunConfig) -> RunConfig:
+    """Return the configuration that the options of `wanted` gave when the run `stored` began.
+
+    Up to 0.7.0, a plugin's RAFT lost the recipe's terms on the features, and a plugin's pretrained network
+    was trained like a random one.
+    """
+    arch = stored.model.arch
+    if wanted.model.arch != arch or not defines_network(arch):
+        return wanted
+    if wanted.model.has_plugin_weights and not stored.model.weights:
+        warn(f"{arch} continues as it began, with the batch norm and the weight average of a random network")
+        wanted = replace(wanted, model=replace(wanted.model, weights=""))
+    if wanted.loss.terms != stored.loss.terms == without_feature_terms(wanted.loss.terms):
+        warn(f"{arch} continues as it began, without the recipe's loss terms on the features")
+        wanted = changed(wanted, loss={"terms": stored.loss.terms})
+    return wanted
+
+
+def study_as_begun(study: Study, folder: Path) -> Study:
+    """Apply `as_begun` to the variants of a study that has runs in `folder`, and to those of its start."""
+    start = study.start and study_as_begun(study.start, folder / START)
+    stored = load_stored_study(folder).variants if started_variants(folder) else {}
+    variants = {
+        name: as_begun(config, stored[name]) if name in stored else config
+        for name, config in study.variants.items()
+    }
+    return replace(study, variants=variants, start=start)

@@ -1,0 +1,44 @@
+"""The layers of batch norm in a network: which of them are frozen, and their synchronization."""
+
+from torch import nn
+from torch.nn.modules.batchnorm import _BatchNorm
+
+_PLAIN = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d)
+
+
+def batch_norms(model: nn.Module) -> dict[str, _BatchNorm]:
+    """Return the layers of batch norm by name."""
+    return {name: module for name, module in model.named_modules() if isinstance(module, _BatchNorm)}
+
+
+def has_statistics(norm: _BatchNorm) -> bool:
+    """Return whether a layer's running mean has ever been updated or loaded."""
+    return norm.running_mean is not None and bool(norm.running_mean.any())
+
+
+def norms_of_frozen_parts(model: nn.Module) -> tuple[str, ...]:
+    """Name the layers of batch norm that lie inside a module of which no parameter is trained."""
+    frozen: set[nn.Module] = set()
+    for part in model.modules():
+        is_trained = [parameter.requires_grad for parameter in part.parameters()]
+        if is_trained and not any(is_trained) and not isinstance(part, _BatchNorm):
+            frozen.update(part.modules())
+    return tuple(name for name, norm in batch_norms(model).items() if norm in frozen)
+
+
+def unsynchronized_norms(model: nn.Module) -> list[_BatchNorm]:
+    """Return the layers that are in training mode and see only the samples of their own process."""
+    norms = batch_norms(model).values()
+    return [norm for norm in norms if norm.training and not isinstance(norm, nn.SyncBatchNorm)]
+
+
+def synchronize_norms(model: nn.Module) -> None:
+    """Replace the layers in training mode with `SyncBatchNorm`, which keeps their parameters and names.
+
+    A subclass of batch norm is left alone, because torch's conversion would drop whatever it adds.
+    """
+    plain = {norm for norm in unsynchronized_norms(model) if type(norm) in _PLAIN}
+    for name, module in list(model.named_modules(remove_duplicate=False)):
+        if module in plain:
+            parent, _, child = name.rpartition(".")
+            setattr(model.get_submodule(parent), child, nn.SyncBatchNorm.convert_sync_batchnorm(module))

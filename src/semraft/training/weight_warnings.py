@@ -1,0 +1,99 @@
+"""Warnings about the weights that a new run starts from, and about the parts that it freezes."""
+
+from typing import get_args
+
+from semraft.config import RunConfig
+from semraft.config.architectures import architecture_of
+from semraft.config.recipes import RECIPES
+from semraft.config.run import Encoder
+from semraft.evaluation.training_overlap import training_overlap
+from semraft.evaluation.validate import Validation
+from semraft.losses.terms import TERMS
+from semraft.models.batch_norm import batch_norms, has_statistics
+from semraft.models.heads import given_by
+from semraft.models.network import FlowNetwork
+from semraft.models.plugin_facts import inspect_network
+from semraft.notices import option
+from semraft.runs.schema import TRAIN_SUFFIX
+
+
+def weight_warnings(config: RunConfig, model: FlowNetwork, validation: Validation) -> list[str]:
+    """Return all warnings about a new run's initial weights."""
+    if config.model.weights:
+        start = _overlap_warnings(config.model.weights, validation)
+    else:
+        start = _random_start_warnings(config, model)
+    return [*start, *_frozen_weights_warnings(config, model), *_idle_term_warnings(config)]
+
+
+def _overlap_warnings(weights: str, validation: Validation) -> list[str]:
+    """Warn if the weights were trained on validation data."""
+    overlaps = {
+        split: training_overlap(weights, dataset, scenes=[dataset.pairs[index].scene for index in indices])
+        for split, (dataset, indices) in validation.items()
+        if not split.endswith(TRAIN_SUFFIX)
+    }
+    return [f"{split}: {weights} was {overlap}" for split, overlap in overlaps.items() if overlap]
+
+
+def _random_start_warnings(config: RunConfig, model: FlowNetwork) -> list[str]:
+    """Warn if a run without `model.weights` is probably meant to fine-tune."""
+    if model.plugin and inspect_network(model.arch).is_pretrained:
+        return [
+            f"network {model.arch!r} is pretrained, but these settings train it like a random one: give "
+            f"{option('model.weights', model.arch)}"
+        ]
+    if config.recipe in RECIPES and RECIPES[config.recipe].fine_tunes:
+        return [
+            f"{config.recipe} is a fine-tuning recipe, but it starts from random weights: give "
+            f"{option('model.weights')} with a file or a name such as raft-things"
+        ]
+    if architecture_of(config.model.arch).layouts:  # It has public weights.
+        return [
+            f"starts from random weights; to fine-tune, give {option('model.weights')} with a file or a name"
+        ]
+    return []
+
+
+def _frozen_weights_warnings(config: RunConfig, model: FlowNetwork) -> list[str]:
+    """Warn of frozen weights that are random, and of frozen statistics that a plugin has not loaded."""
+    if config.model.weights and not config.model.has_plugin_weights:
+        return []
+    warnings = []
+    if config.model.freeze and not _has_pretrained_frozen_parts(model):
+        warnings.append(f"{option('model.freeze')} keeps random weights: give {option('model.weights')}")
+    norms = batch_norms(model)
+    empty = [name for name, norm in norms.items() if norm.track_running_stats and not has_statistics(norm)]
+    if empty and config.model.weights and model.batch_norm_is_frozen and not config.model.has_frozen_flow:
+        warnings.append(
+            f"batch norm is frozen, but the plugin loads no statistics for {empty[0]}: if that part is new, "
+            f"pass {option('model.batch_norm', 'train')}"
+        )
+    return warnings
+
+
+def _has_pretrained_frozen_parts(model: FlowNetwork) -> bool:
+    """Return whether a plugin loads the weights of each frozen encoder, or of all that is frozen."""
+    if model.plugin is None:
+        return False
+    frozen = [name for name, parameter in model.named_parameters() if not parameter.requires_grad]
+    encoders = [
+        [name for name in frozen if name.startswith(f"{kind}_encoder.")] for kind in get_args(Encoder)
+    ]
+    return all(map(inspect_network(model.arch).are_pretrained, [frozen, *encoders]))
+
+
+def _idle_term_warnings(config: RunConfig) -> list[str]:
+    """Warn of terms that could only train frozen weights."""
+    if config.model.has_frozen_flow:
+        return [
+            f"loss term {chosen.name!r} has no effect, because it trains no head and the flow is frozen"
+            for chosen in config.loss.terms
+            if given_by(config.model.heads).isdisjoint(TERMS[chosen.name].taught_heads(chosen))
+        ]
+    return [
+        f"loss term {chosen.name!r} has no effect, because the features are frozen: to save its time, "
+        f"set {option('loss.terms')} without it"
+        for chosen in config.loss.terms
+        if "features" in config.model.freeze and TERMS[chosen.name].acts_on == "features"
+    ]

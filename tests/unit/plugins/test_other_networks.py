@@ -1,0 +1,65 @@
+"""A recipe or a run follows the network that the options select."""
+
+import pytest
+
+from semraft.cli.options import run_config
+from semraft.compat.stored_runs import study_as_begun
+from semraft.config import changed, to_json
+from semraft.config.recipes import RECIPES
+from semraft.notices import SemraftWarning
+from semraft.plugins.registry import use_plugins
+from semraft.studies import runner
+from semraft.studies.study import Study, override
+from tests.unit.plugins import networks
+
+
+def configure(config, options):
+    return run_config(config, options.split(), "train")
+
+
+def test_a_plugin_that_returns_raft_keeps_every_term():
+    recipe = RECIPES["world-base"].config
+    assert "matching" in [term.name for term in recipe.loss.terms]
+    with use_plugins([networks]):
+        assert configure(recipe, "--model.arch my-raft").loss == recipe.loss
+        with pytest.warns(SemraftWarning, match="'matching'"):
+            assert configure(recipe, "--model.arch pretrained-plain").loss.terms == ()
+
+
+@pytest.mark.parametrize("name", ["viper-v1", "world-base", "sintel", "kitti"])
+@pytest.mark.parametrize("loss", ["", "--loss.flow l1"])
+def test_a_run_of_sea_raft_with_rafts_weights_is_the_recipe_again(name, loss):
+    recipe = RECIPES[name].config
+    of_sea_raft = configure(recipe, "--model.weights sea-raft-things")
+    back = configure(of_sea_raft, f"--model.weights raft-things {loss}")
+    assert back == configure(recipe, "--model.weights raft-things --loss.flow l1")
+
+
+def test_the_way_back_keeps_the_users_settings_and_the_strength_of_the_terms():
+    options = (
+        "--model.arch sea-raft-s --num-updates 3 --loss.gamma 0.7 --loss.terms census:1 smoothness:share=0.2"
+    )
+    of_sea_raft = configure(RECIPES["viper-v1"].config, options)
+    back = configure(of_sea_raft, "--model.arch small")
+    assert (back.num_updates, back.loss.gamma) == (3, 0.7)
+    assert (back.loss.terms[0].weight, back.loss.terms[1]) == (2, of_sea_raft.loss.terms[1])
+    assert configure(of_sea_raft, "--model.arch small --loss.terms census:1").loss.terms[0].weight == 1
+
+
+def test_terms_that_were_never_halved_are_not_doubled():
+    recipe = RECIPES["viper-v1"].config
+    of_sea_raft = configure(recipe, "--model.arch sea-raft-s --loss.flow l1")
+    assert configure(of_sea_raft, "--model.arch small").loss.terms == recipe.loss.terms
+
+
+def test_a_study_that_began_without_the_terms_on_the_features_continues_without_them(tmp_path):
+    study = Study(name="s", about="", base="a", variants={"a": RECIPES["world-base"].config}, seeds=(0,))
+    with use_plugins([networks]):
+        study = override(study, lambda config: configure(config, "--model.arch my-raft"))
+        assert study_as_begun(study, tmp_path) == study
+        begun = override(study, lambda config: changed(config, loss={"terms": ()}))
+        (job,) = runner.prepare(begun, tmp_path)
+        job.run.mkdir(parents=True)
+        (job.run / "config.json").write_text(to_json(begun.variants["a"]), encoding="utf-8")
+        with pytest.warns(SemraftWarning, match="as it began"):
+            assert study_as_begun(study, tmp_path) == begun
