@@ -5,7 +5,7 @@ pixels have one class, so its control is V1 with `labels=none`. A term that warp
 nothing, so its control is the run without that term.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from semraft.analysis.runs import Run
@@ -25,7 +25,7 @@ class WithLabels(NamedTuple):
     """The parts of a run that use labels."""
 
     terms: Terms
-    decoders: list[str]
+    decoders: Sequence[str]
     conditioning: str | None
 
 
@@ -33,7 +33,7 @@ class WithoutLabels(NamedTuple):
     """What remains of a run's terms and heads if all pixels have one class."""
 
     terms: Terms
-    heads: list[str]
+    heads: Sequence[str]
 
 
 def find_control(run: Run, reference: Run, candidates: Mapping[str, Run]) -> str | None:
