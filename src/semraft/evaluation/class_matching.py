@@ -1,5 +1,6 @@
 """The classes on which a decoder is scored, when its list may differ from that of the ground truth."""
 
+from collections.abc import Iterator
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -18,53 +19,86 @@ class Matching(NamedTuple):
     """A sentence for each difference between the two lists."""
 
 
+class _ScoredNames(NamedTuple):
+    """The name under which each class is scored. A class that no rule has matched is absent."""
+
+    predicted: dict[NamedClass, str]
+    labeled: dict[NamedClass, str]
+
+
 @lru_cache(maxsize=64)
 def match_classes(predicted: ClassList, labeled: ClassList) -> Matching:
-    """Match the classes of a decoder with those of a dataset.
-
-    Classes are matched by their names. Where the lists divide a common class differently, its parts are
-    merged. A class without a counterpart counts as the other list's background, or else as an error. A
-    labeled class is always an error if the labels have a background, or if the lists share no class.
-    """
-    namesakes = [_namesake(entry, labeled) for entry in predicted]
-    # Each dict maps a class to the name under which it is scored.
-    of_prediction = {entry: other.name for entry, other in zip(predicted, namesakes, strict=True) if other}
-    of_truth = {entry: entry.name for entry in labeled if entry in namesakes}
-    for common in CLASSES:
-        true = [entry for entry in labeled if entry.common == common.id]
-        found = [
-            one for one, other in zip(predicted, namesakes, strict=True) if (other or one).common == common.id
-        ]
-        is_distinguished = len(true) > 1 and all(entry in namesakes for entry in true)
-        if true and found and not is_distinguished:
-            name = true[0].name if len(true) == 1 else common.name
-            of_truth |= dict.fromkeys(true, name)
-            of_prediction |= dict.fromkeys(found, name)
-
-    rest = None
-    # Labels with a background name only the classes that matter, and a lone background would score 100 %.
-    has_rest = bool(of_truth) and background_of(labeled) is None
-    if has_rest and (background := background_of(predicted)) is not None:
-        rest = of_prediction.setdefault(predicted[background], predicted[background].name)
-    of_truth = {entry: of_truth.get(entry, rest or entry.name) for entry in labeled}
-    if (background := background_of(labeled)) is not None:
-        of_prediction = dict.fromkeys(predicted, of_truth[labeled[background]]) | of_prediction
-
-    ids = {name: number for number, name in enumerate(dict.fromkeys(of_truth.values()))}
-    of_prediction = {entry: name for entry, name in of_prediction.items() if name in ids}
-    notes = [*_describe_renamed("labeled", of_truth), *_describe_renamed("predicted", of_prediction)]
-    if unknown := [entry for entry, name in of_truth.items() if name not in of_prediction.values()]:
-        notes.append(f"The decoder cannot predict {quote_names(unknown)}.")
-    if extra := [entry for entry in predicted if entry not in of_prediction]:
-        notes.append(f"The labels lack {quote_names(extra)}, so these predictions count as errors.")
+    """Match the classes of a decoder with those of a dataset, by the rules in docs/reference/classes.md."""
+    names = _match_by_name(predicted, labeled)
+    names = _merge_common_classes(names, predicted, labeled)
+    names = _fill_with_background(names, predicted, labeled)
+    names = _count_rest_as_errors(names, labeled)
+    ids = {name: number for number, name in enumerate(dict.fromkeys(names.labeled.values()))}
     return Matching(
         names=tuple(ids),
-        of_truth=make_lookup(ids[of_truth[entry]] for entry in labeled),
+        of_truth=make_lookup(ids[names.labeled[entry]] for entry in labeled),
         of_prediction=make_lookup(
-            None if entry in extra else ids[of_prediction[entry]] for entry in predicted
+            ids[names.predicted[entry]] if entry in names.predicted else None for entry in predicted
         ),
-        notes=tuple(notes),
+        notes=tuple(_describe(names, predicted)),
     )
+
+
+def _match_by_name(predicted: ClassList, labeled: ClassList) -> _ScoredNames:
+    """Rule 1: Classes with the same name are the same class."""
+    namesakes = {entry: other for entry in predicted if (other := _namesake(entry, labeled))}
+    return _ScoredNames(
+        predicted={entry: other.name for entry, other in namesakes.items()},
+        labeled={other: other.name for other in namesakes.values()},
+    )
+
+
+def _merge_common_classes(names: _ScoredNames, predicted: ClassList, labeled: ClassList) -> _ScoredNames:
+    """Rule 2: If the lists divide a common class differently, its parts are scored as one class."""
+    merged = _ScoredNames(dict(names.predicted), dict(names.labeled))
+    # Where the lists disagree on the common class of a name, the labels decide.
+    common_of = {entry: (_namesake(entry, labeled) or entry).common for entry in predicted}
+    for common in CLASSES:
+        labeled_parts = [entry for entry in labeled if entry.common == common.id]
+        predicted_parts = [entry for entry in predicted if common_of[entry] == common.id]
+        predicts_each_part = len(labeled_parts) > 1 and all(part in names.labeled for part in labeled_parts)
+        if labeled_parts and predicted_parts and not predicts_each_part:
+            name = labeled_parts[0].name if len(labeled_parts) == 1 else common.name
+            merged.labeled.update(dict.fromkeys(labeled_parts, name))
+            merged.predicted.update(dict.fromkeys(predicted_parts, name))
+    return merged
+
+
+def _fill_with_background(names: _ScoredNames, predicted: ClassList, labeled: ClassList) -> _ScoredNames:
+    """Rule 3: A class without a counterpart counts as the other list's background."""
+    if (number := background_of(labeled)) is not None:
+        # Such labels name only the classes that matter, so none of these becomes the decoder's background.
+        name = names.labeled.get(labeled[number], labeled[number].name)
+        return names._replace(predicted=dict.fromkeys(predicted, name) | names.predicted)
+    # If the lists share no class, everything would be background, which would score 100 %.
+    if (number := background_of(predicted)) is not None and names.labeled:
+        name = names.predicted.get(predicted[number], predicted[number].name)
+        return _ScoredNames(
+            predicted=names.predicted | {predicted[number]: name},
+            labeled=dict.fromkeys(labeled, name) | names.labeled,
+        )
+    return names
+
+
+def _count_rest_as_errors(names: _ScoredNames, labeled: ClassList) -> _ScoredNames:
+    """Rule 4: Any other labeled class is scored by itself, and any other prediction matches no class."""
+    of_labels = {entry: names.labeled.get(entry, entry.name) for entry in labeled}
+    of_predictions = {entry: name for entry, name in names.predicted.items() if name in of_labels.values()}
+    return _ScoredNames(of_predictions, of_labels)
+
+
+def _describe(names: _ScoredNames, predicted: ClassList) -> Iterator[str]:
+    yield from _describe_renamed("labeled", names.labeled)
+    yield from _describe_renamed("predicted", names.predicted)
+    if unknown := [entry for entry, name in names.labeled.items() if name not in names.predicted.values()]:
+        yield f"The decoder cannot predict {quote_names(unknown)}."
+    if extra := [entry for entry in predicted if entry not in names.predicted]:
+        yield f"The labels lack {quote_names(extra)}, so these predictions count as errors."
 
 
 def _namesake(entry: NamedClass, classes: ClassList) -> NamedClass | None:

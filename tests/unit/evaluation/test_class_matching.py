@@ -15,6 +15,12 @@ from tests.unit.ops.test_class_lists import named
         ("background car cone", "background car bump", "background car background", "background car bump"),
         ("background cone", "sky:sky road:road", "- -", "sky road"),
         ("taxi:car van:car", "van:car suv:car", "car car", "car car"),
+        (
+            "background road:road taxi:car van:car cone",
+            "Road:road car:car sky:sky",
+            "background Road car car -",
+            "Road car background",
+        ),
         ("road:road cone", "road:road bump", "road -", "road bump"),
         ("background car:car", "car:car", "- car", "car"),
         ("rider:person man:person", "rider:two_wheeler walker:person", "rider walker", "rider walker"),
