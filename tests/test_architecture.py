@@ -51,6 +51,7 @@ UPWARD_IMPORTS = {
     ("semraft.config.run", "semraft.compat.configs"),
     ("semraft.analysis.runs", "semraft.compat.configs"),
     ("semraft.training.state", "semraft.compat.optimizer_groups"),
+    ("semraft.training.open_session", "semraft.compat.resumed_data"),
     ("semraft.sequence.jobs.finished", "semraft.compat.job_keys"),
 }
 """The only exceptions: the readers of stored files ask `compat` about those of earlier releases."""

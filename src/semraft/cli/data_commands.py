@@ -2,8 +2,6 @@
 
 import math
 import os
-from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from json import dumps
 from pathlib import Path
@@ -99,21 +97,17 @@ def check(
     """
     from tqdm import tqdm
 
-    from semraft.data import open_dataset
+    from semraft.data import kind_of, open_dataset
     from semraft.data.checks.check import as_text, check_dataset
-    from semraft.data.checks.overlap import split_overlaps
+    from semraft.data.checks.own_splits import check_splits
 
     where = Path(root) if root else None
     found = open_dataset(dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True)
     if list_bad:
         require_writable(Path(list_bad))
     report = check_dataset(found, alignment_pairs=pairs, read_pairs=read, progress=partial(tqdm, unit="pair"))
-    if dataset == "files":
-        with suppress(ValueError):  # The table may have no rows of the other split.
-            other_split = "val" if split == "train" else "train"
-            other = open_dataset(dataset, where, other_split, WorldConfig(), label_table=label_table)
-            train, val = (found, other) if split == "train" else (other, found)
-            report = replace(report, split_overlaps=tuple(split_overlaps([train], val, range(len(val)))))
+    if kind_of(dataset) == "files" and where is not None:
+        report = check_splits(report, found, where, label_table, read)
     print(dumps(report.to_json(), indent=2) if json else as_text(report))
     if list_bad:
         write_text(list_bad, "".join(f"{name}\n" for name in report.bad_ids))
@@ -202,8 +196,9 @@ def describe(
         out.mkdir(parents=True, exist_ok=True)
     require_writable_folder(where)
     description.refuse_tables(where)
-    found = described.describe(folder, stated)
+    found = described.describe(folder, stated, where)
     written = description.write(found, where)
+    description.note_coverage(found, where)
     print(description.as_text(found, where))
     print(f"tables: {' '.join(map(str, written))}")
 

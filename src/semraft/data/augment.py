@@ -15,8 +15,10 @@ from jaxtyping import Bool, Complex64, Float32, Int64, Shaped, UInt8
 
 from semraft.config import AugmentConfig
 from semraft.ops.bounds import in_frame
+from semraft.ops.class_lists import make_lookup
 from semraft.ops.warp import match_positions
 from semraft.sample import IGNORE_LABEL, FlowSample, Window, required
+from semraft.sample.samples import CLASS_FIELDS
 
 BLEND_TOLERANCE_PX = 0.5
 """Maximum difference, in frame pixels, between interpolated and nearest-neighbor flow for interpolation.
@@ -51,6 +53,7 @@ def augment(
     crop: tuple[int, int],
     rng: np.random.Generator,
     resized: Resize,
+    mirrored_ids: tuple[int, ...] | None = (),
 ) -> FlowSample:
     """Return a randomly resized, flipped and recolored crop of a pair. The input sample is not modified.
 
@@ -70,6 +73,7 @@ def augment(
         window: The window that `draw_window` returned.
         crop: The height and width of the result in pixels. A frame that is too small is enlarged.
         rng: The source of all randomness. Equal generators give equal results.
+        mirrored_ids: The class ids after a horizontal flip, as in `FlowDataset`.
     """
     result = hide_outside(resized(part, crop))
     if not config.enabled:
@@ -82,11 +86,16 @@ def augment(
     result = dataclasses.replace(result, image1=image1, image2=image2)
     if rng.random() < config.eraser_probability:
         result = erase(result, _draw_boxes(frame, window, crop, config.eraser_size_px, rng))
-    if rng.random() < config.horizontal_flip_probability:
-        result = flip(result, axis=1)
+    if rng.random() < config.horizontal_flip_probability and mirrored_ids is not None:
+        result = _exchange_classes(flip(result, axis=1), mirrored_ids)
     if rng.random() < config.vertical_flip_probability:
         result = flip(result, axis=0)
     return result
+
+
+def is_mirrored(config: AugmentConfig) -> bool:
+    """Return whether an augmentation flips any crop horizontally."""
+    return config.enabled and config.horizontal_flip_probability > 0
 
 
 def draw_window(
@@ -177,6 +186,17 @@ def flip(sample: FlowSample, axis: int) -> FlowSample:
             changes[field.name] = _as_bytes(lambda values: cv2.flip(values, axis), array)
     for name in {"flow", "backward_flow"} & changes.keys():
         changes[name][..., 1 - axis] *= -1
+    return dataclasses.replace(sample, **changes)
+
+
+def _exchange_classes(sample: FlowSample, ids: tuple[int, ...]) -> FlowSample:
+    """Replace the native class k with `ids[k]`. Without `ids`, nothing changes."""
+    if not ids:
+        return sample
+    labels = {field: getattr(sample, field) for field in CLASS_FIELDS.values()}
+    changes: dict[str, Any] = {
+        field: cv2.LUT(array, make_lookup(ids)) for field, array in labels.items() if array is not None
+    }
     return dataclasses.replace(sample, **changes)
 
 

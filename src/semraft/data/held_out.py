@@ -20,6 +20,7 @@ from semraft.data.files.table_rows import (
 from semraft.data.frames import IMAGES
 from semraft.notices import option
 from semraft.sample import FlowDataset
+from semraft.sample.datasets import frame_files
 from semraft.storage.spreadsheet import unescape_formula
 
 LIST_COLUMNS = ("id", "pair", "pairs", "image1", "scene", "scenes", "sequence", "drive", "name", "held_out")
@@ -29,13 +30,18 @@ _Entry = tuple[str, str]
 
 
 def part_of_split(
-    dataset: FlowDataset, rule: str, draw_seed: int, part: Literal["train", "val"]
+    dataset: FlowDataset,
+    rule: str,
+    draw_seed: int,
+    part: Literal["train", "val"],
+    shares_frames: bool = False,
 ) -> FlowDataset:
     """Return the pairs that a rule holds out (`val`), or all other pairs (`train`).
 
     The rule is a fraction of the pairs, such as `0.2`, or the path of a file that lists pair ids and scenes.
     A fraction is drawn in whole scenes, because the pairs of a scene are not independent. The scenes with the
-    smallest SHA-256 hash of seed and name are held out, so the split is the same on every machine.
+    smallest SHA-256 hash of seed and name are held out, so the split is the same on every machine. A pair
+    that has a frame of a held-out pair is in neither part, unless `shares_frames` keeps it for training.
 
     Raises:
         ValueError: If the rule is neither a fraction nor a file, the file lists an unknown name, or the
@@ -43,6 +49,14 @@ def part_of_split(
     """
     held_out = _held_out(dataset, rule, draw_seed)
     kept = tuple(pair for pair in dataset.pairs if (pair.id in held_out) == (part == "val"))
+    if part == "train" and not shares_frames:
+        hidden = {frame for pair in dataset.pairs if pair.id in held_out for frame in frame_files(pair)}
+        kept = tuple(pair for pair in kept if hidden.isdisjoint(frame_files(pair)))
+        if not kept and any(pair.id not in held_out for pair in dataset.pairs):
+            raise ValueError(
+                f"{dataset.name}: {option('data.split', rule)}: no pair is left to train on, because all "
+                "others share a frame with a held-out pair: hold out fewer pairs"
+            )
     if not kept:
         left = "held out" if part == "val" else "left to train on"
         scenes = {pair.scene for pair in dataset.pairs}

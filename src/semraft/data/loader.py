@@ -136,7 +136,7 @@ def _augmented(
         part, frame = dataset.read_part(pair, choose)
     if not dataset.target_classes:
         part = part.without_class_ids()
-    sample = augment(part, frame, drawn[-1], changes, config.crop, generator, resized)
+    sample = augment(part, frame, drawn[-1], changes, config.crop, generator, resized, dataset.mirrored_ids)
     if changes.still_motion_px and (dataset.stills or pair.is_still):
         sample = hide_outside(move_still(sample, changes.still_motion_px, generator))
     if dataset.hide is not None:

@@ -9,9 +9,10 @@ import torch
 from torch.utils.data._utils.collate import default_collate_fn_map
 
 from semraft.config import AugmentConfig
-from semraft.data.augment import augment, draw_window, resize
+from semraft.data.augment import augment, draw_window, is_mirrored, resize
 from semraft.data.block import block_of
 from semraft.data.checks.sample_checks import find_sample_fault
+from semraft.data.labels.sides import describe_unpaired, mirrored_ids, without_partner
 from semraft.notices import warn
 from semraft.ops.class_lists import has_own_classes
 from semraft.sample import FlowBatch, FlowDataset, FlowSample, Pair
@@ -77,11 +78,11 @@ class Augment:
     def __call__(self, sample: FlowSample) -> FlowSample:
         return self._augment_all_fields(sample.without_class_ids())
 
-    def _augment_all_fields(self, sample: FlowSample) -> FlowSample:
+    def _augment_all_fields(self, sample: FlowSample, mirrored: tuple[int, ...] | None = ()) -> FlowSample:
         rng = np.random.default_rng(int(torch.randint(2**62, ())))
         frame, crop = sample.valid.shape, (self.crop[0], self.crop[1])
         window = draw_window(frame, crop, self.config, rng)
-        return augment(sample.part(window), frame, window, self.config, crop, rng, resize)
+        return augment(sample.part(window), frame, window, self.config, crop, rng, resize, mirrored)
 
 
 def with_transform(dataset: FlowDataset, transform: Transform) -> FlowDataset:
@@ -89,7 +90,10 @@ def with_transform(dataset: FlowDataset, transform: Transform) -> FlowDataset:
     # Partials rather than closures, because spawned loader workers receive them pickled.
     if has_own_classes(dataset.classes):
         if type(transform) is Augment:
-            return replace(dataset, read=partial(_read_augmented, dataset.read, transform), read_window=None)
+            if is_mirrored(transform.config) and (unpaired := without_partner(dataset.classes)):
+                warn(f"{dataset.name}: {describe_unpaired(unpaired)}")
+            read = partial(_read_augmented, dataset.read, transform, mirrored=mirrored_ids(dataset.classes))
+            return replace(dataset, read=read, read_window=None)
         warn(
             f"{dataset.name}: with this transform the samples have only the common classes; to keep "
             "class_ids1 and class_ids2, use semraft.Augment, or transform the samples after reading them"
@@ -99,8 +103,10 @@ def with_transform(dataset: FlowDataset, transform: Transform) -> FlowDataset:
     )
 
 
-def _read_augmented(read: Callable[[Pair], FlowSample], transform: Augment, pair: Pair) -> FlowSample:
-    return transform._augment_all_fields(read(pair))
+def _read_augmented(
+    read: Callable[[Pair], FlowSample], transform: Augment, pair: Pair, mirrored: tuple[int, ...] | None = ()
+) -> FlowSample:
+    return transform._augment_all_fields(read(pair), mirrored)
 
 
 def _read_transformed(read: Callable[[Pair], FlowSample], transform: Transform, pair: Pair) -> FlowSample:

@@ -3,7 +3,7 @@
 import os
 import re
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -20,7 +20,9 @@ from semraft.data.frames.folders import LABEL_WORDS
 from semraft.describe.class_rows import number_classes
 from semraft.describe.kinds import PICTURES_OF
 from semraft.describe.label_set import TWO_LABELS, LabelSet, describe_second, note_on, with_progress
+from semraft.describe.labelme import draw_shapes, extract_image
 from semraft.describe.splits import split_of_file, split_of_folder
+from semraft.describe.unread_formats import describe_unread
 from semraft.objects.detections import Detection, exact_region, has_same_aspect
 from semraft.objects.json_files import read_json_file
 from semraft.objects.text_files import DetectionFile
@@ -36,10 +38,14 @@ class ImageEntry(NamedTuple):
     file: Path
     shapes: list[Detection]
     is_labelme: bool
+    is_embedded: bool = False
+    """Whether the image was extracted from the file."""
 
     @property
     def split(self) -> str:
         """The split that a COCO file is named after. Labelme's files are named after their images."""
+        if self.is_embedded:
+            return split_of_folder(self.file.parent)
         return "" if self.is_labelme else split_of_file(self.file)
 
 
@@ -58,29 +64,50 @@ class Annotations:
     corrupt: list[Path] = field(default_factory=list)
     """The unusable files that cannot be parsed."""
 
+    @property
+    def embedded(self) -> dict[Path, Path]:
+        """The file from which each embedded image was extracted. Such an image may lie outside the folder."""
+        return {image: first.file for image, (first, *_) in self.entries.items() if first.is_embedded}
 
-def read_annotations(folder: Path, files: Sequence[Path], is_stated: bool) -> Annotations:
+
+def read_annotations(
+    folder: Path, out: Path, files: Sequence[Path], excluded: Collection[Path], is_stated: bool
+) -> Annotations:
     """Parse each JSON file among `files` once, and find its images among the others.
 
     Files of other formats are skipped, unless `is_stated` declares them as labels.
+
+    Args:
+        out: The folder of the tables. It gets the images that exist only inside the files.
+        excluded: The files that the options leave out. An embedded copy does not bring such an image back.
     """
     found = Annotations()
     documents = [path for path in files if path.suffix.lower() == ".json"]
-    images = _ImageIndex([path for path in files if documents and path.suffix.lower() in IMAGES])
+    images = _ImageIndex(files if documents else ())
+    left_out = _ImageIndex(excluded if documents else ())
     for path in with_progress(documents, "reading annotations"):
         try:
-            content = read_json_file(folder / path, strokes=True)
+            content = read_json_file(folder / path, as_drawn=True)
         except DamagedFile as error:
+            if describe_unread([folder / path]):
+                continue  # It is reported with the other files of its series.
             if is_stated or _OUTLINE_KEYS.search((folder / path).read_bytes()):
                 found.unusable[path] = f"cannot be read ({error.reason}): export it again, or pass --ignore"
                 found.corrupt.append(path)
         except OSError as error:
             found.unusable[path] = f"cannot be read: {error.strerror}"
         else:
-            if content.images:
-                _add_file(found, path, content, images)
-            elif is_stated:
+            if content.format == "labelme":
+                image = images.find_labeled(content, path)
+                is_embedded = bool(content.embedded) and not (image or left_out.find_labeled(content, path))
+                if is_embedded:
+                    image = extract_image(folder, out, path, content.embedded)
+                _add_file(found, path, content, {content.images[0]: image}, is_embedded)
+            elif content.images:
+                _add_file(found, path, content, {text: images.find(text, path) for text in content.images})
+            elif is_stated and not describe_unread([folder / path]):
                 found.unusable[path] = "names no image files: expected COCO's list `images`"
+    _drop_files_without_shapes(found)
     return found
 
 
@@ -113,6 +140,8 @@ def annotated_labels(folder: Path, found: Annotations, frames: set[Path]) -> Lab
     names = [category for category in listed if category in drawn or len(listed) < MAX_CLASSES]
     why = "named in the annotations; pixels outside all shapes are background"
     classes, ids = number_classes([*names, *sorted(drawn), *(["void"] if boxes else [])], name, why)
+    if not any(ids[category] not in (0, IGNORE_LABEL) for category in drawn):
+        raise ValueError(f"{folder}: the shapes in {name} mark only background and void: label another class")
     seconds = [
         describe_second(image, first.file, others[0].file)
         for image, (first, *others) in ranked.items()
@@ -134,7 +163,8 @@ def annotated_labels(folder: Path, found: Annotations, frames: set[Path]) -> Lab
         used={entry.file for entries in ranked.values() for entry in entries},
         is_export=True,
         conversions={image: partial(_draw, entry, sizes[image], ids) for image, entry in chosen.items()},
-        splits={image: entry.split for image, entry in chosen.items() if entry.split},
+        splits={image: entry.split for image, entry in chosen.items() if entry.split or entry.is_embedded},
+        embedded={image for image, entry in chosen.items() if entry.is_embedded},
         notes=notes,
     )
 
@@ -142,12 +172,22 @@ def annotated_labels(folder: Path, found: Annotations, frames: set[Path]) -> Lab
 class _ImageIndex:
     """Finds an image by the path in an annotation file, which may stem from another machine."""
 
-    def __init__(self, images: Sequence[Path]) -> None:
+    def __init__(self, files: Collection[Path]) -> None:
+        images = [path for path in files if path.suffix.lower() in IMAGES]
+        self.documents = {path for path in files if path.suffix.lower() == ".json"}
         self.paths = {str(image): image for image in images}
         self.by_ending: dict[tuple[str, ...], list[Path]] = defaultdict(list)
         for image in images:
             for ending in _endings(image.as_posix()):
                 self.by_ending[ending].append(image)
+
+    def find_labeled(self, content: DetectionFile, file: Path) -> Path | None:
+        """Return the image that a file of Labelme belongs to."""
+        # Users rename an image together with Labelme's file, which then holds the old name.
+        image = self.find(file.as_posix(), file) or self.find(content.images[0], file)
+        # An image of the same name in another folder, which has its own file, is not the embedded one.
+        own_file = image.with_suffix(".json") if image else file
+        return None if content.embedded and own_file != file and own_file in self.documents else image
 
     def find(self, text: str, file: Path) -> Path | None:
         """Return the image whose path ends most like `text` and lies closest to `file`, if it is unique."""
@@ -176,7 +216,14 @@ def _endings(text: str) -> list[tuple[str, ...]]:
     return [parts[start:] for parts in paths for start in range(len(parts))]
 
 
-def _add_file(found: Annotations, path: Path, content: DetectionFile, images: _ImageIndex) -> None:
+def _add_file(
+    found: Annotations,
+    path: Path,
+    content: DetectionFile,
+    images: Mapping[str, Path | None],
+    is_embedded: bool = False,
+) -> None:
+    """Add the entries of a file, given the image that each of its names refers to."""
     is_labelme = content.format == "labelme"
     shapes = [shape for some in content.frames.values() for shape in some]
     if not is_labelme and all(shape.outline is None for shape in shapes):
@@ -184,19 +231,26 @@ def _add_file(found: Annotations, path: Path, content: DetectionFile, images: _I
         found.unusable[path] = f"holds only boxes: {remedy}" if shapes else "holds no annotations"
         return
     missing = []
-    for text in content.images:
-        # Users rename an image together with Labelme's file, which then holds the old name.
-        image = (is_labelme and images.find(path.as_posix(), path)) or images.find(text, path)
+    for text, image in images.items():
         if image is None:
             missing.append(f"{text} of {path}")
             continue
-        own = [shape for shape in content.frames[None if is_labelme else text] if shape.has_area]
-        found.entries[image].append(ImageEntry(path, own, is_labelme))
+        own = shapes if is_labelme else [shape for shape in content.frames[text] if shape.has_area]
+        found.entries[image].append(ImageEntry(path, own, is_labelme, is_embedded))
     found.classes[path] = content.classes
     found.unmatched += missing
     if len(missing) == len(content.images):
         remedy = "export the labels with their images, or select these with --frames"
         found.unusable[path] = f"names images that are missing or ambiguous, such as {text}: {remedy}"
+
+
+def _drop_files_without_shapes(found: Annotations) -> None:
+    """Mark all files as unusable if none of them has a shape, as when Labelme only sets flags."""
+    entries = [entry for some in found.entries.values() for entry in some]
+    if not any(entry.shapes for entry in entries):
+        reason = "has no shapes, and neither has any other file: draw polygons around the objects"
+        found.unusable |= dict.fromkeys(sorted(entry.file for entry in entries), reason)
+        found.entries.clear()
 
 
 def _rank(image: Path, entry: ImageEntry) -> tuple[bool, bool, int, bool]:
@@ -232,9 +286,10 @@ def _mask_sizes(
 
 def _draw(entry: ImageEntry, size: tuple[int, int], ids: Mapping[str, int]) -> Labels:
     """Draw an image's shapes. Later ones lie on top in Labelme, and smaller ones in COCO."""
+    if entry.is_labelme:
+        return draw_shapes(entry.shapes, size, ids)
     regions = [(shape, *exact_region(shape, size)) for shape in entry.shapes]
-    if not entry.is_labelme:
-        regions.sort(key=lambda region: (region[0].outline is not None, -np.count_nonzero(region[2])))
+    regions.sort(key=lambda region: (region[0].outline is not None, -np.count_nonzero(region[2])))
     labels = np.zeros(size, np.uint8)
     for shape, window, mask in regions:
         labels[window][mask] = IGNORE_LABEL if shape.outline is None else ids[shape.name]

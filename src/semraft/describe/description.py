@@ -2,16 +2,19 @@
 
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
+from semraft.data.checks.class_coverage import describe_coverage
+from semraft.data.datasets import own_files
 from semraft.data.datasets.own_files import CLASSES_FILE
 from semraft.data.datasets.pair_table import COLUMNS, FILES, TABLES
 from semraft.data.files.locate import protect_path
 from semraft.data.files.pictures import encode_palette
 from semraft.data.labels.class_table import write_classes
-from semraft.data.labels.converted import converted_path, record_sources
+from semraft.data.labels.converted import record_sources
 from semraft.data.labels.label_images import ClassGuess, Sure
 from semraft.describe.label_set import LabelSet, with_progress
 from semraft.ops.class_lists import palette_of, with_distinct_colors
@@ -51,6 +54,8 @@ class Description:
     crop: tuple[int, int]
     """Height and width of the largest suitable training crop, in pixels."""
     labels: LabelSet | None = None
+    has_unusable_labels: bool = False
+    """Whether the folder has labels, but only in a form that cannot be read."""
 
 
 def refuse_tables(out: Path) -> None:
@@ -91,13 +96,21 @@ def _write_converted(folder: Path, labels: LabelSet, out: Path) -> None:
     )
     palette[IGNORE_LABEL] = 255  # The background is black.
     for image, convert in with_progress(labels.conversions.items(), "writing masks"):
-        path = out / converted_path(image)
+        path = out / labels.converted_path(image)
         path.parent.mkdir(parents=True, exist_ok=True)
         content = encode_palette(convert(), palette)
         # Waiting for the disk after each mask would take most of the time, and no table names them yet.
         with errors_with_path(path):
             path.unlink(missing_ok=True)
             path.write_bytes(content)
+
+
+def note_coverage(description: Description, out: Path) -> None:
+    """Add a note on the classes that only one split of the written tables has."""
+    if description.labels and {"train", "val"} <= {row["split"] for row in description.rows}:
+        with suppress(ValueError):  # `data check` explains why the tables cannot be used yet.
+            train, val = (own_files.index(out, split) for split in ("train", "val"))
+            description.labels.notes += describe_coverage(train, val)
 
 
 def as_text(description: Description, out: Path, max_unused: int = 10) -> str:
@@ -129,6 +142,9 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
         yield "resize the frames to the size of the flow, or resize the flow and scale its vectors likewise;"
         yield f"then delete {out / TABLES[0]} and describe the folder again"
         return
+    if description.has_unusable_labels:
+        yield f"to use the labels, export them as stated above, delete {out / TABLES[0]} and describe again;"
+        yield "to use only the frames, run:"
     if description.classes and description.classes.unsure:
         yield f"name the classes in {out / CLASSES_FILE}, fill in `common` where one fits, then run:"
     check = ["semraft", "data", "check", root, "--dataset", "files"]
@@ -139,19 +155,27 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
     if any(guess.about == "flow" and guess.sure == "guess" for guess in description.guesses):
         yield f"delete {out / TABLES[0]}, and state --frames, --flow, --encoding or --flow-scale"
         return
-    is_export = description.labels is not None and description.labels.is_export and "flow" not in columns
-    if is_export or any("image2" not in row for row in description.rows):
-        recipe = ["files-segmentation", "--model.weights", "small"]
-        rows = description.classes.classes if description.classes else ()
-        if is_export and all(entry.common is not None for entry in rows):
-            recipe += ["--data.classes", "native"]  # Otherwise the common classes would replace the names.
-    elif "flow" in columns:
-        recipe = ["files-base", "--model.weights", "small"]
-    else:
-        recipe = ["files-unsupervised" if {"labels1", "labels2"} <= columns else "files-frames"]
     options = ["--data.root", root, "--data.crop", *(max(side, MIN_CROP_PX) for side in description.crop)]
     if min(description.crop) < MIN_CROP_PX:
         options += ["--data.small-frames", "enlarge"]
     if "val" not in splits:
         options += ["--data.validation"]
-    yield shell_command("semraft", "train", *recipe, *options)
+    first, *others = _choose_recipes(description, columns)
+    yield shell_command("semraft", "train", *first, *options)
+    for recipe in others:
+        yield "or, to train the flow instead of a decoder:"
+        yield shell_command("semraft", "train", *recipe, *options)
+
+
+def _choose_recipes(description: Description, columns: set[str]) -> list[list[str]]:
+    """Return the recipes that suit a table, each with its options."""
+    has_stills = any("image2" not in row for row in description.rows)
+    if "flow" in columns and not has_stills:
+        return [["files-base", "--model.weights", "small"]]
+    of_flow = ["files-unsupervised" if {"labels1", "labels2"} <= columns else "files-frames"]
+    if (labels := description.labels) is None:
+        return [of_flow]
+    of_decoder = ["files-segmentation", "--model.weights", "small"]
+    if labels.is_export and all(entry.common is not None for entry in labels.classes.classes):
+        of_decoder += ["--data.classes", "native"]  # Otherwise the common classes would replace the names.
+    return [of_decoder] if labels.is_export or has_stills else [of_decoder, of_flow]

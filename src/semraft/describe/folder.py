@@ -12,11 +12,13 @@ from semraft.data.file_names import files_in, group_name
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import narrow_range, read_full_depth, used_bits
 from semraft.data.frames.scene_change import is_scene_change
-from semraft.data.labels.converted import CONVERTED, converted_path
+from semraft.data.labels.converted import CONVERTED, EMBEDDED
 from semraft.data.labels.label_images import Sure
 from semraft.describe.annotations import read_annotations
 from semraft.describe.description import Description, Guess
-from semraft.describe.label_set import LabelSet
+from semraft.describe.held_out import LEFT_OUT, assign_splits
+from semraft.describe.label_set import LabelSet, note_on
+from semraft.describe.labelme import embedded_folder
 from semraft.describe.labels import choose_labels, orientation_notes
 from semraft.describe.masks import choose_masks
 from semraft.describe.pairing import (
@@ -26,11 +28,12 @@ from semraft.describe.pairing import (
     Fit,
     Pairs,
     families_of,
+    frames_of,
     pair_up,
     read_frame,
 )
 from semraft.describe.roles import Roles, assign_roles
-from semraft.describe.scenes import assign_splits, group_scenes
+from semraft.describe.scenes import group_scenes
 from semraft.describe.series import LOOKED_AT, Series, classify
 from semraft.describe.splits import is_split_list, stated_splits
 from semraft.describe.stated import Role, Stated
@@ -45,8 +48,11 @@ MIN_DENSE_FRAC = 0.75
 MAX_CROP = (288, 960)
 
 
-def describe(folder: Path, stated: Stated | None = None) -> Description:
+def describe(folder: Path, stated: Stated | None = None, out: Path | None = None) -> Description:
     """Describe a folder by its file names, its labels, a sample of its other files, and the options.
+
+    Args:
+        out: The folder of the tables, into which embedded images are extracted. Default: `folder`.
 
     Raises:
         ValueError: If the folder has no pair of frames and no labeled image, or an option does not fit it.
@@ -57,10 +63,10 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     paths = files_in(folder)
     stated_roles = stated.roles_of(folder, paths)
     files = [path for path in paths if stated_roles.get(path) != ("ignore",)]
-    annotations = read_annotations(
-        folder, _annotation_inputs(files, stated_roles, stated), stated.has("labels")
-    )
-    series = classify(folder, paths, stated_roles, annotations, stated)
+    out = out or folder
+    inputs = _annotation_inputs(files, stated_roles, stated)
+    annotations = read_annotations(folder, out, inputs, {*paths} - {*inputs}, stated.has("labels"))
+    series = classify(folder, [*paths, *annotations.embedded], stated_roles, annotations, stated)
     kinds = {path: kind for kind, paths in series for path in paths}
     frames = sorted(path for path, kind in kinds.items() if kind.name == "frames")
     ground_truth = {
@@ -75,7 +81,7 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     ]
     pairs: Pairs
     pairs, fit = pair_up(folder, frames, [] if stated.stills else flows, stated.units, bits or 16)
-    wanted = _frames_of(pairs) if flows and not stated.stills else set(frames)
+    wanted = frames_of(pair for pair, _ in pairs) if flows and not stated.stills else set(frames)
     splits = stated_splits(folder, sorted(wanted), files)
     masks = choose_masks(folder, families, splits, bool(flows), stated)
     labels = choose_labels(folder, masks, annotations, files, splits, stated)
@@ -84,7 +90,9 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     if labels:
         splits |= labels.splits
         if may_be_stills:
-            pairs, why_stills = separate_stills(folder, pairs, labels, bits or 16, bool(stated.stills))
+            pairs, why_stills = separate_stills(
+                folder, pairs, labels, splits, bits or 16, bool(stated.stills)
+            )
     elif stated.stills or stated.has("labels") or (may_be_stills and not is_video(folder, pairs, bits or 16)):
         _refuse_unusable_labels(folder, series)
         if stated.stills:
@@ -100,7 +108,7 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
             f"{folder}: found no two frames with consecutive numbers in their names, and no labeled "
             f"image (--frames and --labels select them). The folder has {found}"
         )
-    paired = _frames_of(pairs)
+    paired = frames_of(pair for pair, _ in pairs)
     if labels and fit is None:
         labels.notes += orientation_notes(folder, labels, sorted(paired))
     used = {*filter(is_split_list, files), *(labels.used if labels else ())}
@@ -116,8 +124,12 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
         raise ValueError(f"--flow {' '.join(stated.patterns['flow'])}: {next(iter(sizes.values()))}")
     _require_stated_roles(stated, roles, fit, labels)
     scene_of = group_scenes(folder, pairs, fit)
+    extracted = f"{embedded_folder(folder, out).as_posix()}/"
+    scene_of = {sequence: scene.removeprefix(extracted) for sequence, scene in scene_of.items()}
+    split_of = assign_splits(folder, [pair for pair, _ in pairs], scene_of, splits)
     sparse = fit is not None and _is_sparse(folder, fit)
-    unused = [
+    unused = _unusable_series(series) + _left_out_pairs(pairs, split_of)
+    unused += [
         f"{family.name}: {sizes.get(family) or reason}"
         for family in families
         if not (fit and family is fit.family)
@@ -130,8 +142,8 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
     moving = [(pair, flow) for pair, flow in pairs if not pair.is_still]
     return Description(
         folder=folder,
-        files=len(kinds),
-        rows=list(_rows(pairs, fit, roles, labels, scene_of, splits, sparse, bits)),
+        files=len(paths),
+        rows=list(_rows(pairs, fit, roles, labels, scene_of, split_of, sparse, bits)),
         classes=labels.classes if labels else None,
         labels=labels,
         guesses=[
@@ -145,12 +157,9 @@ def describe(folder: Path, stated: Stated | None = None) -> Description:
         ],
         unused=unused,
         has_unfit_flow=bool(sizes) and fit is None,
+        has_unusable_labels=labels is None and any(kind.name == "unusable" for kind, _ in series),
         crop=_crop(folder, sorted(paired), has_stills=bool(why_stills), upright=fit is None),
     )
-
-
-def _frames_of(pairs: Pairs) -> set[Path]:
-    return {frame for pair, _ in pairs for frame in (pair.image1, pair.image2)}
 
 
 def _crop(folder: Path, frames: Sequence[Path], has_stills: bool, upright: bool) -> tuple[int, int]:
@@ -224,14 +233,29 @@ def _is_sparse(folder: Path, fit: Fit) -> bool:
     return bool(dense) and float(np.mean(dense)) < MIN_DENSE_FRAC
 
 
+def _unusable_series(series: Series) -> list[str]:
+    """Describe the labels that cannot be read, with one line for all files that have the same reason."""
+    files = defaultdict(list)
+    for kind, paths in series:
+        if kind.name == "unusable":
+            files[kind.why] += paths
+    return [
+        f"{paths[0]}{f' (and {len(paths) - 1} more)' if len(paths) > 1 else ''} {why}"
+        for why, paths in files.items()
+    ]
+
+
+def _left_out_pairs(pairs: Pairs, splits: Sequence[str]) -> list[str]:
+    firsts = [pair.image1 for (pair, _), split in zip(pairs, splits, strict=True) if split == LEFT_OUT]
+    return note_on("rows that would put an image or its copy into two splits", firsts)
+
+
 def _unused_series(series: Series, used: set[Path], why: str) -> Iterator[str]:
     for kind, paths in series:
         if not (left := [path for path in paths if path not in used]):
             continue
         if kind.name == "other":
             yield f"{group_name(left)}: {kind.why}"
-        elif kind.name == "unusable":
-            yield f"{group_name(left)} {kind.why}"
         elif kind.name == "frames":
             yield f"{group_name(paths)}: {len(left)} of {len(paths)} frames {why}, e.g. {left[0]}"
 
@@ -256,18 +280,19 @@ def _rows(
     roles: Roles,
     labels: LabelSet | None,
     scene_of: dict[str, str],
-    stated: Mapping[Path, str],
+    splits: Sequence[str],
     sparse: bool,
     bits: int | None,
 ) -> Iterator[dict[str, str]]:
     files: dict[Role, dict[Path, Path]] = defaultdict(dict)
     files |= {role: choice.family.of_frame() for role, choice in roles.chosen.items()}
     if labels:
-        files["labels"] = labels.files | {image: converted_path(image) for image in labels.conversions}
+        files["labels"] = labels.files | {image: labels.converted_path(image) for image in labels.conversions}
     scale_u, scale_v = fit.units.scale if fit and fit.units.scale != (1, 1) else (None, None)
     holds_occlusion = fit is not None and fit.family.kind.holds_occlusion
-    splits = assign_splits([pair for pair, _ in pairs], scene_of, stated)
     for (pair, flow), split in zip(pairs, splits, strict=True):
+        if split == LEFT_OUT:
+            continue
         cells = {
             "image1": pair.image1,
             "image2": pair.image2,
@@ -358,6 +383,8 @@ def _guesses_of_labels(labels: LabelSet | None, paired: set[Path]) -> Iterator[G
     if missing := len(paired - labels.files.keys()):
         found += f"; {missing} frames have none"
     why = classes.why + (f"; training reads them as masks from {CONVERTED}/" if labels.conversions else "")
+    if labels.embedded:
+        why += f"; {len(labels.embedded)} images are extracted from these files into {EMBEDDED.as_posix()}/"
     if labels.rival:
         yield Guess(
             "labels",

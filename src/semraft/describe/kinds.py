@@ -21,6 +21,7 @@ from semraft.data.frames.folders import MIN_FLAT_FRAC
 from semraft.data.labels.label_images import count_colors, is_panoptic
 from semraft.data.labels.predicted_labels import stated_classes
 from semraft.describe.stated import Role
+from semraft.describe.unread_formats import ANY_EXPORT, describe_unread
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
 from semraft.sample import DamagedFile
@@ -139,7 +140,7 @@ def _stated_kind(paths: Sequence[Path], stated: tuple[Role, ...]) -> Kind:
         case "flow":
             return _flow(paths[0])._replace(why=why)
         case "labels" | "instances" if paths[0].suffix.lower() != ".png":
-            return _masks_of_wrong_format(paths[0])
+            return _labels_of_wrong_format(paths)
         case "labels" | "instances":
             read_samples(paths[0])
             return Kind(
@@ -169,8 +170,12 @@ def _guessed_kind(paths: Sequence[Path], name: Path) -> Kind:
         and not _shows_measurement(name)
         and all(map(_is_drawn, paths))
     ):
-        return _masks_of_wrong_format(paths[0])
-    return _camera_images(paths, name) if suffix in IMAGES else Kind("other", "neither an image nor flow")
+        return _labels_of_wrong_format(paths)
+    if suffix in IMAGES:
+        return _camera_images(paths, name)
+    if unread := describe_unread(paths):
+        return Kind("unusable", unread)
+    return Kind("other", "neither an image nor flow")
 
 
 def is_named_as_mask(name: Path) -> bool:
@@ -190,9 +195,13 @@ def _is_drawn(path: Path) -> bool:
     return bool(np.sort(counts)[-MAX_NOISY_VALUES:].sum() > MIN_DRAWN_FRAC * counts.sum())
 
 
-def _masks_of_wrong_format(path: Path) -> Kind:
-    is_jpeg = path.suffix.lower() in (".jpg", ".jpeg")
-    return Kind("unusable", JPEG_MASK if is_jpeg else "is not a PNG file: convert the masks to PNG files")
+def _labels_of_wrong_format(paths: Sequence[Path]) -> Kind:
+    suffix = paths[0].suffix.lower()
+    if suffix in (".jpg", ".jpeg"):
+        return Kind("unusable", JPEG_MASK)
+    is_mask = suffix in (*IMAGES, *ARRAY_SUFFIXES, ".tif", ".tiff", ".gif", ".pgm")
+    remedy = "convert the masks to PNG files" if is_mask else ANY_EXPORT
+    return Kind("unusable", describe_unread(paths) or f"is not a PNG file: {remedy}")
 
 
 def _flow(path: Path) -> Kind:
@@ -217,7 +226,8 @@ def _kind_of_png(paths: Sequence[Path], name: Path) -> Kind:
     images = [read_samples(path) for path in paths]
     if encoding := _png_encoding(images[0]):
         return Kind("flow", "16-bit PNG files whose third channel marks valid pixels", encoding)
-    is_ids, hint = holds_ids(paths[0]), name_hint(name)
+    is_ids = all(map(holds_ids, paths))
+    hint = name_hint(name)
     codes = [
         read_ids(path) if holds_ids(path) else _pack(image) for path, image in zip(paths, images, strict=True)
     ]

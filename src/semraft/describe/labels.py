@@ -1,11 +1,13 @@
 """Choice between the masks and the annotations of a folder, and the notes on how its photographs are read."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from semraft.data.datasets.turned_images import IN_DOUBT
 from semraft.data.files.orientation import UPRIGHT, upright_size
-from semraft.data.files.pictures import fits_only_stored, read_grid
+from semraft.data.files.pictures import Grid, MaskGrid, grid_of_mask, read_grid
 from semraft.describe.annotations import Annotations, annotated_labels
 from semraft.describe.label_set import LabelSet, note_on, with_progress
 from semraft.describe.masks import name_classes
@@ -41,22 +43,24 @@ def choose_labels(
 
 def orientation_notes(folder: Path, labels: LabelSet, images: Iterable[Path]) -> list[str]:
     """Report how the labeled images that have an EXIF orientation are read."""
-    upright = []
-    stored = []
+    found: dict[MaskGrid, list[Path]] = defaultdict(list)
     photographs = [image for image in images if image in labels.files]
     for image in with_progress(photographs, "reading orientations"):
         with suppress(DamagedFile, OSError):
-            size, orientation = read_grid(folder / image)
-            if orientation == UPRIGHT:
-                continue
-            if image in labels.conversions:
-                is_stored = labels.conversions[image]().shape != upright_size(size, orientation)
-            else:
-                is_stored = fits_only_stored(folder / labels.files[image], folder / image)
-            if is_stored:
-                stored.append(image)
-            else:
-                upright.append(image)
-    notes = note_on("images that are turned upright by their EXIF orientation", upright)
-    what = "images whose EXIF orientation is not applied, because their labels fit only the stored pixels"
-    return notes + note_on(what, stored)
+            if (grid := read_grid(folder / image)).orientation != UPRIGHT:
+                found[_grid_of_labels(folder, labels, image, grid)].append(image)
+    turned = "images that are turned upright by their EXIF orientation"
+    stored = "images whose EXIF orientation is not applied, because their labels fit only the stored pixels"
+    return [
+        *note_on(turned, found["upright"]),
+        *(f"{note}: {IN_DOUBT}" for note in note_on(f"{turned} in doubt", found["unknown"])),
+        *note_on(stored, found["stored"]),
+    ]
+
+
+def _grid_of_labels(folder: Path, labels: LabelSet, image: Path, grid: Grid) -> MaskGrid:
+    if image not in labels.conversions:
+        return grid_of_mask(folder / labels.files[image], folder / image)
+    if labels.conversions[image]().shape != upright_size(*grid):
+        return "stored"
+    return "unknown" if grid.size == upright_size(*grid) else "upright"

@@ -2,12 +2,14 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 import numpy as np
 
 from semraft.data.file_names import added_to_name, series_name
+from semraft.data.files.pictures import holds_ids, is_grayscale
 from semraft.data.labels.label_counts import count_labels
 from semraft.data.labels.label_images import ClassGuess, classes_of_counts, identify_classes
 from semraft.data.labels.taxonomy import read_source_ids
@@ -24,7 +26,8 @@ from semraft.describe.name_lists import NameList, find_lists, read_name_list
 from semraft.describe.pairing import Family
 from semraft.describe.roles import LABELS_LOOKED_AT, eligible, is_flow_mask
 from semraft.describe.stated import Stated
-from semraft.sample import IGNORE_LABEL, Labels, OwnTable, spread
+from semraft.ops.class_lists import BLACK
+from semraft.sample import IGNORE_LABEL, DamagedFile, Labels, OwnTable, spread
 
 _CLEAR_KINDS = ("labels", "colour labels", "panoptic")
 
@@ -79,6 +82,8 @@ def name_classes(
         splits: The stated split of each image.
     """
     _drop_blank_test(folder, masks, splits)
+    if not stated.label_channel:
+        _require_one_encoding(folder, sorted(set(masks.files.values())))
     list_of = {} if stated.label_table else find_lists(masks.files.values(), files)
     lists = {path: read_name_list(folder / path) for path in sorted(set(list_of.values()))}
     if len(set(lists.values())) > 1:
@@ -101,6 +106,27 @@ def name_classes(
     if stated.label_table:
         _require_fitting_table(classes, count_values(classes, content), unlisted_values(classes, content))
     masks.classes = complete_classes(classes, content, masks.name)
+
+
+def _require_one_encoding(folder: Path, masks: Sequence[Path]) -> None:
+    """Raise a ValueError if some masks are grayscale images and others have colors in several channels."""
+    gray = []
+    others = []
+    for mask in masks:
+        with suppress(DamagedFile, OSError):  # Counting the classes reports it.
+            if is_grayscale(folder / mask):
+                gray.append(mask)
+            elif not holds_ids(folder / mask):
+                others.append(mask)
+    with_ids = (mask for mask in gray if count_labels([folder / mask]).colors.keys() - {BLACK})
+    with_colors = (
+        mask for mask in others if any(len({*color}) > 1 for color in count_labels([folder / mask]).colors)
+    )
+    if gray and (colored := next(with_colors, None)) and (numbered := next(with_ids, None)):
+        raise ValueError(
+            f"{folder}: some masks hold ids, such as {numbered}, and others hold colors, such as {colored}: "
+            "export all masks in the same way, or leave one kind out with --ignore"
+        )
 
 
 def _require_fitting_table(classes: ClassGuess, pixels: dict[Value, int], unlisted: dict[Value, int]) -> None:

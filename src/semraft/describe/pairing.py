@@ -7,7 +7,7 @@ lowest photometric error is chosen.
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import reduce
@@ -101,6 +101,11 @@ class Fit(NamedTuple):
     valid_frac: float
     files: int
     units: FlowUnits = FlowUnits()
+
+
+def frames_of(pairs: Iterable[Candidate]) -> set[Path]:
+    """Return the frames of some pairs."""
+    return {frame for pair in pairs for frame in (pair.image1, pair.image2)}
 
 
 def families_of(kinds: dict[Path, Kind], frames: Sequence[Path]) -> tuple[list[Family], list[Path]]:

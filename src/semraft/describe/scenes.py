@@ -1,4 +1,4 @@
-"""Grouping of sequences into scenes, and the split of scenes into training and validation.
+"""Grouping of sequences into scenes.
 
 A scene is one drive. Its weather variants and its cameras are separate sequences, but they show the same
 street, so they must not lie in different splits.
@@ -6,7 +6,7 @@ street, so they must not lie in different splits.
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
@@ -20,8 +20,6 @@ from semraft.describe.pairing import Candidate, Fit, Pairs
 from semraft.sample import DamagedFile
 from semraft.storage.records import file_sha256
 
-HELD_OUT_FRAC = 0.2
-"""Fraction of the pairs that are used for validation if no folder is named after a split."""
 MAX_OPENED = 2000
 """If there are more sequences than this, they are grouped by their names only."""
 _VARIANT = re.compile(
@@ -58,44 +56,6 @@ def group_scenes(folder: Path, pairs: Pairs, fit: Fit | None) -> dict[str, str]:
         for group, names in groups.items()
         for name in names
     }
-
-
-def assign_splits(
-    pairs: Sequence[Candidate], scene_of: dict[str, str], stated: Mapping[Path, str]
-) -> list[str]:
-    """Return the split of each pair.
-
-    The frames' `stated` splits decide. Otherwise whole scenes with about a fifth of the pairs are held out,
-    starting from the last. If there is only one scene, the end of each of its sequences is held out.
-    """
-    named = [stated[pair.image1] for pair in pairs]
-    by_name = [split or "train" for split in named]
-    if "val" in by_name:
-        return by_name
-    if "test" in by_name and "train" in named:
-        return ["val" if split == "test" else split for split in by_name]
-    sizes = Counter(scene_of[pair.scene] for pair in pairs)
-    if len(sizes) == 1:
-        sequences = defaultdict(list)
-        for pair in pairs:
-            sequences["" if pair.is_still else pair.scene].append(pair)
-        split_of = {pair: split for some in sequences.values() for pair, split in _split_by_time(some)}
-        return [split_of[pair] for pair in pairs]
-    held_out, missing = set(), max(1, round(HELD_OUT_FRAC * len(pairs)))
-    for scene, size in reversed(sizes.items()):
-        if size < 2 * missing:  # A larger scene would lead further away from the wanted fraction.
-            held_out.add(scene)
-            missing -= size
-    held_out = held_out or {min(reversed(sizes), key=sizes.__getitem__)}
-    return ["val" if scene_of[pair.scene] in held_out else "train" for pair in pairs]
-
-
-def _split_by_time(pairs: Sequence[Candidate]) -> Iterator[tuple[Candidate, str]]:
-    """Hold out the end of a sequence. The pair that shares a frame with both parts gets the split `test`."""
-    first = max(1, len(pairs) - max(1, round(HELD_OUT_FRAC * len(pairs))))
-    shares_frame = first > 1 and pairs[first - 1].image2 == pairs[first].image1
-    for number, pair in enumerate(pairs):
-        yield pair, "train" if number < first - shares_frame else "test" if number < first else "val"
 
 
 def _links_by_name(sequences: _Sequences) -> Iterator[tuple[int, int]]:

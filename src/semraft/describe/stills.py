@@ -2,28 +2,22 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-import cv2
 import numpy as np
 
 from semraft.data.file_names import in_order, numbers, series_name
-from semraft.data.frames.scene_change import MIN_MATCHED_FRAC, MIN_SIDE_PX, THUMBNAIL_PIXELS, matched_fraction
+from semraft.data.frames.scene_change import MIN_CONSECUTIVE_FRAC, MIN_MATCHED_FRAC, shared_fraction
+from semraft.describe.held_out import joins_splits
 from semraft.describe.label_set import LabelSet
-from semraft.describe.pairing import Candidate, Pairs, read_frame
-from semraft.geometry.sizes import reduced_size, resize
+from semraft.describe.pairing import Candidate, Pairs, frames_of, read_frame
 from semraft.sample import DamagedFile, spread
 
 LOOKED_AT = 8
 """Number of pairs of a series, spread evenly, whose frames are compared."""
-MIN_CONSECUTIVE_FRAC = 0.25
-"""Minimum median fraction of the texture that consecutive frames share.
-
-Drives at 10 frames per second have 0.45 or more. At one frame per second, they have 0 to 0.35.
-"""
 SKIPPING_STEPS = range(10, 1001)
 """Steps between frame numbers that suggest skipped frames. They could also be milliseconds."""
 MIN_SKIPPING_FRAC = 0.45
@@ -39,14 +33,18 @@ class Stills(NamedTuple):
     why: str = ""
 
 
-def separate_stills(folder: Path, pairs: Pairs, labels: LabelSet, bits: int, is_stated: bool) -> Stills:
+def separate_stills(
+    folder: Path, pairs: Pairs, labels: LabelSet, splits: Mapping[Path, str], bits: int, is_stated: bool
+) -> Stills:
     """Replace the pairs that are not consecutive frames with the labeled images among them.
 
     Labeled images outside all pairs become still images too, unless they are a few strays of a video.
     The export of a labeling tool has pairs only if it consists of videos whose frames all have labels.
+    A video also becomes still images if its splits are so mixed that a labeled frame would be in no pair.
 
     Args:
         pairs: The pairs that the file names suggest.
+        splits: The stated split of each frame.
         bits: The number of bits that 16-bit frames use.
         is_stated: Whether the user has stated that all images are still images.
     """
@@ -63,18 +61,21 @@ def separate_stills(folder: Path, pairs: Pairs, labels: LabelSet, bits: int, is_
         shared = _shared_fractions(folder, members, bits) or [0.0 if labels.is_export else 1.0]
         if np.median(shared) >= MIN_MATCHED_FRAC:  # Related frames must stay in one split.
             videos |= {image: pair.scene for pair in members for image in (pair.image1, pair.image2)}
-        if not is_stated and _are_consecutive(members[0], shared):
-            kept += members
-        else:
+        within = [pair for pair in members if not joins_splits(pair, splits)]
+        if is_stated or not _are_consecutive(members[0], shared):
             reasons.append(f"successive images of {name} differ too much for flow")
-    paired = {image for pair in kept for image in (pair.image1, pair.image2)}
+        elif not labeled.isdisjoint(frames_of(members) - frames_of(within)):
+            reasons.append(f"successive images of {name} belong to different splits")
+        else:
+            kept += within
+    paired = frames_of(kept)
     if labels.is_export and paired and paired != labeled:
         reasons.append("the labeled images are not whole videos")
         kept.clear()
         paired.clear()
     alone = labeled - paired
     if not alone or (not reasons and 2 * len(alone) < len(labeled)):
-        return Stills(pairs)
+        return Stills([(pair, flow) for pair, flow in pairs if not joins_splits(pair, splits)])
     for image in alone:
         scene = videos.get(image) or _ROBOFLOW_COPY.sub("", image.with_suffix("").as_posix())
         kept.append(Candidate(image, image, scene, "still images"))
@@ -90,7 +91,11 @@ def separate_stills(folder: Path, pairs: Pairs, labels: LabelSet, bits: int, is_
 def is_video(folder: Path, pairs: Pairs, bits: int) -> bool:
     """Return whether a sample of the pairs shows consecutive frames."""
     shared = _shared_fractions(folder, [pair for pair, _ in pairs], bits)
-    return bool(shared) and _are_consecutive(pairs[0][0], shared)
+    return (
+        bool(shared)
+        and not _ROBOFLOW_COPY.search(pairs[0][0].image1.stem)
+        and _are_consecutive(pairs[0][0], shared)
+    )
 
 
 def _are_consecutive(example: Candidate, shared: Sequence[float]) -> bool:
@@ -107,11 +112,6 @@ def _shared_fractions(folder: Path, pairs: Sequence[Candidate], bits: int) -> li
     for pair in spread(pairs, LOOKED_AT):
         with suppress(DamagedFile, OSError):
             images = [read_frame(folder / path, bits, upright=True) for path in (pair.image1, pair.image2)]
-            size = reduced_size(images[0].shape, THUMBNAIL_PIXELS)
-            if images[0].shape != images[1].shape:
-                shared.append(0.0)
-            elif min(size) >= MIN_SIDE_PX:
-                gray1, gray2 = (resize(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), size) for image in images)
-                if (fraction := matched_fraction(gray1, gray2)) is not None:
-                    shared.append(fraction)
+            if (fraction := shared_fraction(*images)) is not None:
+                shared.append(fraction)
     return shared

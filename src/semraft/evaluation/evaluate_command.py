@@ -12,8 +12,9 @@ from semraft import runtime
 from semraft.config import DataConfig, ShapesConfig, WorldConfig
 from semraft.config.data import IdTable, ScoredClasses, Split
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
-from semraft.data import open_dataset
+from semraft.data import kind_of, open_dataset
 from semraft.data.checks.requirements import refuse_doubtful_table, refuse_problems, require_labels
+from semraft.data.datasets.turned_images import warn_of_stored_grid
 from semraft.data.held_out import part_of_split
 from semraft.data.loader import WORLD_MEMORY_MB, keep_in_memory, validation_draw
 from semraft.evaluation.baselines import BASELINES, baseline
@@ -100,6 +101,8 @@ def score(
     reading = object_options or ObjectOptions(
         label_table=label_table, model=label_model, mask_model=mask_model
     )
+    if kind_of(dataset.name) == "files" or flow is not None:
+        warn_of_stored_grid(dataset.pairs[index] for index in indices)
     of_files = None if flow is None else flow_files(flow, dataset, indices)
     networks, own = {}, {}
     for name, method in methods.items():

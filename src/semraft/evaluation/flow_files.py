@@ -1,7 +1,6 @@
 """A predictor that reads existing flow files, which are matched to pairs by the name of the first frame."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 
 import numpy as np
@@ -10,11 +9,10 @@ from jaxtyping import Float32
 from semraft.data.file_names import FrameNames, files_in
 from semraft.data.files import png
 from semraft.data.files.formats import read_flow
-from semraft.data.files.orientation import UPRIGHT, orientation_of
 from semraft.describe.kinds import FLOW_SUFFIXES
 from semraft.evaluation.evaluate import Predict
-from semraft.notices import option, warn
-from semraft.sample import FlowDataset, FlowSample, Pair, require_size
+from semraft.notices import option
+from semraft.sample import FlowDataset, FlowSample, require_size
 from semraft.storage.paths import below_common_folder
 
 SUFFIXES = (*FLOW_SUFFIXES, ".png")
@@ -51,7 +49,6 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
     if missing := [pair_id for pair_id in wanted if names[pair_id] not in found]:
         first = f"{missing[0]} ({frames[missing[0]]})"
         raise ValueError(f"{given}: no flow for {len(missing)} of {len(wanted)} pairs, the first {first}")
-    _warn_of_orientation([dataset.pairs[index] for index in indices])
 
     def predict(sample: FlowSample) -> list[Float32[np.ndarray, "H W 2"]]:
         path = found[names[sample.id]]
@@ -61,19 +58,6 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
         return [flow]
 
     return predict
-
-
-def _warn_of_orientation(pairs: Sequence[Pair]) -> None:
-    """Warn if `semraft predict` turns a frame whose ground truth refers to the stored pixels."""
-    for pair in pairs:
-        frame = pair.files.get("image1")
-        with suppress(OSError):  # Reading the sample reports it.
-            if frame and "flow" in pair.files and orientation_of(frame.read_bytes()) != UPRIGHT:
-                warn(
-                    f"{frame} has an EXIF orientation, which `semraft predict` applies and the ground truth "
-                    "does not: if that command wrote the flow, remove the tag and predict again"
-                )
-                return
 
 
 def _usable(folder: Path) -> list[Path]:

@@ -165,5 +165,5 @@ def _training_pairs(data: DataConfig, name: str, root: Path | None) -> FlowDatas
     if data.train_split == "all":
         dataset = merge_splits(dataset, open_dataset(name, root, "val", data.world, data.shapes))
     if rule := data.split_of(name):
-        dataset = part_of_split(dataset, rule, data.draw_seed, "train")
+        dataset = part_of_split(dataset, rule, data.draw_seed, "train", shares_frames=True)
     return dataset if data.train_pairs is None else limit_pairs(dataset, data.train_pairs, data.draw_seed)

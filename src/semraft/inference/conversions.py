@@ -32,7 +32,7 @@ class FlowArray(np.ndarray):
 
 @runtime_checkable
 class PillowImage(Protocol):
-    """The part of `PIL.Image.Image` that semraft uses. Pillow is not a dependency."""
+    """The part of `PIL.Image.Image` that semraft uses."""
 
     @property
     def mode(self) -> str: ...

@@ -23,7 +23,7 @@ Loaded = TypeVar("Loaded")
 @contextmanager
 def imported_transformers(purpose: str) -> Iterator[Any]:
     """Import `transformers`, or raise a ValueError that says that `purpose` needs it."""
-    if find_spec("transformers") is None or find_spec("PIL") is None:
+    if find_spec("transformers") is None:
         raise ValueError(f"{purpose} needs the extra `labels`: {install_command('labels')}")
     with _without_broken_torchvision(), _quiet_transformers() as transformers:
         yield transformers

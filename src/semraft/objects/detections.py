@@ -41,6 +41,8 @@ class Detection(NamedTuple):
     """The height and width of the image that the coordinates refer to. Default: the frame."""
     number: str = ""
     """The number of the class, if the file has it beside the name."""
+    shape_type: str = ""
+    """For a shape of Labelme that was read as it was drawn, the meaning of the points in `outline`."""
 
     @property
     def has_area(self) -> bool:
@@ -137,7 +139,7 @@ def is_wanted(name: str, classes: Sequence[str] = ()) -> bool:
 def boxes_in_frame(detections: Sequence[Detection], size: Size) -> np.ndarray:
     """Return the boxes (N, 4) in the pixels of a frame."""
     boxes = np.array([found.box for found in detections], float).reshape(-1, 4)
-    return np.asarray(boxes * np.array([_scale(found, size) * 2 for found in detections]).reshape(-1, 4))
+    return np.asarray(boxes * np.array([scale_of(found, size) * 2 for found in detections]).reshape(-1, 4))
 
 
 def paint(detections: Sequence[Detection], size: Size) -> Instances:
@@ -179,7 +181,7 @@ def exact_region(found: Detection, size: Size) -> tuple[tuple[slice, slice], Mas
     left, top, right, bottom = np.floor(box + 0.5).astype(int).clip(0, (size[1], size[0]) * 2).tolist()
     mask = np.zeros((bottom - top, right - left), bool)
     for polygon in found.outline:
-        start = polygon * _scale(found, size) - (left + 0.5, top + 0.5)
+        start = polygon * scale_of(found, size) - (left + 0.5, top + 0.5)
         end = np.roll(start, 1, axis=0)
         heights = np.arange(len(mask))[:, None]
         rows, edges = np.nonzero((start[:, 1] < heights) != (end[:, 1] < heights))
@@ -192,7 +194,8 @@ def exact_region(found: Detection, size: Size) -> tuple[tuple[slice, slice], Mas
     return (slice(top, bottom), slice(left, right)), mask
 
 
-def _scale(found: Detection, size: Size) -> tuple[float, float]:
+def scale_of(found: Detection, size: Size) -> tuple[float, float]:
+    """Return the factors from the x and y of a detection to the pixels of a frame."""
     canvas = found.canvas or size
     if canvas != RELATIVE:
         require_same_aspect(canvas, size)
@@ -209,6 +212,6 @@ def _draw(found: Detection, box: np.ndarray, size: Size) -> tuple[tuple[slice, s
     window = slice(top, bottom), slice(left, right)
     drawn = np.full((bottom - top, right - left), not isinstance(found.outline, list), np.uint8)
     for polygon in found.outline if isinstance(found.outline, list) and drawn.size else ():
-        corners = polygon * _scale(found, size) - (left + 0.5, top + 0.5)
+        corners = polygon * scale_of(found, size) - (left + 0.5, top + 0.5)
         cv2.fillPoly(drawn, [np.rint(corners).astype(np.int32)], [1])
     return window, drawn > 0 if mask is None else mask[window].copy()

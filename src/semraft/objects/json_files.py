@@ -4,8 +4,8 @@ import ast
 import base64
 import csv
 import re
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache, partial
-from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -22,8 +22,6 @@ from semraft.storage.npz import MAX_PIXELS
 from semraft.storage.records import Count, DamagedFile
 
 _Track = Annotated[int, msgspec.Meta(gt=-(2**53), lt=2**53)] | None
-STROKE_WIDTH_PX = 10
-"""The width that labelme gives lines and points in its masks."""
 _STROKES = ("point", "points", "line", "linestrip")
 
 
@@ -67,7 +65,8 @@ class _Shape(msgspec.Struct):
 
 
 class _Document(
-    msgspec.Struct, rename={"height": "imageHeight", "width": "imageWidth", "image": "imagePath"}
+    msgspec.Struct,
+    rename={"height": "imageHeight", "width": "imageWidth", "image": "imagePath", "embedded": "imageData"},
 ):
     annotations: list[_Annotation] | None = None
     images: list[_Image] = []
@@ -76,6 +75,7 @@ class _Document(
     height: Count | None = None
     width: Count | None = None
     image: str | None = None
+    embedded: Any = None
 
 
 _DECODER = msgspec.json.Decoder(_Document | list[_Annotation], strict=False)
@@ -83,8 +83,12 @@ _ROWS_DECODER = msgspec.json.Decoder(list[dict[str, Any]])
 _NESTED_TITLES = re.compile(rb"name,class,confidence,box\b")
 
 
-def read_json_file(path: Path, strokes: bool = False) -> DetectionFile:
-    """Read a file of COCO or labelme, or a list of rows. `strokes` includes labelme's lines and points."""
+def read_json_file(path: Path, as_drawn: bool = False) -> DetectionFile:
+    """Read a file of COCO or labelme, or a list of rows.
+
+    Args:
+        as_drawn: Return each of labelme's shapes with its own points, instead of the objects that they form.
+    """
     content = read_user_text(path).encode()
     try:
         if content.lstrip().startswith(b"[") and not re.search(rb'"(bbox|segmentation)"\s*:', content):
@@ -104,7 +108,11 @@ def read_json_file(path: Path, strokes: bool = False) -> DetectionFile:
     if document.shapes is None:
         raise DamagedFile(path, "has neither COCO's `annotations` nor labelme's `shapes`")
     images = (document.image or path.name,)
-    return DetectionFile("labelme", {None: _labelme(path, document, strokes)}, images=images)
+    if not as_drawn:
+        return DetectionFile("labelme", {None: _join_groups(_labelme(path, document, _shape))}, images=images)
+    shapes = [shape for shape in _labelme(path, document, _drawn_shape) if shape.outline is not None]
+    embedded = document.embedded if isinstance(document.embedded, str) else ""
+    return DetectionFile("labelme", {None: shapes}, images=images, embedded=embedded)
 
 
 def is_nested_table(path: Path) -> bool:
@@ -202,33 +210,52 @@ def _annotation(entry: _Annotation) -> Detection:
     return Detection(make_box(left, top, left + width, top + height))
 
 
-def _labelme(path: Path, document: _Document, strokes: bool) -> list[Detection]:
-    """Convert the shapes that have an area. Those with the same label and group are parts of one object."""
-    groups: dict[tuple[str, int], Detection] = {}
+def _labelme(
+    path: Path, document: _Document, convert: Callable[[_Shape, tuple[int, int] | None], Detection | None]
+) -> Iterator[Detection]:
+    """Convert the shapes in the order of the file, and skip those for which `convert` returns None."""
     for at, shape in enumerate(document.shapes or ()):
-        if shape.shape_type in _STROKES and not strokes:
-            continue
-        track = -1 if shape.group_id is None else shape.group_id
-        key = str(shape.label).strip(), -1 - at if track < 0 else track
         try:
-            found = _shape(shape, _canvas(document))._replace(name=key[0], score=shape.score, track=track)
+            found = convert(shape, _canvas(document))
         except ValueError as error:
             raise DamagedFile(path, f"{error} - at `$.shapes[{at}]`") from error
+        if found is not None:
+            track = -1 if shape.group_id is None else shape.group_id
+            yield found._replace(name=str(shape.label).strip(), score=shape.score, track=track)
+
+
+def _join_groups(shapes: Iterable[Detection]) -> list[Detection]:
+    """Join the shapes with the same label and group, which are parts of one object."""
+    groups: dict[tuple[str, int], Detection] = {}
+    for at, found in enumerate(shapes):
+        key = found.name, -1 - at if found.track < 0 else found.track
         if (before := groups.get(key)) and before.has_area:
             one, two = before.outline, found.outline
             united = partial(_unite, before, found)
             outline = one + two if isinstance(one, list) and isinstance(two, list) else united
             box = box_around(np.reshape([before.box, found.box], (-1, 2)))
-            found = found._replace(box=box, outline=outline) if found.has_area else before
-        groups[key] = found
+            groups[key] = found._replace(box=box, outline=outline) if found.has_area else before
+        else:
+            groups[key] = found
     return list(groups.values())
 
 
-def _shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection:
+def _drawn_shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection | None:
+    """Keep the points of a shape. A shape that has too few of them is unfinished."""
+    if shape.mask:
+        return _shape(shape, canvas)
     points = np.array(shape.points).reshape(-1, 2)
-    if shape.shape_type in _STROKES and len(points):
-        outline = _stroke(points, is_line=shape.shape_type.startswith("line"))
-        return Detection(box_around(np.vstack(outline)), outline=outline, canvas=canvas)
+    kind = shape.shape_type or "polygon"
+    if len(points) < (1 if kind.startswith("point") else 2):
+        return None
+    return Detection(box_around(points), outline=[points], canvas=canvas, shape_type=kind)
+
+
+def _shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection | None:
+    """Convert a shape to an area. Lines and points have none."""
+    if shape.shape_type in _STROKES:
+        return None
+    points = np.array(shape.points).reshape(-1, 2)
     if len(points) < 2:
         return Detection(NO_BOX)
     left, top, right, bottom = box_around(points)
@@ -251,13 +278,6 @@ def _shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection:
 def _circle(center: np.ndarray, radius: float) -> np.ndarray:
     turn = np.linspace(0, 2 * np.pi, 48)
     return np.asarray(center + radius * np.stack([np.cos(turn), np.sin(turn)], 1))
-
-
-def _stroke(points: np.ndarray, is_line: bool) -> list[np.ndarray]:
-    """Return polygons that cover some points, or the line through them."""
-    discs = [_circle(point, STROKE_WIDTH_PX / 2) for point in points]
-    ends = (np.vstack(both, dtype=np.float32) for both in pairwise(discs) if is_line)
-    return [cv2.convexHull(both)[:, 0] for both in ends] or discs
 
 
 def _unite(*parts: Detection) -> Mask:

@@ -41,6 +41,8 @@ class DetectionFile(NamedTuple):
     """The names of COCO's categories, without those that only group other categories."""
     images: tuple[str, ...] = ()
     """The paths of the images that the file names."""
+    embedded: str = ""
+    """The image file that a file of Labelme holds, in base64."""
 
 
 def read_user_text(path: Path) -> str:

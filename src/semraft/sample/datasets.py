@@ -120,6 +120,8 @@ class Pair:
     """The file sizes in bytes, cached during indexing to avoid a second `stat` call per file."""
     still: bool | None = None
     """Whether the entry is a still image. By default, a few samples decide this for a plugin's dataset."""
+    ignores_orientation: bool = dataclasses.field(default=False, compare=False, repr=False)
+    """Whether the dataset `files` reads the stored pixels of the images, whatever their EXIF orientation."""
 
     @property
     def is_still(self) -> bool:
@@ -132,6 +134,11 @@ class Pair:
         """Return the size in bytes of the file of each role."""
         known = self.indexed_sizes
         return {role: known.get(path) or path.stat().st_size for role, path in self.files.items()}
+
+
+def frame_files(pair: Pair) -> list[Path]:
+    """Return the files of a pair's two frames, of a still image's one frame, or none if it has no files."""
+    return [pair.files[role] for role in ("image1", "image2") if role in pair.files]
 
 
 def is_still(sample: FlowSample) -> bool:
@@ -205,6 +212,9 @@ class FlowDataset:
     """The classes that the training loader converts the labels to, if a run has its own list."""
     earlier_readings: Callable[[], Iterable[str]] = tuple
     """A function that lists what `reading` may have been before the user added rows to the class table."""
+    mirrored_ids: tuple[int, ...] | None = ()
+    """The id that the training loader gives each of `classes` in a mirrored crop. It is empty if the ids stay
+    as they are, and None if the crops must not be mirrored."""
 
     def __len__(self) -> int:
         return len(self.pairs)

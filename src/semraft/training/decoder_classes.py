@@ -7,7 +7,9 @@ from dataclasses import replace
 import torch
 
 from semraft.config import DECODERS, RunConfig
+from semraft.data.augment import is_mirrored
 from semraft.data.checks.ignored_pixels import count_labeled, ignored_warning
+from semraft.data.labels.sides import describe_unpaired, mirrored_ids, without_partner
 from semraft.losses.auxiliary_term import DECODED
 from semraft.losses.terms import TERMS
 from semraft.models.class_outputs import Decoder
@@ -64,7 +66,20 @@ def settle_classes(
         _report(state.model, before, datasets)
     if classes == COMMON_LIST:
         return datasets
-    return [replace(dataset, target_classes=classes) for dataset in datasets]
+    datasets = [
+        replace(dataset, target_classes=classes, mirrored_ids=mirrored_ids(dataset.classes))
+        for dataset in datasets
+    ]
+    if reports and not resume:
+        _report_mirroring(config, datasets)
+    return datasets
+
+
+def _report_mirroring(config: RunConfig, datasets: Sequence[FlowDataset]) -> None:
+    for dataset in datasets:
+        if dataset.mirrored_ids and is_mirrored(config.data.augment_of(dataset.name)):
+            sided = (dataset.classes[old] for old, new in enumerate(dataset.mirrored_ids) if new != old)
+            inform(f"{dataset.name}: a mirrored crop exchanges left and right in {quote_names(sided)}")
 
 
 def _keep_own_classes(config: RunConfig, datasets: list[FlowDataset]) -> list[FlowDataset]:
@@ -150,12 +165,14 @@ def _describe_conversion(source: ClassList, target: ClassList) -> Iterator[str]:
 
 
 def label_warnings(config: RunConfig, datasets: Sequence[FlowDataset]) -> Iterator[str]:
-    """Warn of each dataset whose labels ignore most pixels, if the run trains a decoder."""
+    """Warn of each dataset that is not mirrored or ignores most pixels, if the run trains a decoder."""
     if not _trains_decoder(config):
         return
     for dataset in datasets:
         if dataset.name in config.data.pictures_only:
             continue
+        if dataset.mirrored_ids is None and is_mirrored(config.data.augment_of(dataset.name)):
+            yield f"{dataset.name}: {describe_unpaired(without_partner(dataset.classes))}"
         indices = [index for index, pair in enumerate(dataset.pairs) if "labels1" in dataset.roles_of(pair)]
         counts = []
         for index in spread(indices, MEASURED_LABELS):

@@ -12,6 +12,7 @@ import torch
 from tqdm import tqdm
 
 from semraft import distributed, runtime
+from semraft.compat.resumed_data import EarlierReading, reading_of
 from semraft.config import RunConfig, load_config, to_json
 from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
@@ -119,7 +120,8 @@ def _prepare(
     if is_locked:
         held.enter_context(lock_run(run))
     config = _checked_config(asked, run, resume, device, processes.is_main)
-    training, weights = run_data.checked_training_data(config)
+    reading = reading_of(run) if resume else EarlierReading()
+    training, weights = run_data.checked_training_data(config, reading.shares_frames)
     validation, left_out = run_data.checked_validation_data(config)
     recorded: RunData = {}
     if resume and (run / directory.ENVIRONMENT).exists():
@@ -145,6 +147,8 @@ def _prepare(
         state.forget_terms(term.name for term in asked.loss.terms if term not in config.loss.terms)
         _require_finished_extension(run, asked, state.step)
     training = settle_classes(state, config, training, resume, processes.is_main)
+    training = [reading.apply(dataset) for dataset in training]
+    validation = {split: (reading.apply(dataset), draw) for split, (dataset, draw) in validation.items()}
     if processes.is_main and not resume:
         record = runtime.environment_record(device, config.precision, processes)
         record["loader_workers"] = workers

@@ -18,6 +18,8 @@ from semraft.config.data import (
     parse_roots,
 )
 from semraft.data import DATASETS, MADE, kind_of, needs_root, open_dataset
+from semraft.data.checks.class_coverage import describe_coverage
+from semraft.data.checks.leaks import describe_leaks
 from semraft.data.checks.overlap import split_overlaps
 from semraft.data.checks.requirements import (
     doubtful_table,
@@ -43,10 +45,15 @@ from semraft.training.weighted_classes import check_weighted_classes
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
 """Validation sets whose pairs are all scored, instead of a random subset."""
+MAX_COUNTED_LABELS = 2000
+"""With more label files, only `data check` compares the classes of the splits, so that a run starts soon."""
 
 
-def training_data(config: DataConfig) -> tuple[list[FlowDataset], list[float]]:
+def training_data(config: DataConfig, shares_frames: bool = False) -> tuple[list[FlowDataset], list[float]]:
     """Open the datasets of the training mixture, and return them with their weights.
+
+    Args:
+        shares_frames: Keep the training pairs that have a frame of a pair that `split` holds out.
 
     Raises:
         ValueError: A name, weight or root is invalid, or an option names a dataset or condition that is
@@ -66,7 +73,7 @@ def training_data(config: DataConfig) -> tuple[list[FlowDataset], list[float]]:
             )
     datasets = []
     for name in names:
-        dataset = _opened(config, name, roots[name], "train")
+        dataset = _opened(config, name, roots[name], "train", shares_frames)
         if config.train_pairs is not None:
             dataset = limit_pairs(dataset, config.train_pairs, config.draw_seed)
         if name == "world":
@@ -86,7 +93,13 @@ def training_data(config: DataConfig) -> tuple[list[FlowDataset], list[float]]:
     return datasets, [weight for _, weight in parse_mixture(config.train)]
 
 
-def _opened(config: DataConfig, name: str, root: Path | None, part: Literal["train", "val"]) -> FlowDataset:
+def _opened(
+    config: DataConfig,
+    name: str,
+    root: Path | None,
+    part: Literal["train", "val"],
+    shares_frames: bool = False,
+) -> FlowDataset:
     """Open the training or validation pairs of a dataset, according to `split` and `label_table`.
 
     Raises:
@@ -103,12 +116,14 @@ def _opened(config: DataConfig, name: str, root: Path | None, part: Literal["tra
     refuse_problems(dataset, config.damaged, config.missing, "data.")
     if table is None:
         refuse_doubtful_table(dataset)
-    return part_of_split(dataset, rule, config.draw_seed, part) if rule else dataset
+    return part_of_split(dataset, rule, config.draw_seed, part, shares_frames) if rule else dataset
 
 
-def checked_training_data(config: RunConfig) -> tuple[list[FlowDataset], list[float]]:
+def checked_training_data(
+    config: RunConfig, shares_frames: bool = False
+) -> tuple[list[FlowDataset], list[float]]:
     """Open the training data, and check that it provides everything that the losses and the network read."""
-    training, weights = training_data(config.data)
+    training, weights = training_data(config.data, shares_frames)
     training = adapt_to_heads(config, training)
     provides = {dataset.name: dataset.provides for dataset in training}
     # What a custom network returns is known only after a forward pass, which `try_plugin_parts` checks.
@@ -205,16 +220,28 @@ def data_record(training: list[FlowDataset], validation: Validation, left_out: l
         ids, count = [pair.id for pair in pairs], sum(identity(dataset, pair) in trained for pair in pairs)
         draws[split] = {"ids": ids, "fingerprint": fingerprint(dataset), "trained_on": count}
         overlaps += [f"{split}: {line}" for line in split_overlaps(training, dataset, indices)]
-        if count and not split.endswith(TRAIN_SUFFIX):
+        if split.endswith(TRAIN_SUFFIX):
+            continue
+        if count:
             warnings.append(
                 f"{split}: {count} of {len(pairs)} validation pairs are also training pairs, so its scores "
                 f"include training errors ({option('data.split')} holds out pairs)"
             )
+        else:
+            warnings += [f"{split}: {line}" for line in _compare_own_splits(training, dataset)]
     return {
         "data": {"train": train, "validation": draws, "left_out": left_out},
         "classes": [{"id": c.id, "name": c.name, "color": list(c.color)} for c in CLASSES],
         "warnings": [*warnings, *overlaps, *filter(None, map(doubtful_table, every))],
     }
+
+
+def _compare_own_splits(training: list[FlowDataset], validation: FlowDataset) -> Iterator[str]:
+    """Warn of images that both splits of a user's table have, and of classes that only one of them has."""
+    for dataset in training:
+        if dataset.name == validation.name and kind_of(dataset.name) == "files":
+            yield from filter(None, [describe_leaks({"train": dataset.pairs, "val": validation.pairs})])
+            yield from describe_coverage(dataset, validation, MAX_COUNTED_LABELS)
 
 
 def require_same_data(

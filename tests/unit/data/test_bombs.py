@@ -25,7 +25,7 @@ def png_of(side: int) -> bytes:
     return png.join_png([(b"IHDR", bytes(header)), (b"IDAT", data), (b"IEND", b"")])
 
 
-BMP = b"BM" + bytes(12) + struct.pack("<Iii", 40, 30000, -30000)
+BMP = b"BM" + bytes(12) + struct.pack("<IiiHH", 40, 30000, -30000, 1, 24) + bytes(24)
 
 
 def jpg_of(side: int) -> bytes:
@@ -33,6 +33,15 @@ def jpg_of(side: int) -> bytes:
     data = bytearray(cv2.imencode(".jpg", np.zeros((64, 64, 3), np.uint8))[1].tobytes())
     at = data.index(b"\xff\xc0")
     data[at + 5 : at + 9] = struct.pack(">HH", side, side)
+    return bytes(data)
+
+
+def webp_of(side: int) -> bytes:
+    """Return a lossy 64x64 WebP file whose header declares another size."""
+    data = bytearray(
+        cv2.imencode(".webp", np.zeros((64, 64, 3), np.uint8), [cv2.IMWRITE_WEBP_QUALITY, 50])[1]
+    )
+    data[26:30] = struct.pack("<HH", side, side)
     return bytes(data)
 
 
@@ -73,12 +82,10 @@ BOMBS: dict[str, tuple[str, bytes, Callable[[Path], object], str]] = {
     "jpg with little data": ("a.jpg", jpg_of(3000), read_image, "too short for"),
     "ppm": ("a.ppm", b"P6\n30000 30000\n255\n1234", read_image, "67,108,864 pixels"),
     "ppm with a comment": ("a.ppm", b"P6\n# c\n3000 3000\n255\n1234", read_image, "too short for"),
-    "bmp": (
-        "a.bmp",
-        b"BM" + bytes(12) + struct.pack("<Iii", 40, 30000, -30000),
-        read_image,
-        "67,108,864 pixels",
-    ),
+    "bmp": ("a.bmp", BMP, read_image, "67,108,864 pixels"),
+    "bmp with half a header": ("a.bmp", BMP[:26], read_image, "truncated"),
+    "webp": ("a.webp", webp_of(10000), read_image, "67,108,864 pixels"),
+    "webp beyond the limit of Pillow": ("a.webp", webp_of(16000), read_image, "67,108,864 pixels"),
     "tiff": ("a.png", b"II*\0" + bytes(99), read_image, "not PNG, JPEG"),
     "npz": ("a.npz", npz_of((768000, 1024), 9, zipfile.ZIP_DEFLATED), read_flow, "but the limit is"),
     "npz of more": (

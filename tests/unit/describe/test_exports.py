@@ -1,6 +1,9 @@
 """The exports of labeling tools, from `data describe` to the class name of each pixel."""
 
+import base64
 import json
+import re
+from pathlib import Path
 from unittest.mock import Mock
 
 import numpy as np
@@ -11,7 +14,8 @@ from semraft.cli.main import run
 from semraft.data.files.pictures import write_palette
 from semraft.data.labels.public_classes import CAMVID_GROUPS
 from semraft.describe import annotations
-from tests.unit.data.streets import COLORS, COMMON, HEIGHT, IDS, WIDTH, frame, labels, save
+from tests.unit.data.files.test_orientation import save_photograph
+from tests.unit.data.streets import COLORS, COMMON, HEIGHT, IDS, WIDTH, frame, labels, save, save_series
 from tests.unit.describe.test_stills import describe
 
 NAMES = np.array(["background", "car", "Straße, <alt>"])
@@ -125,7 +129,7 @@ def test_a_blank_test_split_is_left_out(tmp_path):
         save(tmp_path / f"leftImg8bit/{stem}_leftImg8bit.png", frame(0, k))
         save(tmp_path / f"gtFine/{stem}_gtFine_labelIds.png", labels(0, IDS["label-ids"]) if k < 3 else MASK)
         save(tmp_path / f"gtFine/{stem}_gtFine_color.png", labels(0, COLORS) * (k < 3))
-    assert [row["split"] for row in describe(tmp_path)] == ["train", "train", "val"]
+    assert [row["split"] for row in describe(tmp_path)] == ["train", "val", "train"]
     assert semraft.open_dataset("files", tmp_path).label_table == "label-ids"
 
 
@@ -176,7 +180,7 @@ SHAPES = (
 def save_coco(root, split, names, shapes=SHAPES):
     """Write two images, of which only the first has annotations."""
     for k in range(2):
-        save(root / f"images/{split}/{k}.jpg", frame(0, k))
+        save(root / f"images/{split}/{k}.jpg", frame(len(split), k))
     content = {
         "images": [
             {"id": k, "file_name": f"C:\\a\\{k}.jpg", "height": HEIGHT, "width": WIDTH} for k in (0, 1)
@@ -239,18 +243,147 @@ def test_unusable_coco_files_are_refused(tmp_path, capsys):
     assert "with their images" in refusal(tmp_path, capsys, "--ignore", "images")
 
 
+def save_labelme(path, shapes, **more):
+    listed = [dict(zip(("label", "shape_type", "points", "group_id"), one, strict=False)) for one in shapes]
+    write(path, json.dumps({"shapes": listed, "imagePath": "..\\old.jpg"} | more))
+
+
 def test_labelmes_shapes_are_drawn_in_their_order(tmp_path):
     shapes = [
-        {"label": "hidden", "shape_type": "circle", "points": [[10, 10], [12, 10]]},
-        {"label": "lawn", "shape_type": "polygon", "points": [[0, 0], [30.2, 0], [0, 30.2]]},
-        {"label": "__ignore__", "shape_type": "rectangle", "points": [[4, 3], [0, 0]]},
-        {"label": "lane", "shape_type": "linestrip", "points": [[0, 50], [40, 50], [WIDTH, 50]]},
+        ("hidden", "circle", [[10, 10], [12, 10]]),
+        ("rider", "rectangle", [[50, 0], [59, 9]], 1),
+        ("lawn", "polygon", [[0, 0], [30.2, 0], [0, 30.2]]),
+        ("__ignore__", "rectangle", [[4, 3], [0, 0]]),
+        ("bicycle", "rectangle", [[50, 5], [89, 29]]),
+        ("rider", "rectangle", [[70, 20], [79, 39]], 1),
     ]
     for k, stem in enumerate(STEMS):
         save(tmp_path / f"{stem}.jpg", frame(0, k))
-        write(tmp_path / f"{stem}.json", json.dumps({"shapes": shapes, "imagePath": "..\\old.jpg"}))
+        save_labelme(tmp_path / f"{stem}.json", shapes)
     describe(tmp_path)
-    expected = np.where(np.indices(MASK.shape).sum(0) < 30, "lawn", "background")
-    expected[:3, :4] = "void"
-    expected[45:55] = "lane"
+    expected = np.where(np.indices(MASK.shape).sum(0) <= 30, "lawn", "background")
+    expected[:4, :5] = "void"
+    expected[:10, 50:60] = "rider"
+    expected[5:30, 50:90] = "bicycle"
+    expected[20:40, 70:80] = "rider"
     np.testing.assert_equal(read_names(tmp_path), dict.fromkeys(STEMS, expected))
+
+
+@pytest.mark.parametrize(
+    ("kind", "points", "pixels"),
+    [
+        ("polygon", [[10.6, 2], [11.4, 2], [11.4, 62], [10.6, 62]], 122),
+        ("rectangle", [[30, 20], [10, 10]], 231),
+        ("point", [[20, 20]], 97),
+        ("line", [[10, 20], [50, 20]], 410),
+        ("circle", [[20, 20], [23, 24]], 97),
+    ],
+)
+def test_labelmes_shapes_have_the_pixels_of_its_own_masks(tmp_path, kind, points, pixels):
+    """The counts are those of `shape_to_mask` in labelme 6.3.1."""
+    save(tmp_path / "a.jpg", frame(0))
+    save_labelme(tmp_path / "a.json", [("wire", kind, points), ("wire", "polygon", [[5, 5]])])
+    describe(tmp_path)
+    assert np.sum(read_names(tmp_path, ["train"])["a"] == "wire") == pixels
+
+
+@pytest.mark.parametrize("tool", ["coco", "labelme"])
+@pytest.mark.parametrize(("scale", "orientation"), [(2, 1), (1, 6), (2, 8)])
+def test_shapes_follow_the_size_and_the_orientation_of_their_photograph(tmp_path, tool, scale, orientation):
+    height, width = save_photograph(tmp_path / "a.jpg", orientation).shape[:2]
+    corners = scale * np.array([[10, 20], [39.9, 20], [39.9, 49.9], [10, 49.9]])
+    if tool == "labelme":
+        size = {"imageHeight": scale * height, "imageWidth": scale * width}
+        save_labelme(tmp_path / "a.json", [("car", "polygon", corners.tolist())], **size)
+    else:
+        image = {"id": 1, "file_name": "a.jpg", "height": scale * height, "width": scale * width}
+        shape = {"image_id": 1, "category_name": "car", "segmentation": [corners.ravel().tolist()]}
+        write(tmp_path / "coco.json", json.dumps({"images": [image], "annotations": [shape]}))
+    describe(tmp_path)
+    expected = np.full((height, width), "background")
+    expected[20:50, 10:40] = "car"
+    np.testing.assert_array_equal(read_names(tmp_path, ["train"])["a"], expected)
+
+
+def test_annotations_without_a_size_lie_on_the_upright_photograph(tmp_path):
+    upright = save_photograph(tmp_path / "a.jpg", 6)
+    save_labelme(tmp_path / "a.json", [("car", "rectangle", [[0, 0], [9, 9]])])
+    describe(tmp_path)
+    assert read_names(tmp_path, ["train"])["a"].shape == upright.shape[:2]
+
+
+@pytest.mark.parametrize("out", ["export", "export/tables", "val"])
+def test_labelmes_embedded_images_are_read(tmp_path, out):
+    root = tmp_path / "export"
+    for k, stem in enumerate(["train/a", "train/b", "train/ignored", "test/a", "test/b"]):
+        image = save(root / f"{stem}.png", frame(0, k))
+        embedded = base64.b64encode(image.read_bytes()).decode()
+        save_labelme(root / f"{stem}.json", [("car", "rectangle", [[0, 0], [k, 1]])], imageData=embedded)
+        if stem not in ("train/a", "train/ignored"):
+            image.unlink()
+    assert run(["data", "describe", str(root), "--out", str(tmp_path / out), "--ignore", "*ignored.png"]) == 0
+    for split, numbers in (("train", [0, 1]), ("val", [3, 4])):
+        dataset = semraft.open_dataset("files", tmp_path / out, split)
+        found = {sample.class_ids1[0].sum() - 1: sample.image1 for sample in dataset}
+        np.testing.assert_equal(found, {k: frame(0, k) for k in numbers})
+    assert len(list(tmp_path.rglob("*.png"))) == 2 + 3 + 4  # The user's images, the embedded ones, the masks.
+
+
+@pytest.mark.parametrize(
+    ("shapes", "reason"), [([], "no shapes"), ([("_background_", "point", [[5, 5]])], "only")]
+)
+def test_labelmes_files_without_a_class_are_refused(tmp_path, capsys, shapes, reason):
+    for k in range(3):
+        save(tmp_path / f"{k}.jpg", frame(0, k))
+        save_labelme(tmp_path / f"{k}.json", shapes, flags={"day": True})
+    assert reason in refusal(tmp_path, capsys)
+
+
+UNREAD = {
+    "CVAT": ("annotations.xml", '<?xml version="1.0"?>', "<annotations>", "<version>1.1</version>"),
+    "Pascal VOC": ("Annotations/0.xml", "<annotation><object><bndbox/></object></annotation>"),
+    "YOLO": ("labels/0.txt", "12 0.5 0.25 1 0 5e-05 0.75", "0 0.1 0.1 0.2 0.2"),
+    "Label Studio": ("project.json", '[{"annotations": [{"result": [{"type": "polygonlabels"}]}]}]'),
+    "Supervisely": ("ann/0.jpg.json", '{"objects": [{"geometryType": "polygon", "classTitle": "car"}]}'),
+    "VGG": ("via.json", '{"0.jpg1": {"regions": [{"shape_attributes": {"name": "polygon"}}]}}'),
+    "panoptic": ("panoptic.json", '{"annotations": [{"image_id": 0, "segments_info": [{"bbox": []}]}]}'),
+}
+
+
+@pytest.mark.parametrize("is_stated", [False, True])
+@pytest.mark.parametrize("name", UNREAD)
+def test_a_format_that_is_not_read_is_named(tmp_path, capsys, name, is_stated):
+    file, *lines = UNREAD[name]
+    write(tmp_path / file, *lines)
+    save_series(tmp_path, "images/{}.jpg", lambda number: frame(0, number), 3)
+    (line,) = refusal(tmp_path, capsys, *(["--labels", file] if is_stated else [])).splitlines()
+    assert all(word in line for word in (name, "does not read", "COCO"))
+
+
+def test_a_video_with_unread_labels_keeps_its_pairs(tmp_path, capsys):
+    write(tmp_path / UNREAD["CVAT"][0], *UNREAD["CVAT"][1:])
+    write(tmp_path / "times.txt", "0 0.1", "1 0.2")
+    save_series(tmp_path, "images/{}.jpg", frame, 3)
+    assert len(describe(tmp_path)) == 2
+    printed = capsys.readouterr().out
+    assert printed.count("does not read") == 1
+    assert "next: to use the labels, export them" in printed
+
+
+@pytest.mark.parametrize("colored", [[2, 3, 4, 5, 6], [0], [1]])
+def test_masks_of_ids_and_of_colors_are_not_mixed(tmp_path, capsys, colored):
+    save_series(tmp_path, "JPEGImages/{}.jpg", lambda number: frame(0, number), 7)
+    save_series(tmp_path, "Annotations/{}.png", lambda number: VOC[MASK] if number in colored else MASK, 7)
+    assert f"others hold colors, such as {Path('Annotations', str(colored[0]))}.png" in refusal(
+        tmp_path, capsys
+    )
+
+
+def test_a_video_with_unnamed_masks_can_train_a_decoder(tmp_path, capsys):
+    save_series(tmp_path, "JPEGImages/{}.jpg", frame)
+    save_series(tmp_path, "SegmentationClass/{}.png", lambda number: MASK)
+    describe(tmp_path)
+    assert re.findall(r"semraft train (\S+)", capsys.readouterr().out) == [
+        "files-segmentation",
+        "files-unsupervised",
+    ]

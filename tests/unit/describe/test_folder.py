@@ -97,7 +97,7 @@ class Expected(NamedTuple):
     """The expected result for a layout: one row, the numbers of rows and scenes, and the label table."""
 
     row: Mapping[str, str]
-    rows: int = 5
+    rows: int = 4
     scenes: int = 1
     table: str = ""
 
@@ -188,7 +188,7 @@ def test_flow_of_another_size_makes_no_pairs(tmp_path: Path, drives: list[Sequen
 def test_three_frames_leave_a_pair_to_train_on(tmp_path: Path, drives: list[Sequence]) -> None:
     for number, image in enumerate(drives[0].images[:3]):
         put(tmp_path / f"{number}.png", image)
-    assert [row["split"] for row in describe(tmp_path).rows] == ["train", "val"]
+    assert [row["split"] for row in describe(tmp_path).rows] == ["train", "train"]
 
 
 def test_nothing_is_overwritten(

@@ -126,7 +126,7 @@ def test_classes_and_objects_of_an_annotation_tool(tmp_path):
     )
     save_series(tmp_path, "labels_preview/{}.jpg", lambda k: frame(k) // 2 + labels(k, COLORS) // 2)
     found = describe(tmp_path)
-    assert len(found.rows) == 3
+    assert len(found.rows) == 2
     assert (found.rows[0]["labels1"], found.rows[0]["instances1"]) == (
         "SegmentationClass/0.png",
         "SegmentationObject/0.png",
@@ -260,7 +260,9 @@ def test_the_proposed_commands_run_without_ground_truth(count, recipe, tmp_path,
     if recipe == "files-unsupervised":
         save_series(root, "labels/{}.png", lambda k: labels(k, IDS["train-ids"]), count)
     write(found := describe(root), root)
-    check, train = (shlex.split(line)[1:] for line in as_text(found, root).split("next: ")[1].splitlines())
+    check, *_, train = (
+        shlex.split(line)[1:] for line in as_text(found, root).split("next: ")[1].splitlines()
+    )
     assert run(*check) == 0
     assert train[:2] == ["train", recipe]
     quick = "--optim.steps 1 --optim.batch 1 --num-updates 1 --validation-updates 1 --data.workers 0"

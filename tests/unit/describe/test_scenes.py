@@ -63,7 +63,7 @@ def test_variants_with_any_name_are_grouped_by_content(evidence, tmp_path):
 def test_the_variants_of_a_single_drive_are_split_at_the_same_time(tmp_path):
     for name in ("fog", "rain"):
         save_series(tmp_path, name + "/{}.png", frame, 6)
-    assert [row["split"] for row in describe(tmp_path).rows] == 2 * ["train", "train", "train", "test", "val"]
+    assert [row["split"] for row in describe(tmp_path).rows] == 2 * ["train", "train", "train", "val"]
 
 
 @needs_real_data

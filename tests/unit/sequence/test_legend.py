@@ -17,7 +17,6 @@ def legend_of(name):
 
 @pytest.mark.parametrize(("name", "other"), [("яма", "люк"), ("בור", "גדר")])
 def test_other_scripts_are_drawn_as_letters(name, other):
-    pytest.importorskip("PIL")
     if not any(path.name == "DejaVuSans.ttf" for path in lettering._font_files()):
         pytest.skip("the font DejaVu Sans is not installed")
     assert not np.array_equal(legend_of(name), legend_of(other))

@@ -83,6 +83,10 @@ class Report:
     """Whether label files were read, and none of their pixels has a class."""
     mostly_ignored: str = ""
     """A warning if most pixels of the label files are ignored, and empty otherwise."""
+    leaks: str = ""
+    """A message if some images are in two splits, and empty otherwise."""
+    label_warnings: tuple[str, ...] = ()
+    """Warnings about classes that only one split has, and about labels that may lie on another grid."""
 
     @property
     def sound(self) -> bool:
@@ -92,7 +96,7 @@ class Report:
     @property
     def contradictions(self) -> tuple[str, ...]:
         """One message for each reason why the check failed. Only the first unusable file is named."""
-        found = [self.doubtful_table] if self.doubtful_table else []
+        found = list(filter(None, (self.doubtful_table, self.leaks)))
         if self.problems:
             first = self.problems[0]
             found.append(f"{len(self.problems)} unusable files, the first {first.path}: {first.detail}")
@@ -336,7 +340,7 @@ def _lines(report: Report) -> Iterator[str]:
             by_error = sorted(test.readings.items(), key=lambda reading: reading[1])
             yield from (f"    {error:7.2f}  {name}" for name, error in by_error)
             yield f"  ({alignment.CRITERION})"
-    yield from (f"warning: {line}" for line in report.split_overlaps)
+    yield from (f"warning: {line}" for line in (*report.split_overlaps, *report.label_warnings))
     if report.scene_changes:
         count, names = len(report.scene_changes), ", ".join(report.scene_changes[:MAX_NAMED])
         yield f"warning: the frames of {count} pairs appear to show different scenes: {names}"

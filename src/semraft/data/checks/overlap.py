@@ -89,7 +89,7 @@ def _twins(
     for pair in training:
         with suppress(OSError):
             if path := _ground_truth(pair):
-                by_block[_middle_block(path)].append((pair, path))
+                by_block[middle_block(path)].append((pair, path))
 
     @functools.cache
     def by_digest(block: tuple[int, bytes]) -> dict[str, list[Pair]]:
@@ -103,7 +103,7 @@ def _twins(
         pair = validation.pairs[index]
         with suppress(DamagedFile, OSError):
             path = _ground_truth(pair)
-            if path is None or not (similar := by_digest(_middle_block(path))):
+            if path is None or not (similar := by_digest(middle_block(path))):
                 continue
             if not (twins := similar.get(file_sha256(path))):
                 continue
@@ -123,7 +123,7 @@ def _ground_truth(pair: Pair) -> Path | None:
     return pair.files.get("flow") or pair.files.get("labels1")
 
 
-def _middle_block(path: Path) -> tuple[int, bytes]:
+def middle_block(path: Path) -> tuple[int, bytes]:
     """Return the size of a file and a hash of a block in its middle, which rule out most files cheaply."""
     with path.open("rb", buffering=0) as file:
         size = file.seek(0, 2)

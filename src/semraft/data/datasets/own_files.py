@@ -24,10 +24,10 @@ from semraft.data.datasets.pairs import (
     placeholders,
     read_frames,
 )
+from semraft.data.datasets.turned_images import is_read_upright
 from semraft.data.files.arrays import read_mask_file, validity_key
 from semraft.data.files.channels import CHANNELS, Channels, alpha_holds_ids, join_channels, read_samples
-from semraft.data.files.pictures import fits_only_stored, holds_ids, read_ids
-from semraft.data.files.table_rows import notify_once
+from semraft.data.files.pictures import holds_ids, read_ids
 from semraft.data.labels.class_table import as_public, earlier_tables, read_own_table, stuff_of
 from semraft.data.labels.converted import warn_if_outdated
 from semraft.data.labels.label_images import all_hold_ids, identify_classes
@@ -151,7 +151,7 @@ def _read(
     }
     without_flow = replace(pair, files={role: path for role, path in files.items() if role != "flow"})
     arrays, part = read_frames(
-        without_flow, choose, fields=readers, bits=storage.bits, upright=_is_read_upright(files)
+        without_flow, choose, fields=readers, bits=storage.bits, upright=is_read_upright(pair)
     )
     if "flow" in files:
         # If a row also lists its flow file as a mask, the mask in that file has that role instead.
@@ -169,20 +169,6 @@ def _read(
                 arrays[instances][np.isin(ids, stuff_of(table))] = 0
     arrays |= placeholders(fields - files.keys(), arrays["valid"].shape)
     return arrays | {"sparse": bool(storage.sparse)}, part
-
-
-def _is_read_upright(files: Mapping[str, Path]) -> bool:
-    """Return whether the EXIF orientation applies to a row. Ground-truth flow refers to the stored pixels."""
-    if "flow" in files:
-        return False
-    mask = next((role for role in UNKNOWN if role in files), None)
-    if mask is None or not fits_only_stored(files[mask], files[f"image{mask[-1]}"]):
-        return True
-    notify_once(
-        f"the EXIF orientation of some images in {files['image1'].parent} is not applied, because their "
-        "labels fit only the stored pixels"
-    )
-    return False
 
 
 def _read_instances(path: Path, part: FramePart, channels: Channels) -> Int32[np.ndarray, "H W"]:

@@ -22,9 +22,9 @@ from typing import Any, Literal, NotRequired, TypedDict
 import numpy as np
 
 from semraft.data.datasets.pairs import SamplePart, new_listing, placeholders, read_whole
-from semraft.data.files.orientation import UPRIGHT, orientation_of
+from semraft.data.files.orientation import UPRIGHT
 from semraft.data.files.packed_arrays import OF_A_FRAME, PackedFile, Stored, to_bytes
-from semraft.data.files.pictures import has_16_bits
+from semraft.data.files.pictures import grid_of, has_16_bits
 from semraft.data.stills import has_one_frame
 from semraft.sample import (
     OPTIONAL_FIELDS,
@@ -319,7 +319,9 @@ def _pack_pair(
                 continue
             file = pair.files[field].read_bytes() if name == "image" and copies_files else b""
             # A pack records neither the bits of a 16-bit frame nor whether a photograph was turned.
-            is_plain = file and not has_16_bits(file) and orientation_of(file) == UPRIGHT
+            is_plain = (
+                file and not has_16_bits(file) and grid_of(pair.files[field], file).orientation == UPRIGHT
+            )
             contents[role][name] = file if is_plain else array
         height, width = sample.valid.shape
         for role, path in paths.items():

@@ -1,34 +1,48 @@
 """Readers and writers for image files: frames, label ids, label colors and masks.
 
 Every reader raises FileNotFoundError for a missing file and DamagedFile for a file with unexpected content.
-Invalid arguments raise ValueError. The size of an image is read from its header before it is decoded, for
-PNG (see `png`), JPEG (ITU-T T.81, B.2.2), PPM and PGM (netpbm's ppm(5) and pgm(5)), BMP (Microsoft's
-BITMAPINFOHEADER) and WebP. Other formats are rejected, even if OpenCV supports them.
+Invalid arguments raise ValueError. The size of an image is read from its header before it is decoded: for PNG
+by `png`, for PPM and PGM as in netpbm's ppm(5) and pgm(5), and for JPEG, BMP and WebP by Pillow. Other
+formats are rejected, even if OpenCV supports them.
 """
 
+import io
 import re
 import struct
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
+from typing import Literal, NamedTuple
 
 import cv2
 import numpy as np
 from jaxtyping import Bool, Int32, Integer, Shaped, UInt8, UInt16
+from PIL.BmpImagePlugin import BmpImageFile
+from PIL.Image import DecompressionBombError
+from PIL.ImageFile import ImageFile
+from PIL.JpegImagePlugin import JpegImageFile
+from PIL.WebPImagePlugin import WebPImageFile
 
 from semraft.data.files import png
-from semraft.data.files.orientation import UPRIGHT, jpeg_segments, orientation_of, turn_upright, upright_size
+from semraft.data.files.orientation import UPRIGHT, orientation_in, turn_upright, upright_size
 from semraft.sample import Choose, DamagedFile, FramePart, Window
 from semraft.storage.atomic import write_bytes
 from semraft.storage.npz import MAX_PIXELS, require_size
 from semraft.storage.records import read_bytes
 
 _PNM = re.compile(rb"P([1-6])(?:\s+#[^\n]*)*\s+(\d{1,9})(?:\s+#[^\n]*)*\s+(\d{1,9})\s")
-_NO_FRAME = {0xC4, 0xC8, 0xCC}
-"""JPEG markers in the range of the frame headers, 0xC0 to 0xCF, that begin other segments."""
 MAX_JPEG_PIXELS = 512
 """Maximum number of pixels per byte of a JPEG file. Each 8x8 block needs at least one bit."""
 JPEG_MASK = "is a JPEG file, whose compression changes the labels: export the masks again as PNG files"
+MaskGrid = Literal["upright", "stored", "unknown"]
+"""The pixels of a photograph on which its mask was drawn."""
+
+
+class Grid(NamedTuple):
+    """The stored height and width of an image, and its EXIF orientation."""
+
+    size: tuple[int, int]
+    orientation: int
 
 
 def read_image(
@@ -73,7 +87,7 @@ def decode_image(
     path: Path, data: bytes, choose: Choose, bits: int | None = None, upright: bool = False
 ) -> UInt8[np.ndarray, "h w 3"]:
     """Decode the window that `choose` selects from the bytes of an image file, as `read_image` does."""
-    image = _decode_full_depth(path, data, choose, upright)
+    image, _ = _decode_and_turn(path, data, choose, upright)
     if image.dtype == np.uint8:
         return image
     if bits is None:
@@ -97,27 +111,70 @@ def read_full_depth(
     path: Path, upright: bool = False
 ) -> UInt8[np.ndarray, "H W 3"] | UInt16[np.ndarray, "H W 3"]:
     """Read an image as RGB like `read_image`, but keep the values of a 16-bit file."""
-    return _decode_full_depth(path, read_bytes(path), whole, upright)
+    return _decode_and_turn(path, read_bytes(path), whole, upright)[0]
 
 
-def read_grid(path: Path) -> tuple[tuple[int, int], int]:
-    """Read the stored height and width of an image and its EXIF orientation, without decoding it."""
-    data = read_bytes(path)
-    is_png = data.startswith(png.SIGNATURE)
-    size = png.header_of(png.split_png(path, data)).size if is_png else _declared_size(path, data)
-    return size, orientation_of(data)
+def read_upright(path: Path) -> tuple[UInt8[np.ndarray, "H W 3"] | UInt16[np.ndarray, "H W 3"], int]:
+    """Read an image upright like `read_full_depth`, and also return the EXIF orientation that was applied."""
+    return _decode_and_turn(path, read_bytes(path), whole, upright=True)
 
 
-def fits_only_stored(mask: Path, image: Path) -> bool:
-    """Return whether an image has an EXIF orientation, but its mask was drawn on the stored pixels.
+def read_grid(path: Path) -> Grid:
+    """Read the stored size of an image and its EXIF orientation, without decoding it."""
+    return grid_of(path, read_bytes(path))
 
-    Such a mask has the stored size and not the upright one, or it carries the same orientation.
+
+def grid_of(path: Path, data: bytes) -> Grid:
+    """Return the grid that the bytes of an image file declare, and reject an impossible size."""
+    if data.startswith(png.SIGNATURE):
+        return _png_grid(png.split_png(path, data))
+    if found := _PNM.match(data):
+        grid = Grid((int(found[3]), int(found[2])), UPRIGHT)
+        most = 8 * len(data)
+    elif data.startswith(b"\xff\xd8"):
+        grid = _parse_header(path, data, JpegImageFile)
+        most = MAX_JPEG_PIXELS * len(data)
+    elif data.startswith(b"BM") or data[:4] + data[8:12] == b"RIFFWEBP":
+        grid = _parse_header(path, data, BmpImageFile if data.startswith(b"BM") else WebPImageFile)
+        most = MAX_PIXELS  # Run-length coding has no lower size limit.
+    else:
+        raise DamagedFile(path, f"starts with {data[:8]!r}, so it is not PNG, JPEG, PPM, PGM, BMP or WebP")
+    require_size(path, *grid.size, most)
+    return grid
+
+
+def _png_grid(chunks: png.Chunks) -> Grid:
+    # Pillow would decode the pixels to find EXIF data that follows them.
+    exif = next((body for kind, body in chunks if kind.upper() == b"EXIF"), b"")
+    return Grid(png.header_of(chunks).size, orientation_in(exif))
+
+
+def _parse_header(path: Path, data: bytes, reader: type[ImageFile]) -> Grid:
+    """Read a header with one of Pillow's classes. `Image.open` would apply Pillow's own size limit first."""
+    try:
+        image = reader(io.BytesIO(data))
+    except DecompressionBombError as error:  # The class for WebP applies that limit itself.
+        raise DamagedFile(path, f"is too large: an image must have 1 to {MAX_PIXELS:,} pixels") from error
+    except (SyntaxError, ValueError, OSError, struct.error) as error:
+        raise DamagedFile(path, f"cannot be decoded, because it is truncated or corrupt: {error}") from error
+    return Grid((image.height, image.width), orientation_in(image.info.get("exif", b"")))
+
+
+def grid_of_mask(mask: Path, image: Path) -> MaskGrid:
+    """Decide whether a mask was drawn on the upright photograph or on its stored pixels.
+
+    A mask on the stored pixels has the stored size and not the upright one, or it has the same orientation.
+    The size decides nothing if the photograph is square, mirrored, or turned by 180 degrees.
     """
     size, orientation = read_grid(image)
     if orientation == UPRIGHT:
-        return False
+        return "upright"
     mask_size, mask_orientation = read_grid(mask)
-    return mask_size == size and (size != upright_size(size, orientation) or mask_orientation == orientation)
+    if mask_size != size:
+        return "upright"
+    return (
+        "stored" if size != upright_size(size, orientation) or mask_orientation == orientation else "unknown"
+    )
 
 
 def to_8_bits(image: UInt16[np.ndarray, "H W 3"], bits: int = 16) -> UInt8[np.ndarray, "H W 3"]:
@@ -143,67 +200,32 @@ def used_bits(largest: int) -> int:
     return next(bits for bits in (8, 10, 12, 14, 16) if largest < 2**bits)
 
 
-def _decode_full_depth(
-    path: Path, data: bytes, choose: Choose, upright: bool = False
+def _decode_and_turn(
+    path: Path, data: bytes, choose: Choose, upright: bool
+) -> tuple[UInt8[np.ndarray, "h w 3"] | UInt16[np.ndarray, "h w 3"], int]:
+    """Decode the window that `choose` selects, and also return the orientation that the file states."""
+    chunks = png.split_png(path, data) if data.startswith(png.SIGNATURE) else []
+    orientation = (_png_grid(chunks) if chunks else grid_of(path, data)).orientation
+    if not upright or orientation == UPRIGHT:
+        return _decode_stored(path, data, chunks, choose), orientation
+    turned = turn_upright(_decode_stored(path, data, chunks, whole), orientation)
+    return np.ascontiguousarray(choose(turned.shape[:2]).of(turned)), orientation
+
+
+def _decode_stored(
+    path: Path, data: bytes, chunks: png.Chunks, choose: Choose
 ) -> UInt8[np.ndarray, "h w 3"] | UInt16[np.ndarray, "h w 3"]:
-    """Decode the window that `choose` selects as RGB, with the bit depth of the file."""
-    if upright and (orientation := orientation_of(data)) != UPRIGHT:
-        turned = turn_upright(_decode_full_depth(path, data, whole), orientation)
-        return np.ascontiguousarray(choose(turned.shape[:2]).of(turned))
-    if data.startswith(png.SIGNATURE):
-        chunks = png.split_png(path, data)
+    """Decode a window of the stored pixels as RGB, with the file's bit depth. Only PNG has `chunks`."""
+    if chunks:
         header = png.header_of(chunks)
         if (header.depth, header.color_type) == (8, png.RGB):
             return stored_pixels(path, chunks, choose)
-    else:
-        _declared_size(path, data)
     # Older versions of OpenCV silently fill the missing part of a truncated file with gray.
     if data.startswith(b"\xff\xd8") and data.rfind(b"\xff\xd9") < data.rfind(b"\xff\xda"):
         raise DamagedFile(path, "the JPEG data is truncated: there is no end marker after the last scan")
     flags = cv2.IMREAD_COLOR | cv2.IMREAD_ANYDEPTH | cv2.IMREAD_IGNORE_ORIENTATION
     image = decode(path, data, flags)
     return _swap_red_blue(choose(image.shape[:2]).of(image))
-
-
-def _declared_size(path: Path, data: bytes) -> tuple[int, int]:
-    """Return the size in the header of an image other than PNG, and reject an impossible one."""
-    most = 8 * len(data)
-    if data.startswith(b"\xff\xd8"):
-        size, most = _jpeg_size(data), MAX_JPEG_PIXELS * len(data)
-    elif found := _PNM.match(data):
-        size = int(found[3]), int(found[2])
-    elif data.startswith(b"BM") and len(data) >= 26:
-        is_old = data[14:18] == b"\x0c\0\0\0"
-        width, height = struct.unpack_from("<hh" if is_old else "<ii", data, 18)
-        size, most = (abs(height), width), MAX_PIXELS  # Run-length coding has no lower size limit.
-    elif data[:4] + data[8:12] == b"RIFFWEBP" and len(data) >= 30:
-        size, most = _webp_size(data), MAX_PIXELS
-    else:
-        raise DamagedFile(path, f"starts with {data[:8]!r}, so it is not PNG, JPEG, PPM, PGM, BMP or WebP")
-    if size is None:
-        raise DamagedFile(path, "cannot be decoded: the JPEG data has no frame header")
-    require_size(path, *size, most)
-    return size
-
-
-def _webp_size(data: bytes) -> tuple[int, int]:
-    """Return the height and width in the first chunk of a WebP file (RFC 9649)."""
-    if data[12:16] == b"VP8L":  # Lossless: two 14-bit fields.
-        fields = int.from_bytes(data[21:25], "little")
-        return (fields >> 14 & 0x3FFF) + 1, (fields & 0x3FFF) + 1
-    if data[12:16] == b"VP8X":  # Extended: two 24-bit fields.
-        return int.from_bytes(data[27:30], "little") + 1, int.from_bytes(data[24:27], "little") + 1
-    width, height = struct.unpack_from("<HH", data, 26)
-    return height & 0x3FFF, width & 0x3FFF
-
-
-def _jpeg_size(data: bytes) -> tuple[int, int] | None:
-    """Return the height and width in the first JPEG frame header, which precedes all pixel data."""
-    for marker, body in jpeg_segments(data):
-        if 0xC0 <= marker <= 0xCF and marker not in _NO_FRAME and len(body) >= 5:
-            height, width = struct.unpack_from(">HH", body, 1)
-            return height, width
-    return None
 
 
 def write_image(path: Path | str, image: UInt8[np.ndarray, "H W 3"]) -> None:
@@ -224,6 +246,12 @@ def holds_ids(path: Path | str) -> bool:
     if not head.startswith(png.SIGNATURE) or len(head) < 26:
         raise DamagedFile(path, "is not a PNG file" if head else "is empty (0 bytes)")
     return head[25] in (png.GREY, png.PALETTE)
+
+
+def is_grayscale(path: Path) -> bool:
+    """Return whether the header of a PNG file declares gray values, as opposed to colors or a palette."""
+    with path.open("rb") as file:
+        return file.read(26)[25:] == bytes([png.GREY])
 
 
 def read_ids(

@@ -10,7 +10,8 @@ from pathlib import Path
 import numpy as np
 
 from semraft.config.formats import IMAGES
-from semraft.data.files.pictures import narrow_range, read_full_depth, to_8_bits, used_bits
+from semraft.data.files.orientation import UPRIGHT
+from semraft.data.files.pictures import narrow_range, read_upright, to_8_bits, used_bits
 from semraft.data.frames.folders import find_frames
 from semraft.data.frames.sequences import MIN_TIME_STAMP, NumberedFrame, numbered_pairs
 from semraft.data.frames.times import time_files
@@ -124,6 +125,7 @@ class ImageReader:
 
     def __init__(self, found: Frames | FramePairs) -> None:
         self.found, self.bits, self.has_stretched = found, 0, False
+        self._has_turned = False
         # The second frame of a pair is the first frame of the next pair, and is read only once.
         self._stored = lru_cache(maxsize=2)(self._read_stored)
         self._scaled = lru_cache(maxsize=2)(self._scale)
@@ -145,11 +147,17 @@ class ImageReader:
 
     def _read_stored(self, path: Path) -> np.ndarray | None:
         try:
-            image = read_full_depth(path, upright=True)
+            image, orientation = read_upright(path)
         except (DamagedFile, OSError) as error:
             self.found.left_out.append(str(error))
             self.found.damaged += 1
             return None
+        if orientation != UPRIGHT and isinstance(self.found, FramePairs) and not self._has_turned:
+            self._has_turned = True
+            self.found.notices.append(
+                f"{path} is turned by its EXIF orientation, so its flow lies on the upright grid, whereas "
+                "evaluation and training read frames with ground-truth flow as they are stored"
+            )
         if image.dtype == np.uint16:
             bits = used_bits(int(image.max()))
             if bits > self.bits and (self.bits or bits < 16):

@@ -6,6 +6,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, UInt8
 
+from semraft.geometry.sizes import reduced_size, resize
 from semraft.ops.warp import match_positions
 from semraft.sample import Image
 
@@ -19,6 +20,11 @@ MIN_MATCHED_FRAC = 0.02
 """Frames show different scenes if less than this fraction of their texture can be matched.
 
 Unrelated images reach about 0.01 by chance. Consecutive frames with haze and large motion reach 0.2.
+"""
+MIN_CONSECUTIVE_FRAC = 0.25
+"""Minimum median fraction of the texture that consecutive frames share.
+
+Drives at 10 frames per second have 0.45 or more. At one frame per second, they have 0 to 0.35.
 """
 
 
@@ -40,6 +46,17 @@ def is_scene_change(image1: Image, image2: Image) -> bool:
     (right, down), _ = cv2.phaseCorrelate(_detail(gray1), _detail(gray2))
     shifted = np.roll(gray2, (-round(down), -round(right)), axis=(0, 1))
     return (matched_fraction(gray1, shifted) or 0.0) < 2 * MIN_MATCHED_FRAC
+
+
+def shared_fraction(image1: Image, image2: UInt8[np.ndarray, "_ _ 3"]) -> float | None:
+    """Return the fraction of the texture that two images share, or None if there is too little to compare."""
+    if image1.shape != image2.shape:
+        return 0.0
+    size = reduced_size(image1.shape, THUMBNAIL_PIXELS)
+    if min(size) < MIN_SIDE_PX:
+        return None
+    gray1, gray2 = (resize(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), size) for image in (image1, image2))
+    return matched_fraction(gray1, gray2)
 
 
 def matched_fraction(gray1: UInt8[np.ndarray, "H W"], gray2: UInt8[np.ndarray, "H W"]) -> float | None:

@@ -14,6 +14,8 @@ from semraft.storage.paths import relative_path
 from semraft.storage.records import file_sha256, read_json
 
 CONVERTED = "converted-labels"
+EMBEDDED = Path(CONVERTED, "embedded-images")
+"""The folder of the images that exist only inside annotation files."""
 _RECORD = Path(CONVERTED, "sources.json")
 
 
@@ -22,15 +24,23 @@ def converted_path(image: Path) -> Path:
     return Path(CONVERTED, f"{image}.png")
 
 
-def record_sources(root: Path, sources: Iterable[Path]) -> None:
-    """Create the folder of masks beside the tables in `root`, and record the files that they are made from.
+def claim_folder(root: Path) -> None:
+    """Create the folder of masks beside the tables in `root`, unless semraft has created it before.
 
     Raises:
         ValueError: If the user has a folder of that name.
     """
-    if any((root / CONVERTED).glob("[!.]*")) and not (root / _RECORD).exists():
+    if (root / _RECORD).exists():
+        return
+    if any((root / CONVERTED).glob("[!.]*")):
         raise ValueError(f"{root / CONVERTED} already exists and will not be overwritten: rename it")
     (root / CONVERTED).mkdir(exist_ok=True)
+    write_text(root / _RECORD, "{}")
+
+
+def record_sources(root: Path, sources: Iterable[Path]) -> None:
+    """Claim the folder of masks, and record the files that they are made from."""
+    claim_folder(root)
     digests = {relative_path(path, root): file_sha256(path) for path in sources}
     write_text(root / _RECORD, json.dumps(digests, indent=1))
 

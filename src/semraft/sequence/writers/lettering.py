@@ -8,11 +8,11 @@ import os
 import unicodedata
 from contextlib import suppress
 from functools import lru_cache
-from importlib.util import find_spec
 from pathlib import Path
 
 import cv2
 import numpy as np
+from PIL import Image, ImageDraw, ImageFont, features
 
 FONT = cv2.FONT_HERSHEY_SIMPLEX
 LINE_PX = 24
@@ -37,7 +37,7 @@ def draw_text(text: str, line_px: int) -> np.ndarray | None:
     text = " ".join(unicodedata.normalize("NFC", text).split())
     if all(map(_opencv_draws, text)):
         return _draw_with_opencv(text, line_px)
-    return _draw_with_pillow(text, line_px) if find_spec("PIL") else None
+    return _draw_with_pillow(text, line_px)
 
 
 def _baseline(line_px: int) -> int:
@@ -66,8 +66,6 @@ def _draw_with_opencv(text: str, line_px: int) -> np.ndarray:
 
 
 def _draw_with_pillow(text: str, line_px: int) -> np.ndarray | None:
-    from PIL import Image, ImageDraw, ImageFont, features
-
     path = next((path for path in _font_files() if _has_letters(path, text)), None)
     if path is None:
         return None
@@ -87,8 +85,6 @@ def _font_files() -> list[Path]:
 
 
 def _has_letters(path: Path, text: str) -> bool:
-    from PIL import ImageFont
-
     with suppress(OSError):  # The file may be unreadable, or hold only bitmaps of other sizes.
         font = ImageFont.truetype(path, LINE_PX, layout_engine=ImageFont.Layout.BASIC)
         missing = bytes(font.getmask(_NO_LETTER))

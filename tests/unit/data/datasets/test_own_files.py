@@ -298,7 +298,10 @@ def test_runs_mix_hold_out_and_pack_them(tmp_path: Path, drive: Sequence) -> Non
     config = DataConfig(train="files:0.5,world:0.5", root=str(root), validation=("files",))
     assert training_data(config)[1] == [0.5, 0.5]
     assert len(validation_data(config)[0]["files-val"][0]) == 1
-    held = replace(config, train="files", split="0.5")
+    with pytest.raises(ValueError, match="share a frame"):
+        training_data(replace(config, train="files", split="0.5"))
+    (root / "held-out.txt").write_text("drive 0", encoding="utf-8")
+    held = replace(config, train="files", train_split="all", split=str(root / "held-out.txt"))
     (train,), _ = training_data(held)
     validated = validation_data(held)[0]["files-val"][0]
     assert {len(train), len(validated)} == {1}

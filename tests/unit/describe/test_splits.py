@@ -1,0 +1,123 @@
+"""No image is in two splits, and a class that only one split has is named."""
+
+import numpy as np
+import pytest
+
+from semraft.cli.main import run
+from semraft.config import DataConfig
+from semraft.training.run_data import data_record, training_data, validation_data
+from tests.unit.data.streets import FLOW, frame, labels, save, save_series
+from tests.unit.describe.test_exports import MASK, write
+from tests.unit.describe.test_stills import describe
+
+
+def frames_by_split(rows):
+    found = {}
+    for row in rows:
+        images = filter(None, (row["image1"], row.get("image2")))
+        found.setdefault(row["split"], set()).update(int(image.split("/")[-1][:-4]) for image in images)
+    return found
+
+
+def check(root, *options):
+    return run(["data", "check", str(root), "--dataset", "files", *options])
+
+
+def training_warnings(root):
+    config = DataConfig(train="files", root=str(root), validation=("files",))
+    return data_record(training_data(config)[0], *validation_data(config))["warnings"]
+
+
+def save_video(root, val=()):
+    save_series(root, "JPEGImages/{}.png", frame, 10)
+    save_series(root, "SegmentationClass/{}.png", lambda number: labels(number, (0, 0, 0, 0, 2, 1, 0)), 10)
+    if val:
+        write(root / "ImageSets/Segmentation/val.txt", *map(str, val))
+
+
+@pytest.mark.parametrize("has_names", [False, True])
+@pytest.mark.parametrize(
+    ("val", "has_pairs"), [({2, 7}, False), ({0}, False), ({4, 5}, True), ({7, 8, 9}, True)]
+)
+def test_a_labeled_video_follows_its_stated_split(tmp_path, val, has_pairs, has_names):
+    save_video(tmp_path, val)
+    if has_names:
+        write(tmp_path / "class_names.txt", "background", "car", "road")
+    rows = describe(tmp_path)
+    assert frames_by_split(rows) == {"val": val, "train": set(range(10)) - val}
+    assert ("image2" in rows[0]) == has_pairs
+
+
+@pytest.mark.parametrize("options", [["--consecutive"], ["--flow", "flow"]])
+def test_training_loses_the_frames_of_scattered_validation_pairs(tmp_path, options):
+    save_video(tmp_path, {2, 9})
+    if "--flow" in options:
+        save_series(tmp_path, "flow/{}.flo", lambda number: FLOW, 9)
+    assert frames_by_split(describe(tmp_path, *options)) == {"val": {2, 3}, "train": {0, 1, 4, 5, 6, 7, 8}}
+
+
+@pytest.mark.parametrize(("count", "val"), [(3, set()), (4, {2, 3}), (10, {7, 8, 9})])
+def test_the_end_of_a_video_shares_no_frame_with_the_rest(tmp_path, count, val):
+    save_series(tmp_path, "{}.png", frame, count)
+    found = frames_by_split(describe(tmp_path))
+    assert found.pop("val", set()) == val
+    assert found == {"train": set(range(count)) - val}
+
+
+def test_a_copy_of_a_validation_image_is_not_trained_on(tmp_path, capsys):
+    for number, (split, drive) in enumerate(
+        [("train", 0), ("train", 1), ("val", 1), ("test", 2), ("train", 2)]
+    ):
+        save(tmp_path / f"{split}/images/{number}.png", frame(0, drive))
+        save(tmp_path / f"{split}/masks/{number}.png", MASK)
+    assert frames_by_split(describe(tmp_path, "--stills")) == {"train": {0}, "val": {2}, "test": {3}}
+    assert "into two splits: 2" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("rows", "is_sound"),
+    [
+        (["0 1 train", "2 3 val"], True),
+        (["0 1 train", "1 2 val"], False),
+        (["1 2 train", "0 ./1 val"], False),
+        (["0 1 train", "copy 2 val"], False),
+        (["0 1 train", "2 3 val", "3 4 test"], False),
+        (["0 1 train", "1 2 test", "2 3 val"], True),
+        (["0 blank1 train", "2 blank2 val"], True),
+        (["0 blank1 train", "2 blank1 val"], False),
+    ],
+)
+def test_the_check_fails_if_a_users_table_has_an_image_in_two_splits(tmp_path, capsys, rows, is_sound):
+    save_series(tmp_path, "{}.png", frame, 5)
+    save(tmp_path / "copy.png", frame(1))
+    save_series(tmp_path, "blank{}.png", lambda number: 0 * frame(0), 3)
+    lines = ("{0}.png,{1}.png,{2},{2}".format(*row.split()) for row in rows)
+    write(tmp_path / "pairs.csv", "image1,image2,split,scene", *lines)
+    for split in ("train", "val"):
+        assert check(tmp_path, "--split", split) == (0 if is_sound else 1)
+        assert ("NOT SOUND: 1 images are in two splits" in capsys.readouterr().out) != is_sound
+    if len(rows) == 2:
+        assert any("in two splits" in line for line in training_warnings(tmp_path)) != is_sound
+
+
+def test_a_held_out_list_takes_the_frames_of_its_pairs_out_of_training(tmp_path):
+    save_series(tmp_path, "{}.png", frame, 6)
+    write(tmp_path / "pairs.csv", "image1,image2", *(f"{number}.png,{number + 1}.png" for number in range(5)))
+    write(tmp_path / "held-out.txt", "2")
+    config = DataConfig(train="files", root=str(tmp_path), split=str(tmp_path / "held-out.txt"))
+    assert [pair.id for pair in training_data(config)[0][0].pairs] == ["0", "4"]
+
+
+def test_photographs_are_held_out_evenly_and_a_class_of_one_split_is_named(tmp_path, capsys):
+    write(tmp_path / "class_names.txt", "background", "car", "road", "cone", "deer", "unused")
+    for number in range(20):
+        mask = np.uint8(MASK > 0) * (1 if number < 15 else 2)
+        mask[0, 0] = {0: 3, 2: 4}.get(number, 0)
+        save(tmp_path / f"images/{number}.jpg", frame(0, number))
+        save(tmp_path / f"masks/{number}.png", mask)
+    assert frames_by_split(describe(tmp_path))["val"] == {2, 7, 12, 17}
+    described = capsys.readouterr().out
+    assert check(tmp_path) == 0
+    for text in (described, capsys.readouterr().out, "\n".join(training_warnings(tmp_path))):
+        assert "only the validation split has 'deer', which" in text
+        assert "only the training split has 'cone', which" in text
