@@ -119,7 +119,8 @@ def predict(
 
     The same command resumes a job that was stopped. Frames that form no pair are listed. The exit code is 1
     if a frame or a video is corrupt or nothing was written. A network with heads also writes NAME_labels.png
-    and NAME_occlusion.png.
+    and NAME_occlusion.png. With a decoder, one image or a folder of unrelated images is segmented, and each
+    image gets NAME_labels.png and NAME_overlay.png.
 
     Args:
         inputs: Two images, a folder of frames, one or more videos, or a folder of videos. The numbers in the
@@ -268,6 +269,10 @@ def _report(result: "JobResult", out: Path | None) -> None:
     if result.class_counts is not None:
         print(f"comparison: {result.class_counts.describe()}")
     print_left_out(found.left_out, [found.gaps, *found.notices])
+    if result.segmented:
+        print(f"classes: {out} ({result.segmented} of {found.frames} images were segmented by themselves)")
+        if not found.count:
+            return
     if counts["refined"] or counts["rejected"] or counts["repeated"]:
         repeated = f", {counts['repeated']} repeated" if counts["repeated"] else ""
         no_speed = f"; {counts['no speed']} without a speed" if counts["no speed"] else ""

@@ -63,9 +63,12 @@ FORMATS = {
     "against": FileFormat("_against.flo", "the flow of the second network", "against", 8),
     "against-labels": FileFormat("_against_labels.png", "the classes of the second network", "against"),
     "uncertainty": FileFormat("_uncertainty.npy", "SEA-RAFT's expected error in pixels", "uncertainty", 4),
+    "class-overlay": FileFormat("_overlay.png", "the classes over the frame, with a legend", "decoder", 1.3),
 }
 DEFAULT_FORMATS = ("flo", "kitti", "color")
 """A single pair also gets `sheet`, and a second network adds `comparison`."""
+IMAGE_FORMATS = ("labels", "class-overlay")
+"""The formats that need only one image. They are the default for an image that is in no pair."""
 HEAD_FORMATS = ("labels", "occlusion")
 """The formats that are always written if the network predicts them."""
 

@@ -44,7 +44,8 @@ class PredictedFiles(NamedTuple):
     """The result of `predict_files`. For several videos it holds their sums, and the last overlay."""
 
     written: int
-    """The number of pairs that were predicted, including those before the job was resumed."""
+    """The number of pairs that were predicted, including those before the job was resumed. For an input
+    without pairs, it is the number of images that were segmented."""
     frames: FramePairs
     """The input, with the frames that were left out and the notices about it."""
     objects: str
@@ -96,7 +97,8 @@ def predict_files(
 
     Args:
         model: A network, as for `predict`.
-        inputs: Two image files, a folder of frames, one or more videos, or a folder of videos.
+        inputs: Two image files, a folder of frames, one or more videos, or a folder of videos. A network
+            with a decoder also segments single images, and a folder of unrelated images.
         out: The folder to write to. It is created if necessary.
         formats: The files to write. Default: flo, kitti and color; for one pair also sheet.
         overlay: A video file that shows the flow over the frames. Several videos add their names to it.

@@ -4,7 +4,7 @@ import math
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from semraft.config import RunConfig
+from semraft.config import DECODERS, RunConfig
 from semraft.diagnosis.commands import evaluate_command
 from semraft.plugins.records import plugin_options_of
 from semraft.runs.directory import CHECKPOINTS, VERDICT
@@ -21,6 +21,7 @@ from semraft.runs.scores import (
 )
 from semraft.storage.records import read_json
 from semraft.system.quoting import shell_command
+from semraft.training.head_training import supervised_heads
 
 
 def validation_line(scores: Mapping[int, Sequence[ValidationScore]], step: int) -> str:
@@ -43,7 +44,11 @@ def summary_lines(run: Path, config: RunConfig) -> list[str]:
             checkpoint += " (best.pt holds the initial weights: no validation was better)"
         elif best.step != max(scores):
             checkpoint += f" (best.pt holds step {best.step})"
-    return [*lines, f"checkpoint: {checkpoint}", f"next: {_next_command(run, config, best)}"]
+    lines.append(f"checkpoint: {checkpoint}")
+    if config.model.has_frozen_flow and not supervised_heads(config).isdisjoint(DECODERS):
+        predict = ["semraft", "predict", "IMAGES", "--weights", str(run), "--out", "classes"]
+        lines.append(f"segment an image or a folder: {shell_command(*predict, *plugin_options_of(run))}")
+    return [*lines, f"next: {_next_command(run, config, best)}"]
 
 
 def _score_text(score: ValidationScore, first: ValidationScore | None) -> str:

@@ -84,8 +84,8 @@ class JobOptions(StreamOptions):
             require_one_of(option("formats"), name, Format)
         if self.overlay is not None:
             choose_codec(self.overlay)
-        if "labels" in self.formats:
-            require_decoder(network, option("formats", "labels"))
+        if decoded := formats_that_need("decoder") & set(self.formats):
+            require_decoder(network, option("formats", min(decoded)))
         if names_decoder(self.objects, network):
             require_decoder(network, option("objects", "decoder"))
         if "occlusion" in self.formats and not has_occlusion_head(network):

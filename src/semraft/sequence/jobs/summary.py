@@ -36,6 +36,8 @@ class JobResult(NamedTuple):
     formats: tuple[str, ...] = ()
     class_counts: ClassCounts | None = None
     """The comparison of the classes, if both networks have a decoder."""
+    segmented: int = 0
+    """The number of images that were segmented without a pair. If there is no pair, `written` equals it."""
 
 
 def describe_settings(settings: Settings, uses_sequence: bool, workers: int) -> str:

@@ -27,6 +27,7 @@ from semraft.sequence.jobs.clips import Clip, find_recordings
 from semraft.sequence.jobs.identity import NetworkIdentity
 from semraft.sequence.jobs.job import Job
 from semraft.sequence.jobs.job_options import JobOptions
+from semraft.sequence.jobs.photographs import find_photographs, segment_photographs, segment_unpaired
 from semraft.sequence.jobs.summary import JobResult
 from semraft.sequence.scheduling.disk import Extent, has_space, require_space
 from semraft.sequence.scheduling.meter import Meter
@@ -160,6 +161,8 @@ def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:
     if recording.refusal:
         raise ValueError(recording.refusal)
     options = replace(method.options, overlay=recording.overlay)
+    if not recording.name and (photographs := find_photographs(recording.paths, method.network, options)):
+        return segment_photographs(photographs, method.network, options, method.settings)
     clip = Clip(recording.paths, options, recording.name)
     if recording.name and not clip.found.count and not clip.found.left_out:
         clip.found.left_out.append(f"{recording.paths[0]} has fewer than two frames")
@@ -169,7 +172,8 @@ def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:
     if not recording.name and clip.found.count > 1:
         samples = 1 if has_space([_extent_of_clip(clip, recording.overlay)], options) else SAMPLED_PAIRS
         require_space([_extent_of_clip(clip, recording.overlay, samples)], options)
-    return Job(method.network, clip, options, method.settings, method.identity, meter, method.against).run()
+    result = Job(method.network, clip, options, method.settings, method.identity, meter, method.against).run()
+    return segment_unpaired(result, clip.found, method.network, method.options, method.settings)
 
 
 def failed_result(recording: Recording, error: BaseException) -> JobResult:

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import cv2
 import numpy as np
 
-from semraft.config.formats import FORMATS, HEAD_FORMATS
+from semraft.config.formats import FORMATS, HEAD_FORMATS, IMAGE_FORMATS
 from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image, write_mask
 from semraft.data.frames import FramePair
@@ -20,9 +20,10 @@ from semraft.geometry.derived import to_gray
 from semraft.notices import warn
 from semraft.ops import user_arrays
 from semraft.ops.color import flow_to_color
-from semraft.sample import Estimate, Flow, Mask
+from semraft.sample import ClassList, Estimate, Flow, Image, Labels, Mask
 from semraft.sequence.writers.comparison import Comparison
 from semraft.sequence.writers.contact_sheet import contact_sheet, draw_comparison, draw_head_rows, untrusted
+from semraft.sequence.writers.panels import draw_class_overlay
 from semraft.storage.atomic import atomic_write
 
 UNDONE_RESIDUAL = 1.05
@@ -118,15 +119,32 @@ def _write_array(path: Path, array: np.ndarray) -> None:
         np.save(file, np.ascontiguousarray(array))
 
 
-def _write_labels(output: PairOutput, with_second: bool, place: Callable[[str], Path]) -> None:
+def write_classes(
+    name: str,
+    image: Image,
+    labels: Labels,
+    classes: ClassList,
+    formats: Collection[str],
+    place: Callable[[str], Path],
+) -> None:
+    """Write the label image of one frame, and its overlay if that is among the `formats`."""
+    write_labels(place(f"{name}{FORMATS['labels'].ending}"), labels, classes)
+    if "class-overlay" in formats:
+        write_image(
+            place(f"{name}{FORMATS['class-overlay'].ending}"), draw_class_overlay(image, labels, classes)
+        )
+
+
+def _write_labels(output: PairOutput, formats: Collection[str], place: Callable[[str], Path]) -> None:
     found = output.found
-    frames = [(output.pair.name, found.labels1)]
-    if with_second:  # The next pair writes the same file, but the last frame is in no other pair.
-        frames.append((output.pair.name2, found.labels2))
-    for name, labels in frames:
+    pair = output.pair
+    frames = [(pair.name, pair.image1, found.labels1)]
+    # The next pair writes the same files, but the last frame is in no other pair.
+    if not set(formats).isdisjoint(IMAGE_FORMATS):
+        frames.append((pair.name2, pair.image2, found.labels2))
+    for name, image, labels in frames:
         if labels is not None:
-            path = place(f"{name}{FORMATS['labels'].ending}")
-            write_labels(path, labels, found.classes)
+            write_classes(name, image, labels, found.classes, formats, place)
     if output.against is not None and (decoded := output.against.decoded) is not None:
         path = place(f"{output.pair.name}{FORMATS['against-labels'].ending}")
         write_labels(path, decoded.labels, decoded.classes)
@@ -159,7 +177,7 @@ def write_files(output: PairOutput, formats: Collection[str], place: Callable[[s
             write(place(f"{output.pair.name}{FORMATS[name].ending}"), content)
     if "colmap" in formats:
         _write_colmap(output, place)
-    _write_labels(output, "labels" in formats, place)
+    _write_labels(output, formats, place)
 
 
 def undone_refinements(pair: FramePair, flows: Sequence[Flow]) -> Undone | None:

@@ -18,6 +18,8 @@ CLASS_FRAC = 0.65
 """The opacity of the classes' colors over the gray frame."""
 OCCLUDED_COLOR = (255, 0, 255)
 MIN_FONT_SCALE = 0.3
+MAX_OVERLAY_PX = 2048
+"""The longer side of an image's overlay. At its full size, a photograph would take tens of megabytes."""
 
 
 def tint(image: Image, mask: Mask, color: Color) -> Image:
@@ -32,6 +34,16 @@ def draw_classes(image: Image, labels: Labels, classes: ClassList = ()) -> Image
     colors = cv2.LUT(cv2.cvtColor(labels, cv2.COLOR_GRAY2RGB), palette_of(classes or COMMON_LIST)[None])
     gray = cv2.cvtColor(to_gray(image), cv2.COLOR_GRAY2RGB)
     return np.asarray(cv2.addWeighted(colors, CLASS_FRAC, gray, 1 - CLASS_FRAC, 0))
+
+
+def draw_class_overlay(image: Image, labels: Labels, classes: ClassList) -> np.ndarray:
+    """Draw the classes over a frame, above a legend of those that occur. A large frame is reduced."""
+    height, width = labels.shape
+    scale = min(1, MAX_OVERLAY_PX / max(height, width))
+    size = round(scale * width), round(scale * height)
+    panel = cv2.resize(draw_classes(image, labels, classes), size, interpolation=cv2.INTER_AREA)
+    present = np.flatnonzero(np.bincount(labels.ravel())).tolist()
+    return np.vstack([panel, draw_class_legend(present, size[0], max(LINE_PX, size[0] // 40), classes)])
 
 
 def draw_class_legend(
@@ -68,7 +80,7 @@ def _legend_entries(classes: ClassList, line_px: int) -> list[np.ndarray]:
         swatch[gap // 2 : -(gap // 2), :-gap] = CLASS_FRAC * np.array(entry.color) + (1 - CLASS_FRAC) * 128
         entries.append(np.hstack([swatch, cv2.cvtColor(name, cv2.COLOR_GRAY2RGB)]))
     if unreadable:
-        warn(f"the legend shows {', '.join(unreadable)}: install Pillow and a font with these letters")
+        warn(f"the legend shows {', '.join(unreadable)}: install a font with these letters")
     return entries
 
 
