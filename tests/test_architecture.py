@@ -21,8 +21,9 @@ MODULES = {
     for file in sorted(SOURCE.rglob("*.py"))
 }
 LAYERS = [
+    ["notices"],
     ["system"],
-    ["extras", "notices"],
+    ["extras"],
     ["storage"],
     ["shipped", "geometry"],
     ["kernels", "sample", "distributed"],
@@ -75,6 +76,15 @@ WRITES_RESULTS = ("evaluate_command.py", "session.py", "runner.py", "job.py")
 """Files that print scores to standard output, or a command to a log."""
 FLAG = re.compile(r"(?<![\w-])--(?!shm-size|ipc|gpus|nodes|ntasks)([a-z]|$)")
 """An option that is not one of Docker or SLURM, or the dashes before a formatted name."""
+
+OF_ONE_SYSTEM = re.compile(
+    r"\b(import|from) (fcntl|msvcrt|resource|ctypes|shlex|multiprocessing|filelock|psutil|pwd|termios)\b"
+    r"|\b(sys\.platform|os\.name|platform\.(system|uname|libc_ver|mac_ver|win32_ver)|IS_LINUX|IS_WINDOWS)\b"
+    r"|\bfrom (sys|os) import|\bhasattr\((os|signal)\b"
+    r"|\bos\.(kill|killpg|fork|getsid|setsid|getuid|sysconf|sched_\w+|link|replace|rename)\b"
+    r"|\bsignal\.SIG(KILL|CHLD|HUP|BREAK|USR\d)\b|\b(pass_fds|preexec_fn|start_new_session|creationflags)="
+)
+"""Checks of the platform, and the calls that exist or behave differently on one of them."""
 
 
 def package_of(module: str) -> str:
@@ -158,6 +168,16 @@ def test_the_library_addresses_its_caller_through_notices() -> None:
         if isinstance(node, ast.Call) and ast.unparse(node.func) in ("print", "tqdm.write", "warnings.warn"):
             assert name in WRITES_RESULTS
             assert not re.search("stderr|warn", ast.unparse(node)), name
+
+
+def test_only_the_system_package_knows_the_system() -> None:
+    found = {
+        (module, match[0])
+        for module, file in MODULES.items()
+        if package_of(module) != "system" and module != "semraft.data.loader"
+        for match in OF_ONE_SYSTEM.finditer(file.read_text(encoding="utf-8"))
+    }
+    assert found == set()
 
 
 def test_there_is_no_import_cycle() -> None:

@@ -7,7 +7,6 @@ torchrun terminates the other processes. A machine that falls silent is detected
 """
 
 import os
-import socket
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
@@ -22,6 +21,7 @@ from jaxtyping import Float
 from torch import Tensor
 
 from semraft.notices import option
+from semraft.system.connections import probing_new_connections
 from semraft.system.quoting import shell_command
 
 Item = TypeVar("Item")
@@ -31,10 +31,6 @@ STEP_WAIT = timedelta(minutes=10)
 PATIENCE = timedelta(hours=1)
 """Timeout while the processes validate or wait for rank 0 to write files. A process that has exited is
 detected immediately."""
-SILENCE_S = 45
-"""A machine that answers nothing for this long is lost. Its kernel answers even while its process is busy.
-This is shorter than the 60 seconds after which torchrun gives up, so that the run saves and reports first."""
-PROBE_S = 5
 LAUNCH = "srun --ntasks-per-node=1 torchrun ..., as shown in docs/how-to/slurm.md"
 
 
@@ -86,35 +82,6 @@ def join_processes(device: torch.device) -> Processes:
     with probing_new_connections():
         patient = torch.distributed.new_group(backend="gloo", timeout=PATIENCE)
     return Processes(int(os.environ["RANK"]), int(os.environ["WORLD_SIZE"]), patient)
-
-
-@contextmanager
-def probing_new_connections() -> Iterator[None]:
-    """Make the TCP connections that a `with` block opens fail after SILENCE_S without an answer, on Linux.
-
-    gloo has no option for this. After a cut link or a power failure, it would wait for its whole timeout.
-    """
-    before = _open_sockets()
-    yield
-    for inode, descriptor in _open_sockets().items():
-        if inode in before:
-            continue
-        # Another thread may have closed the socket, and not every socket uses TCP.
-        with suppress(OSError), socket.socket(fileno=os.dup(descriptor)) as connection:
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * SILENCE_S)
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, PROBE_S)
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, PROBE_S)
-            connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-
-
-def _open_sockets() -> dict[str, int]:
-    """Return the file descriptor of each socket of this process by its inode. Only Linux lists them."""
-    found = {}
-    for link in Path("/proc/self/fd").glob("*"):
-        with suppress(OSError):  # The descriptor has been closed since it was listed.
-            if (target := os.readlink(link)).startswith("socket:"):
-                found[target] = int(link.name)
-    return found
 
 
 def leave_processes(processes: Processes) -> None:

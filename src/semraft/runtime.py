@@ -1,6 +1,5 @@
 """The machine that a run uses: its device, its precision, and the record of its environment."""
 
-import ctypes
 import json
 import os
 import platform
@@ -31,6 +30,7 @@ from semraft.models.weights import build_model
 from semraft.notices import inform, option, warn
 from semraft.storage.versions import FORMAT_VERSIONS
 from semraft.system.limits import usable_cores, usable_memory
+from semraft.system.memory import keep_freed_memory as keep_freed_memory
 
 MAX_WORKERS, MAX_WORKERS_ON_CPU = 16, 2
 """Maximum number of loader workers that `auto` starts for training on a GPU and on a CPU."""
@@ -41,23 +41,6 @@ TRIAL_TOLERANCE = 0.05
 
 KEPT_KERNELS = 128
 """Number of kernels that oneDNN caches. One frame size needs 15 to 30."""
-_M_TRIM_THRESHOLD, _M_TOP_PAD, _M_MMAP_THRESHOLD = -1, -2, -3
-"""Parameters of mallopt(3), as defined in malloc.h."""
-_LARGEST_THRESHOLD = 32 << 20
-"""The largest threshold in bytes that glibc accepts. Larger blocks should be returned to the system."""
-
-
-def keep_freed_memory() -> None:
-    """Make glibc keep freed blocks of up to 32 MiB for reuse. Other C libraries are left unchanged.
-
-    By default, every large tensor is requested from the system and returned to it. Clearing and mapping its
-    pages takes a tenth of a training step on the CPU.
-    """
-    if platform.libc_ver()[0] == "glibc":
-        library = ctypes.CDLL(None)
-        library.mallopt(_M_MMAP_THRESHOLD, _LARGEST_THRESHOLD)
-        library.mallopt(_M_TRIM_THRESHOLD, -1)
-        library.mallopt(_M_TOP_PAD, 2 * _LARGEST_THRESHOLD)  # Only this keeps the heaps of other threads.
 
 
 def bound_kernel_caches() -> None:

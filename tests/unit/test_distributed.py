@@ -18,6 +18,7 @@ from semraft.distributed import (
     joined_processes,
     lost_processes_named,
 )
+from semraft.system.connections import SILENCE_S
 from semraft.training import step
 from semraft.training.step import agreed_ending
 
@@ -74,7 +75,7 @@ def test_only_new_connections_are_probed() -> None:
             new = opened.enter_context(socket.socket())
             opened.enter_context(socket.socket(socket.AF_UNIX))
         assert [each.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE) for each in (earlier, new)] == [0, 1]
-        assert new.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 1000 * distributed.SILENCE_S
+        assert new.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 1000 * SILENCE_S
 
 
 def test_work_has_failed_for_all_when_it_has_in_one(other: list[float]) -> None:

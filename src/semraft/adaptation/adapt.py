@@ -45,6 +45,7 @@ from semraft.sample import spread
 from semraft.sequence.jobs.clips import Clip, find_videos
 from semraft.sequence.jobs.job_options import JobOptions
 from semraft.sequence.options import Intrinsics, PathName, read_fixed_mask, to_camera, to_matrix
+from semraft.system.files import replace_file
 
 TARGETS = "targets"
 CPU_PAIRS = 600
@@ -237,7 +238,7 @@ def _copy_drive(drive: Drive, folder: Path, request: Request) -> None:
     unfinished.mkdir()
     copy_frames(drive, unfinished)
     write_request(folder.parent, request)
-    unfinished.rename(folder)
+    replace_file(unfinished, folder)
 
 
 def _configure(network: FlowNetwork, root: Path, device: torch.device, steps: int | None) -> RunConfig:

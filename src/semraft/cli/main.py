@@ -33,6 +33,7 @@ from semraft.cli.streams import accept_any_text, is_output_closed
 from semraft.cli.train_command import train
 from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig
+from semraft.system.signals import TERMINATING_SIGNALS, listen_for_stop
 
 OUT_OF_TIME = 75
 """The exit code of a run that --max-minutes stopped. It is EX_TEMPFAIL in sysexits.h."""
@@ -151,7 +152,9 @@ def main() -> None:
         # Let idle threads sleep. On a busy machine, spinning threads slow a prediction down many times.
         os.environ.setdefault("OMP_WAIT_POLICY", "passive")
     if sys.argv[1:2] != ["train"]:  # Training installs a handler that saves a checkpoint.
-        signal.signal(signal.SIGTERM, stop)
+        for number in TERMINATING_SIGNALS:
+            signal.signal(number, stop)
+    listen_for_stop()
     try:
         code = run(sys.argv[1:])
         sys.stdout.flush()

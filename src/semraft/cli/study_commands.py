@@ -23,6 +23,7 @@ from semraft.config.purpose import purpose_of
 from semraft.config.superseded import announce_successor
 from semraft.notices import warn
 from semraft.plugins.registry import active_plugins, use_plugins
+from semraft.studies.lock import lock_study
 from semraft.studies.study import START, Study, load_stored_study, load_study, override, started_variants
 from semraft.system.quoting import split_command
 
@@ -125,17 +126,19 @@ def _run(study: Study, folder: Path, options: RunOptions, is_start: bool = False
             _require_roots(variant, study.variants[variant].data)
         if failed := _run(study.start, folder / START, replace(options, only="*"), is_start=True):
             return failed
-    jobs = runner.prepare(study, folder, set(chain(*wanted.values())))
-    jobs = [*runner.prepare_initial(study, jobs), *jobs]
-    engine = runner.engine(study, jobs=options.jobs, ray=options.ray, launcher=launcher)
-    print(f"Study {study.name}: {study.question or study.about}", file=sys.stderr)
-    failed = {}
-    first = [job for job in jobs if job.seed == study.seeds[0]]
-    for part in (first, jobs) if options.first_seed else (jobs,):
-        failed = runner.run_jobs(part, study.base, engine)
-        text = runner.report(folder, study)
-        # A start shows only the path of its report, so that the command prints one answer.
-        print(text.rpartition("\n")[2] if is_start else text)
+    variants = set(chain(*wanted.values()))
+    with lock_study(folder, variants):
+        jobs = runner.prepare(study, folder, variants)
+        jobs = [*runner.prepare_initial(study, jobs), *jobs]
+        engine = runner.engine(study, jobs=options.jobs, ray=options.ray, launcher=launcher)
+        print(f"Study {study.name}: {study.question or study.about}", file=sys.stderr)
+        failed = {}
+        first = [job for job in jobs if job.seed == study.seeds[0]]
+        for part in (first, jobs) if options.first_seed else (jobs,):
+            failed = runner.run_jobs(part, study.base, engine)
+            text = runner.report(folder, study)
+            # A start shows only the path of its report, so that the command prints one answer.
+            print(text.rpartition("\n")[2] if is_start else text)
     for name, why in failed.items():
         print(f"! {name} failed: {why} ({(folder / name).parent / 'jobs' / Path(name).name}.log)")
     return failed

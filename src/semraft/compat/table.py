@@ -8,6 +8,7 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.run_records": "semraft.runs.schema",
     "semraft.run_lock": "semraft.runs.lock",
     "semraft.limits": "semraft.system.limits",
+    "semraft.storage.locks": "semraft.system.locks",
     "semraft.storage.quoting": "semraft.system.quoting",
     "semraft.agreement": "semraft.distributed",
     "semraft.prediction": "semraft.sequence.writers.outputs",
@@ -236,6 +237,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "atomic_write": "semraft.storage.atomic:atomic_write",
         "whole_file": "semraft.storage.atomic:whole_file",
     },
+    "semraft.studies.exit_with_parent": {"PR_SET_PDEATHSIG": "semraft.system.processes:PR_SET_PDEATHSIG"},
     "semraft.runtime": {
         "LAUNCH": "semraft.distributed:LAUNCH",
         "PATIENCE": "semraft.distributed:PATIENCE",

@@ -6,29 +6,16 @@ is full, torch's DataLoader drops the batch and then waits for it forever.
 
 import math
 import os
-import shutil
-import sys
-from pathlib import Path
 
 from semraft.notices import warn
+from semraft.system.memory import SHARED_MEMORY as SHARED_MEMORY
+from semraft.system.memory import free_shared_bytes
 
-SHARED_MEMORY = Path("/dev/shm")
 BATCHES_PER_WORKER = 2
 """Batches that DataLoader prefetches per worker."""
 BATCHES_IN_USE = 3
 """Batches that the training process holds: the previous one, the current one and the next one."""
 REMEDY = "in Docker pass --shm-size or --ipc=host"
-
-
-def free_bytes() -> float:
-    """Return the free space of /dev/shm, or infinity if shared memory has no such limit."""
-    if sys.platform != "linux":
-        return math.inf
-    try:
-        usage = shutil.disk_usage(SHARED_MEMORY)
-    except OSError:
-        return 0.0
-    return float(usage.free) if usage.total else math.inf  # An unlimited tmpfs reports a size of 0.
 
 
 def workers_that_fit(workers: int, batch_bytes: int) -> int:
@@ -41,7 +28,7 @@ def workers_that_fit(workers: int, batch_bytes: int) -> int:
         batch_bytes: The size of this process's part of one batch.
     """
     on_this_machine = batch_bytes * int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
-    needed, free = (BATCHES_PER_WORKER * workers + BATCHES_IN_USE) * on_this_machine, free_bytes()
+    needed, free = (BATCHES_PER_WORKER * workers + BATCHES_IN_USE) * on_this_machine, free_shared_bytes()
     if workers == 0 or needed <= free:
         return workers
     fitting = max(0, (int(free) // on_this_machine - BATCHES_IN_USE) // BATCHES_PER_WORKER)

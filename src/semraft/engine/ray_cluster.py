@@ -14,6 +14,7 @@ from semraft.engine.tasks import Slot, Submit, Task
 from semraft.engine.worker import GRACE_S
 from semraft.extras import install_command
 from semraft.notices import option, warn
+from semraft.system import linux_needed
 
 KNOCK_S = 5.0
 """Time limit for the first connection. Ray itself retries an unreachable cluster for minutes."""
@@ -121,6 +122,8 @@ def _most_cores(gpus: int, nodes: Sequence[Mapping[str, float]]) -> int:
 
 def _connect(address: str) -> Any:
     """Connect to a cluster and return the `ray` module."""
+    if reason := linux_needed("Ray"):
+        raise ValueError(f"{reason}: omit {option('ray')} to use this machine")
     host, _, port = address.removeprefix("ray://").rpartition(":")
     handler = signal.getsignal(signal.SIGTERM)
     for name, value in KEEPALIVE.items():  # Ray reads them when it is imported.

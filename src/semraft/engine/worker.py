@@ -20,6 +20,7 @@ from types import FrameType
 from typing import IO, Any, TypeVar
 
 from semraft.engine.imports import fast_imports
+from semraft.system.signals import TERMINATING_SIGNALS
 
 Result = TypeVar("Result")
 
@@ -59,8 +60,11 @@ class Worker:
         Raises:
             WorkerLost: The process has ended, or the worker is closed.
         """
+        import cloudpickle  # type: ignore[import-untyped]
+
+        # Unlike pickle, cloudpickle includes the functions of the caller's script or notebook.
         # The outer layer lets the process read the request without importing what it refers to.
-        request = pickle.dumps(pickle.dumps((function, arguments, environment, directory)))
+        request = pickle.dumps(cloudpickle.dumps((function, arguments, environment, directory)))
         with self._lock:
             if self._is_closed:
                 raise WorkerLost("the worker was stopped")
@@ -178,7 +182,8 @@ def serve() -> None:
     def interrupt(number: int, frame: FrameType | None) -> None:
         if not is_busy.is_set():
             os._exit(1)
-        signal.signal(signal.SIGTERM, lambda *_: None)  # A second signal would interrupt the saving.
+        for later in TERMINATING_SIGNALS:  # A second signal would interrupt the saving.
+            signal.signal(later, lambda *_: None)
         raise KeyboardInterrupt
 
     def read() -> None:
@@ -190,7 +195,8 @@ def serve() -> None:
             threading.Event().wait(GRACE_S)
         os._exit(0)
 
-    signal.signal(signal.SIGTERM, interrupt)
+    for number in TERMINATING_SIGNALS:
+        signal.signal(number, interrupt)
     threading.Thread(target=read, daemon=True).start()
     with fast_imports():
         for module in sys.argv[1:]:

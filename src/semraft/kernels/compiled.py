@@ -11,7 +11,6 @@ array, where Numba's check for negative indices makes a loop eight times slower.
 
 import inspect
 import os
-import stat
 import tempfile
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -27,6 +26,7 @@ from numba.core import event
 from torch import Tensor
 
 from semraft.notices import inform, warn
+from semraft.system.files import own_temporary_folder
 
 REORDERED_SUMS = {"reassoc", "contract", "nsz"}
 """Numba `fastmath` flags that allow vectorized sums without assuming that all values are finite."""
@@ -62,7 +62,7 @@ def require_cache() -> None:
     try:
         numba.njit(cache=True)(lambda: None)  # Numba looks for a cache folder here, but compiles nothing.
     except RuntimeError:
-        folder = _own_temporary_folder()
+        folder = own_temporary_folder()
         os.environ["NUMBA_CACHE_DIR"] = str(folder)
         numba.config.reload_config()  # type: ignore[no-untyped-call]
         warn(
@@ -80,22 +80,11 @@ def require_triton_cache() -> None:
         default.mkdir(parents=True, exist_ok=True)
         tempfile.TemporaryFile(dir=default).close()
     except OSError:
-        os.environ["TRITON_CACHE_DIR"] = folder = str(_own_temporary_folder() / "triton")
+        os.environ["TRITON_CACHE_DIR"] = folder = str(own_temporary_folder() / "triton")
         warn(
             f"{default} cannot be written: GPU kernels are cached in {folder}; set TRITON_CACHE_DIR to "
             "keep them in a permanent folder"
         )
-
-
-def _own_temporary_folder() -> Path:
-    """Return a folder that only this user can write to, because compiled code is loaded from it."""
-    if not hasattr(os, "getuid"):  # Windows
-        return Path(tempfile.mkdtemp(prefix="semraft-"))
-    folder = Path(tempfile.gettempdir(), f"semraft-{os.getuid()}")
-    folder.mkdir(mode=0o700, exist_ok=True)
-    found = folder.lstat()
-    is_own = stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid() and not found.st_mode & 0o077
-    return folder if is_own else Path(tempfile.mkdtemp(prefix="semraft-"))
 
 
 def in_threads(kernel: Callable[..., None], count: int, *arguments: Any) -> None:

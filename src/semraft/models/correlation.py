@@ -27,6 +27,7 @@ from semraft.kernels.compiled import has_cpu_kernel, require_triton_cache
 from semraft.kernels.conv2d import in_fast_format
 from semraft.models.kernel_choice import describe_error, kernels_work, prefers_plain, reject_kernels
 from semraft.models.memory import volumes_fit
+from semraft.system import linux_needed
 
 CHEAPER_ON_DEMAND_CELLS = {"inference": 150, "training": 400}
 """Feature-map locations per iteration above which the on-demand lookup is faster on a CPU.
@@ -233,6 +234,9 @@ def correlation_kernels(features: Tensor) -> ModuleType | None:
 
 @cache
 def _import_triton_kernels(device: torch.device) -> ModuleType | None:
+    if reason := linux_needed("Triton"):
+        reject_kernels(device, reason)
+        return None
     try:
         require_triton_cache()
         return import_module("semraft.kernels.gpu.correlation_triton")

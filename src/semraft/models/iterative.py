@@ -271,7 +271,7 @@ class IterativeNetwork(FlowNetwork):
 
         The check waits for the device, so on a GPU only the first call is checked.
         """
-        is_due = image.device.type == "cpu" or (image.is_cuda and not self._has_checked_range)
+        is_due = image.device.type == "cpu" or not (image.is_meta or self._has_checked_range)
         if torch.compiler.is_compiling() or type(image) is not Tensor or not is_due:
             return
         found = normalized_range(image)

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, replace
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 import numpy as np
@@ -12,6 +13,7 @@ from semraft.notices import option
 from semraft.plugins.loading import Plugin, import_plugin
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, FlowSample, Pair
 from semraft.storage.user_code import PluginError, locate, report_errors
+from semraft.system.workers import PackedFunction
 
 _FUNCTIONS = ("read", "read_window", "hide", "origin")
 """The fields of a FlowDataset that hold functions."""
@@ -88,12 +90,23 @@ class _DatasetFunction:
     def __reduce__(self) -> tuple[Any, ...]:
         # A spawned loader worker has not imported the plugin, and closures cannot be pickled. The worker
         # therefore opens the dataset again.
-        return _reopen, (self.index.plugin.name, self.index.name, self.root, self.split, self.field)
+        plugin, where = self.index.plugin, (self.index.name, self.root, self.split, self.field)
+        if plugin.module.__name__ != "__main__" and hasattr(plugin.module, "__file__"):
+            return _reopen, (plugin.name, *where)
+        # The worker must not run the user's script, and cannot run a notebook.
+        return _reopen_packed, (PackedFunction(self.index.index), plugin.file, *where)
 
 
 def _reopen(source: str, name: str, root: Path | None, split: str, field: str) -> Any:
     plugin = import_plugin(source)
     return getattr(PluginIndex(plugin, name, plugin.parts["DATASETS"][name])(root, split), field)
+
+
+def _reopen_packed(
+    index: PackedFunction[object], file: str, name: str, root: Path | None, split: str, field: str
+) -> Any:
+    plugin = Plugin(name=file, sha256="", module=ModuleType("__main__"), parts={})
+    return getattr(PluginIndex(plugin, name, index)(root, split), field)
 
 
 def _normalize(sample: FlowSample, pair: Pair, dataset: str, sparse: bool) -> FlowSample:

@@ -17,7 +17,7 @@ from semraft.report.drive_index import find_drives, read_summary, render_index
 from semraft.report.gallery import file_for_browser, gallery_page, is_shown, simple_page
 from semraft.report.report import write_report
 from semraft.runs.find import find_runs, is_run
-from semraft.system import IS_WINDOWS
+from semraft.system.connections import MAY_REUSE_ADDRESS
 
 HTML = "text/html; charset=utf-8"
 REFRESH_S = 10
@@ -41,8 +41,7 @@ def make_server(folder: Path, port: int) -> ThreadingHTTPServer:
 class Server(ThreadingHTTPServer):
     """A server that is refused a port which another one uses."""
 
-    # On Windows, this option would let two servers share a port, and the browser would show either folder.
-    allow_reuse_address = not IS_WINDOWS
+    allow_reuse_address = MAY_REUSE_ADDRESS
 
 
 class Pages:

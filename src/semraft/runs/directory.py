@@ -16,6 +16,7 @@ from semraft.runs.schema import StepLine
 from semraft.storage.atomic import append_line as append_line
 from semraft.storage.atomic import write_text as write_text
 from semraft.storage.records import DamagedFile, read_lines
+from semraft.system.files import remove_file, when_closed
 from semraft.system.quoting import shell_command
 
 CONFIG = "config.json"
@@ -38,7 +39,8 @@ CHECKPOINTS = "checkpoints"
 
 def is_same_file(one: Path, other: Path) -> bool:
     """Return whether two paths refer to the same file or to files with identical content."""
-    return one.samefile(other) or filecmp.cmp(one, other, shallow=False)
+    # Windows refuses to open a file at the moment at which it is replaced.
+    return when_closed(lambda: one.samefile(other) or filecmp.cmp(one, other, shallow=False))
 
 
 def create_run(run: Path, config: str) -> None:
@@ -53,7 +55,7 @@ def create_run(run: Path, config: str) -> None:
     (run / CHECKPOINTS).mkdir(parents=True, exist_ok=True)
     records = (run / name for name in (METRICS, PER_SAMPLE, SKIPPED, HEALTH, PULSE, VERDICT, WEIGHTS))
     for old in (*records, *run.glob(CURVES), *(run / CHECKPOINTS).iterdir()):
-        old.unlink(missing_ok=True)
+        remove_file(old)
     forget_pair_scores(run)
     write_text(run / CONFIG, config)
 

@@ -15,6 +15,7 @@ from jaxtyping import Float64
 
 from semraft.storage.atomic import atomic_write
 from semraft.storage.npz import read_npz
+from semraft.system.files import remove_file
 
 VALIDATIONS = "validations"
 _KEYS = ("split", "id", "scene")
@@ -69,7 +70,7 @@ def forget_pair_scores(run: Path, after_step: int = -1) -> None:
     """Delete the scores of the validations after a step, or by default of all validations."""
     for step in scored_steps(run):
         if step > after_step:
-            _path(run, step).unlink()
+            remove_file(_path(run, step))
 
 
 def _path(run: Path, step: int) -> Path:

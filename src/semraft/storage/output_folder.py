@@ -6,6 +6,7 @@ from typing import TypedDict
 from semraft.notices import option
 from semraft.storage.atomic import append_to, open_shared
 from semraft.storage.records import read_lines
+from semraft.system.files import when_closed
 
 RECORD = ".semraft-predict.jsonl"
 """The file in an output folder that lists what semraft has written there, one name per line."""
@@ -19,7 +20,9 @@ class WrittenFile(TypedDict):
 
 def written_before(out: Path) -> set[str]:
     """Return the names of the files that semraft has written to a folder."""
-    return {line["file"] for line in read_lines(out / RECORD, WrittenFile).records}
+    # Windows refuses to read the record while another process has locked it.
+    lines = when_closed(lambda: read_lines(out / RECORD, WrittenFile), out / RECORD)
+    return {line["file"] for line in lines.records}
 
 
 class OutputFolder:

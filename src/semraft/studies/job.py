@@ -5,9 +5,7 @@ waits for a job that a killed study or another machine has left running.
 """
 
 import os
-import shutil
 import signal
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -20,9 +18,11 @@ from semraft.engine.tasks import Slot
 from semraft.engine.worker import GRACE_S
 from semraft.runs.directory import CHECKPOINTS, CONFIG, METRICS, is_same_file
 from semraft.runs.schema import MetricsLine
-from semraft.storage.locks import lock_file
 from semraft.storage.records import lines_of
 from semraft.studies.study import JOBS
+from semraft.system.files import remove_folder, when_closed
+from semraft.system.locks import NO_LOCKS, take_inheritable
+from semraft.system.processes import ProcessGroup
 from semraft.system.quoting import shell_command
 
 STOPPED = -signal.SIGTERM
@@ -106,7 +106,7 @@ def last_step(job: Job) -> int:
     path = job.run / METRICS
     if not path.exists():
         return 0
-    with open(path, "rb") as file:
+    with when_closed(lambda: open(path, "rb")) as file:  # A run that resumes replaces the file.
         file.seek(max(0, path.stat().st_size - 65536))  # A validation line has a few kilobytes.
         # A line that is still being written, or was cut by the seek, is ignored.
         records = lines_of(path, file.read(), MetricsLine).records
@@ -117,13 +117,14 @@ def is_running(job: Job) -> bool:
     """Return whether a training process holds the job's lock."""
     if not job.lock.exists():
         return False
-    with open(job.lock, "a") as lock:
-        return not _take(lock)
+    if (lock := _take_lock(job)) is not None:
+        lock.close()
+    return lock is None
 
 
 def complaint(job: Job) -> str:
     """Return the error message of a job's last attempt, or else the last line that it printed."""
-    text = job.log.read_text(errors="replace") if job.log.exists() else ""
+    text = job.log.read_text(encoding="utf-8", errors="replace") if job.log.exists() else ""
     text = text.rpartition("\n$ ")[2].partition("\n")[2]  # Drop earlier attempts and the command line.
     lines = [line.strip() for line in text.replace("\r", "\n").splitlines() if line.strip()]
     said = [line for line in lines if line.startswith("semraft")]
@@ -162,54 +163,45 @@ def run_job(
     Returns:
         0 if the job is finished, and otherwise a nonzero exit code.
     """
-    with open(job.lock, "a") as lock:
-        while not _take(lock):
-            if stopped():
-                return STOPPED
-            time.sleep(0.2)
+    while (lock := _take_lock(job)) is None:
+        if stopped():
+            return STOPPED
+        time.sleep(0.2)
+    with lock:
         if is_done(job):
             return 0
         if stopped():
             return STOPPED
         if not (job.steps and job.last_checkpoint.exists()) and (job.run / CONFIG).exists():
-            shutil.rmtree(job.run)  # The run was killed before its first checkpoint, so it starts again.
+            remove_folder(job.run)  # The run was killed before its first checkpoint, so it starts again.
         command = [*launcher, *training_command(job)]
         inherited = {name: value for name, value in os.environ.items() if launcher or name not in LAUNCHED}
-        with open(job.log, "a") as log:
+        with when_closed(lambda: open(job.log, "ab", buffering=0)) as log:
             # The output of a killed attempt may end without a newline, for example in a progress bar.
-            print(f"\n$ {shell_command(*command)}", file=log, flush=True)
-            process = subprocess.Popen(
+            log.write(f"\n$ {shell_command(*command)}\n".encode(errors="backslashreplace"))
+            group = ProcessGroup(
                 [sys.executable, "-m", "semraft.studies.exit_with_parent", str(os.getpid()), *command],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                cwd=directory,
-                env={**inherited, **environment},
-                pass_fds=[lock.fileno()],  # The lock is held until the last writing process exits.
-                start_new_session=True,  # Ctrl-C in a terminal must reach only the study.
+                directory=directory,
+                environment={**inherited, "PYTHONIOENCODING": "utf-8:backslashreplace", **environment},
+                log=log,
+                lock=lock,
             )
         try:
-            while process.poll() is None and not stopped():
+            while group.is_running() and not stopped():
                 time.sleep(0.1)
         finally:
-            process.terminate()  # The run gets GRACE_S to save a checkpoint.
-            try:
-                process.wait(GRACE_S)
-            except subprocess.TimeoutExpired:
-                os.killpg(process.pid, signal.SIGKILL)
-                process.wait()
-        return 0 if is_done(job) else process.returncode or 1
+            code = group.end(GRACE_S)
+        return 0 if is_done(job) else code or 1
 
 
-def _take(lock: IO[str]) -> bool:
-    """Try to lock a file, and return False if another process holds the lock."""
+def _take_lock(job: Job) -> IO[bytes] | None:
+    """Lock a job, or return None if another process holds the lock."""
     try:
-        lock_file(lock, wait=False)
-    except BlockingIOError:
-        return False
+        return take_inheritable(job.lock)
     except OSError as error:
+        if error.errno not in NO_LOCKS:
+            raise
         raise ValueError(
-            f"{lock.name}: this file system has no locks (NFS without lockd, Lustre without -o flock): put "
+            f"{job.lock}: this file system has no locks (NFS without lockd, Lustre without -o flock): put "
             f"the study on a different file system"
         ) from error
-    return True

@@ -31,9 +31,11 @@ from semraft.storage.records import DamagedFile
 from semraft.studies.job import Job, complaint, is_done, is_running, last_step
 from semraft.studies.preflight import check_comparable, started_jobs
 from semraft.studies.study import JOBS, START, Study, settings_of, settle, started_variants
+from semraft.system import linux_needed
 from semraft.system.limits import usable_cores
 
 WATCH_S = 1.0
+SLURM_LAUNCHERS = ("srun", "salloc", "sbatch")
 WORKERS_ON_RAY = 4
 """Data loader workers to reserve cores for when `data.workers` is `auto` and a job may use a GPU. A worker
 loads about 10 VIPER samples per second, and a GPU consumes about 25."""
@@ -194,6 +196,8 @@ def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str])
     """
     if jobs is not None and jobs < 1:
         raise ValueError(f"{option('jobs')} is {jobs}: expected 1 or more")
+    if launcher and Path(launcher[0]).stem in SLURM_LAUNCHERS and (reason := linux_needed("SLURM")):
+        raise ValueError(f"{reason}: omit {option('launcher')} to train on this machine")
     configs = study.variants.values()
     gpus = [] if launcher or all(config.device == "cpu" for config in configs) else visible_gpus()
     processes = 1 + max(_workers(config, bool(ray)) for config in configs)

@@ -10,11 +10,13 @@ import socket
 import subprocess
 from contextlib import suppress
 
+from semraft.system.processes import session_of
+
 TIMEOUT_S = 10.0
 
 
-def terminate_job_steps(session: int) -> bool:
-    """Send SIGTERM to the tasks of every job step whose srun belongs to a process session on this host.
+def terminate_job_steps() -> bool:
+    """Send SIGTERM to the tasks of every job step whose srun belongs to the session of this process.
 
     Searching by session also finds an srun that was started by a wrapper script.
 
@@ -29,7 +31,7 @@ def terminate_job_steps(session: int) -> bool:
         here, steps = socket.gethostname().partition(".")[0], []
         for step, host, pid in found:
             with suppress(OSError):  # That srun may have exited.
-                if host.partition(".")[0] == here and os.getsid(int(pid)) == session:
+                if host.partition(".")[0] == here and session_of(int(pid)) == session_of(0):
                     steps.append(step)
         if steps:
             _run("scancel", "--signal=TERM", *steps)

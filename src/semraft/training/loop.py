@@ -12,6 +12,7 @@ from semraft.config import RunConfig
 from semraft.data.loader import training_batches
 from semraft.distributed import joined_processes
 from semraft.models.kernel_choice import use_kernels
+from semraft.system.workers import is_spawned_worker
 from semraft.training.monitor.gradient_stats import separates_terms
 from semraft.training.open_session import open_session
 from semraft.training.refused_files import record_refused_file
@@ -55,6 +56,8 @@ def train(
         TrainingStopped: The loss or the gradient is not finite, the process received a stop signal, or the
             run went wrong and `config.when_worse` ends it.
     """
+    if is_spawned_worker():  # It has imported the module of a user's function.
+        raise ValueError("a module starts the training when it is imported")
     run = Path(run)
     if validate_only:  # The validation below replaces the usual one, which saves no pairs.
         config = replace(config, validate_start=False)

@@ -19,6 +19,7 @@ from semraft.distributed import TrainingFailed, largest_over_processes
 from semraft.notices import option, warn
 from semraft.runs import directory
 from semraft.runs.scores import best_score, read_scores
+from semraft.system.files import remove_file, stays_open
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.state import TrainingState, checkpoints_of, link_checkpoint
 
@@ -63,8 +64,8 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
     best = run / directory.CHECKPOINTS / "best.pt"
     for path in [checkpoints.pop(saved) for saved in sorted(checkpoints) if saved > rollback.step]:
         if best.exists() and directory.is_same_file(best, path):
-            best.unlink()
-        path.unlink()
+            remove_file(best)
+        remove_file(path)
     remaining = (scores for saved, scores in read_scores(run).items() if saved in checkpoints)
     if not best.exists() and (score := best_score(remaining)):
         link_checkpoint(checkpoints[score.step], "best.pt")
@@ -86,4 +87,5 @@ def keep_sound(run: Path, step: int, config: RunConfig) -> None:
         return
     link_checkpoint(run / directory.CHECKPOINTS / "last.pt", f"sound-{step:06d}.pt")
     for path in checkpoints_of(run, "sound")[1:-SOUND_KEPT]:  # The first holds the initial weights.
-        path.unlink()
+        if not stays_open(path):  # A later call removes it.
+            remove_file(path)

@@ -22,7 +22,9 @@ from semraft.runs import directory
 from semraft.runs.scores import DECODER_FROZEN, FLOW_FROZEN, read_scores
 from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.user_code import PluginError, plugin_options
+from semraft.system.files import stays_open
 from semraft.system.quoting import shell_command
+from semraft.system.signals import STOP_SIGNALS
 from semraft.training.clearml_tracker import ClearMLSession
 from semraft.training.head_training import supervised_heads
 from semraft.training.monitor.monitor import Monitor, is_judged
@@ -169,7 +171,7 @@ class Session:
             self.validate()
         elif step % config.checkpoint_every == 0:
             with by_all(self.processes):
-                if self.tracker is not None:
+                if self.tracker is not None and not self._skips_last():
                     self._save()
                     keep_sound(self.run, step, config)
         self.progress.update()
@@ -190,16 +192,26 @@ class Session:
                 improved, state.best = score < state.best, min(score, state.best)
                 path = self.run / directory.CHECKPOINTS / checkpoint_name(state.step)
                 state.save(path, config)
+                if improved:
+                    link_checkpoint(path, "best.pt")
                 # last.pt is linked last, because studies use it to decide that a run is finished.
-                for name in ("best.pt", "last.pt") if improved else ("last.pt",):
-                    link_checkpoint(path, name)
-                self.saved_step = state.step
+                if not self._skips_last():
+                    link_checkpoint(path, "last.pt")
+                    self.saved_step = state.step
                 if scored:
                     tqdm.write(validation_line(read_scores(self.run), state.step))
                     sys.stdout.flush()  # A pipe or a log file would otherwise show the line at the end.
             if self.clearml is not None:
                 self.clearml.add_flow_images(state.step)
         state.model.train()
+
+    def _skips_last(self) -> bool:
+        """Return whether to train on without replacing last.pt, because a viewer on Windows has it open."""
+        last = self.run / directory.CHECKPOINTS / "last.pt"
+        if self.state.step in (0, self.config.optim.steps) or not stays_open(last):
+            return False
+        warn(f"{last} is open in another program, so it stays at step {self.saved_step}: close it there")
+        return True
 
     def _save(self) -> None:
         self.state.save(self.run / directory.CHECKPOINTS / "last.pt", self.config)
@@ -270,7 +282,7 @@ def next_batch(batches: Iterator[TrainingBatch]) -> TrainingBatch | Exception | 
 
 @contextmanager
 def asked_to_stop(processes: distributed.Processes) -> Iterator[Callable[[], bool]]:
-    """Catch SIGINT and SIGTERM, and yield a function that reports whether one of them has arrived.
+    """Catch the stop signals, and yield a function that reports whether one of them has arrived.
 
     In a single process, a second SIGINT raises KeyboardInterrupt. In distributed training it does not,
     because each process gets every signal twice: once from SLURM or the terminal, and once from torchrun.
@@ -283,7 +295,7 @@ def asked_to_stop(processes: distributed.Processes) -> Iterator[Callable[[], boo
             raise KeyboardInterrupt
         asked = True
 
-    before = {number: signal.signal(number, ask) for number in (signal.SIGINT, signal.SIGTERM)}
+    before = {number: signal.signal(number, ask) for number in STOP_SIGNALS}
     try:
         yield lambda: asked
     finally:

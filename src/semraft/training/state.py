@@ -2,8 +2,6 @@
 
 import copy
 import io
-import os
-import shutil
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -34,10 +32,11 @@ from semraft.models.weights import (
 from semraft.plugins.records import used_plugins
 from semraft.runs import directory
 from semraft.runs.pair_scores import forget_pair_scores
-from semraft.storage.atomic import atomic_write
+from semraft.storage.atomic import atomic_write, errors_with_path
 from semraft.storage.records import Count, DamagedFile
 from semraft.storage.user_code import PluginRecord
 from semraft.storage.versions import LaterFormat
+from semraft.system.files import link_file
 from semraft.system.quoting import copy_command
 from semraft.training.optim import make_optimizer
 
@@ -329,13 +328,6 @@ def checkpoints_of(run: Path, kind: str) -> list[Path]:
 
 def link_checkpoint(path: Path, name: str) -> None:
     """Give a checkpoint a second name in its folder, atomically. Without hard links, the file is copied."""
-    partial = path.with_name(f".{name}.partial")
-    partial.unlink(missing_ok=True)
-    try:
-        os.link(path, partial)
-    except OSError:  # gcsfuse, SMB, exFAT and others each fail with a different error code.
-        with open(path, "rb") as source, atomic_write(path.with_name(name)) as copied:
-            shutil.copyfileobj(source, copied)
-        return
-    os.replace(partial, path.with_name(name))
-    partial.unlink(missing_ok=True)  # A rename does nothing if both names link to the same file.
+    target = path.with_name(name)
+    with errors_with_path(target):
+        link_file(path, target)

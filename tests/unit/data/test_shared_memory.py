@@ -39,7 +39,7 @@ def test_workers_are_reduced_until_their_batches_fit(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    monkeypatch.setattr(shared_memory, "free_bytes", lambda: free_mb * 2.0**20)
+    monkeypatch.setattr(shared_memory, "free_shared_bytes", lambda: free_mb * 2.0**20)
     monkeypatch.setenv("LOCAL_WORLD_SIZE", str(processes))
     assert shared_memory.workers_that_fit(16, VIPER_BATCH) == expected
     assert ("--shm-size" in capsys.readouterr().err) == (expected < 16)

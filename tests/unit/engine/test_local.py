@@ -1,17 +1,19 @@
 """Tasks in the processes of the local engine: reuse, loss, and stopping."""
 
 import os
-import signal
 import subprocess
 import sys
 import time
 from dataclasses import dataclass
 from pathlib import Path
 
+import psutil
 import pytest
 
 from semraft.engine import worker
 from semraft.engine.local import RETRIES, local_engine
+from semraft.system import IS_WINDOWS
+from tests.systems import kill_this_process
 
 PATIENCE_S = 120  # The workers import this file, and tests.helpers would make them import torch.
 
@@ -27,7 +29,7 @@ class Call:
 
 def describe(_):
     print("This must not disturb the result.")
-    return os.getpid(), os.environ["CUDA_VISIBLE_DEVICES"]
+    return (os.getpid(), os.getppid()), os.environ["CUDA_VISIBLE_DEVICES"]
 
 
 def die(marks):
@@ -35,7 +37,7 @@ def die(marks):
     with marks.open("a") as file:
         file.write("x")
     if marks.stat().st_size <= int(marks.name):
-        os.kill(os.getpid(), signal.SIGKILL)
+        kill_this_process()
     return "survived"
 
 
@@ -60,16 +62,15 @@ def test_the_tasks_of_a_slot_share_its_process_and_its_gpu():
         early = {process.pid for process in worker._early}
         places = {submit(Call(describe)).result() for _ in range(6)}
     assert sorted(gpu for _, gpu in places) == ["4", "7"]
-    assert {pid for pid, _ in places} < early
-    for pid in early:
-        with pytest.raises(ProcessLookupError):
-            os.kill(pid, 0)
+    # The python.exe of a virtual environment starts the interpreter as its child.
+    assert all(early.intersection(pids) for pids, _ in places)
+    assert not any(map(psutil.pid_exists, early))
 
 
 def test_a_task_that_loses_its_process_is_repeated_and_does_not_stop_the_next(tmp_path):
     with local_engine(1, [], {}) as submit:
         hopeless, lucky = [submit(Call(die, tmp_path / str(times))) for times in (RETRIES + 1, 1)]
-        with pytest.raises(worker.WorkerLost, match="SIGKILL"):
+        with pytest.raises(worker.WorkerLost, match="exit code 1" if IS_WINDOWS else "SIGKILL"):
             hopeless.result()
         assert lucky.result() == "survived"
 

@@ -2,11 +2,8 @@
 
 import io
 import os
-import resource
-import signal
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -22,23 +19,8 @@ from semraft.export.submission import write_archive
 from semraft.sequence.writers.overlay import Overlay
 from semraft.storage import atomic
 from semraft.storage.atomic import append_line, atomic_write, write_bytes, write_text
-
-
-@contextmanager
-def small_disk() -> Iterator[None]:
-    """Limit files to 4000 bytes, so that a write fails midway as it does on a full disk.
-
-    As a fixture, the limit would also hit pytest's own output when that goes to a file.
-    """
-    before = resource.getrlimit(resource.RLIMIT_FSIZE)
-    handler = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
-    resource.setrlimit(resource.RLIMIT_FSIZE, (4000, before[1]))
-    try:
-        yield
-    finally:
-        resource.setrlimit(resource.RLIMIT_FSIZE, before)
-        signal.signal(signal.SIGXFSZ, handler)
-
+from semraft.system import IS_WINDOWS
+from tests.systems import limit_files
 
 FLOW = np.arange(40 * 60 * 2, dtype=np.float32).reshape(40, 60, 2)
 NOISE = np.random.default_rng(0).integers(0, 255, (9, 40, 60, 3), np.uint8)
@@ -77,7 +59,7 @@ WRITERS: dict[str, Callable[[Path], object]] = {
 def test_nothing_stays_of_a_file_that_the_disk_has_no_room_for(tmp_path: Path, name: str) -> None:
     (tmp_path / name).write_text("old")
     with (
-        small_disk(),
+        limit_files(4000),
         pytest.raises(OSError, match=rf"{name} can't be written: .* \(the disk at .* has .* MB free\)"),
     ):
         WRITERS[name](tmp_path / name)
@@ -87,7 +69,7 @@ def test_nothing_stays_of_a_file_that_the_disk_has_no_room_for(tmp_path: Path, n
 
 def test_a_line_is_appended_whole_or_not_at_all(tmp_path: Path) -> None:
     append_line(tmp_path / "a.jsonl", {"step": 1})
-    with small_disk(), pytest.raises(OSError, match=r"a\.jsonl can't be written"):
+    with limit_files(4000), pytest.raises(OSError, match=r"a\.jsonl can't be written"):
         append_line(tmp_path / "a.jsonl", {"step": 2, "text": "x" * 9000})
     assert (tmp_path / "a.jsonl").read_text() == '{"step": 1}\n'
 
@@ -104,6 +86,7 @@ def test_the_rest_of_a_line_follows_its_first_part(tmp_path: Path, monkeypatch: 
     assert (tmp_path / "a.jsonl").read_text() == '{"a": 12}\n'
 
 
+@pytest.mark.skipif(IS_WINDOWS, reason="needs POSIX symbolic links")
 def test_a_link_in_the_place_of_the_partial_file_is_not_written_through(tmp_path: Path) -> None:
     (tmp_path / "precious").write_text("precious")
     (tmp_path / ".a.txt.partial").symlink_to(tmp_path / "precious")
@@ -124,6 +107,7 @@ def test_two_that_write_one_file_wait_for_each_other(tmp_path: Path) -> None:
     assert len(list(tmp_path.iterdir())) == 1
 
 
+@pytest.mark.skipif(not hasattr(os, "mkfifo"), reason="needs POSIX named pipes")
 def test_a_device_is_written_and_not_replaced(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     reader = threading.Thread(target=(tmp_path / "pipe").read_bytes)

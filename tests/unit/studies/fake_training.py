@@ -11,6 +11,9 @@ import sys
 import time
 from pathlib import Path
 
+from semraft.system.files import link_file, replace_file
+from semraft.system.signals import listen_for_stop
+
 
 def main() -> None:
     wrong = json.loads(os.environ.get("FAKE", "{}"))
@@ -24,6 +27,9 @@ def main() -> None:
     seed, steps = config["seed"], 0 if "--validate-only" in arguments else config["optim"]["steps"]
     if wrong.get("stubborn"):
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    elif "saves_to" in wrong:
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(Path(wrong["saves_to"], run.name).touch()))
+    listen_for_stop()
     last = run / "checkpoints" / "last.pt"
     if not resume:
         last.parent.mkdir(parents=True)
@@ -32,7 +38,7 @@ def main() -> None:
         prints = {name: f"{name} {shown}" for name in ("initial_weights", "sample_order", "first_batches")}
         record = {"data": {"train": [], "validation": {}}, "fingerprints": prints}
         (run / "environment.tmp").write_text(json.dumps(record))
-        (run / "environment.tmp").rename(run / "environment.json")
+        (run / "environment.tmp").replace(run / "environment.json")
     first = int(last.read_text()) if resume else 0
     for step in range(first + 1, steps + 1):
         while step == 3 and "wait_for" in wrong and not Path(wrong["wait_for"]).exists():
@@ -46,11 +52,10 @@ def main() -> None:
                 json.dumps({"step": step, "split": "train", "pid": os.getpid(), "epe": 1 / step}) + "\n"
             )
         (run / "partial").write_text(str(step))
-        (run / "partial").rename(last)
+        replace_file(run / "partial", last)
     final = last.with_name(f"step-{steps:06d}.pt")
     final.write_text(str(steps))
-    os.link(final, run / "partial")
-    (run / "partial").rename(last)
+    link_file(final, last)
     names = ("OMP_NUM_THREADS", "CUDA_VISIBLE_DEVICES", "SLURM_NTASKS", "RANK")
     (run / "saw.json").write_text(json.dumps({name: os.environ.get(name) for name in names}))
 

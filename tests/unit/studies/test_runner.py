@@ -6,6 +6,7 @@ import shlex
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -15,11 +16,12 @@ from pathlib import Path
 
 import pytest
 
-from semraft.cli import main
+from semraft.cli import main, stop
 from semraft.config import LossConfig, OptimConfig, RunConfig, changed, with_terms
 from semraft.experiments.catalog import STUDIES
 from semraft.studies import runner
 from semraft.studies.job import Job, is_done, is_running, last_step, run_job
+from semraft.studies.lock import lock_study
 from semraft.studies.preflight import StudyStopped
 from semraft.studies.study import Study, load_stored_study, override, started_variants
 from tests.helpers import PATIENCE_S
@@ -141,13 +143,21 @@ def test_a_study_of_one_seed_twice_stops_after_the_first_steps(
     assert not any(lines(job) for job in jobs if (job.run / "metrics.jsonl").exists())
 
 
+def run_until_stopped(folder: str) -> None:
+    """Run the study, which gets SIGTERM once its folder has a file `stop`."""
+
+    def watch() -> None:
+        wait_for(Path(folder, "stop").exists)
+        signal.raise_signal(signal.SIGTERM)
+
+    signal.signal(signal.SIGTERM, stop)  # As `semraft study run` does.
+    threading.Thread(target=watch, daemon=True).start()
+    runner.run_jobs(runner.prepare(STUDY, Path(folder)), "base", engine())
+
+
 def start_study(folder: Path, wrong: str) -> subprocess.Popen[bytes]:
     """Start the study in a separate process, so that it can be killed."""
-    code = (
-        "import signal, sys; from semraft.cli import stop; from tests.unit.studies.test_runner import *; "
-        "signal.signal(signal.SIGTERM, stop); "  # As `semraft study run` does.
-        "jobs = runner.prepare(STUDY, Path(sys.argv[1])); runner.run_jobs(jobs, 'base', engine())"
-    )
+    code = f"import sys; from {__name__} import run_until_stopped; run_until_stopped(sys.argv[1])"
     command = [sys.executable, "-c", code, str(folder)]
     root = Path(__file__).parents[3]
     return subprocess.Popen(command, cwd=root, env={**os.environ, "FAKE": wrong}, stderr=subprocess.DEVNULL)
@@ -161,16 +171,19 @@ def wait_for(condition: Callable[[], bool]) -> None:
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
-def test_a_stopped_study_leaves_no_training_behind_and_goes_on(
-    number: signal.Signals, tmp_path: Path
-) -> None:
-    study = start_study(tmp_path, json.dumps({"wait_for": str(tmp_path / "never")}))
+@pytest.mark.parametrize("ending", ["killed", "stopped"])
+def test_a_stopped_study_leaves_no_training_behind_and_goes_on(ending: str, tmp_path: Path) -> None:
+    (saved := tmp_path / "saved").mkdir()
+    study = start_study(tmp_path, json.dumps({"wait_for": str(tmp_path / "never"), "saves_to": str(saved)}))
     jobs = runner.jobs_of(STUDY, tmp_path)
     wait_for(lambda: all(last_step(job) == 2 for job in jobs[:2]))
-    study.send_signal(number)
+    if ending == "killed":
+        study.kill()
+    else:
+        (tmp_path / "stop").touch()
     study.wait(PATIENCE_S)
     wait_for(lambda: not any(is_running(job) for job in jobs))
+    assert {path.name for path in saved.iterdir()} == {job.name for job in jobs[:2]}
     stopped = [lines(job) for job in jobs[:2]]
     assert runner.states(tmp_path)["base-seed0"]["state"] == "stopped"
     assert runner.run_jobs(runner.prepare(STUDY, tmp_path), "base", engine()) == {}
@@ -198,6 +211,42 @@ def test_a_training_that_outlives_its_study_is_waited_for(tmp_path: Path) -> Non
         assert len({line["pid"] for line in lines(job)}) == 1
 
 
+@pytest.mark.extended
+def test_a_second_process_is_refused_the_study(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("SLURM_JOB_ID", raising=False)
+    monkeypatch.setenv("FAKE", json.dumps({"wait_for": str(tmp_path / "go")}))
+    monkeypatch.setattr(runner, "report", lambda *_: "")
+    command = ["study", "run", "smoke", "--out", str(tmp_path), "--launcher", shlex.join(FAKE)]
+    command += ["--optim.steps", "3"]
+    first = subprocess.Popen([sys.executable, "-m", "semraft", *command], stderr=subprocess.DEVNULL)
+    try:
+        wait_for(lambda: any(tmp_path.glob("runs/*/metrics.jsonl")))
+        assert main.run(command) == 2
+        assert f"{tmp_path} is being run by process" in capsys.readouterr().err
+        with lock_study(tmp_path, ["another variant"]):
+            pass
+    finally:
+        first.kill()
+        first.wait()
+    (tmp_path / "go").touch()
+    assert main.run(command) == 0
+
+
+@pytest.mark.parametrize(("option", "says"), [("--launcher=srun -n1", "SLURM"), ("--ray=auto", "Ray")])
+def test_clusters_need_linux(
+    option: str,
+    says: str,
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("semraft.system.IS_LINUX", False)
+    assert main.run(["study", "run", "smoke", "--out", str(tmp_path), option]) == 2
+    assert f"{says} needs Linux: omit {option.partition('=')[0]}" in capsys.readouterr().err
+
+
 def test_a_run_killed_before_its_first_checkpoint_starts_again(tmp_path: Path) -> None:
     job = runner.prepare(STUDY, tmp_path)[0]
     job.run.mkdir(parents=True)
@@ -214,7 +263,8 @@ def test_a_cell_is_not_one_of_the_tasks_of_its_allocation(
     job = runner.prepare(STUDY, tmp_path)[0]
     monkeypatch.setenv("SLURM_NTASKS", "4")
     monkeypatch.setenv("RANK", "0")
-    monkeypatch.setattr("semraft.studies.job.training_command", lambda _: ["env"])
+    show = "import os; print(*map('='.join, os.environ.items()), sep='\\n')"
+    monkeypatch.setattr("semraft.studies.job.training_command", lambda _: [sys.executable, "-c", show])
     assert run_job(job, environment={"FOR": "it"}, directory=tmp_path) == 1
     said = job.log.read_text()
     assert "FOR=it" in said

@@ -121,7 +121,7 @@ def test_an_unreadable_first_batch_writes_nothing(tmp_path: Path) -> None:
 def test_a_small_shared_memory_trains_without_workers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(shared_memory, "free_bytes", lambda: 1e5)
+    monkeypatch.setattr(shared_memory, "free_shared_bytes", lambda: 1e5)
     run = loop.train(changed(CONFIG, data={"workers": 3}, optim={"steps": 1}), tmp_path)
     assert capsys.readouterr().err.count("--shm-size") == 1
     assert '"loader_workers": 0' in (run / "environment.json").read_text()

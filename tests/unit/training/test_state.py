@@ -10,6 +10,7 @@ import torch
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, TermConfig
 from semraft.runs import directory
+from semraft.system import IS_WINDOWS
 from semraft.training.state import initial_state, link_checkpoint, load_checkpoint
 
 CONFIG = RunConfig(
@@ -26,6 +27,8 @@ CPU, ELSEWHERE = torch.device("cpu"), torch.device("meta")
 def test_a_second_name_where_there_are_no_hard_links(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hard_links: bool
 ) -> None:
+    (tmp_path / "earlier").write_bytes(b"old")
+    os.link(tmp_path / "earlier", tmp_path / "last.pt")
     if not hard_links:
 
         def refused(source: Path, name: Path) -> None:
@@ -34,17 +37,14 @@ def test_a_second_name_where_there_are_no_hard_links(
         monkeypatch.setattr(os, "link", refused)
     path, last = tmp_path / "step-000002.pt", tmp_path / "last.pt"
     path.write_bytes(b"new")
-    last.write_bytes(b"old")
-    with open(last, "rb") as old:
-        for _ in range(2):
-            link_checkpoint(path, "last.pt")
-            assert last.read_bytes() == b"new"
-            assert old.read() in (b"old", b"")
-        assert os.fstat(old.fileno()).st_nlink == 0
-    assert last.samefile(path) == hard_links
+    for _ in range(2):
+        link_checkpoint(path, "last.pt")
+        assert last.read_bytes() == b"new"
+    assert (tmp_path / "earlier").read_bytes() == b"old"
+    assert last.samefile(path) == (hard_links and not IS_WINDOWS)
     assert directory.is_same_file(last, path)
     assert not directory.is_same_file(last, Path(__file__))
-    assert sorted(file.name for file in tmp_path.iterdir()) == ["last.pt", "step-000002.pt"]
+    assert sorted(file.name for file in tmp_path.iterdir()) == ["earlier", "last.pt", "step-000002.pt"]
     with pytest.raises(FileNotFoundError):
         link_checkpoint(tmp_path / "gone.pt", "last.pt")
     assert last.read_bytes() == b"new"

@@ -5,7 +5,6 @@ Its weights, optimizer state, logs and verdict are compared with an uninterrupte
 
 import os
 import re
-import resource
 import signal
 import subprocess
 import sys
@@ -21,6 +20,7 @@ from semraft.cli import main
 from semraft.config import ModelConfig, RunConfig, to_json
 from semraft.data.loader import TrainingBatch, training_batches
 from semraft.distributed import Processes, TrainingFailed, TrainingStopped, lost_processes_named
+from semraft.notices import SemraftWarning
 from semraft.runs import directory
 from semraft.runs.lock import LOCK, lock_run
 from semraft.sample import DamagedFile
@@ -28,6 +28,7 @@ from semraft.training import loop, session, state, step
 from semraft.training.monitor import step_stats
 from semraft.training.step_result import StepResult
 from tests.helpers import PATIENCE_S
+from tests.systems import limit_files
 from tests.unit.training.test_loop import CONFIG as ONE_CHECKPOINT_A_STEP
 from tests.unit.training.test_loop import last
 
@@ -101,7 +102,7 @@ def raising(error: BaseException) -> Callable[..., Any]:
 
 
 def ask() -> None:
-    os.kill(os.getpid(), signal.SIGTERM)
+    signal.raise_signal(signal.SIGTERM)
 
 
 def lost_worker(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
@@ -187,6 +188,14 @@ def test_a_validation_that_left_lines_but_no_checkpoint_is_repeated(
     assert_same(run, undisturbed)
 
 
+def test_a_viewer_of_the_last_checkpoint_does_not_hold_up_the_training(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, undisturbed: Path
+) -> None:
+    monkeypatch.setattr(session, "stays_open", lambda path: path.name == "last.pt")
+    with pytest.warns(SemraftWarning, match=r"last\.pt is open in another program"):
+        assert_same(loop.train(CONFIG, tmp_path / "run"), undisturbed)
+
+
 def test_a_failed_step_restores_the_state() -> None:
     config = RunConfig(model=ModelConfig(arch="large"), precision="float32", device="cpu")
     found = state.initial_state(config, torch.device("cpu"))
@@ -204,14 +213,9 @@ def test_a_failed_step_restores_the_state() -> None:
 
 
 def test_a_checkpoint_that_the_disk_has_no_room_for_is_named_and_leaves_nothing(tmp_path: Path) -> None:
-    """A file size limit stands in for a full disk."""
-    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
-    resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, limits[1]))
-    try:
-        with pytest.raises(OSError, match=r"step-000002\.pt can't be written: .* \(the disk at .* MB free\)"):
-            loop.train(CONFIG, tmp_path / "run")
-    finally:
-        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    says = r"step-000002\.pt can't be written: .* \(the disk at .* MB free\)"
+    with limit_files(100_000), pytest.raises(OSError, match=says):
+        loop.train(CONFIG, tmp_path / "run")
     assert list((tmp_path / "run" / "checkpoints").iterdir()) == []
 
 
@@ -263,8 +267,8 @@ def test_a_run_without_a_checkpoint_begins_again(
 
 def test_a_second_training_of_a_run_is_refused(tmp_path: Path) -> None:
     holder = (
-        "import sys; from pathlib import Path; from semraft.runs.lock import lock_run; "
-        "lock = lock_run(Path(sys.argv[1])); print('held', flush=True); sys.stdin.read()"
+        "import os, sys; from pathlib import Path; from semraft.runs.lock import lock_run; "
+        "lock = lock_run(Path(sys.argv[1])); print(os.getpid(), flush=True); sys.stdin.read()"
     )
     process = subprocess.Popen(
         [sys.executable, "-c", holder, str(tmp_path)],
@@ -273,14 +277,14 @@ def test_a_second_training_of_a_run_is_refused(tmp_path: Path) -> None:
         text=True,
     )
     assert process.stdout is not None
-    assert process.stdout.readline() == "held\n"
+    pid = int(process.stdout.readline())
     (tmp_path / "config.json").write_text(to_json(CONFIG))
-    with pytest.raises(ValueError, match=f"process {process.pid} on"):
+    with pytest.raises(ValueError, match=f"process {pid} on"):
         loop.train(CONFIG, tmp_path)
     process.kill()
     process.communicate(timeout=PATIENCE_S)
     lock_run(tmp_path).close()
-    assert (tmp_path / LOCK).read_text().startswith(f"process {os.getpid()} on ")
+    assert (tmp_path / LOCK).read_text().strip().startswith(f"process {os.getpid()} on ")
 
 
 def test_a_damaged_last_checkpoint_names_the_sound_one_before(tmp_path: Path, undisturbed: Path) -> None:

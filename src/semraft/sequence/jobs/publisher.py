@@ -1,6 +1,5 @@
 """Publish the pairs of a job in their order: their files, their rows in the tables, and their overlay."""
 
-import shutil
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -38,6 +37,7 @@ from semraft.sequence.writers.tables import TABLES, PairFacts
 from semraft.sequence.writers.trajectory import Waypoint, extend_path
 from semraft.storage.atomic import errors_with_path
 from semraft.storage.hashes import digest_files
+from semraft.system.files import move_file, when_closed
 
 FOLDER_FRAMES_PER_S = 10.0
 """The rate of the overlay of a folder whose frame rate is not given."""
@@ -222,7 +222,7 @@ class Publisher:
             place = folder.claim_for(file, 0, is_table=True)
             sizes[file] = _write_at(place, sizes.get(file, 0), header + rows.get(name, b""))
         for file, staged in files.items():
-            shutil.move(staged, folder.claim_for(file, done))
+            move_file(staged, folder.claim_for(file, done))
         if not done and self.clip.found.count > 1:
             write_description(folder.claim_for(f"{self.clip.name}_settings.json", None), self._description)
         return sizes
@@ -267,6 +267,6 @@ def create_overlay(clip: Clip, options: JobOptions, size: tuple[int, ...], state
 
 def _write_at(path: Path, position: int, content: bytes) -> int:
     """Replace the end of a file from a position on, and return its new size."""
-    with errors_with_path(path), path.open("ab") as file:
+    with errors_with_path(path), when_closed(lambda: path.open("ab")) as file:
         file.truncate(position)
         return position + file.write(content)

@@ -24,9 +24,10 @@ from semraft.sequence.writers.overlay import OverlayState, part_path
 from semraft.sequence.writers.trajectory import Waypoint
 from semraft.storage.atomic import append_to, open_shared, write_bytes, write_text
 from semraft.storage.hashes import digest_files
-from semraft.storage.locks import NO_LOCKS, is_held, lock_file
 from semraft.storage.output_folder import RECORD, OutputFolder, WrittenFile
 from semraft.storage.records import lines_of
+from semraft.system.files import move_file, remove_file, when_closed
+from semraft.system.locks import NO_LOCKS, is_held, lock_file
 
 JOBS = ".semraft-jobs"
 """The folder that has a subfolder for each job, in the output folder or next to the overlay."""
@@ -139,7 +140,7 @@ class Workspace(ExitStack):
         """Remove everything but the progress."""
         for path in self.path.iterdir():
             if path.name not in (LOCK, PROGRESS, SETTINGS):
-                path.unlink()
+                remove_file(path)
 
     def remove(self) -> None:
         """Remove the folder, and those that were created for it and are empty."""
@@ -181,13 +182,18 @@ class JobFolder(OutputFolder):
 
     def __init__(self, path: Path, key: JobKey, prefix: str = "") -> None:
         self._known_bytes = 0
-        wanted = []
         start = json.dumps(prefix).removesuffix('"').encode()
         of_input = key.input.encode()
-        with suppress(FileNotFoundError), (path / RECORD).open("rb") as record:
-            self._known_bytes = os.fstat(record.fileno()).st_size
-            # Empty lines keep the line numbers in a message right.
-            wanted = [text if start in text or of_input in text else b"\n" for text in record]
+
+        def read_wanted() -> list[bytes]:
+            with suppress(FileNotFoundError), (path / RECORD).open("rb") as record:
+                self._known_bytes = os.fstat(record.fileno()).st_size
+                # Empty lines keep the line numbers in a message right.
+                return [text if start in text or of_input in text else b"\n" for text in record]
+            return []
+
+        # Windows refuses to read the record while another process has locked it.
+        wanted = when_closed(read_wanted, path / RECORD)
         lines: list[JobFile] = lines_of(path / RECORD, b"".join(wanted), JobFile).records
         self.key = key
         self.job = "-".join(key)
@@ -219,7 +225,7 @@ class JobFolder(OutputFolder):
         with open_shared(self.path / RECORD):  # Another job's `finish` must not remove the new folders.
             for file in stale:
                 (self.path / EARLIER / file).parent.mkdir(parents=True, exist_ok=True)
-                shutil.move(self.path / file, self.path / EARLIER / file)
+                move_file(self.path / file, self.path / EARLIER / file)
                 self._set_aside.add(file)
         if self._set_aside:
             inform(f"replacing the results in {self.path} that came from other settings or other frames")
@@ -242,7 +248,7 @@ class JobFolder(OutputFolder):
                 append_to(record, line)
             self._jobs[file] = line.get("job", "--")
             self.own.add(file)
-        (self.path / EARLIER / file).unlink(missing_ok=True)
+        remove_file(self.path / EARLIER / file)
         self._set_aside.discard(file)
         return self.claim(file)
 

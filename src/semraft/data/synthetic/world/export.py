@@ -33,6 +33,7 @@ from semraft.data.synthetic.world.driving_scene import scene, stage
 from semraft.data.synthetic.world.textures import Split
 from semraft.sample import FlowSample, Image, Labels, Mask, required
 from semraft.storage.atomic import atomic_write, write_text
+from semraft.system.files import replace_file
 
 Layout = Literal["viper", "virtual-kitti", "kitti"]
 
@@ -92,9 +93,9 @@ def synthesize(
         answers = _write_all(partial, layout, train, val, size, seed, progress)
         if is_there:
             for path in partial.iterdir():
-                path.rename(root / path.name)
+                replace_file(path, root / path.name)
         else:
-            partial.rename(root)
+            replace_file(partial, root)
     finally:
         shutil.rmtree(partial, ignore_errors=True)
     return answers

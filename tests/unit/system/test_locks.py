@@ -1,24 +1,27 @@
 """Only a lock that is held counts as one, and locked files are written through their own handle."""
 
 import errno
+import subprocess
+import sys
 
 import pytest
 
 from semraft.notices import SemraftWarning
 from semraft.runs.lock import lock_run
 from semraft.sequence.jobs.resume import JobKey, Workspace
-from semraft.storage import atomic, locks
+from semraft.storage import atomic
 from semraft.storage.output_folder import RECORD, OutputFolder
-
-fcntl = pytest.importorskip("fcntl")
+from semraft.studies.job import Job, is_running
+from semraft.system import IS_WINDOWS, locks
 
 
 def refuse_locks(monkeypatch, code):
-    def refuse(*_):
+    def refuse(*_, **__):
         raise OSError(code, "refused")
 
-    monkeypatch.setattr(fcntl, "flock", refuse)
-    monkeypatch.setattr(fcntl, "lockf", refuse)
+    monkeypatch.setattr("filelock.lock_descriptor", refuse)
+    if not IS_WINDOWS:
+        monkeypatch.setattr("fcntl.lockf", refuse)
 
 
 @pytest.mark.parametrize("code", [524, errno.EINVAL, errno.ENOLCK])
@@ -54,3 +57,28 @@ def test_the_record_is_locked_while_a_line_is_added(tmp_path, monkeypatch):
     OutputFolder(tmp_path).claim("a.flo")
     assert set(held) == {True}
     assert locks.is_held(tmp_path / RECORD) is False
+
+
+def test_a_job_is_refused_while_its_workspace_is_open(tmp_path):
+    key = JobKey("a", "b", "c")
+    with Workspace(tmp_path, key) as workspace, pytest.raises(ValueError, match="already writing"):
+        Workspace(tmp_path, key)
+    assert locks.is_held(workspace.path / "lock") is False
+
+
+@pytest.mark.skipif(IS_WINDOWS, reason="release 0.7.0 had only POSIX locks")
+def test_the_locks_of_release_0_7_count(tmp_path):
+    job = Job(study=tmp_path, variant="base", seed=0, steps=1)
+    job.lock.parent.mkdir()
+    holder = (
+        "import fcntl, sys; run, job = open('training.lock', 'a+'), open(sys.argv[1], 'a'); "
+        "fcntl.lockf(run, fcntl.LOCK_EX); fcntl.flock(job, fcntl.LOCK_EX); "
+        "print('process 7 on old', file=run, flush=True); print(flush=True); sys.stdin.read()"
+    )
+    command = [sys.executable, "-c", holder, job.lock]
+    with subprocess.Popen(command, cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        assert is_running(job)
+        with pytest.raises(ValueError, match="by process 7 on old"):
+            lock_run(tmp_path)
+    assert not is_running(job)

@@ -1,0 +1,47 @@
+"""The options of TCP connections that differ between systems."""
+
+import os
+import socket
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+SILENCE_S = 45
+"""A machine that answers nothing for this long is lost. Its kernel answers even while its process is busy.
+This is shorter than the 60 seconds after which torchrun gives up, so that the run saves and reports first."""
+PROBE_S = 5
+MAY_REUSE_ADDRESS = sys.platform != "win32"
+"""Whether a server may set SO_REUSEADDR. On Windows, it would let two servers share a port."""
+
+
+@contextmanager
+def probing_new_connections() -> Iterator[None]:
+    """Make the TCP connections that a `with` block opens fail after SILENCE_S without an answer, on Linux.
+
+    gloo has no option for this. After a cut link or a power failure, it would wait for its whole timeout.
+    """
+    if sys.platform != "linux":
+        yield
+        return
+    before = _open_sockets()
+    yield
+    for inode, descriptor in _open_sockets().items():
+        if inode in before:
+            continue
+        # Another thread may have closed the socket, and not every socket uses TCP.
+        with suppress(OSError), socket.socket(fileno=os.dup(descriptor)) as connection:
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * SILENCE_S)
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, PROBE_S)
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, PROBE_S)
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+
+
+def _open_sockets() -> dict[str, int]:
+    """Return the file descriptor of each socket of this process by its inode."""
+    found = {}
+    for link in Path("/proc/self/fd").glob("*"):
+        with suppress(OSError):  # The descriptor has been closed since it was listed.
+            if (target := os.readlink(link)).startswith("socket:"):
+                found[target] = int(link.name)
+    return found

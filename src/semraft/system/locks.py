@@ -1,0 +1,101 @@
+"""Exclusive file locks, which the system releases when their holder is killed."""
+
+import errno
+import os
+import socket
+import sys
+from pathlib import Path
+from typing import IO, Any
+
+NO_LOCKS = (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP)
+"""Error codes that indicate a lack of lock support (NFS without lockd, Lustre without -o flock)."""
+POLL_S = 0.005
+"""The time between two attempts to take a lock. Most locks that are waited for guard a single write."""
+
+
+def lock_file(file: IO[Any], *, wait: bool, per_process: bool = False) -> None:
+    """Lock an open file until it is closed. On Windows, others cannot read its first byte meanwhile.
+
+    Args:
+        wait: Wait for the current holder instead of raising an error.
+        per_process: Take a lock that forked processes do not inherit, and that does not exclude the other
+            files and threads of this process, except on Windows. It requires that `wait` is False.
+
+    Raises:
+        OSError: The lock is held by someone else (BlockingIOError), or locks are not available (`NO_LOCKS`).
+    """
+    from filelock import lock_descriptor  # The import would slow down `semraft --help`.
+
+    try:
+        if sys.platform != "win32" and per_process:
+            import fcntl  # filelock has no record locks.
+
+            fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        elif not lock_descriptor(file.fileno(), blocking=wait, poll_interval=POLL_S):
+            raise OSError(errno.EAGAIN, "the lock is held")
+    except OSError as error:
+        # File systems refuse locks with many codes, such as Cray's 524, but only two mean that one is held.
+        code = errno.EAGAIN if error.errno in (errno.EACCES, errno.EAGAIN) else errno.ENOLCK
+        raise OSError(code, error.strerror) from error
+
+
+def is_held(path: Path) -> bool | None:
+    """Return whether someone holds the lock of a file, or None if the file system cannot tell."""
+    try:
+        with open(path, "r+b") as file:
+            lock_file(file, wait=False)
+    except OSError as error:
+        return {errno.EAGAIN: True, errno.ENOENT: False}.get(error.errno or 0)
+    return False
+
+
+def lock_and_sign(file: IO[str]) -> str:
+    """Lock a file for this process, and write the name of the process into it.
+
+    The lock works across machines on NFS, and loader workers do not inherit it.
+
+    Args:
+        file: A file that is open in the mode "a+".
+
+    Returns:
+        An empty string, or the name of the process that holds the lock already.
+
+    Raises:
+        OSError: Locks are not available (`NO_LOCKS`).
+    """
+    # Windows keeps others from reading the locked byte, so a space takes its place.
+    padding = " " if sys.platform == "win32" else ""
+    try:
+        lock_file(file, wait=False, per_process=True)
+    except BlockingIOError:
+        file.seek(len(padding))
+        return file.read().strip() or "another process"
+    file.truncate(0)
+    file.write(f"{padding}process {os.getpid()} on {socket.gethostname()}\n")
+    file.flush()
+    return ""
+
+
+def take_inheritable(path: Path) -> IO[bytes] | None:
+    """Take a lock that lasts until every process that has inherited the returned file has closed it.
+
+    Returns:
+        None if the lock is held.
+
+    Raises:
+        OSError: Locks are not available (`NO_LOCKS`), or the file cannot be created.
+    """
+    if sys.platform == "win32":
+        from semraft.system.windows import open_as_only_writer
+
+        # Windows passes no lock on to a child, but it does pass on a file that excludes other writers.
+        return open_as_only_writer(path)
+    file = open(path, "ab")  # noqa: SIM115 - the caller closes it.
+    try:
+        lock_file(file, wait=False)
+    except OSError as error:
+        file.close()
+        if error.errno in NO_LOCKS:
+            raise
+        return None
+    return file

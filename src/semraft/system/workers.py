@@ -1,0 +1,96 @@
+"""Worker processes that never run the user's script again.
+
+Linux forks its workers. Windows and macOS start new interpreters, in which `multiprocessing` would import the
+main script. A script without a `__main__` guard would then start itself, and the functions of a notebook
+would not be found. These workers get the user's functions by value instead.
+"""
+
+import multiprocessing
+import pickle
+import sys
+from collections.abc import Callable
+from multiprocessing.context import BaseContext, SpawnContext, SpawnProcess
+from types import ModuleType
+from typing import Any, Generic, TypeVar
+
+from semraft import notices
+from semraft.system.signals import ignore_stop_signals
+
+Result = TypeVar("Result")
+
+
+def are_forked() -> bool:
+    """Return whether workers are forked. On Linux they are by default, in every version of Python.
+
+    The default of Python 3.14, "forkserver", would import torch in each worker, and copy the datasets instead
+    of sharing their memory.
+    """
+    method = multiprocessing.get_start_method()
+    return method == "fork" or (method == "forkserver" and sys.version_info >= (3, 14))
+
+
+def worker_context() -> BaseContext:
+    """Return the context that starts workers. Unless they are forked, pass functions as `PackedFunction`."""
+    return multiprocessing.get_context("fork") if are_forked() else _Context()
+
+
+def is_spawned_worker() -> bool:
+    """Return whether this process is a worker that was started as a new interpreter."""
+    return isinstance(multiprocessing.current_process(), _Process)
+
+
+class UnpackingFailed(OSError):
+    """A worker cannot load a `PackedFunction`, for example because it cannot import one of its modules."""
+
+
+class PackedFunction(Generic[Result]):
+    """A function with all that it needs from the user's script or notebook. Its first call unpacks it.
+
+    Raises:
+        pickle.PicklingError: The function holds something that cannot be sent, such as an open file.
+    """
+
+    def __init__(self, function: Callable[..., Result]) -> None:
+        import cloudpickle  # type: ignore[import-untyped]
+
+        try:
+            self._function: bytes | Callable[..., Result] = cloudpickle.dumps(function)
+        except Exception as error:  # The user's classes may raise anything.
+            raise pickle.PicklingError(str(error).partition("\n")[0]) from error
+        self._is_command_line = notices.is_command_line
+
+    def __call__(self, *arguments: object) -> Result:
+        if not isinstance(self._function, bytes):
+            return self._function(*arguments)
+        notices.is_command_line = self._is_command_line
+        try:
+            self._function = pickle.loads(self._function)
+        except Exception as error:
+            raise UnpackingFailed(str(error).partition("\n")[0]) from error
+        return self(*arguments)
+
+
+class _Process(SpawnProcess):
+    """A new interpreter that does not import the main script, and leaves stop signals to its parent."""
+
+    def start(self) -> None:
+        # multiprocessing has no option for this. It looks up the script in `sys.modules`.
+        main = sys.modules["__main__"]
+        sys.modules["__main__"] = ModuleType("__main__")
+        try:
+            super().start()
+        finally:
+            sys.modules["__main__"] = main
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _arrive, (), vars(self)
+
+
+def _arrive() -> _Process:
+    """Create a worker's process object. This runs before its state is unpickled, which imports torch."""
+    ignore_stop_signals()
+    return object.__new__(_Process)
+
+
+class _Context(SpawnContext):
+    Process = _Process

@@ -1,0 +1,41 @@
+"""What the tests need to run on every system. This module does not import torch."""
+
+import os
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from semraft.system import IS_LINUX, IS_WINDOWS
+
+KILLED = 1 if IS_WINDOWS else -signal.SIGKILL
+"""The exit code of a process after `Popen.kill`."""
+
+needs_signals = pytest.mark.skipif(IS_WINDOWS, reason="sends a POSIX signal to another process")
+
+
+def needs_linux(feature: str) -> pytest.MarkDecorator:
+    return pytest.mark.skipif(not IS_LINUX, reason=f"{feature} needs Linux")
+
+
+def kill_this_process() -> None:
+    """End this process as `Popen.kill` does."""
+    os.kill(os.getpid(), abs(KILLED))
+
+
+@contextmanager
+def limit_files(size: int) -> Iterator[None]:
+    """Limit files to a number of bytes, so that a write fails midway as it does on a full disk.
+
+    As a fixture, the limit would also hit pytest's own output when that goes to a file.
+    """
+    resource = pytest.importorskip("resource", reason="needs the POSIX limit on the size of files")
+    before = resource.getrlimit(resource.RLIMIT_FSIZE)
+    handler = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (size, before[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, before)
+        signal.signal(signal.SIGXFSZ, handler)
