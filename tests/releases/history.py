@@ -1,26 +1,31 @@
 """Run a script with the source code of an earlier commit, taken from the git history."""
 
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.helpers import PATIENCE_S
 
 ROOT = Path(__file__).parents[2]
-RELEASES = ("77f29d0", "60f3d2a", "a4455f6", "91fde0ab", "2f4e4668", "04810795", "9e34d34d")
-"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.6.0."""
+RELEASES = ("77f29d0", "60f3d2a", "a4455f6", "91fde0ab", "2f4e4668", "04810795", "9e34d34d", "288a55ef")
+"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.7.0."""
 SOURCES = ROOT / "build" / "releases"
 """Where their source code is unpacked. The path is fixed so that Numba finds its compiled kernels again."""
 
 
-def has_commit(commit: str) -> bool:
-    """Return whether git is installed and this checkout contains the commit."""
-    try:
-        command = ["git", "cat-file", "-e", f"{commit}^{{commit}}"]
-        return subprocess.run(command, cwd=ROOT, capture_output=True).returncode == 0
-    except FileNotFoundError:
-        return False
+def require_commit(commit: str) -> None:
+    """Skip the test if git or the commit is missing. Under CI it fails, because a skip would go unnoticed."""
+    command = ["git", "cat-file", "-e", f"{commit}^{{commit}}"]
+    if shutil.which("git") and subprocess.run(command, cwd=ROOT, capture_output=True).returncode == 0:
+        return
+    reason = f"the release {commit} is not in this checkout's git history: run `git fetch --unshallow`"
+    if os.environ.get("CI", "").lower() in ("true", "1"):
+        pytest.fail(reason, pytrace=False)
+    pytest.skip(reason)
 
 
 def run_at_commit(commit: str, script: str, folder: Path, *arguments: str) -> None:

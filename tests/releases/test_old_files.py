@@ -1,9 +1,7 @@
 """Runs, studies, packs and tables that the published commits write are opened by today's code."""
 
-import csv
 import json
 import pickle
-import shutil
 from contextlib import suppress
 from dataclasses import MISSING, fields
 from pathlib import Path
@@ -11,7 +9,6 @@ from pkgutil import resolve_name
 
 import numpy as np
 import pytest
-import torch
 
 import semraft
 from semraft.cli.study_commands import _as_begun
@@ -23,7 +20,8 @@ from semraft.report.drive_index import read_summary
 from semraft.runs.pair_scores import read_pair_scores
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.releases.documented import stable_table, value_of
-from tests.releases.history import RELEASES, ROOT, has_commit, run_at_commit
+from tests.releases.history import RELEASES, ROOT
+from tests.releases.stored import files_of, last_checkpoint, rows_of, training_lines
 from tests.releases.write_files import (
     ADAPT,
     CAMERA_JOB,
@@ -43,46 +41,7 @@ from tests.releases.write_files import (
     stream_result,
 )
 
-
-def files_of(kind, releases=RELEASES):
-    """Run a test on the files of "training" or of "prediction" that each of these releases writes.
-
-    The runs of 0.1.0 and the jobs of 0.3.0 are the oldest, and the files of the last release have every
-    field. The releases between them are left to `make test-all`.
-    """
-    slow = RELEASES[2:-1] if kind == "training" else RELEASES[4:-1]
-    cases = [
-        pytest.param((commit, kind), id=commit, marks=pytest.mark.slow if commit in slow else ())
-        for commit in releases
-    ]
-    return pytest.mark.parametrize("written", cases, indirect=True)
-
-
-@pytest.fixture
-def written(request, tmp_path_factory):
-    """The folder that `write_files.py` filled at one commit."""
-    commit, kind = request.param
-    if not has_commit(commit):
-        pytest.skip(f"commit {commit} is not in this checkout's git history")
-    folder = tmp_path_factory.getbasetemp() / f"{commit}-{kind}"
-    if not folder.exists():  # All tests share it.
-        folder.mkdir()
-        run_at_commit(commit, "write_files.py", folder, kind)
-    return folder
-
-
-@pytest.fixture(autouse=True)
-def in_a_copy(written, tmp_path, monkeypatch):
-    monkeypatch.chdir(shutil.copytree(written, tmp_path / "copy"))
-
-
-def last_checkpoint(folder):
-    return torch.load(f"{folder}/checkpoints/last.pt")
-
-
-def training_lines(folder):
-    lines = map(json.loads, Path(folder, "metrics.jsonl").read_text().splitlines())
-    return [line for line in lines if line["split"] == "train"]
+pytestmark = pytest.mark.usefixtures("in_a_copy")
 
 
 @files_of("training")
@@ -203,10 +162,6 @@ def test_a_folder_of_predictions_is_written_again_with_the_same_flow():
     before = semraft.read_flow("flow/000001.flo")[0]
     run(f"predict frames --out flow {PLAIN_FLOW}")
     np.testing.assert_allclose(semraft.read_flow("flow/000001.flo")[0], before, atol=1e-3)
-
-
-def rows_of(table):
-    return list(csv.DictReader(Path(table).read_text().splitlines()))
 
 
 @files_of("prediction", RELEASES[3:])

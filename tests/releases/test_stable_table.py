@@ -9,7 +9,7 @@ import semraft
 from semraft import losses
 from semraft.inference.revision import METHOD_REVISION
 from tests.releases.documented import documented_names, stable_table, value_of, with_their_types
-from tests.releases.history import RELEASES, ROOT, has_commit
+from tests.releases.history import RELEASES, ROOT, require_commit
 
 LISTED = stable_table(ROOT)
 
@@ -34,8 +34,15 @@ def test_the_citation_and_the_changelog_name_this_version():
 
 def test_the_method_has_a_higher_revision_than_in_the_last_release():
     """Every release counts as a new method, because results differ too much by processor to compare."""
-    if not has_commit(RELEASES[-1]):
-        pytest.skip("the last release is not in this checkout's git history")
+    require_commit(RELEASES[-1])
     command = ["git", "grep", "-h", "^METHOD_REVISION", RELEASES[-1], "--", "src"]
     released = re.search(r"\d+", subprocess.check_output(command, cwd=ROOT, text=True))[0]
     assert int(released) < METHOD_REVISION, "raise it in src/semraft/inference/revision.py"
+
+
+@pytest.mark.parametrize(("ci", "outcome"), [("true", pytest.fail.Exception), ("", pytest.skip.Exception)])
+def test_a_missing_release_is_a_failure_only_under_ci(ci, outcome, monkeypatch):
+    monkeypatch.setenv("CI", ci)
+    with pytest.raises((pytest.fail.Exception, pytest.skip.Exception), match="0000000") as raised:
+        require_commit("0000000")
+    assert raised.type is outcome

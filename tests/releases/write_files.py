@@ -12,8 +12,8 @@ import pickle
 import shutil
 import signal
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager, redirect_stdout
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, redirect_stdout
 from dataclasses import fields, is_dataclass, replace
 from importlib import import_module
 from pathlib import Path
@@ -41,6 +41,8 @@ HAS_CAMERAS = HAS_DRIVES and semraft.__version__ != "0.4.0"
 """Whether the commit has camera files and the page of a drive."""
 HAS_STILLS = HAS_CAMERAS and semraft.__version__ != "0.5.0"
 """Whether the commit has still images, runs with frozen flow, and the scores of each validation."""
+HAS_CLASSES = HAS_STILLS and semraft.__version__ != "0.6.0"
+"""Whether the commit has SEA-RAFT and a user's own classes, whose files `write_classes.py` writes."""
 FROZEN_RUNS = {
     "segmentation": "camvid --data.root stills",
     "backbone": "camvid --data.root stills --model.backbone ./pretrained",
@@ -165,24 +167,29 @@ def write_drive() -> None:
     Path("cars.txt").write_text("".join(f"{n + 1},7,40,20,30,24,0.9,-1,-1,-1\n" for n in range(JOB_FRAMES)))
 
 
-def write_jobs() -> None:
-    """Write the jobs `job-finished/` and `job-stopped/`, which is stopped after two pairs."""
+def stopped_after(pairs: int) -> AbstractContextManager[object]:
+    """Interrupt a prediction job when it has written this many pairs."""
     if HAS_STILLS:
         owner, method = import_module("semraft.sequence.jobs.publisher").Publisher, "publish"
     elif HAS_CAMERAS:
         owner, method = import_module("semraft.sequence.publisher").Publisher, "publish"
     else:
         owner, method = import_module("semraft.sequence.job").Job, "_publish"
+    publish = getattr(owner, method)
 
-    def publish_two(job, *arguments: object) -> None:
-        if job.progress.done == 2:
+    def publish_some(job, *arguments: object) -> None:
+        if job.progress.done == pairs:
             raise KeyboardInterrupt
         publish(job, *arguments)
 
+    return patch.object(owner, method, publish_some)
+
+
+def write_jobs() -> None:
+    """Write the jobs `job-finished/` and `job-stopped/`, which is stopped after two pairs."""
     write_drive()
     run(f"predict drive --out job-finished {JOB}")
-    publish = getattr(owner, method)
-    with patch.object(owner, method, publish_two):
+    with stopped_after(2):
         run(f"predict drive --out job-stopped {JOB}", exit_code=1)
 
 
@@ -344,14 +351,14 @@ def write_prediction_files() -> None:
         write_camera_and_page()
 
 
-def main() -> None:
-    """Write the kind of files that the command line names, for `test_old_files.py`."""
+def main(write: Callable[[], None]) -> None:
+    """Call a function that writes files, and pickle the dataclasses that it has imported."""
     use_old_source()
     gc.set_threshold(100_000)  # As in tests/__init__.py, which a script does not import.
     with patch("os.fsync"):  # As in tests/conftest.py.
-        {"training": write_training_files, "prediction": write_prediction_files}[sys.argv[1]]()
+        write()
     write_pickled_dataclasses()
 
 
 if __name__ == "__main__":
-    main()
+    main({"training": write_training_files, "prediction": write_prediction_files}[sys.argv[1]])

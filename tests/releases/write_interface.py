@@ -7,9 +7,11 @@ in the same way.
 import ast
 import csv
 import dataclasses
+import dis
 import enum
 import functools
 import inspect
+import itertools
 import json
 import pkgutil
 import re
@@ -82,6 +84,39 @@ def members_of(kind: type) -> set[str]:
     bases = [base for base in kind.__mro__ if base.__module__.startswith("semraft")]
     names = {name for base in bases for name in (*vars(base), *inspect.get_annotations(base))}
     return {name for name in names if not name.startswith("_")}
+
+
+def own_members(kind: type) -> set[str]:
+    """Return the public names that a class itself defines, or that its methods assign to `self`."""
+    names = {*vars(kind), *inspect.get_annotations(kind)}
+    for method in filter(inspect.isfunction, vars(kind).values()):
+        steps = dis.get_instructions(inspect.unwrap(method))
+        for before, step in itertools.pairwise(steps):
+            # From Python 3.13 on, one instruction can load two variables.
+            loaded = (
+                before.argval[-1] if isinstance(before.argval, tuple) and before.argval else before.argval
+            )
+            if step.opname == "STORE_ATTR" and loaded == "self":
+                names.add(step.argval)
+    return {name for name in names if not name.startswith("_")}
+
+
+def members_by_base(kind: type) -> dict[str, set[str]]:
+    """Return the `own_members` of a class and of each of its bases in semraft, by the base's name."""
+    return {
+        base.__name__: own_members(base) for base in kind.__mro__ if base.__module__.startswith("semraft")
+    }
+
+
+def stable_members() -> dict[str, list[str]]:
+    """Return each class of the table of stable names -> its public members, including inherited ones."""
+    names = documented.stable_table(Path(semraft.__file__).parents[2])
+    kinds = {name: documented.value_of(name) for name in names}
+    return {
+        name: sorted(set().union(*members_by_base(kind).values()))
+        for name, kind in kinds.items()
+        if inspect.isclass(kind) and kind.__module__.startswith("semraft")
+    }
 
 
 def python_interface() -> dict[str, str]:
@@ -280,6 +315,8 @@ def main() -> None:
         found["predicted_files"] = predicted_files()
     if write_files.HAS_JOBS:
         found["table_columns"] = table_columns()
+    if write_files.HAS_CLASSES:
+        found["members"] = stable_members()
     Path("interface.json").write_text(json.dumps(found))
 
 
