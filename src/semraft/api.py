@@ -22,6 +22,7 @@ from semraft.config import (
     load_config,
     parse_term,
 )
+from semraft.config.arguments import arguments_for
 from semraft.config.data import IdTable, ScoredClasses, Split
 from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import RECIPES
@@ -323,33 +324,16 @@ def evaluate(
         raise ValueError("split, size and photographs apply only to a dataset that is given by name")
     world, shapes = evaluate_command.synthetic_configs(size, photographs)
     is_several = isinstance(model, list | tuple | Mapping)
+    arguments = arguments_for(
+        evaluate_command.score,
+        locals(),
+        root=None if root is None else Path(root),
+        flow=None if flow is None else Path(flow),
+        objects=os.fspath(objects),
+        device=str(device),
+    )
     with use_plugins(plugins), use_kernels(kernels) if kernels == "plain" else nullcontext():
-        results = evaluate_command.score(
-            checkpoints=_name_methods(model),
-            dataset_name=dataset,
-            root=None if root is None else Path(root),
-            split=split,
-            pairs=pairs,
-            num_updates=num_updates,
-            device=str(device),
-            precision=precision,
-            damaged=damaged,
-            missing=missing,
-            held_out=held_out,
-            label_table=label_table,
-            flow=None if flow is None else Path(flow),
-            start=start,
-            finish=finish,
-            objects=os.fspath(objects),
-            fast=fast,
-            object_options=object_options,
-            arch=arch,
-            max_side=max_side,
-            progress=progress,
-            classes=classes,
-            world=world,
-            shapes=shapes,
-        )
+        results = evaluate_command.score(_name_methods(model), dataset, **arguments)
     first = next(iter(results.values()))
     if first.skipped and isinstance(dataset, str):
         warn(f"{dataset}: {len(first.skipped)} pairs are left out, such as {first.skipped[0].path}")

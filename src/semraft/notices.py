@@ -8,6 +8,7 @@ by default.
 import inspect
 import logging
 import warnings
+from collections.abc import Sequence
 from pathlib import Path
 
 logger = logging.getLogger("semraft")
@@ -34,6 +35,12 @@ def warn(text: str) -> None:
 def inform(text: str) -> None:
     """Report what is running, or explain a wait."""
     logger.info(text)
+
+
+def join_some(texts: Sequence[object], most: int, total: int = 0) -> str:
+    """List the first `most` texts and count the rest. `total` is their number, if only some are given."""
+    rest = max(total, len(texts)) - len(texts[:most])
+    return ", ".join(map(str, texts[:most])) + (f" and {rest} more" if rest else "")
 
 
 def option(name: str, value: object = None) -> str:

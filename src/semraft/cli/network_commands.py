@@ -22,6 +22,7 @@ from semraft.cli.options import (
     print_table,
     require_writable,
 )
+from semraft.config.arguments import arguments_for
 from semraft.config.data import ScoredClasses, Split
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 
@@ -102,32 +103,11 @@ def evaluate(
         raise ValueError(f"--json and --per-sample both write to {json}: use different files")
     world, shapes = evaluate_command.synthetic_configs(size, photographs)
     runtime.keep_freed_memory()
+    arguments = arguments_for(
+        evaluate_command.score, locals(), root=Path(root) if root else None, object_options=options
+    )
     with use_kernels(kernels):
-        evaluations = evaluate_command.score(
-            checkpoints=checkpoints,
-            dataset_name=dataset,
-            root=Path(root) if root else None,
-            split=split,
-            pairs=pairs,
-            num_updates=num_updates,
-            device=device,
-            precision=precision,
-            damaged=damaged,
-            missing=missing,
-            held_out=held_out,
-            label_table=label_table,
-            flow=flow,
-            start=start,
-            finish=finish,
-            objects=objects,
-            fast=fast,
-            object_options=options,
-            arch=arch,
-            max_side=max_side,
-            classes=classes,
-            world=world,
-            shapes=shapes,
-        )
+        evaluations = evaluate_command.score(dataset_name=dataset, **arguments)
     if json != "-":
         print(evaluate_command.table(evaluations))
     evaluate_command.write_files(evaluations, json, per_sample)

@@ -10,7 +10,7 @@ from pathlib import Path
 from semraft.data.datasets.own_files import CLASSES_FILE
 from semraft.data.datasets.pair_table import TABLES
 from semraft.data.frames import files_below
-from semraft.data.frames.sequences import HASH
+from semraft.data.frames.sequences import HASH, mask_numbers
 from semraft.data.labels.converted import CONVERTED
 from semraft.sample import Item
 
@@ -30,7 +30,7 @@ def files_in(folder: Path) -> list[Path]:
 
 def series_name(path: Path) -> str:
     """Return a path with each number replaced by `#`."""
-    return re.sub(r"\d+", "#", path.as_posix())
+    return mask_numbers(path.as_posix())
 
 
 def series_of(paths: Sequence[Path]) -> dict[str, list[Path]]:

@@ -13,6 +13,7 @@ from semraft.data.labels.label_counts import LabelCounts
 from semraft.data.labels.label_images import ClassGuess
 from semraft.data.labels.public_classes import CAMVID_32_CLASSES
 from semraft.describe.name_lists import ListedClass, NameList
+from semraft.notices import join_some
 from semraft.objects.labeling.class_names import common_class
 from semraft.ops.class_lists import BLACK, MAX_NAMED, require_capacity
 from semraft.ops.classes import Color
@@ -157,7 +158,7 @@ def complete_classes(guess: ClassGuess, content: LabelCounts, source: str) -> Cl
     return guess._replace(
         classes=tuple(sorted(classes)),
         sure="guess" if unnamed else guess.sure,
-        why=f"{guess.why}; added the unlisted {_join(added, 5)}",
+        why=f"{guess.why}; added the unlisted {join_some(added, 5)}",
         unsure=(*guess.unsure, *unnamed),
     )
 
@@ -184,8 +185,4 @@ def _row(entry: ListedClass, content: LabelCounts, fraction: float) -> SourceCla
 
 def _list_names(classes: Iterable[SourceClass]) -> str:
     names = list(dict.fromkeys(repr(entry.name) for entry in classes if entry.common != IGNORE_LABEL))
-    return f"the classes {_join(names, MAX_NAMED)}"
-
-
-def _join(texts: list[str], most: int) -> str:
-    return ", ".join(texts[:most]) + (f" and {len(texts) - most} more" if len(texts) > most else "")
+    return f"the classes {join_some(names, MAX_NAMED)}"

@@ -6,7 +6,7 @@ from typing import Any
 
 from torch import Tensor
 
-from semraft.notices import warn
+from semraft.notices import join_some, warn
 
 WRAPPERS = ("model", "state_dict", "model_state_dict", "model_state", "net", "network", "module")
 """The usual keys of the state dict. They are preferred to others, such as the key of a moving average."""
@@ -76,5 +76,4 @@ def _only(keys: list[Any]) -> Any:
 
 def shorten(keys: Any, count: int = 8) -> str:
     """List the first `count` names in sorted order, and count the rest."""
-    listed = sorted(map(str, keys))
-    return ", ".join(listed[:count]) + (f" and {len(listed) - count} more" if len(listed) > count else "")
+    return join_some(sorted(map(str, keys)), count)

@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 from jaxtyping import UInt8
 
+from semraft.notices import join_some
 from semraft.ops.classes import CLASSES, Color
 from semraft.sample import IGNORE_LABEL, ClassList, NamedClass
 from semraft.sample.classes import MAX_CLASSES
@@ -79,9 +80,7 @@ def _plain(name: str) -> str:
 
 def quote_names(classes: Iterable[NamedClass]) -> str:
     """List classes for a message. The names are quoted, because they may contain commas."""
-    names = [repr(entry.name) for entry in classes]
-    more = f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else ""
-    return ", ".join(names[:MAX_NAMED]) + more
+    return join_some([repr(entry.name) for entry in classes], MAX_NAMED)
 
 
 def class_records(classes: ClassList) -> list[dict[str, Any]]:

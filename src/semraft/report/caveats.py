@@ -10,6 +10,7 @@ from semraft.analysis.comparability import training_data
 from semraft.analysis.conclusion import counted
 from semraft.analysis.runs import Run, broken_losses, health_of
 from semraft.analysis.variants import variants
+from semraft.notices import join_some
 
 MAX_NAMED = 10
 """The maximum number of missing runs that a caveat lists. A partly run study can have a hundred of them."""
@@ -55,8 +56,7 @@ def replicate_caveats(numbers: dict[str, Any]) -> Iterable[Caveat]:
         reference = numbers["against"][run["variant"]]
         yield Caveat("warning", f"{text} {reference} despite equal settings, so the two are not compared.")
     if missing := numbers.get("missing"):
-        more = f" and {len(missing) - MAX_NAMED} more" if len(missing) > MAX_NAMED else ""
-        text = f"Unfinished runs, which are left out: {', '.join(missing[:MAX_NAMED])}{more}."
+        text = f"Unfinished runs, which are left out: {join_some(missing, MAX_NAMED)}."
         yield Caveat("warning", f"{text} `semraft report --step N` compares the runs that reached step N.")
     if unscored := numbers["initial"]["missing"]:
         who = "" if len(unscored) == len(numbers["variants"]) else f" of {', '.join(unscored[:MAX_NAMED])}"

@@ -21,14 +21,7 @@ from semraft.models.custom import as_network
 from semraft.notices import warn
 from semraft.objects import AnyObjects, Instances, ObjectOptions, to_instances
 from semraft.sample import Image
-from semraft.sequence.options import (
-    Intrinsics,
-    PathName,
-    StreamOptions,
-    read_fixed_mask,
-    to_camera,
-    to_matrix,
-)
+from semraft.sequence.options import Intrinsics, PathName, StreamOptions, collect_options
 from semraft.sequence.pairs.clock import Clock, to_stamp
 from semraft.sequence.pairs.steps import Steps, discover
 from semraft.sequence.pairs.tasks import Task
@@ -157,24 +150,7 @@ class Stream:
             )
         if frames_per_s in (0, -1):
             frames_per_s = None
-        options = StreamOptions(
-            num_updates=num_updates,
-            precision=precision,
-            start=start,
-            finish=finish,
-            fast=fast,
-            max_side=max_side,
-            independent=independent,
-            mask=read_fixed_mask(mask),
-            intrinsics=to_matrix(intrinsics),
-            object_options=object_options,
-            frames_per_s=frames_per_s,
-            field_of_view=field_of_view,
-            camera_height=camera_height,
-            camera=to_camera(camera),
-            fisheye=fisheye,
-            average_classes=average_classes,
-        )
+        options = collect_options(StreamOptions, locals(), objects="")
         network = as_network(model)
         settings = options.resolve(network, "" if objects is None else "objects")
         source = None

@@ -4,12 +4,13 @@ import hashlib
 from collections.abc import Iterable
 from pathlib import Path
 
+from semraft.storage.records import file_sha256
+
 
 def hash_file(path: Path) -> bytes:
     """Return the SHA-256 of a file, or nothing if it cannot be read."""
     try:
-        with path.open("rb") as file:
-            return hashlib.file_digest(file, "sha256").digest()
+        return bytes.fromhex(file_sha256(path))
     except OSError:
         return b""
 

@@ -22,7 +22,7 @@ from typing import NamedTuple
 
 from semraft.data.frames.clip_names import DATE, ClipName, parse_clip_name
 from semraft.data.frames.lengths import read_length
-from semraft.data.frames.sequences import series_of
+from semraft.data.frames.sequences import mask_numbers
 
 GOPRO = re.compile(r"G(?:OPR|[HXP]\d\d)(\d{4})")
 """GoPro's names, whose last number identifies the recording."""
@@ -80,7 +80,7 @@ def group_chapters(
 def _series_key(path: Path) -> object:
     """Return what the chapters of a recording share if their names hold no time."""
     gopro = GOPRO.fullmatch(path.stem)
-    return path.parent, gopro[1] if gopro else series_of(path.stem), *DATE.findall(path.stem), path.suffix
+    return path.parent, gopro[1] if gopro else mask_numbers(path.stem), *DATE.findall(path.stem), path.suffix
 
 
 def _join_segments(segments: list[tuple[int, Path]]) -> list[list[Path]]:

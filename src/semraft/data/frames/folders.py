@@ -12,7 +12,7 @@ import numpy as np
 
 from semraft.config.formats import FORMATS, IMAGES
 from semraft.data.files.pictures import read_full_depth
-from semraft.data.frames.sequences import series_of, stems_without_hashes
+from semraft.data.frames.sequences import mask_numbers, stems_without_hashes
 from semraft.data.frames.video import VIDEOS
 from semraft.sample import DamagedFile
 from semraft.storage.output_folder import written_before
@@ -54,7 +54,7 @@ def find_frames(folder: Path) -> tuple[list[Path], list[Path]]:
         series: dict[tuple[Path, str, str], list[Path]] = defaultdict(list)
         images = [path for path in files if _is_image(path) and path not in outputs]
         for path, stem in stems_without_hashes(images).items():
-            series[path.parent, series_of(stem), path.suffix.lower()].append(path)
+            series[path.parent, mask_numbers(stem), path.suffix.lower()].append(path)
         return [paths for paths in series.values() if not _are_thumbnails(paths, videos)]
 
     series = series_among(sorted(folder.iterdir()))
@@ -95,15 +95,15 @@ def find_outputs(files: Sequence[Path]) -> set[Path]:
 
     The record of their output folder lists them, or they are named after a frame, a video or a .flo file.
     """
-    patterns = {series_of(path.stem) for path in files if path.suffix.lower() in IMAGES}
-    patterns |= {f"{series_of(path.stem)}_#" for path in files if path.suffix.lower() in VIDEOS}
+    patterns = {mask_numbers(path.stem) for path in files if path.suffix.lower() in IMAGES}
+    patterns |= {f"{mask_numbers(path.stem)}_#" for path in files if path.suffix.lower() in VIDEOS}
 
     @cache
     def recorded(folder: Path) -> set[Path]:
         return {folder / name for name in written_before(folder)}
 
     def is_output(path: Path, source: str) -> bool:
-        if series_of(source) in patterns or path.with_name(f"{source}.flo").exists():
+        if mask_numbers(source) in patterns or path.with_name(f"{source}.flo").exists():
             return True
         return any(path.absolute() in recorded(folder) for folder in path.absolute().parents)
 

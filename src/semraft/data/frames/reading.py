@@ -16,7 +16,7 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.times import MAX_PAIR_S, Timing
 from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames, describe_sizes, start_and_duration
 from semraft.data.frames.video import VIDEOS, WHOLE, Cut, VideoIndex, holds_video, index_video, join_chapters
-from semraft.notices import option
+from semraft.notices import join_some, option
 
 MAX_NAMED_PAIRS = 5
 
@@ -239,8 +239,7 @@ def _video_pairs(index: VideoIndex, cut: Cut, seek: bool = False) -> FramePairs:
 
 def describe_scene_changes(names: Sequence[str], count: int) -> str:
     """Return the notice about `count` pairs that show different scenes, given the names of the first."""
-    more = f" and {count - len(names)} more" if count > len(names) else ""
     return (
-        f"{', '.join(names)}{more}: the two frames appear to show different scenes, "
+        f"{join_some(names, len(names), count)}: the two frames appear to show different scenes, "
         "so their flow is not meaningful"
     )

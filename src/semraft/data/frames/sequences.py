@@ -86,7 +86,7 @@ def numbered_pairs(images: Sequence[Path]) -> list[list[tuple[NumberedFrame, Num
     return found
 
 
-def series_of(stem: str) -> str:
+def mask_numbers(stem: str) -> str:
     """Return a file name with each number replaced by `#`. The frames of a sequence share this pattern."""
     return re.sub(r"\d+", "#", stem)
 
@@ -98,7 +98,7 @@ def stems_without_hashes(images: Sequence[Path]) -> dict[Path, str]:
     """
     similar: dict[tuple[Path, str], list[Path]] = defaultdict(list)
     for path in images:
-        similar[path.parent, series_of(HASH.sub("*", path.stem))].append(path)
+        similar[path.parent, mask_numbers(HASH.sub("*", path.stem))].append(path)
     stems: dict[Path, str] = {}
     as_letters = str.maketrans("0123456789", "ghijklmnop")
     for paths in similar.values():
@@ -127,11 +127,11 @@ def _group_by_series(stems: dict[Path, str]) -> list[dict[Path, str]]:
     The extension separates groups only if the same stem occurs with several extensions.
     """
     counts = Counter((path.parent, stem) for path, stem in stems.items())
-    repeated = {(folder, series_of(stem)) for (folder, stem), count in counts.items() if count > 1}
+    repeated = {(folder, mask_numbers(stem)) for (folder, stem), count in counts.items() if count > 1}
     groups: dict[tuple[Path, str, str], dict[Path, str]] = defaultdict(dict)
     for path, stem in stems.items():
         if re.search(r"\d", stem):
-            series = path.parent, series_of(stem)
+            series = path.parent, mask_numbers(stem)
             groups[*series, path.suffix.lower() if series in repeated else ""][path] = stem
     return list(groups.values())
 

@@ -15,6 +15,7 @@ from semraft.data.files.channels import join_channels, read_samples
 from semraft.data.files.pictures import holds_ids, read_colors, read_ids
 from semraft.data.labels import public_classes
 from semraft.data.labels.public_classes import CITYSCAPES_CLASSES as CITYSCAPES_CLASSES
+from semraft.notices import join_some
 from semraft.ops.classes import CLASSES as CLASSES
 from semraft.ops.classes import THINGS, CommonClass
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FramePart, LabelTable, OwnTable, SourceClass
@@ -251,4 +252,4 @@ def _name_codes(codes: Integer[np.ndarray, " N"], by_color: bool) -> str:
         f"{tuple(code.to_bytes(3)) if by_color else code} ({count} pixels)"
         for code, count in zip(values[most].tolist(), counts[most].tolist(), strict=True)
     ]
-    return ", ".join(names) + (f" and {len(values) - 5} more" if len(values) > 5 else "")
+    return join_some(names, len(names), len(values))

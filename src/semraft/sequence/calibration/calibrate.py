@@ -23,7 +23,7 @@ from semraft.sequence.calibration.scale import fit_known_speed, measure_cars, me
 from semraft.sequence.calibration.stated import state_camera
 from semraft.sequence.jobs.clips import Clip, find_recordings
 from semraft.sequence.jobs.job_options import JobOptions
-from semraft.sequence.options import Intrinsics, PathName, read_fixed_mask, to_camera, to_matrix
+from semraft.sequence.options import Intrinsics, PathName, collect_options
 
 EFFORT = Effort(scanned=20_000, turns=12)
 DETECTED_FRAMES = 40
@@ -98,20 +98,7 @@ def calibrate(
         >>> camera.describe()[0]
         'focal length: 96 px, or 90 degrees horizontally (stated)'
     """
-    options = JobOptions(
-        mask=read_fixed_mask(mask),
-        intrinsics=to_matrix(intrinsics),
-        objects=os.fspath(objects or ""),
-        object_options=object_options,
-        frames_per_s=frames_per_s,
-        field_of_view=field_of_view,
-        camera_height=camera_height,
-        camera=to_camera(camera),
-        fisheye=fisheye,
-        out=Path(),
-        cut=cut,
-        track=track,
-    )
+    options = collect_options(JobOptions, locals(), out=Path(), device=None)
     paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
     if out is not None:
         _check_output(Path(out))
