@@ -13,6 +13,10 @@ KILLED = 1 if IS_WINDOWS else -signal.SIGKILL
 """The exit code of a process after `Popen.kill`."""
 
 needs_signals = pytest.mark.skipif(IS_WINDOWS, reason="sends a POSIX signal to another process")
+needs_symlinks = pytest.mark.skipif(
+    IS_WINDOWS, reason="needs POSIX symbolic links, which Wine lacks and Windows reserves for administrators"
+)
+needs_shell = pytest.mark.skipif(IS_WINDOWS, reason="runs a script for a POSIX shell")
 
 
 def needs_linux(feature: str) -> pytest.MarkDecorator:

@@ -4,7 +4,6 @@ The datasets use KITTI's layout with ground truth at 1 to 25 % of the pixels, VI
 FlyingChairs' layout with a static camera. This module has no command.
 """
 
-import fcntl
 import shutil
 from pathlib import Path
 from typing import Literal
@@ -17,6 +16,7 @@ from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import write_image
 from semraft.data.synthetic.world.export import synthesize
 from semraft.sample import FlowSample
+from semraft.system.locks import lock_file
 
 Layout = Literal["kitti", "viper", "standing", "world"]
 TRAINING_PAIRS, VALIDATION_PAIRS, KITTI_PAIRS = 40, 4, 20
@@ -36,8 +36,8 @@ def data_root(out: Path, layout: Layout, crop: tuple[int, int], truth_frac: floa
     root = out / "data" / f"{layout}-{crop[0]}x{crop[1]}{sparse}"
     size = crop[0] + 24, crop[1] + 48
     root.parent.mkdir(parents=True, exist_ok=True)
-    with (root.parent / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # Only one of several parallel jobs generates the dataset.
+    with (root.parent / "lock").open("wb") as lock:
+        lock_file(lock, wait=True)  # Only one of several parallel jobs generates the dataset.
         if root.exists():
             return root
         partial = root.with_name("partial")

@@ -12,7 +12,6 @@ applies torchvision's ColorJitter, erases boxes, resizes all arrays, flips, and 
 
 import argparse
 import os
-import resource
 import shutil
 import statistics
 import subprocess
@@ -22,6 +21,8 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+
+import psutil
 
 os.environ.setdefault("OMP_NUM_THREADS", "1")
 
@@ -219,11 +220,10 @@ def start_seconds(arguments: list[str], output: Path) -> tuple[float, float]:
     wall_s = time.perf_counter() - began
     if process.returncode:
         raise RuntimeError(f"{' '.join(command)} exited with code {process.returncode} before its first step")
-    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    used = psutil.Process(process.pid).cpu_times()
     process.kill()
     process.wait()
-    after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return wall_s, after.ru_utime - before.ru_utime + after.ru_stime - before.ru_stime
+    return wall_s, used.user + used.system + used.children_user + used.children_system
 
 
 def start_times(folder: Path, repeats: int = 3) -> dict[str, tuple[float, float]]:

@@ -137,7 +137,7 @@ def first_screen(report: Path) -> None:
         page.write_text(report.read_text(encoding="utf-8").replace("</style>", hidden), encoding="utf-8")
         flags = ["--headless", "--disable-gpu", "--disable-background-networking", "--hide-scrollbars"]
         flags += [f"--user-data-dir={folder}", "--window-size=1280,800", f"--screenshot={folder}/screen.png"]
-        flags += ["--no-sandbox"] if os.geteuid() == 0 else []
+        flags += ["--no-sandbox"] if hasattr(os, "geteuid") and os.geteuid() == 0 else []
         subprocess.run(
             [shutil.which("chromium") or "chromium", *flags, page.as_uri()],
             check=True,

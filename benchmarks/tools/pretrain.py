@@ -16,7 +16,7 @@ bit-identical.
 import argparse
 import json
 import math
-import resource
+import os
 import shutil
 import signal
 import subprocess
@@ -184,8 +184,8 @@ def unpack(carried: Path, out: Path) -> None:
 
 def hours_so_far(before: dict[str, Any], began_s: float) -> dict[str, float]:
     """Return the wall-clock hours of all invocations, and the CPU-core hours of the runs that have ended."""
-    used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    own = {"hours": time.monotonic() - began_s, "core_hours": used.ru_utime + used.ru_stime}
+    used = os.times()  # Windows does not count the time of children.
+    own = {"hours": time.monotonic() - began_s, "core_hours": used.children_user + used.children_system}
     return {name: before.get(name, 0.0) + seconds / 3600 for name, seconds in own.items()}
 
 

@@ -292,10 +292,10 @@ def _commit() -> str | None:
     described = ["describe", "--always", "--abbrev=40", "--exclude=*", "--dirty=+changes"]
     try:
         for arguments in (["ls-files", "--error-unmatch", __file__], described):
-            found = subprocess.run([*git, *arguments], capture_output=True, text=True, check=True)
+            found = subprocess.run([*git, *arguments], capture_output=True, check=True)
     except (OSError, subprocess.CalledProcessError):  # git is missing, or this is not a checkout.
         return _installed_commit()
-    return found.stdout.strip()
+    return found.stdout.decode().strip()
 
 
 def _installed_commit() -> str | None:

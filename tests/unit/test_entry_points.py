@@ -22,6 +22,7 @@ from semraft.config import ModelConfig
 from semraft.inference.conversions import FlowArray
 from semraft.models.weights import build_model
 from semraft.report.viewer import Pages, make_server
+from tests.systems import needs_shell, needs_symlinks
 from tests.unit.analysis.fake_runs import make_run
 
 ROOT = Path(__file__).parents[2]
@@ -58,6 +59,7 @@ def completed(script: Path, *words: str, shell: str = "bash", before: str = "") 
     return done.stdout.split()
 
 
+@needs_shell
 def test_completion(tmp_path: Path) -> None:
     script = tmp_path / "completion.sh"
     script.write_text(completion_script(COMMANDS))
@@ -88,7 +90,6 @@ def test_view_serves_pictures_and_nothing_else(tmp_path: Path) -> None:
     cv2.imwrite(str(folder / "scene" / "a b_flow.png"), np.zeros((4, 4, 3), np.uint8))
     cv2.imwrite(str(tmp_path / "secret.png"), np.zeros((4, 4, 3), np.uint8))
     (folder / "notes.txt").write_text("private")
-    (folder / "link.png").symlink_to(tmp_path / "secret.png")
     with make_server(folder, 0) as server:
         host, port = server.server_address[:2]
         assert host == "127.0.0.1"
@@ -109,7 +110,8 @@ def test_view_serves_pictures_and_nothing_else(tmp_path: Path) -> None:
         for path in (
             "/../secret.png",
             "/%2e%2e/secret.png",
-            "/link.png",
+            "/..%5Csecret.png",
+            f"/{(tmp_path / 'secret.png').as_posix()}",
             "/notes.txt",
             "/scene",
             "/gone.png",
@@ -118,6 +120,19 @@ def test_view_serves_pictures_and_nothing_else(tmp_path: Path) -> None:
         assert get("/", host=f"elsewhere.example:{port}")[0] == 403
         assert get("/", host="localhost")[0] == 200  # A browser omits port 80 from the header.
         server.shutdown()
+
+
+@needs_symlinks
+def test_view_follows_no_link_out_of_its_folder(tmp_path: Path) -> None:
+    (tmp_path / "flow").mkdir()
+    (tmp_path / "secret.png").write_bytes(b"secret")
+    (tmp_path / "flow" / "link.png").symlink_to(tmp_path / "secret.png")
+    assert Pages(tmp_path / "flow").file("/link.png") is None
+
+
+def test_a_second_viewer_is_refused_the_same_port(tmp_path: Path) -> None:
+    with make_server(tmp_path, 0) as server, pytest.raises(OSError, match=r"(?i)in use|10048"):
+        make_server(tmp_path, server.server_address[1])
 
 
 def test_view_rewrites_the_report(tmp_path: Path) -> None:

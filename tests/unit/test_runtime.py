@@ -18,6 +18,7 @@ from semraft import distributed, runtime
 from semraft.kernels.conv2d import autocast
 from semraft.notices import SemraftWarning
 from semraft.sample import Prediction
+from tests.systems import needs_symlinks
 
 CPU = torch.device("cpu")
 
@@ -277,6 +278,7 @@ def test_freed_memory_is_kept() -> None:
     assert kept < 0.05 * given_back + 50  # The memory is 350,000 pages of 4 kB, or 720 pages of 2 MB.
 
 
+@needs_symlinks
 def test_an_installation_from_git_records_its_commit(tmp_path, monkeypatch):
     (tmp_path / "semraft").symlink_to(Path(runtime.__file__).parent)
     (info := tmp_path / "semraft-1.dist-info").mkdir()

@@ -122,5 +122,5 @@ def visible_gpus() -> list[str]:
         return [name.strip() for name in chosen.split(",") if name.strip() not in ("", "-1")]
     if shutil.which("nvidia-smi") is None:
         return []
-    listed = subprocess.run(["nvidia-smi", "-L"], capture_output=True, text=True).stdout.splitlines()
-    return [str(number) for number in range(sum(line.startswith("GPU ") for line in listed))]
+    listed = subprocess.run(["nvidia-smi", "-L"], capture_output=True).stdout.splitlines()
+    return [str(number) for number in range(sum(line.startswith(b"GPU ") for line in listed))]

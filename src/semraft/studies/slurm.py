@@ -41,4 +41,4 @@ def terminate_job_steps() -> bool:
 
 
 def _run(*command: str) -> str:
-    return subprocess.run(command, capture_output=True, text=True, errors="replace", timeout=TIMEOUT_S).stdout
+    return subprocess.run(command, capture_output=True, timeout=TIMEOUT_S).stdout.decode(errors="replace")

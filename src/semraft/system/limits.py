@@ -56,7 +56,7 @@ def _tasks_on_node() -> int:
 def _groups(controller: str) -> Iterator[Path]:
     """Yield the folders of this process's control groups and of their parents, in versions 1 and 2."""
     with suppress(OSError, ValueError):
-        for line in MEMBERSHIPS.read_text().splitlines():
+        for line in MEMBERSHIPS.read_text(encoding="utf-8").splitlines():
             _, controllers, path = line.split(":", 2)
             if not controllers or controller in controllers.split(","):
                 # In a container, only the top folder may exist, and it is then the container's group.
@@ -69,5 +69,5 @@ def _read_numbers(group: Path, *files: str) -> list[int]:
     words = []
     for file in files:
         with suppress(OSError):
-            words += (group / file).read_text().split()
+            words += (group / file).read_text(encoding="utf-8").split()
     return [int(word) for word in words if word.isdecimal()]

@@ -2,6 +2,7 @@
 
 import inspect
 import json
+import shutil
 import zipfile
 from pathlib import Path
 from typing import Literal
@@ -213,7 +214,7 @@ def test_equal_weights_get_equal_scores_whatever_settings_they_store(finish, use
 def test_predict_refine_flow_evaluate_and_submit_give_one_flow(tmp_path):
     root = tmp_path / "kitti"
     synthesize(root, "kitti", train=1, val=0, size=(96, 192), seed=0, progress=False)
-    (root / "testing").symlink_to(root / "training")
+    shutil.copytree(root / "training", root / "testing")
     frames = [root / f"training/image_2/000000_{number}.png" for number in (10, 11)]
     network, sample = semraft.load(), semraft.open_dataset("kitti", root)[0]
     raw, flow = (semraft.predict(network, *frames, 2, finish=finish) for finish in ("none", "rigid"))

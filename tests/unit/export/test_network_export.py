@@ -3,7 +3,6 @@
 import json
 import logging
 import re
-import resource
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal
@@ -28,6 +27,7 @@ from semraft.models.correlation import lookup, make_lookup, pyramid
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from tests.helpers import REAL_DATA
+from tests.systems import limit_files
 from tests.unit.ops.test_class_lists import named
 
 PARITY_PX = 1e-3
@@ -104,13 +104,9 @@ def test_nothing_stays_of_a_graph_that_the_disk_has_no_room_for(
     kind: Literal["onnx", "torch-export"], tmp_path: Path
 ) -> None:
     program = torch.export.export(Difference().eval(), (torch.rand(3, 100), torch.rand(3, 100)))
-    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
-    resource.setrlimit(resource.RLIMIT_FSIZE, (4000, limits[1]))
-    try:
-        with pytest.raises(OSError, match=r"graph can't be written: .* \(the disk at .* MB free\)"):
-            write_graph(program, tmp_path / "graph", kind)
-    finally:
-        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    message = r"graph can't be written: .* \(the disk at .* MB free\)"
+    with limit_files(4000), pytest.raises(OSError, match=message):
+        write_graph(program, tmp_path / "graph", kind)
     assert not list(tmp_path.iterdir())
 
 

@@ -20,6 +20,7 @@ from semraft.export import benchmark_files, submission
 from semraft.export.submission import wanted_files
 from semraft.inference.network import carried_forward
 from semraft.models.weights import build_model
+from tests.systems import needs_symlinks
 
 pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("default:.*not the complete test set")]
 SIZE = (64, 72)
@@ -355,6 +356,7 @@ def iterations(monkeypatch):
     return requested
 
 
+@needs_symlinks
 def test_kitti_2012_behind_a_link_gets_its_own_layout_and_fast_flow_is_clipped(weights, tmp_path, iterations):
     make_frames(tmp_path, "kitti-2012")
     (tmp_path / "testing/image_2").symlink_to("colored_0")

@@ -1,7 +1,6 @@
 """The run directory: atomic files, truncated lines, and the names of scalars."""
 
 import json
-import resource
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -10,6 +9,7 @@ from tensorboard.backend.event_processing.event_accumulator import EventAccumula
 from tensorboard.summary.writer import event_file_writer
 
 from semraft.runs import directory
+from tests.systems import limit_files
 
 
 def test_scalars_keep_the_study_names() -> None:
@@ -59,13 +59,8 @@ def test_curves_that_a_full_disk_refuses_hide_no_reason(
             if reason:
                 raise reason
 
-    before = resource.getrlimit(resource.RLIMIT_FSIZE)
-    resource.setrlimit(resource.RLIMIT_FSIZE, (400, before[1]))
-    try:
-        with pytest.raises((ValueError, OSError), match=shown):
-            draw()
-    finally:
-        resource.setrlimit(resource.RLIMIT_FSIZE, before)
+    with limit_files(400), pytest.raises((ValueError, OSError), match=shown):
+        draw()
     assert "Traceback" not in capsys.readouterr().err
 
 

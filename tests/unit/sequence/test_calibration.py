@@ -17,6 +17,7 @@ from semraft.sequence.jobs import job
 from semraft.sequence.jobs.publisher import Publisher
 from semraft.sequence.pairs.pinhole import Pinhole
 from tests.helpers import REAL_DATA, needs_real_data
+from tests.systems import needs_symlinks
 from tests.unit.drive.test_speed import film, follow
 from tests.unit.objects.labeling.tiny_models import save_tiny_models
 from tests.unit.sequence.drives import drive_frames, write_folder
@@ -257,6 +258,7 @@ def test_a_real_gentle_bend_leaves_the_lens_assumed():
     assert camera.has_assumed_lens
 
 
+@needs_symlinks
 @needs_real_data
 @pytest.mark.extended
 def test_the_turn_of_kitti_gives_its_focal_length(tmp_path):

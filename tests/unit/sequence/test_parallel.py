@@ -2,7 +2,6 @@
 
 import logging
 import os
-import signal
 import subprocess
 from pathlib import Path
 from unittest.mock import Mock
@@ -19,6 +18,7 @@ from semraft.sequence.scheduling import dispatch, parallel, workers
 from semraft.sequence.scheduling.meter import Journal, PairBar
 from semraft.sequence.scheduling.recordings import Method, Recording
 from semraft.storage.output_folder import RECORD
+from tests.systems import kill_this_process
 from tests.unit.data.frames.clips import frame, write_clip
 from tests.unit.sequence.test_job import Shift, contents
 
@@ -55,7 +55,7 @@ def make_mortal(mark):
             self.calls.append(1)
             if os.getpid() != parent and len(self.calls) == 3 and not os.path.exists(mark):
                 Path(mark).touch()
-                os.kill(os.getpid(), signal.SIGKILL)
+                kill_this_process()
             return [self.px * (image2 - image1)[:, :2]]
 
     return Mortal()

@@ -24,6 +24,7 @@ from semraft.runs.directory import require_new_run
 from semraft.sample import DamagedFile
 from semraft.training import loop, open_session, run_data
 from semraft.training.weight_warnings import weight_warnings
+from tests.systems import needs_symlinks
 from tests.unit.data.fake_trees import write_viper
 from tests.unit.training.test_loop import CONFIG
 
@@ -226,6 +227,7 @@ def test_a_start_on_viper_makes_one_stat_call_per_used_file(
     } == used
 
 
+@needs_symlinks
 def test_linked_training_frames_are_recognized_in_the_validation_set(tmp_path: Path) -> None:
     for split in ("train", "val"):
         write_viper(tmp_path, split, "001", [10, 20])

@@ -51,7 +51,7 @@ def _ask_nvidia_smi() -> tuple[str, str]:
         return "", ""
     try:
         done = subprocess.run(
-            [program, "-L"], capture_output=True, text=True, errors="replace", timeout=TIMEOUT_S
+            [program, "-L"], capture_output=True, encoding="utf-8", errors="replace", timeout=TIMEOUT_S
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         return "", str(error)

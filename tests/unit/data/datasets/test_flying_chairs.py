@@ -10,6 +10,7 @@ from semraft.data.datasets.pairs import WrongSize
 from semraft.data.files.formats import write_flow
 from semraft.sample import DamagedFile
 from tests.helpers import REAL_DATA, needs_real_data
+from tests.systems import needs_symlinks
 from tests.unit.data.fake_trees import color_image, cut_off, flow_field, write_flying_chairs
 
 
@@ -71,6 +72,7 @@ def test_split_file(tmp_path: Path) -> None:
         flying_chairs.index(tmp_path, "train")
 
 
+@needs_symlinks
 @needs_real_data
 def test_the_real_pair(tmp_path: Path) -> None:
     (tmp_path / "data").symlink_to(REAL_DATA / "flyingchairs" / "data")

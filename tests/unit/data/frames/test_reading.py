@@ -10,6 +10,7 @@ import pytest
 from semraft.data.files.pictures import write_image
 from semraft.data.frames import Cut, FramePairs, frame_pairs, single_frames
 from semraft.data.frames.reading import open_pairs, pairs_at
+from tests.systems import needs_symlinks
 from tests.unit.data.frames.clips import frame
 
 
@@ -271,6 +272,7 @@ def test_a_folder_without_pictures_is_refused(tmp_path: Path) -> None:
         frame_pairs([tmp_path])
 
 
+@needs_symlinks
 def test_a_linked_folder_and_a_lost_link_are_seen(tmp_path: Path) -> None:
     assert len(list(listed(tmp_path / "disk", ["a/1.png", "a/2.png"]).pairs)) == 1
     (tmp_path / "links").mkdir()
