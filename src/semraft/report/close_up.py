@@ -32,10 +32,26 @@ MARGIN = 1.25
 MIN_HEIGHT_FRAC = 0.25
 """The least height of the close-up, as a fraction of the frame's."""
 
+CUT_OFF_WEIGHT = 0.1
+"""The weight of objects that a side of the frame cuts off. They are hard to recognize, and often leave it."""
+
+ERROR_QUANTILE = 0.9
+"""The fraction of the errors below the brightest color. A higher one would leave most of a vehicle black."""
+
 BACKGROUND_CONTRAST = 0.35
 """The contrast of the pale copy of the frame that surrounds the objects."""
 
 Window = tuple[slice, slice]
+
+
+class Group(NamedTuple):
+    """Connected objects: their weighted size as a fraction of the frame, and their box in pixels."""
+
+    size: float
+    left: int
+    top: int
+    width: int
+    height: int
 
 
 class Column(NamedTuple):
@@ -73,14 +89,14 @@ def draw_close_up(
 ) -> CloseUp | None:
     """Draw the first variants' errors on the `labeled` objects, or return None if none has ground truth."""
     _, first = next(iter(versions.values()))
-    objects = labeled & first.valid
-    if not objects.any():
+    group = find_largest_group(labeled, first.valid)
+    if group is None:
         return None
-    window = _choose_window(labeled, objects)
-    crops = {variant: _crop(pair, objects, window) for variant, (_, pair) in versions.items()}
+    window = _choose_window(group, *labeled.shape)
+    crops = {variant: _crop(pair, labeled & first.valid, window) for variant, (_, pair) in versions.items()}
     shown = list(crops)[:MAX_VARIANTS]
     references = {variant: crops[against[variant]] for variant in shown if against.get(variant) in crops}
-    error_px = error_scale_px([crops[variant] for variant in shown])
+    error_px = error_scale_px([crops[variant] for variant in shown], ERROR_QUANTILE)
     change_px = change_scale_px([(crops[variant], reference) for variant, reference in references.items()])
     columns = []
     for variant in shown:
@@ -95,20 +111,25 @@ def draw_close_up(
     return CloseUp(window, columns, error_px, change_px)
 
 
-def _choose_window(labeled: Bool[np.ndarray, "H W"], objects: Bool[np.ndarray, "H W"]) -> Window:
-    """Frame the connected objects that have the most ground truth, which may be sparse."""
+def find_largest_group(labeled: Bool[np.ndarray, "H W"], valid: Bool[np.ndarray, "H W"]) -> Group | None:
+    """Return the connected objects with the most ground truth, which may be sparse, or None without any."""
     _, groups, boxes, _ = cv2.connectedComponentsWithStats(labeled.astype(np.uint8))
-    left, top, box_width, box_height, _ = boxes[np.bincount(groups[objects]).argmax()].tolist()
-    frame_height, frame_width = objects.shape
-    wanted = max(MARGIN * box_height, MARGIN * box_width / ASPECT, MIN_HEIGHT_FRAC * frame_height)
-    height = min(math.ceil(wanted), frame_height)
-    width = min(math.ceil(ASPECT * wanted), frame_width)
-    return _around(top + box_height / 2, height, frame_height), _around(
-        left + box_width / 2, width, frame_width
-    )
+    sizes = np.bincount(groups[labeled & valid], minlength=len(boxes)) / labeled.size
+    at_sides = np.unique(groups[:, [0, -1]])
+    sizes[at_sides] *= CUT_OFF_WEIGHT
+    left, top, width, height, _ = boxes[sizes.argmax()].tolist()
+    return Group(float(sizes.max()), left, top, width, height) if sizes.any() else None
 
 
-def _around(center: float, length: int, limit: int) -> slice:
+def _choose_window(group: Group, frame_height: int, frame_width: int) -> Window:
+    wanted = max(MARGIN * group.height, MARGIN * group.width / ASPECT, MIN_HEIGHT_FRAC * frame_height)
+    rows = _around(group.top + group.height / 2, wanted, frame_height)
+    columns = _around(group.left + group.width / 2, ASPECT * wanted, frame_width)
+    return rows, columns
+
+
+def _around(center: float, wanted: float, limit: int) -> slice:
+    length = min(math.ceil(wanted), limit)
     start = min(max(round(center - length / 2), 0), limit - length)
     return slice(start, start + length)
 

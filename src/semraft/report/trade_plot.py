@@ -18,6 +18,7 @@ SHAPES = (
     "M0 -1.25l1.25 1.25l-1.25 1.25l-1.25 -1.25Z",
     "M0 -1.25l1.15 2h-2.3Z",
     "M0 1.25l1.15 -2h-2.3Z",
+    "M-.4 -1.2h.8v.8h.8v.8h-.8v.8h-.8v-.8h-.8v-.8h.8Z",
 )
 """The markers, which tell variants apart where their colors are alike."""
 

@@ -10,11 +10,13 @@ import numpy as np
 import pytest
 from playwright.sync_api import expect
 
-from semraft.analysis.summary import finished_runs
+from semraft.analysis.summary import compare, finished_runs
 from semraft.diagnosis.diagnose import diagnose
+from semraft.ops.class_lists import COMMON_LIST, class_records
 from semraft.report.diagnosis_section import write_page as write_diagnosis
 from semraft.report.report import write_page, write_report
 from tests.unit.analysis.fake_runs import SPLIT, make_pair, make_study
+from tests.unit.analysis.fake_runs import scale as scale_metrics
 from tests.unit.diagnosis.made_runs import health, pulse, set_from, write_run
 
 CHROMIUM = shutil.which("chromium")
@@ -156,6 +158,24 @@ def test_the_first_screen_has_question_answer_and_images(browser: Any, tmp_path:
         )
         page.evaluate("document.querySelectorAll('details').forEach((details) => (details.open = true))")
         assert page.evaluate(CUT_OFF) == []
+
+
+@pytest.mark.parametrize("variants", [2, 6])
+def test_the_first_screen_shows_the_trade(browser: Any, tmp_path: Path, variants: int) -> None:
+    effects = {f"objects-no-labels-{n}": (0.3 + n, 0.28 + n, 0.31 + n) for n in range(variants - 1)}
+    runs = finished_runs(make_study(tmp_path, {"base": (0.0,) * 3, **effects}))
+    runs = [scale_metrics(run, SPLIT, {"epe_car": 1 if "base" in run.name else 0.2}) for run in runs]
+    for run in runs:
+        run.environment["classes"] = class_records(COMMON_LIST)
+    write_page(runs, compare(runs, {}, "base", metric="epe_objects"), tmp_path / "report.html")
+    for page in opened(browser, tmp_path / "report.html", width=1280, height=800):
+        assert "but worse on all pixels" in page.locator(".answer").inner_text()
+        assert page.locator(".trade-plot > svg .of-seed").count() == 3 * variants
+        first_screen = ".answer, .trade-plot, .close-up .columns img"
+        assert page.evaluate(BELOW_OR_BESIDE, first_screen) == [False] * (2 + 2 * variants)
+        assert page.evaluate(CUT_OFF) == []
+        page.set_viewport_size({"width": 390, "height": 800})
+        page.wait_for_function("() => document.documentElement.scrollWidth === 390")
 
 
 BROKEN_WORDS = """[...document.querySelectorAll("thead th")].flatMap((cell) =>
