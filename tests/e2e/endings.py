@@ -36,6 +36,7 @@ from semraft.sample import DamagedFile
 from semraft.training import loop, run_data, step
 from semraft.training.monitor import monitor
 from semraft.training.state import TrainingState
+from tests.systems import kill_this_process
 
 CONFIG = RunConfig(
     data=DataConfig(crop=(64, 64), workers=0, validation_pairs=1, world=WorldConfig(size=(64, 72), scenes=4)),
@@ -68,7 +69,7 @@ def at_call(number: int, act: Callable[[], None], function: Callable[..., Any]) 
 def asked(patch: Patch) -> None:
     """Send SIGTERM to rank 1 during its second step."""
     if RANK == 1:
-        ask = partial(os.kill, os.getpid(), signal.SIGTERM)
+        ask = partial(signal.raise_signal, signal.SIGTERM)
         patch.setattr(step, "objective", at_call(2, ask, objective))
 
 
@@ -143,7 +144,7 @@ def sound(patch: Patch) -> None:
 def killed(patch: Patch) -> None:
     """Kill rank 1 in its fourth step. This must be the last case, because only rank 0 remains."""
     if RANK == 1:
-        kill = partial(os.kill, os.getpid(), signal.SIGKILL)
+        kill = kill_this_process
         patch.setattr(step, "objective", at_call(4, kill, objective))
 
 

@@ -18,9 +18,10 @@ from tests.e2e.test_endings import WHOLE, family, logged
 from tests.e2e.test_training import lines
 from tests.helpers import PATIENCE_S
 from tests.slurm.scripts import DOCUMENT, RECIPE, write_scripts
+from tests.systems import needs_linux
 from tests.test_docs import ROOT
 
-pytestmark = pytest.mark.extended
+pytestmark = [pytest.mark.extended, needs_linux("SLURM")]
 
 JOB = str(os.getpid())
 """The job id, from which torchrun-step.sh derives a port."""
@@ -173,7 +174,6 @@ def test_a_run_resumes_in_the_next_job(tmp_path: Path, cluster: dict[str, str]) 
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(sys.platform != "linux", reason="looks for processes in /proc")
 def test_one_of_two_machines_is_lost(tmp_path: Path, cluster: dict[str, str]) -> None:
     """The two machines are two torchrun processes on this host."""
     (typed,) = re.findall(r"^```sh\n(export TORCH_.*?)^```$", DOCUMENT.read_text(), re.MULTILINE | re.DOTALL)
@@ -210,7 +210,6 @@ def test_one_of_two_machines_is_lost(tmp_path: Path, cluster: dict[str, str]) ->
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(sys.platform != "linux", reason="looks for processes in /proc")
 def test_submitit_queues_an_interrupted_training_again(tmp_path: Path, cluster: dict[str, str]) -> None:
     pytest.importorskip("submitit")
     text = (ROOT / "examples" / "submitit_job.py").read_text()

@@ -17,6 +17,7 @@ import torch
 
 from tests.e2e.test_training import lines, on_two_processes, weights
 from tests.helpers import PATIENCE_S
+from tests.systems import KILLED
 
 pytestmark = pytest.mark.extended
 
@@ -42,7 +43,7 @@ def endings(tmp_path_factory: pytest.TempPathFactory) -> Path:
     ]
     said = [process.communicate(timeout=PATIENCE_S)[1] for process in processes]
     # The last case kills rank 1.
-    assert [process.returncode for process in processes] == [0, -signal.SIGKILL], "\n".join(said)
+    assert [process.returncode for process in processes] == [0, KILLED], "\n".join(said)
     return folder
 
 

@@ -5,7 +5,6 @@ import multiprocessing
 import pickle
 import re
 import shlex
-import signal
 import subprocess
 import sys
 import time
@@ -26,6 +25,7 @@ from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.studies.study import load_study
 from tests.e2e.test_ray import cluster  # noqa: F401
 from tests.helpers import PATIENCE_S
+from tests.systems import KILLED
 
 pytestmark = pytest.mark.extended
 
@@ -321,7 +321,7 @@ def test_a_killed_run_resumes_bit_identically(call):
         while not Path("killed/checkpoints/last.pt").exists() and process.poll() is None:
             time.sleep(0.02)
         process.kill()
-    assert process.returncode == -signal.SIGKILL
+    assert process.returncode == KILLED
     resume = ["train", "--resume", "killed", "--plugin", "mine.py"]
     subprocess.run([*semraft_command, *resume], check=True, timeout=PATIENCE_S)
     assert_same_weights("whole", "killed")

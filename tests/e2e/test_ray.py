@@ -14,9 +14,10 @@ from semraft.studies import Study, runner
 from tests.e2e.test_studies import lines, mine, study_command
 from tests.helpers import PATIENCE_S
 from tests.slurm.scripts import PAUSE, saved_step
+from tests.systems import needs_linux
 from tests.unit.sequence.test_parallel import make_mortal, results_in, videos  # noqa: F401
 
-pytestmark = pytest.mark.filterwarnings("ignore")  # Ray leaves files open.
+pytestmark = [needs_linux("Ray"), pytest.mark.filterwarnings("ignore")]  # Ray leaves files open.
 
 
 @pytest.fixture
@@ -73,13 +74,13 @@ def wait_for(condition, study=None):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
+@pytest.mark.parametrize("number", ["SIGTERM", "SIGKILL"], ids=["stopped", "killed"])
 def test_runs_save_when_the_study_ends(cluster, tmp_path, number):
     """If Ray's workers exited first, they would kill the runs before these have saved."""
     study, runs = start_until_paused(cluster, tmp_path)
-    study.send_signal(number)
+    study.send_signal(signal.Signals[number])
     code = study.wait(PATIENCE_S)
-    if number == signal.SIGTERM:
+    if number == "SIGTERM":
         assert code == 1, (tmp_path / "study.log").read_text()
     else:
         wait_for(lambda: all(row["state"] != "running" for row in runner.states(tmp_path / "out").values()))

@@ -12,6 +12,7 @@ from semraft.config.recipes import RECIPES
 from tests.e2e.test_training import semraft
 from tests.helpers import PATIENCE_S
 from tests.slurm.scripts import DOCUMENT, RECIPE, scripts
+from tests.systems import needs_linux
 
 
 @pytest.fixture
@@ -43,6 +44,7 @@ def step_of(script: Path, number: int, nodes: str) -> dict[str, str]:
     }
 
 
+@needs_linux("SLURM")
 def test_each_step_of_a_job_meets_at_its_own_first_host_and_port(script: Path) -> None:
     """Two runs of a study share a job of four nodes, so they must not use the same host and port."""
     torchrun = script.parent / "torchrun"
@@ -66,6 +68,7 @@ def test_each_step_of_a_job_meets_at_its_own_first_host_and_port(script: Path) -
 
 
 @pytest.mark.slow
+@needs_linux("SLURM")
 def test_two_tasks_of_a_step_train_together(script: Path) -> None:
     joined = (
         "import torch, torch.distributed as d; from semraft import distributed; "

@@ -4,7 +4,6 @@ import json
 import os
 import random
 import shutil
-import signal
 import subprocess
 import sys
 import time
@@ -17,6 +16,7 @@ import semraft
 from semraft.cli import main
 from semraft.studies.study import load_study
 from tests.helpers import PATIENCE_S
+from tests.systems import KILLED
 
 MINE = """
 from dataclasses import replace
@@ -88,7 +88,7 @@ def kill_at_a_random_moment(file: Path, out: Path, between_lines: tuple[int, int
         time.sleep(0.02)
     time.sleep(random.uniform(0, 0.1))  # Kill at a random time between two lines.
     process.kill()
-    assert process.wait() == -signal.SIGKILL
+    assert process.wait() == KILLED
 
 
 def test_a_study_trains_its_variants_and_reports_their_difference(tmp_path: Path) -> None:

@@ -5,7 +5,6 @@ import io
 import json
 import os
 import random
-import signal
 import subprocess
 import sys
 import time
@@ -22,6 +21,7 @@ from semraft.config import load_config
 from semraft.data.files.pictures import write_image
 from semraft.models.weights import build_model
 from tests.helpers import PATIENCE_S
+from tests.systems import KILLED
 
 SMALL = [
     *("--data.world.size", "64", "96", "--data.world.scenes", "12", "--data.crop", "64", "64"),
@@ -142,7 +142,7 @@ def test_killed_at_any_step_it_ends_with_the_same_weights(
             assert process.poll() is None, "ended before it was killed"
             time.sleep(0.01)
         process.kill()
-        assert process.wait() == -signal.SIGKILL
+        assert process.wait() == KILLED
         command = ["train", "--resume", str(run)]
     semraft(*command)
     expected, found = weights(undisturbed), weights(run)

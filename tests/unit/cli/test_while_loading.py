@@ -6,9 +6,9 @@ from pathlib import Path
 
 from tests.helpers import PATIENCE_S
 
-SWALLOWING = """import os, signal
+SWALLOWING = """import signal
 try:
-    os.kill(os.getpid(), signal.SIGINT)
+    signal.raise_signal(signal.SIGINT)
     for _ in range(1000): pass
 except BaseException:
     pass

@@ -13,6 +13,7 @@ from typing import Any
 
 import cv2
 import numpy as np
+import psutil
 import pytest
 import torch
 from torch.utils._python_dispatch import TorchDispatchMode
@@ -341,7 +342,7 @@ def test_a_worker_that_hangs_ends_with_the_loader(monkeypatch: pytest.MonkeyPatc
     batches = training_batches([make_dataset()], [1.0], config, 42, OPTIM)
     next(batches)
     (worker,) = multiprocessing.active_children()
-    os.kill(worker.pid, signal.SIGSTOP)
+    psutil.Process(worker.pid).suspend()
     batches.close()
     survives = worker.is_alive()
     worker.kill()
