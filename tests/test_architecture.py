@@ -174,7 +174,7 @@ def test_only_the_system_package_knows_the_system() -> None:
     found = {
         (module, match[0])
         for module, file in MODULES.items()
-        if package_of(module) != "system" and module != "semraft.data.loader"
+        if package_of(module) != "system"
         for match in OF_ONE_SYSTEM.finditer(file.read_text(encoding="utf-8"))
     }
     assert found == set()

@@ -8,10 +8,7 @@ workers or processes, or on resuming, and no random state needs to be saved.
 import dataclasses
 import gc
 import hashlib
-import multiprocessing
-import signal
-import sys
-import threading
+import pickle
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
@@ -30,7 +27,7 @@ from semraft.data.derived_occlusion import read_with_occlusion
 from semraft.data.labels.native_classes import convert_labels
 from semraft.data.mixture import REPLACEMENT, block_shares, sample_address
 from semraft.data.still_motion import move_still
-from semraft.notices import option
+from semraft.notices import option, warn
 from semraft.sample import (
     OPTIONAL_FIELDS,
     ClassList,
@@ -44,6 +41,8 @@ from semraft.sample import (
 )
 from semraft.sample.samples import CLASS_FIELDS, DERIVED_FIELDS
 from semraft.storage.user_code import PluginError
+from semraft.system.signals import ignore_stop_signals, keeping_child_handler
+from semraft.system.workers import PackedFunction, UnpackingFailed, are_forked, worker_context
 
 CPU = torch.device("cpu")
 WORLD_MEMORY_MB = 4000.0
@@ -189,28 +188,25 @@ def training_batches(
     share = optim.batch // processes
     in_all = _common_fields(datasets)
     workers = usable_workers(datasets, config, share)
+    read: Callable[[int], TrainingSample] = sample
+    if workers and not are_forked():
+        try:
+            read = PackedFunction(sample)
+        except pickle.PicklingError as error:
+            warn(f"loading without workers, because the datasets cannot be sent to another process ({error})")
+            workers = 0
     loader = DataLoader(
-        _Steps(sample, optim.batch, range(rank * share, (rank + 1) * share), in_all),
+        _Steps(read, optim.batch, range(rank * share, (rank + 1) * share), in_all),
         batch_size=None,
         sampler=range(first_step, optim.steps),
         num_workers=workers,
-        multiprocessing_context=start_method() if workers else None,
+        multiprocessing_context=worker_context() if workers else None,
         worker_init_fn=_start_worker,
         pin_memory=is_pinned_for(device),
         # Keeps DataLoader from drawing its workers' seed from the global generator.
         generator=torch.Generator(),
     )
     return _on_their_way(loader, device, datasets[0].target_classes)
-
-
-def start_method() -> str:
-    """Return how the workers are started. On Linux they are forked by default, in every version of Python.
-
-    The default of Python 3.14, "forkserver", would run the user's script again in each worker, import torch
-    there, and copy the datasets instead of sharing their memory.
-    """
-    method = multiprocessing.get_start_method()
-    return "fork" if method == "forkserver" and sys.version_info >= (3, 14) else method
 
 
 def usable_workers(datasets: Sequence[FlowDataset], config: DataConfig, samples: int) -> int:
@@ -253,6 +249,10 @@ class _Steps(Dataset[_Result]):
     def __getitem__(self, step: int) -> _Result:
         try:
             loaded = [self.sample(step * self.batch + place) for place in self.part]
+        except UnpackingFailed as error:
+            return OSError(
+                f"a loader worker cannot load the datasets ({error}): use {option('data.workers', 0)}"
+            )
         except (DamagedFile, PluginError, OSError) as error:
             return error
         skipped = [entry for _, skipped in loaded for entry in skipped]
@@ -273,11 +273,9 @@ class _Steps(Dataset[_Result]):
 def _on_their_way(
     loader: Iterable[_Result], device: torch.device, classes: ClassList
 ) -> Generator[TrainingBatch, None, None]:
-    before = signal.getsignal(signal.SIGCHLD) if hasattr(signal, "SIGCHLD") else None  # Not on Windows.
-    batches: Any = _start_loader(loader)
-    if before is not None and threading.current_thread() is threading.main_thread():
-        # DataLoader's handler would raise an exception in the middle of a step when a worker dies.
-        signal.signal(signal.SIGCHLD, before)
+    # DataLoader's handler would raise an exception in the middle of a step when a worker dies.
+    with keeping_child_handler():
+        batches: Any = _start_loader(loader)
     try:
         while (loaded := _next_loaded(batches)) is not None:
             if isinstance(loaded, DamagedFile | PluginError | OSError):
@@ -328,8 +326,7 @@ def _start_worker(worker: int) -> None:
     cv2.setNumThreads(0)
     # Ctrl-C, torchrun and SLURM also signal the workers. The training process saves first and then stops
     # them.
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, signal.SIG_IGN)
+    ignore_stop_signals()
 
 
 def validation_draw(dataset: FlowDataset, pairs: int, draw_seed: int) -> tuple[int, ...]:
