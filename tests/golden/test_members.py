@@ -11,8 +11,10 @@ from tests.releases.write_interface import members_by_base
 RELEASED = json.loads(interface_file(RELEASES[-1]).read_text("utf-8"))["members"]
 NEW_MEMBERS = {
     "FlowBatch.classes": "A term finds a class by its name. It is the last field, and has a default.",
+    "FlowDataset.mirrored_ids": "A mirrored crop exchanges classes by it. It is a last field with a default.",
     "ModelConfig.automatic_batch_norm": "It is derived from the fields of a frozen configuration.",
     "ModelConfig.has_plugin_weights": "It is derived from the fields of a frozen configuration.",
+    "Pair.ignores_orientation": "A resumed run keeps its reading by it. It is a last field with a default.",
     "Term.weights_flow_loss": "A plugin's term can declare it. It is the last field, and has a default.",
     "TermInputs.loss": "A term that weights the flow loss needs its settings. It is the last field.",
 }

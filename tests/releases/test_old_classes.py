@@ -93,7 +93,9 @@ def test_a_pack_without_a_file_for_each_frame_is_read():
     assert (sample.flow == 1).all()
 
 
-def test_a_run_resumes_after_its_refused_file_was_repaired():
+def test_a_run_resumes_after_its_refused_file_was_repaired(written, monkeypatch):
+    """The record holds the absolute path of the file, so the run is not taken from the copy."""
+    monkeypatch.chdir(written)
     assert Path("refused/refused.jsonl").is_file()
     run("train --resume refused")
     assert last_checkpoint("refused")["step"] == STEPS

@@ -44,7 +44,7 @@ from semraft.runs.scores import read_scores
 from semraft.sample import spread
 from semraft.sequence.jobs.clips import Clip, find_videos
 from semraft.sequence.jobs.job_options import JobOptions
-from semraft.sequence.options import Intrinsics, PathName, read_fixed_mask, to_camera, to_matrix
+from semraft.sequence.options import Intrinsics, PathName, collect_options
 from semraft.system.files import replace_file
 
 TARGETS = "targets"
@@ -128,20 +128,7 @@ def adapt(
         if value is not None and value < least:
             raise ValueError(f"{option(name)} is {value}: expected {least} or more")
     run = Path(out).expanduser()
-    options = JobOptions(
-        mask=read_fixed_mask(mask),
-        intrinsics=to_matrix(intrinsics),
-        object_options=object_options or ObjectOptions(),
-        frames_per_s=frames_per_s,
-        field_of_view=field_of_view,
-        camera_height=camera_height,
-        camera=to_camera(camera),
-        fisheye=fisheye,
-        out=run,
-        cut=cut,
-        track=track,
-        device=device,
-    )
+    options = collect_options(JobOptions, locals(), objects="", out=run)
     where = runtime.choose_training_device(device)
     weights = os.fspath(weights) or shipped.DEFAULT
     clips = _open_clips(_as_list(drives), _as_list(objects), options)

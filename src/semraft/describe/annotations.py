@@ -23,6 +23,7 @@ from semraft.describe.label_set import TWO_LABELS, LabelSet, describe_second, no
 from semraft.describe.labelme import draw_shapes, extract_image
 from semraft.describe.splits import split_of_file, split_of_folder
 from semraft.describe.unread_formats import describe_unread
+from semraft.notices import join_some
 from semraft.objects.detections import Detection, exact_region, has_same_aspect
 from semraft.objects.json_files import read_json_file
 from semraft.objects.text_files import DetectionFile
@@ -132,7 +133,7 @@ def annotated_labels(folder: Path, found: Annotations, frames: set[Path]) -> Lab
         raise ValueError(f"{folder}: {notes[0]}: use the images that were annotated")
     chosen = {image: chosen[image] for image in sizes}
     files = sorted({entry.file for entry in chosen.values()})
-    name = ", ".join(map(str, files[:3])) + (f" and {len(files) - 3} more" if len(files) > 3 else "")
+    name = join_some(files, 3)
     shapes = [(image, shape) for image, entry in chosen.items() for shape in entry.shapes]
     boxes = [f"a {shape.name!r} in {image}" for image, shape in shapes if shape.outline is None]
     drawn = {shape.name for _, shape in shapes if shape.outline is not None}

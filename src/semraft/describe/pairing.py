@@ -26,6 +26,7 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_full_depth, to_8_bits
 from semraft.data.frames import consecutive
 from semraft.describe.kinds import Kind
+from semraft.notices import join_some
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
 from semraft.sample import DamagedFile, spread
@@ -62,7 +63,7 @@ class Family:
         folders = sorted({name.rpartition("/")[0] or "." for name in series})
         if len(series) > 2 and len(folders) <= 3:
             return ", ".join(f"{folder}/" for folder in folders)
-        return ", ".join(series[:2]) + (f" and {len(series) - 2} more" if len(series) > 2 else "")
+        return join_some(series, 2)
 
     def of_frame(self) -> dict[Path, Path]:
         """Return the file of each frame."""

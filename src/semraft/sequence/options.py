@@ -179,10 +179,8 @@ _CONVERSIONS: dict[str, Callable[[Any], Any]] = {
 
 def collect_options(kind: type[Options], scope: Mapping[str, Any], /, **changes: Any) -> Options:
     """Take the options from a caller's `locals()`, where they may have any form that users can pass."""
-    values = arguments_for(kind, scope, **changes)
-    for name, convert in _CONVERSIONS.items():
-        if values.get(name) is not None:
-            values[name] = convert(values[name])
+    values = {name: one for name, one in arguments_for(kind, scope, **changes).items() if one is not None}
+    values |= {name: convert(values[name]) for name, convert in _CONVERSIONS.items() if name in values}
     return kind(**values)
 
 

@@ -8,39 +8,59 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.cli import network_commands
+from semraft.cli import network_commands, predict_command
 from semraft.config.arguments import arguments_for
 from semraft.evaluation.evaluate_command import score
 from semraft.sequence.jobs.job_options import JobOptions
 from semraft.sequence.options import StreamOptions, collect_options
 
-CONVERTED = {"mask", "intrinsics", "camera", "objects", "out", "formats", "overlay"}
+CONVERTED = "mask intrinsics camera objects out formats overlay"
 """The arguments that `collect_options` converts."""
 CALLS = {
-    "Stream": (semraft.Stream.__init__, StreamOptions, "self model"),
-    "calibrate": (semraft.calibrate, JobOptions, "inputs known_speed device"),
+    "Stream": (semraft.Stream.__init__, StreamOptions, "self model", CONVERTED),
+    "predict_files": (
+        semraft.predict_files,
+        JobOptions,
+        "model inputs label_table label_model mask_model against",
+        f"{CONVERTED} object_options",
+    ),
+    "semraft predict": (
+        predict_command.predict,
+        JobOptions,
+        "inputs weights arch frames every reading label_table model mask_model kernels against",
+        f"{CONVERTED} jobs start precision device",
+    ),
+    "adapt": (
+        semraft.adapt,
+        JobOptions,
+        "drives weights steps pairs seed max_minutes",
+        f"{CONVERTED} object_options device",
+    ),
+    "calibrate": (semraft.calibrate, JobOptions, "inputs known_speed device", CONVERTED),
     "evaluate": (
         semraft.evaluate,
         score,
-        "model dataset root flow objects device size photographs plugins kernels json per_sample",
+        "model dataset size photographs plugins kernels json per_sample",
+        "root flow objects device",
     ),
     "semraft evaluate": (
         network_commands.evaluate,
         score,
-        "checkpoints dataset root size photographs model reading precision kernels json per_sample",
+        "dataset size photographs model reading kernels json per_sample",
+        "checkpoints root precision",
     ),
 }
-"""Each caller, its callee, and the arguments that the caller uses or converts itself."""
+"""Each caller, its callee, the arguments that the caller uses itself, and those that are converted or have a
+narrower type."""
 
 
 @pytest.mark.parametrize("name", CALLS)
 def test_every_other_argument_reaches_a_parameter_of_its_type(name):
-    caller, callee, own = CALLS[name]
+    caller, callee, own, of_another_type = CALLS[name]
     passed = inspect.signature(caller).parameters.keys() - own.split()
     given, taken = get_type_hints(caller), get_type_hints(callee)
     assert passed - taken.keys() == set()
-    unconverted = passed if callee is score else passed - CONVERTED
-    assert {one: given[one] for one in unconverted} == {one: taken[one] for one in unconverted}
+    assert [one for one in passed.difference(of_another_type.split()) if given[one] != taken[one]] == []
 
 
 def test_only_the_parameters_are_taken_and_changes_win():

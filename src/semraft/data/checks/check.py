@@ -21,7 +21,7 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.labels.class_table import COMMON, COMMON_NAMES
 from semraft.data.labels.label_tables import contradiction, count_ids, label_files
 from semraft.data.labels.taxonomy import classes_of, read_source_ids, table_name
-from semraft.notices import option
+from semraft.notices import join_some, option
 from semraft.ops.class_lists import has_own_classes
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Pair, Problem, WrongSize, spread
 from semraft.sample.datasets import count_text
@@ -302,8 +302,7 @@ def _lines(report: Report) -> Iterator[str]:
     nothing_else = "flow only" if report.has_flow_files else "frames only"
     yield f"provides: {', '.join(report.provides) or nothing_else}"
     sizes = [f"{size} ({count})" for size, count in report.image_sizes.items()]
-    more = f" and {len(sizes) - MAX_NAMED} more" if len(sizes) > MAX_NAMED else ""
-    yield f"sizes: {', '.join(sizes[:MAX_NAMED]) or 'none'}{more}"
+    yield f"sizes: {join_some(sizes, MAX_NAMED) or 'none'}"
     yield f"problems: {', '.join(f'{count} {kind}' for kind, count in kinds.items()) or 'none'}"
     for problem in report.problems[:MAX_NAMED]:
         yield f"  {problem.kind:8} {problem.pair_id}: {problem.path}: {problem.detail}"

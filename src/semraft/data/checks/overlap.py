@@ -13,6 +13,7 @@ from jaxtyping import Bool, Float32
 
 from semraft.data.files.locate import fold_name
 from semraft.data.files.pictures import read_full_depth
+from semraft.notices import join_some
 from semraft.sample import DamagedFile, FlowDataset, Pair, spread
 from semraft.storage.records import file_sha256
 
@@ -44,10 +45,9 @@ def split_overlaps(
     warnings = []
     if shared := [pairs[k].scene for k in indices if fold_name(pairs[k].scene) in trained_scenes]:
         scenes = list(dict.fromkeys(shared))
-        more = f" and {len(scenes) - 3} more" if len(scenes) > 3 else ""
         warnings.append(
             f"{len(shared)} of {len(indices)} validation pairs belong to a scene that is in both splits "
-            f"({', '.join(scenes[:3])}{more}), so the validation error is optimistic: hold out whole scenes"
+            f"({join_some(scenes, 3)}), so the validation error is optimistic: hold out whole scenes"
         )
     own = [pair for one in training if one.name == "files" and not one.origin for pair in one.pairs]
     if own and not validation.origin and (twins := list(_twins(own, validation, indices))):
