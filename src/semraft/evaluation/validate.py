@@ -184,11 +184,13 @@ def write_validation(
     step: int,
     tracker: directory.Tracker,
     frozen: Collection[str] = (),
+    with_table: bool = True,
 ) -> float:
     """Write the metrics and the scores of each pair, and return the error that selects best.pt.
 
     The error is infinite if nothing was measured. `frozen` holds the flags FLOW_FROZEN and DECODER_FROZEN of
     `runs.scores`, if they apply. Skipped pairs are counted in the metrics and listed in skipped.jsonl.
+    Without `with_table`, per_sample.csv is left as it is.
     """
     if not evaluations:
         return math.inf
@@ -206,7 +208,8 @@ def write_validation(
         for problem in evaluation.skipped:
             line = {"step": step, "id": problem.pair_id, "path": str(problem.path), "reason": problem.detail}
             directory.append_line(run / directory.SKIPPED, line)
-    write_per_sample(run / directory.PER_SAMPLE, evaluations)
+    if with_table:
+        write_per_sample(run / directory.PER_SAMPLE, evaluations)
     return deciding_score(scores).error if scores else math.inf
 
 

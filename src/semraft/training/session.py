@@ -36,6 +36,7 @@ from semraft.training.window_metrics import add_step, window_metrics
 
 MAX_IDLE_STEPS = 100
 """Number of consecutive zero-gradient steps that stops a run. A few are normal with sparse ground truth."""
+LAST = f"{directory.CHECKPOINTS}/last.pt"
 OpenBatches = Callable[..., Generator[TrainingBatch, None, None]]
 """`data.loader.training_batches`, or a function with the same arguments."""
 
@@ -171,7 +172,7 @@ class Session:
             self.validate()
         elif step % config.checkpoint_every == 0:
             with by_all(self.processes):
-                if self.tracker is not None and not self._skips_last():
+                if self.tracker is not None and not self._skips(LAST):
                     self._save()
                     keep_sound(self.run, step, config)
         self.progress.update()
@@ -188,14 +189,16 @@ class Session:
         )
         with by_all(self.processes):
             if self.tracker is not None:
-                score = write_validation(scored, self.run, state.step, self.tracker, _frozen_parts(config))
+                frozen = _frozen_parts(config)
+                with_table = not self._skips(directory.PER_SAMPLE)
+                score = write_validation(scored, self.run, state.step, self.tracker, frozen, with_table)
                 improved, state.best = score < state.best, min(score, state.best)
                 path = self.run / directory.CHECKPOINTS / checkpoint_name(state.step)
                 state.save(path, config)
                 if improved:
                     link_checkpoint(path, "best.pt")
                 # last.pt is linked last, because studies use it to decide that a run is finished.
-                if not self._skips_last():
+                if not self._skips(LAST):
                     link_checkpoint(path, "last.pt")
                     self.saved_step = state.step
                 if scored:
@@ -205,16 +208,16 @@ class Session:
                 self.clearml.add_flow_images(state.step)
         state.model.train()
 
-    def _skips_last(self) -> bool:
-        """Return whether to train on without replacing last.pt, because a viewer on Windows has it open."""
-        last = self.run / directory.CHECKPOINTS / "last.pt"
-        if self.state.step in (0, self.config.optim.steps) or not stays_open(last):
+    def _skips(self, name: str) -> bool:
+        """Return whether to train on without replacing a file, because a viewer on Windows has it open."""
+        step = self.state.step
+        if step in (0, self.config.optim.steps) or not stays_open(self.run / name):
             return False
-        warn(f"{last} is open in another program, so it stays at step {self.saved_step}: close it there")
+        warn(f"{self.run / name} is open in another program, so it is not updated at step {step}")
         return True
 
     def _save(self) -> None:
-        self.state.save(self.run / directory.CHECKPOINTS / "last.pt", self.config)
+        self.state.save(self.run / LAST, self.config)
         self.saved_step = self.state.step
 
     def save_on_exit(self, reason: BaseException) -> None:

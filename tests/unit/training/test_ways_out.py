@@ -188,12 +188,16 @@ def test_a_validation_that_left_lines_but_no_checkpoint_is_repeated(
     assert_same(run, undisturbed)
 
 
-def test_a_viewer_of_the_last_checkpoint_does_not_hold_up_the_training(
+def test_a_viewer_does_not_hold_up_the_training(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, undisturbed: Path
 ) -> None:
-    monkeypatch.setattr(session, "stays_open", lambda path: path.name == "last.pt")
-    with pytest.warns(SemraftWarning, match=r"last\.pt is open in another program"):
+    monkeypatch.setattr(session, "stays_open", lambda path: True)
+    with pytest.warns(SemraftWarning, match="is open in another program.* step 2") as said:
         assert_same(loop.train(CONFIG, tmp_path / "run"), undisturbed)
+    assert re.findall(r"per_sample\.csv|last\.pt", str([one.message for one in said])) == [
+        "per_sample.csv",
+        "last.pt",
+    ]
 
 
 def test_a_failed_step_restores_the_state() -> None:
