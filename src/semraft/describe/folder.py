@@ -235,14 +235,15 @@ def _is_sparse(folder: Path, fit: Fit) -> bool:
 
 def _unusable_series(series: Series) -> list[str]:
     """Describe the labels that cannot be read, with one line for all files that have the same reason."""
-    files = defaultdict(list)
+    files: dict[str, list[Path]] = defaultdict(list)
     for kind, paths in series:
         if kind.name == "unusable":
             files[kind.why] += paths
-    return [
-        f"{paths[0]}{f' (and {len(paths) - 1} more)' if len(paths) > 1 else ''} {why}"
-        for why, paths in files.items()
-    ]
+    lines = []
+    for why, (first, *others) in files.items():
+        more = f" (and {len(others)} more)" if others else ""
+        lines.append(f"{first}{more} {why}")
+    return lines
 
 
 def _left_out_pairs(pairs: Pairs, splits: Sequence[str]) -> list[str]:

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from semraft.config import DECODERS, RunConfig
+from semraft.config.formats import IMAGE_FORMATS
 from semraft.diagnosis.commands import evaluate_command
 from semraft.plugins.records import plugin_options_of
 from semraft.runs.directory import CHECKPOINTS, VERDICT
@@ -47,7 +48,8 @@ def summary_lines(run: Path, config: RunConfig) -> list[str]:
     lines.append(f"checkpoint: {checkpoint}")
     if config.model.has_frozen_flow and not supervised_heads(config).isdisjoint(DECODERS):
         predict = ["semraft", "predict", "IMAGES", "--weights", str(run), "--out", "classes"]
-        lines.append(f"segment an image or a folder: {shell_command(*predict, *plugin_options_of(run))}")
+        predict += ["--formats", *IMAGE_FORMATS, *plugin_options_of(run)]
+        lines.append(f"segment an image or a folder: {shell_command(*predict)}")
     return [*lines, f"next: {_next_command(run, config, best)}"]
 
 

@@ -95,7 +95,7 @@ def test_the_check_fails_if_a_users_table_has_an_image_in_two_splits(tmp_path, c
     write(tmp_path / "pairs.csv", "image1,image2,split,scene", *lines)
     for split in ("train", "val"):
         assert check(tmp_path, "--split", split) == (0 if is_sound else 1)
-        assert ("NOT SOUND: 1 images are in two splits" in capsys.readouterr().out) != is_sound
+        assert ("NOT SOUND: 1 image is in two splits" in capsys.readouterr().out) != is_sound
     if len(rows) == 2:
         assert any("in two splits" in line for line in training_warnings(tmp_path)) != is_sound
 

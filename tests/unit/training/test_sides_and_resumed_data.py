@@ -87,6 +87,7 @@ def is_bright_on_the_left(sample):
     return sample.image1[LEFT].mean() > sample.image1[~LEFT].mean()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("names", "is_mirrored", "first_class", "message"),
     [

@@ -39,8 +39,9 @@ def describe_leaks(splits: Mapping[str, Sequence[Pair]]) -> str:
     (image, split), *others = leaks[0]
     copy, other_split = next(use for use in others if use[1] != split)
     second = "" if copy == image else f", as {copy},"
+    count = f"{len(leaks)} images are" if len(leaks) > 1 else "1 image is"
     return (
-        f"{len(leaks)} images are in two splits, such as {image} in {split} and{second} in {other_split}: "
+        f"{count} in two splits, such as {image} in {split} and{second} in {other_split}: "
         "delete their rows from one split, or describe the folder again"
     )
 
