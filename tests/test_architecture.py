@@ -53,6 +53,8 @@ UPWARD_IMPORTS = {
     ("semraft.analysis.runs", "semraft.compat.configs"),
     ("semraft.training.state", "semraft.compat.optimizer_groups"),
     ("semraft.training.open_session", "semraft.compat.resumed_data"),
+    ("semraft.models.raft", "semraft.compat.members"),
+    ("semraft.sequence.jobs.identity", "semraft.compat.members"),
     ("semraft.sequence.jobs.finished", "semraft.compat.job_keys"),
 }
 """The only exceptions: the readers of stored files ask `compat` about those of earlier releases."""

@@ -66,7 +66,7 @@ def refine_frames(network: FlowNetwork, drive: Drive, folder: Path, options: Job
         formats=_FORMATS,
         finish="rigid",
         # DIS refines to as good a flow as a small network does. Larger networks must teach themselves.
-        fast=network.architecture.is_light,
+        fast=network._architecture.is_light,
         objects=str(labels) if labels.is_dir() else "",
         mask=options.mask_for(first.image1.shape),
         # Only the input has its calibration files, its pixels' aspect and all of its turns.

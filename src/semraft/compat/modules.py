@@ -15,8 +15,9 @@ from pkgutil import resolve_name
 from types import CodeType, ModuleType
 from typing import Any, cast
 
+from semraft.compat.members import YieldingMember
 from semraft.compat.pickles import accept_old_pickles
-from semraft.compat.table import MOVED_MODULES, OLD_MEMBERS, OLD_NAMES
+from semraft.compat.table import MOVED_MODULES, OLD_MEMBERS, OLD_NAMES, YIELDING_MEMBERS
 
 
 def current_path(path: str) -> str:
@@ -74,6 +75,10 @@ class _CompatibleLoader(Loader):
             cast(ModuleSpec, module.__spec__).loader = module.__loader__ = self.loader
             self.loader.exec_module(module)
         accept_old_pickles(module)
+        for path in YIELDING_MEMBERS.get(module.__name__, ()):
+            class_name, member = path.split(".")
+            owner = getattr(module, class_name)
+            setattr(owner, member, YieldingMember(member, getattr(owner, member)))
         if module.__name__ not in _old_names():
             return
         for old, new in OLD_MEMBERS.get(module.__name__, {}).items():

@@ -297,6 +297,19 @@ OLD_MEMBERS: dict[str, dict[str, str]] = {
 }
 """Maps the current path of a module to the old methods and properties of its classes, and their new names."""
 
+YIELDING_MEMBERS: dict[str, tuple[str, ...]] = {
+    "semraft.models.network": (
+        "FlowNetwork.architecture",
+        "FlowNetwork.class_list",
+        "FlowNetwork.class_names",
+        "FlowNetwork.flow_loss",
+    ),
+    "semraft.models.iterative": ("IterativeNetwork.encode",),
+    "semraft.models.raft": ("RAFT.refine",),
+}
+"""The members of each module's classes whose names a program of release 0.6.0 may have given to its own
+layers and attributes. See `compat.members`."""
+
 INSERTED_FIELDS: dict[tuple[str, int], tuple[str, ...]] = {
     ("DataConfig", 20): ("train_split", "validate_on_train", "augment_by_dataset"),
     ("DataConfig", 22): ("augment_by_dataset",),

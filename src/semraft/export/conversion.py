@@ -52,7 +52,7 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
     if model.arch != other.arch:
         raise ValueError(
             f"only weights of the same architecture can be mixed, but got "
-            f"{model.architecture.title} and {other.architecture.title}"
+            f"{model._architecture.title} and {other._architecture.title}"
         )
     if model.conditioning != other.conditioning:
         raise ValueError(
@@ -116,7 +116,7 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         "finish": model.validation_finish,
     }
     if model.predicts_mixtures:
-        notes["flow_loss"] = model.flow_loss
+        notes["flow_loss"] = model._flow_loss
     if model.plugin:
         notes["plugins"] = json.dumps([model.plugin]) if out.suffix == ".safetensors" else [model.plugin]
     if untrained := list(model.untrained_heads):
@@ -162,14 +162,14 @@ def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:
     parts += [] if model.conditioning == "none" else [f"label conditioning ({model.conditioning})"]
     if model.plugin or isinstance(model, CustomNetwork):
         parts.append(f"the custom network {model.arch}")
-    elif layout not in model.architecture.layouts:
-        parts.append(model.architecture.title)
+    elif layout not in model._architecture.layouts:
+        parts.append(model._architecture.title)
     if parts:
         remedy = option("layout", "semraft")
         if len(parts) == len(model.heads):
             remedy += f" or {option('drop_heads')}"
         raise ValueError(f"the {layout} layout has no names for {' and '.join(parts)}: use {remedy}")
-    prefix = model.architecture.layouts[layout].prefix
+    prefix = model._architecture.layouts[layout].prefix
     return {prefix + name: value for name, value in revert(state, layout, model.arch).items()}
 
 

@@ -18,7 +18,7 @@ from semraft.export.conversion import made_pair
 from semraft.extras import install_command
 from semraft.models.encoder import STRIDE
 from semraft.models.heads import given_by
-from semraft.models.inputs import accepts_keywords
+from semraft.models.inputs import MIN_SIZE_PX, accepts_keywords, size_multiple_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.kernel_choice import describe_error
 from semraft.models.network import FlowNetwork
@@ -99,8 +99,9 @@ def export_network(
 ) -> float | None:
     """Write a network as a graph with a fixed number of iterations, and compare the file with the network.
 
-    The inputs `image1` and `image2` are uint8 RGB of shape (1, H, W, 3). H and W must be multiples of 8 and
-    at least 128 (64 for RAFT tiny). The output `flow` is float32 of shape (1, H, W, 2).
+    The inputs `image1` and `image2` are uint8 RGB of shape (1, H, W, 3). H and W must be multiples of 8, or
+    of the network's `size_multiple`, and at least 128 (64 with fewer than four levels of correlation). The
+    output `flow` is float32 of shape (1, H, W, 2).
 
     Args:
         heads: Add the logits of the network's heads: `segmentation1` and `segmentation2` of shape
@@ -125,11 +126,13 @@ def export_network(
         raise ValueError(f"{option('opset')} applies only to ONNX: omit it, or write an .onnx file")
     if network.heads and not heads:
         warn(f"the graph leaves out the heads ({', '.join(network.heads)}): {option('heads')} exports them")
+    sides = _frame_sides(network)
     if size is None:
-        inform("tracing the network for all frame sizes, which can take minutes")
+        inform(f"tracing all frame sizes from {sides[0]} px in steps of {sides.step}, which can take minutes")
     wrapped = FlowOfFrames(network, num_updates, heads).eval()
     # An odd number of rows and columns at 1/8 resolution tests how the coarser levels round their size.
-    frames = [torch.from_numpy(image)[None] for image in made_pair(*size or (136, 168))]
+    height, width = size or (next(side for side in sides if side >= least) for least in (136, 168))
+    frames = [torch.from_numpy(image)[None] for image in made_pair(height, width)]
     classes = network.class_list if heads else ()
     with warnings.catch_warnings(), torch.no_grad():
         warnings.simplefilter("ignore")  # torch warns about its own internals.
@@ -171,13 +174,21 @@ def _require_exportable(model: FlowNetwork, size: tuple[int, int] | None) -> Ite
         raise ValueError(
             "the network is conditioned on ground-truth labels, but an exported network has no label input"
         )
-    sides = range(STRIDE * 2**model.levels, MAX_SIZE_PX + 1, STRIDE)
+    sides = _frame_sides(model)
     if size is not None and not all(side in sides for side in size):
         raise ValueError(
-            f"{option('size')} is {size[0]} x {size[1]}: expected multiples of {STRIDE} from {sides[0]} to "
-            f"{sides[-1]}"
+            f"{option('size')} is {size[0]} x {size[1]}: expected multiples of {sides.step} from {sides[0]} "
+            f"to {sides[-1]}"
         )
     return model
+
+
+def _frame_sides(model: IterativeNetwork) -> range:
+    """Return the heights and widths that a network's graph can accept."""
+    multiple = size_multiple_of(model)
+    # The coarsest correlation level needs at least two rows and columns, because torch specializes size 1.
+    least = max(MIN_SIZE_PX, STRIDE * 2**model.levels, 2 * multiple)
+    return range(least + -least % multiple, MAX_SIZE_PX + 1, multiple)
 
 
 def _require_onnx(opset: int) -> None:
@@ -191,12 +202,12 @@ def _require_onnx(opset: int) -> None:
 
 def _trace(wrapped: FlowOfFrames, size: tuple[int, int] | None) -> torch.export.ExportedProgram:
     """Trace a network for one frame size, or for all sizes."""
-    # The coarsest correlation level needs at least two rows and columns, because torch specializes size 1.
-    fewest = 2**wrapped.model.levels
+    sides = _frame_sides(wrapped.model)
     height, width = (
-        STRIDE * torch.export.Dim(name, min=fewest, max=MAX_SIZE_PX // STRIDE) for name in ("rows", "columns")
+        sides.step * torch.export.Dim(name, min=sides[0] // sides.step, max=sides[-1] // sides.step)
+        for name in ("rows", "columns")
     )
-    frame = torch.zeros(1, *size or (STRIDE * (fewest + 2), STRIDE * (fewest + 3)), 3, dtype=torch.uint8)
+    frame = torch.zeros(1, *size or sides[2:4], 3, dtype=torch.uint8)
     shapes = None if size else ({1: height, 2: width},) * 2
     return torch.export.export(wrapped, (frame, frame.clone()), dynamic_shapes=shapes, strict=False)
 

@@ -90,7 +90,7 @@ def choose_network(weights: str = "", arch: str = "", device: str = "auto") -> F
 
 def describe_network(network: FlowNetwork) -> str:
     """Name the weights, the architecture and the device of a network, in one line."""
-    kind = network.arch if network.plugin else network.architecture.title
+    kind = network.arch if network.plugin else network._architecture.title
     source = "included weights" if network.source == shipped.DEFAULT else network.source
     return f"{kind}{f' ({source})' if source else ''} on {reference_tensor(network).device}"
 

@@ -18,7 +18,7 @@ from semraft.inference.shared_features import shared_features
 from semraft.kernels.conv2d import autocast
 from semraft.models.custom import unwrap_module
 from semraft.models.encoder import STRIDE
-from semraft.models.inputs import MIN_SIZE_PX, accepts_keywords, even_padding
+from semraft.models.inputs import MIN_SIZE_PX, accepts_keywords, even_padding, size_multiple_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.notices import warn
@@ -51,9 +51,11 @@ def network_turn(network: FlowNetwork) -> AbstractContextManager[object]:
     return nullcontext() if is_reentrant(network) else _NETWORK_TURN
 
 
-def padding_of(height: int, width: int, top_padding: TopPadding = "half") -> tuple[int, int, int, int]:
+def padding_of(
+    height: int, width: int, top_padding: TopPadding = "half", multiple: int = STRIDE
+) -> tuple[int, int, int, int]:
     """Return the left, right, top and bottom padding of an image, as in RAFT's evaluation."""
-    left, right, top, bottom = even_padding(height, width)
+    left, right, top, bottom = even_padding(height, width, multiple)
     return (left, right, top, bottom) if top_padding == "half" else (left, right, 0, top + bottom)
 
 
@@ -87,7 +89,8 @@ def run_model(
         model.has_default_device = False
         warn('the network runs on the CPU, although there is a GPU: pass device="auto" or "cpu" to `load`')
     height, width = image1.shape[:2]
-    left, _, top, _ = padding = padding_of(height, width, "half" if model.pads_evenly else top_padding)
+    padding = padding_of(height, width, "half" if model.pads_evenly else top_padding, size_multiple_of(model))
+    left, _, top, _ = padding
 
     def padded(values: Shaped[torch.Tensor, "*B H W"]) -> Float[torch.Tensor, "*B h w"]:
         here = values.to(parameter.device).to(parameter.dtype)

@@ -11,6 +11,7 @@ from semraft.inference.network import network_turn, padding_of
 from semraft.inference.settings import Settings, working_size
 from semraft.kernels.conv2d import autocast
 from semraft.models.custom import unwrap_module
+from semraft.models.inputs import size_multiple_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.notices import option
@@ -68,7 +69,7 @@ def class_probabilities(network: FlowNetwork, image: Image, settings: Settings) 
     rows, columns = find_picture(small, small)
     picture = torch.from_numpy(np.array(small[rows, columns], order="C"))
     height, width = picture.shape[:2]
-    left, _, top, _ = padding = padding_of(height, width)
+    left, _, top, _ = padding = padding_of(height, width, multiple=size_multiple_of(model))
     with network_turn(network), evaluation_mode(model), autocast(parameter.device, settings.precision):
         images = picture.permute(2, 0, 1)[None].to(parameter.device).to(parameter.dtype)
         logits = model.segment(F.pad(images, padding, mode="replicate"))

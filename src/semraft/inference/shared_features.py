@@ -1,15 +1,18 @@
 """Reuse of a frame's features by the two pairs of a video that contain it."""
 
 import threading
+import zlib
 from collections.abc import Hashable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Any
 
+import torch
 from torch import Tensor
+from torch.nn.modules import module as global_hooks
 
 from semraft.geometry.derived import cache_of
-from semraft.models.inputs import accepts_keywords
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork
 from semraft.sample import Image
@@ -36,17 +39,15 @@ def shared_features(
     cache1, cache2 = map(cache_of, frames)
     if cache1 is None or cache2 is None or not isinstance(model, IterativeNetwork):
         return None
-    if model.encodes_together(images[0].device) or not accepts_keywords(model.forward, ["features"]):
+    if model.encodes_together(images[0].device) or _may_change_images(model):
         return None
-    # A caller may train or move the network between two frames.
-    updates = sum(weight._version for weight in model.parameters() if not weight.is_inference())
-    key = model, updates, images[0].device, images[0].dtype, settings
+    key = model, _describe_encoder(model), images[0].device, images[0].dtype, settings
 
     def take(cache: dict[Hashable, Any], image: Tensor) -> Tensor:
         slot: _Slot = cache.setdefault(key, _Slot())
         with slot.lock:
             known = slot.features
-            features = model.encode(image) if known is None else known
+            features = IterativeNetwork.encode(model, image) if known is None else known
             # The second use is the last one, and the frame may wait long in a queue.
             slot.features = features if known is None else None
         return features
@@ -54,3 +55,32 @@ def shared_features(
     # Frame 2 comes first, because the thread of the preceding pair may be encoding frame 1.
     features2 = take(cache2, images[1])
     return take(cache1, images[0]), features2
+
+
+def _may_change_images(model: IterativeNetwork) -> bool:
+    """Return whether a call of the network runs a user's hooks or `forward`, which `encode` would bypass."""
+    if getattr(model.forward, "__func__", None) is not IterativeNetwork.forward:
+        return True
+    if global_hooks._global_forward_pre_hooks or global_hooks._global_forward_hooks:
+        return True
+    return any(module._forward_pre_hooks or module._forward_hooks for module in model.modules())
+
+
+def _describe_encoder(model: IterativeNetwork) -> Hashable:
+    """Return a value that changes if a caller trains or edits the network between two frames.
+
+    It reads the tensors, because torch counts neither a write through `.data` nor a fused optimizer's step.
+    """
+    is_built_in = type(model).__module__.startswith("semraft.")
+    encoder = model.get_submodule("feature_encoder") if is_built_in else model
+    checksum = 0
+    for tensor in chain(encoder.parameters(), encoder.buffers()):
+        values = tensor.detach().to_dense().cpu().contiguous().flatten()
+        checksum = zlib.crc32(values.view(torch.uint8).numpy().data, checksum)
+    settings = tuple(
+        (type(module), name, value)
+        for module in (model, *encoder.modules())
+        for name, value in vars(module).items()
+        if isinstance(value, str | int | float) and not name.startswith("_")
+    )
+    return checksum, settings

@@ -1,25 +1,27 @@
 """An adapter that lets semraft train and evaluate any flow network."""
 
 import inspect
-from collections.abc import Callable, Collection, Mapping
-from dataclasses import replace
+import math
+from collections.abc import Callable, Mapping
+from dataclasses import fields, replace
 from typing import Any, Literal, cast
 
 import torch
 from jaxtyping import Float, Int64
 from torch import Tensor, nn
+from torch.nn import functional as F
 from torch.nn.parallel import DistributedDataParallel
 from torch.optim.swa_utils import AveragedModel
 
-from semraft.config import Head
 from semraft.models.correlation import in_full_precision
-from semraft.models.heads import make_head
-from semraft.models.inputs import check_call, reject_keywords
+from semraft.models.encoder import STRIDE
+from semraft.models.inputs import check_call, reject_keywords, size_multiple_of
 from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import PREFIXES, plain_name, unwrap_state_dict
+from semraft.models.with_heads import NetworkWithHeads
 from semraft.notices import option
 from semraft.ops.mixture import expected_error
-from semraft.sample import Prediction
+from semraft.sample import Prediction, required
 from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, locate, report_errors
 
 CUSTOM_ARCHITECTURES: dict[str, Callable[[], FlowNetwork]] = {}
@@ -28,11 +30,12 @@ HEAD_PREFIX = "semraft_occlusion_head."
 """The prefix of the added head in a state dict. The module may have an `occlusion_head` of its own."""
 
 
-class CustomNetwork(FlowNetwork):
+class CustomNetwork(NetworkWithHeads):
     """Wraps a module whose `forward(image1, image2, num_updates)` returns a list of flows or a `Prediction`.
 
-    The images are float tensors of shape (B, 3, H, W) with RGB values in 0..255. H and W are multiples of 8.
-    Each flow has shape (B, 2, H, W) and is in pixels. The number of flows need not equal `num_updates`.
+    The images are float tensors of shape (B, 3, H, W) with RGB values in 0..255. H and W are multiples of 8,
+    and of the module's attribute `size_multiple` if it has one. Each flow has shape (B, 2, H, W) and is in
+    pixels. The number of flows need not equal `num_updates`.
 
     The state dict has the keys of the module without wrappers such as torch.compile, so that the weights of
     a checkpoint load into the module without semraft. Only the tensors of an added occlusion head, which
@@ -52,6 +55,8 @@ class CustomNetwork(FlowNetwork):
         self.validation_updates = _default_updates(inner) or self.validation_updates
         self.has_validation_updates = bool(_default_updates(inner))
         self.plugin = plugin
+        if size_multiple_of(inner) > STRIDE:  # A further attribute would change the key of every job.
+            self.size_multiple = size_multiple_of(inner)
         if getattr(inner, "predicts_mixtures", False):
             self.predicts_mixtures = True
         self._plugin_file = plugin["name"] if plugin else ""
@@ -84,13 +89,8 @@ class CustomNetwork(FlowNetwork):
             raise ValueError(
                 f"network {self.arch!r} does not accept an initial flow: use {option('start', 'zero')}"
             )
-        # The module gets copies, because losses read the images after a module may have changed them.
-        images = [image / 127.5 - 1 if self._normalizes else image.clone() for image in (image1, image2)]
-        with report_errors(self.location, f"network {self.arch!r}", plugin_file=self._plugin_file):
-            output = self.module(*images, num_updates)
-        prediction = self._to_prediction(output, image1)
-        if self.heads:
-            prediction.occlusion = self.occlusion_head(image1, image2, prediction.flow.detach())
+        prediction = self._run_module(image1, image2, num_updates)
+        self._add_warp_occlusion(prediction, image1, image2)
         if keep == "all":
             return prediction
 
@@ -101,27 +101,23 @@ class CustomNetwork(FlowNetwork):
         mixtures = prediction.mixtures and select(prediction.mixtures)
         return replace(prediction, flows=select(prediction.flows), mixtures=mixtures)
 
-    @property
-    def heads(self) -> tuple[Head, ...]:
-        """The names of the heads that semraft has added to the module."""
-        return ("warp-occlusion",) if hasattr(self, "occlusion_head") else ()
-
     def add_occlusion_head(self, seed: int) -> None:
         """Add the head `warp-occlusion` if it is missing. It reads only the frames and their flow."""
-        if not self.heads:
-            self.occlusion_head = make_head("warp-occlusion", 0, 0, seed)
+        self.add_heads(["warp-occlusion"], seed)
 
-    def drop_heads(self) -> "CustomNetwork":
-        """Remove the head that semraft has added."""
-        if self.heads:
-            del self.occlusion_head
-        self.untrained_heads = ()
-        return self
-
-    def train_heads(self, fields: Collection[str]) -> None:
-        """Enable the gradients of the added head only if a loss reads the occlusion."""
-        if self.heads:
-            self.occlusion_head.requires_grad_("occlusion" in fields)
+    def _run_module(self, image1: Tensor, image2: Tensor, num_updates: int) -> Prediction:
+        """Call the module with images of its `size_multiple`, and return its output at their own size."""
+        # The module gets copies, because losses read the images after a module may have changed them.
+        images = [image / 127.5 - 1 if self._normalizes else image.clone() for image in (image1, image2)]
+        height, width = image1.shape[-2:]
+        padding = 0, -width % self.size_multiple, 0, -height % self.size_multiple
+        is_padded = self.size_multiple > STRIDE and any(padding)
+        if is_padded:
+            images = [F.pad(image, padding, mode="replicate") for image in images]
+        with report_errors(self.location, f"network {self.arch!r}", plugin_file=self._plugin_file):
+            output = self.module(*images, num_updates)
+        prediction = self._to_prediction(output, images[0])
+        return _cropped(prediction, height, width) if is_padded else prediction
 
     def _to_prediction(self, output: object, image: Float[Tensor, "B 3 H W"]) -> Prediction:
         """Check the module's output and convert it to a prediction with flows of at least float32."""
@@ -162,7 +158,8 @@ class CustomNetwork(FlowNetwork):
     def state_dict(self, *arguments: Any, **options: Any) -> Any:
         state = unwrap_module(self.module).state_dict(*arguments, **options)
         if self.heads:
-            self.occlusion_head.state_dict(destination=state, prefix=options.get("prefix", "") + HEAD_PREFIX)
+            prefix = options.get("prefix", "") + HEAD_PREFIX
+            required(self.occlusion_head).state_dict(destination=state, prefix=prefix)
         return state
 
     def load_state_dict(
@@ -173,10 +170,27 @@ class CustomNetwork(FlowNetwork):
         if of_head or self.heads:
             self.add_occlusion_head(seed=0)
             renamed = {name.removeprefix(HEAD_PREFIX): value for name, value in of_head.items()}
-            self.occlusion_head.load_state_dict(renamed, strict, assign)
+            required(self.occlusion_head).load_state_dict(renamed, strict, assign)
             state_dict = {name: value for name, value in state_dict.items() if name not in of_head}
         module = unwrap_module(self.module)
         return module.load_state_dict(with_names_of(module, state_dict), strict, assign)
+
+
+def _cropped(prediction: Prediction, height: int, width: int) -> Prediction:
+    """Remove the padding on the right and below from every output, whatever its resolution."""
+    padded_height, padded_width = prediction.flow.shape[-2:]
+
+    def crop(value: Any) -> Any:
+        if isinstance(value, list):
+            return [crop(item) for item in value]
+        if not isinstance(value, Tensor):
+            return value
+        rows = math.ceil(value.shape[-2] * height / padded_height)
+        columns = math.ceil(value.shape[-1] * width / padded_width)
+        return value[..., :rows, :columns]
+
+    cropped = {field.name: crop(getattr(prediction, field.name)) for field in fields(prediction)}
+    return replace(prediction, **cropped)
 
 
 def with_names_of(module: nn.Module, state_dict: Mapping[str, Any]) -> Mapping[str, Any]:

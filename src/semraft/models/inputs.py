@@ -1,6 +1,7 @@
 """Checks of the arguments with which a network is called, and the padding of its images."""
 
 import inspect
+import math
 from collections.abc import Callable, Collection
 from typing import Any
 
@@ -14,12 +15,22 @@ MIN_SIZE_PX = 64
 """Minimum height and width. For smaller images, the coarsest of the four pyramid levels is empty."""
 
 
-def even_padding(height: Any, width: Any) -> tuple[Any, Any, Any, Any]:
-    """Return the left, right, top and bottom padding that centers an image in multiples of 8.
+def size_multiple_of(network: object) -> int:
+    """Return the number whose multiples a network needs as the sides of its images. It is a multiple of 8."""
+    stated = getattr(network, "size_multiple", STRIDE)
+    if not isinstance(stated, int) or stated < 1:
+        raise ValueError(
+            f"size_multiple of {type(network).__name__} is {stated!r}: expected a positive integer such as 32"
+        )
+    return math.lcm(stated, STRIDE)
+
+
+def even_padding(height: Any, width: Any, multiple: int = STRIDE) -> tuple[Any, Any, Any, Any]:
+    """Return the left, right, top and bottom padding that centers an image in sides of this multiple.
 
     During an export, the sizes are symbols.
     """
-    rows, columns = -height % STRIDE, -width % STRIDE
+    rows, columns = -height % multiple, -width % multiple
     return columns // 2, columns - columns // 2, rows // 2, rows - rows // 2
 
 

@@ -1,6 +1,6 @@
 """The base class of iterative flow networks, with the forward pass, the padding and the heads."""
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import Any, Literal
@@ -10,7 +10,7 @@ from jaxtyping import Float, Int64
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.config import DECODERS, Conditioning, CorrelationKind, Head, Recompute
+from semraft.config import Conditioning, CorrelationKind, Head, Recompute
 from semraft.config.architectures import Architecture, architecture_of
 from semraft.config.run import Encoder
 from semraft.kernels.conv2d import in_fast_format
@@ -19,20 +19,34 @@ from semraft.models.conditioning import LabelConditioning, classes_of_labels, cl
 from semraft.models.correlation import in_full_precision
 from semraft.models.decoder import UNetDecoder
 from semraft.models.encoder import STRIDE
-from semraft.models.heads import OcclusionHead, SegmentationDecoder, heads_of, make_head
-from semraft.models.inputs import check_inputs, even_padding, reject_half_weights, reject_keywords
+from semraft.models.inputs import (
+    check_inputs,
+    even_padding,
+    reject_half_weights,
+    reject_keywords,
+    size_multiple_of,
+)
 from semraft.models.memory import choose_recompute, maybe_checkpoint
-from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
-from semraft.models.occlusion_head import WarpOcclusionHead
-from semraft.models.refinement import EncodedPair, Refinement, check_refinement, require_shape
+from semraft.models.network import evaluation_mode, reference_tensor
+from semraft.models.refinement import (
+    EncodedPair,
+    Refinement,
+    check_refinement,
+    has_unread_start,
+    require_shape,
+    watch_start,
+    with_padded_cells,
+)
+from semraft.models.with_heads import NetworkWithHeads
 from semraft.notices import option, warn
+from semraft.ops.class_lists import COMMON_LIST
 from semraft.ops.image_range import describe_range, normalized_range
 from semraft.ops.mixture import expected_error
 from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import locate, report_errors
 
 
-class IterativeNetwork(FlowNetwork):
+class IterativeNetwork(NetworkWithHeads):
     """The base class of networks that encode two frames at 1/8 resolution and then refine a flow.
 
     A subclass implements `features` and `refine`. This class checks, scales and pads the images, and owns the
@@ -60,12 +74,10 @@ class IterativeNetwork(FlowNetwork):
         self, arch: str = "", correlation: CorrelationKind = "auto", recompute: Recompute = "nothing"
     ) -> None:
         super().__init__(arch or type(self).__name__)
-        self.occlusion_head: OcclusionHead | WarpOcclusionHead | None = None
-        self.decoder: SegmentationDecoder | UNetDecoder | None = None
         self.label_conditioning: LabelConditioning | None = None
         self.correlation = correlation
         self.recompute = recompute
-        self.validation_updates = self.architecture.validation_updates
+        self.validation_updates = self._architecture.validation_updates
         self._has_checked_range = False
 
     def features(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
@@ -114,7 +126,7 @@ class IterativeNetwork(FlowNetwork):
                 missing.
         """
         reject_keywords(unknown)
-        num_updates = self.architecture.num_updates if num_updates is None else num_updates
+        num_updates = self._architecture.num_updates if num_updates is None else num_updates
         check_inputs(image1, image2, num_updates, flow_init)
         self._check_range(image1)
         if not with_flow:
@@ -122,18 +134,23 @@ class IterativeNetwork(FlowNetwork):
             logits2 = logits1 if image2 is image1 else self.segment(image2)
             zero = torch.zeros_like(image1[:, :2])
             return Prediction(
-                flows=[zero], segmentation1=logits1, segmentation2=logits2, classes=self.class_list
+                flows=[zero], segmentation1=logits1, segmentation2=logits2, classes=self._class_list
             )
         padded1, padded2 = self._prepare_images(image1), self._prepare_images(image2)
         recompute = choose_recompute(self.recompute, self.own_arch or self.arch, padded1, num_updates)
-        encode = partial(maybe_checkpoint, self, recompute != "nothing", self._checked_features)
+        encode = partial(self._checked_features, recomputes=recompute != "nothing")
         if features is not None:
             features1, features2 = features
         elif self.encodes_together(image1.device):
             features1, features2 = encode(torch.cat([padded1, padded2])).chunk(2)
         else:
             features1, features2 = encode(padded1), encode(padded2)
-        prediction = Prediction(flows=[], features1=features1, features2=features2, classes=self.class_list)
+        prediction = Prediction(
+            flows=[],
+            features1=self._unpad_cells(features1, image1),
+            features2=self._unpad_cells(features2, image1),
+            classes=self._class_list,
+        )
         if self.decoder is not None and ((with_heads and with_decoder) or self.conditioning == "decoder"):
             logits = self._decode(torch.cat([features1, features2]), torch.cat([padded1, padded2]))
             prediction.segmentation1, prediction.segmentation2 = self._unpad(logits, image1).chunk(2)
@@ -154,10 +171,9 @@ class IterativeNetwork(FlowNetwork):
         if self.has_uncertainty:
             prediction.mixtures = [required(result.mixture) for result in results]
             prediction.uncertainty = expected_error(prediction.mixtures[-1])
-        if with_heads and isinstance(self.occlusion_head, WarpOcclusionHead):
-            prediction.occlusion = self.occlusion_head(image1, image2, prediction.flow.detach())
-        elif with_heads:
+        if with_heads:
             prediction.occlusion = results[-1].occlusion
+            self._add_warp_occlusion(prediction, image1, image2)
         return prediction
 
     @torch.no_grad()
@@ -179,6 +195,9 @@ class IterativeNetwork(FlowNetwork):
         if image1 is None and self.refines_from_both_images:
             raise ValueError(f"network {self.arch!r} needs `image1` for the backward flow")
         padded2 = self._prepare_images(image2)
+        if size_multiple_of(self) > STRIDE and any(self._padding(image2)):  # The features have been cropped.
+            swapped = self.forward(image2, required(image1), num_updates, flow_init, labels2, labels1, "last")
+            return swapped.flow
         pair = EncodedPair(
             image1=padded2,
             image2=self._prepare_images(required(image1)) if self.refines_from_both_images else padded2,
@@ -217,11 +236,14 @@ class IterativeNetwork(FlowNetwork):
         return self._unpad(self._decode(self._checked_features(padded), padded), images)
 
     def _padding(self, images: Tensor) -> tuple[Any, ...]:
-        left, right, top, bottom = even_padding(*images.shape[-2:])
-        return (left, right, top, bottom) if self.pads_evenly else (0, left + right, 0, top + bottom)
+        """Return the left, right, top and bottom padding. Whole cells are added to the right and below."""
+        height, width = images.shape[-2:]
+        left, _, top, _ = even_padding(height, width) if self.pads_evenly else (0, 0, 0, 0)
+        multiple = size_multiple_of(self)
+        return left, -width % multiple - left, top, -height % multiple - top
 
     def _prepare_images(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B 3 P Q"]:
-        """Scale images to -1..1, and repeat their edges up to multiples of 8."""
+        """Scale images to -1..1, and repeat their edges up to the network's multiple."""
         reject_half_weights(reference_tensor(self))
         scaled = 2 * (images / 255) - 1
         padding = self._padding(images)
@@ -232,18 +254,32 @@ class IterativeNetwork(FlowNetwork):
         left, _, top, _ = self._padding(images)
         return values[..., top : top + height, left : left + width]
 
-    def _checked_features(self, padded: Tensor) -> Tensor:
+    def _unpad_cells(self, features: Tensor, images: Tensor) -> Tensor:
+        """Remove the cells that only `size_multiple` has added, because the losses do not expect them."""
+        if size_multiple_of(self) == STRIDE:
+            return features
+        height, width = images.shape[-2:]
+        return features[..., : -(-height // STRIDE), : -(-width // STRIDE)]
+
+    def _checked_features(self, padded: Tensor, recomputes: bool = False) -> Tensor:
         batch, _, height, width = padded.shape
         with self._reporting_errors(self.features):
-            features = self.features(padded)
+            features = maybe_checkpoint(self, recomputes, self.features, padded)
             require_shape("features", features, (batch, "C", height // STRIDE, width // STRIDE))
         return in_full_precision(features)
 
+    def _refine_method(self) -> Callable[[EncodedPair], Iterator[Refinement]]:
+        return self.refine
+
     def _kept_refinements(self, pair: EncodedPair, images: Tensor) -> list[Refinement]:
         """Run the iterations, and return those that `pair.keep` selects at the size of `images`."""
+        if size_multiple_of(self) > STRIDE:
+            pair = with_padded_cells(pair)
+        pair = watch_start(pair)
+        refine = self._refine_method()
         results = []
-        with self._reporting_errors(self.refine):
-            for result in self.refine(pair):
+        with self._reporting_errors(refine):
+            for result in refine(pair):
                 check_refinement(result, pair, self.has_uncertainty)
                 parts: list[Any] = [
                     None if part is None else self._unpad(in_full_precision(part), images) for part in result
@@ -251,6 +287,11 @@ class IterativeNetwork(FlowNetwork):
                 results.append(Refinement(*parts))
             if not results:
                 raise ValueError("refine yielded nothing: yield a semraft.Refinement after each iteration")
+        if has_unread_start(pair):
+            warn(
+                f"the initial flow has no effect, because network {self.arch!r} never reads it: start its "
+                f"`refine` from pair.initial_flow(), or use {option('start', 'zero')}"
+            )
         if len(results) < pair.num_updates:  # The network has skipped the others itself.
             return results[-1:] if pair.keep == "last" else results
         first = pair.num_updates + 1 - len(results)
@@ -282,8 +323,7 @@ class IterativeNetwork(FlowNetwork):
         self._has_checked_range = True
 
     @property
-    def architecture(self) -> Architecture:
-        """The record of the network's architecture."""
+    def _architecture(self) -> Architecture:
         return architecture_of(self.own_arch or self.arch)
 
     def _feature_channels(self) -> int:
@@ -313,7 +353,7 @@ class IterativeNetwork(FlowNetwork):
             return []
         if self.conditioning == "decoder":
             decoded = prediction.segmentation1, prediction.segmentation2
-            return [classes_of_logits(logits, self.class_list) for logits in decoded if logits is not None]
+            return [classes_of_logits(logits, self._class_list) for logits in decoded if logits is not None]
         if labels1 is None or labels2 is None:
             raise ValueError(
                 "the network is conditioned on ground-truth labels "
@@ -322,41 +362,19 @@ class IterativeNetwork(FlowNetwork):
             )
         return [classes_of_labels(labels1), classes_of_labels(labels2)]
 
-    @property
-    def heads(self) -> tuple[Head, ...]:
-        """The names of the network's heads."""
-        return heads_of(name for name, _ in self.named_parameters())
-
-    def add_heads(
-        self, heads: Sequence[Head], seed: int, backbone: Backbone | None = None
-    ) -> "IterativeNetwork":
-        """Add the given heads if they are missing, with initial weights determined by `seed`."""
+    def _input_channels(self, head: Head) -> tuple[int, int]:
         hidden_channels, _ = self._state_channels() or (0, 0)
-        for head in heads:
-            if head == "occlusion" and not hidden_channels:
-                raise ValueError(
-                    f"network {self.arch!r} has no hidden state for the head occlusion: use "
-                    f"{option('model.heads', 'warp-occlusion')}"
-                )
-            if head not in self.heads:
-                widths = hidden_channels, self._feature_channels()
-                part = "decoder" if head in DECODERS else "occlusion_head"
-                setattr(self, part, make_head(head, *widths, seed, backbone))
-        return self
-
-    def drop_heads(self) -> "IterativeNetwork":
-        """Remove the heads. Raise a ValueError if the flow depends on one of them."""
-        if self.conditioning == "decoder":
-            raise ValueError("the decoder cannot be dropped, because the flow is conditioned on its classes")
-        self.decoder = None
-        self.occlusion_head = None
-        self.untrained_heads = ()
-        return self
+        if head == "occlusion" and not hidden_channels:
+            raise ValueError(
+                f"network {self.arch!r} has no hidden state for the head occlusion: use "
+                f"{option('model.heads', 'warp-occlusion')}"
+            )
+        return hidden_channels, self._feature_channels()
 
     @property
-    def class_list(self) -> ClassList:
-        """The classes of the decoder's outputs. The list is empty without a decoder."""
-        return () if self.decoder is None else self.decoder.class_list
+    def _class_list(self) -> ClassList:
+        # A program may attach a decoder of its own class.
+        return () if self.decoder is None else getattr(self.decoder, "class_list", COMMON_LIST)
 
     @property
     def backbone(self) -> Backbone | None:
@@ -388,19 +406,6 @@ class IterativeNetwork(FlowNetwork):
             )
         part.requires_grad_(False)
         self._keep_frozen_statistics()
-
-    def train_heads(self, fields: Collection[str]) -> None:
-        """Enable gradients only for the heads that fill one of these fields of a prediction.
-
-        In distributed training, the processes would otherwise wait for the gradients of a head without a
-        loss.
-        """
-        decoded = {"segmentation1", "segmentation2"}
-        for head, gives in ((self.occlusion_head, {"occlusion"}), (self.decoder, decoded)):
-            if head is not None:
-                head.requires_grad_(not gives.isdisjoint(fields))
-        if self.backbone is not None:
-            self.backbone.requires_grad_(False)
 
     def optional_parameters(self) -> list[nn.Parameter]:
         """Return the trainable parameters of the heads and of the class conditioning."""

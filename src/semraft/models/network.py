@@ -38,6 +38,7 @@ class FlowNetwork(nn.Module):
             checkpoints keep them, so that they predict the same flow by default.
         plugin: The record of the plugin that defines the architecture, if one does.
         pads_evenly: Whether the weights expect half of the padding on each side of an image.
+        size_multiple: The images are padded to multiples of this number, and of 8.
         predicts_mixtures: Whether the architecture describes the error of its flow, as SEA-RAFT does.
         has_stale_mixtures: Whether its flow was last trained without them, so that they are not returned.
     """
@@ -47,6 +48,7 @@ class FlowNetwork(nn.Module):
     initial_settings: dict[str, Any] | None = None
     plugin: PluginRecord | None = None
     pads_evenly = False
+    size_multiple = 8
     predicts_mixtures = False
     has_stale_mixtures = False
     _frozen_norms: tuple[str, ...] = ()
@@ -81,7 +83,7 @@ class FlowNetwork(nn.Module):
     @property
     def architecture(self) -> Architecture:
         """The record of the network's architecture."""
-        return Architecture(title=self.arch)
+        return self._architecture
 
     @property
     def has_uncertainty(self) -> bool:
@@ -100,7 +102,7 @@ class FlowNetwork(nn.Module):
     @property
     def flow_loss(self) -> FlowLoss:
         """The supervised loss that suits the network's outputs."""
-        return "laplace-mixture" if self.has_uncertainty else "l1"
+        return self._flow_loss
 
     @property
     def heads(self) -> tuple[Head, ...]:
@@ -110,17 +112,31 @@ class FlowNetwork(nn.Module):
     @property
     def class_list(self) -> ClassList:
         """The name, color and common class of each output of the decoder. It is empty without a decoder."""
-        return ()
+        return self._class_list
 
     @property
     def class_names(self) -> tuple[str, ...]:
         """The names of the decoder's classes, in the order of their ids."""
-        return tuple(entry.name for entry in self.class_list)
+        return tuple(entry.name for entry in self._class_list)
 
     @property
     def conditioning(self) -> Conditioning:
         """The source of the class labels that the network reads."""
         return "none"
+
+    # A program may assign its own values to the public names (see `compat.members`), so semraft reads these.
+
+    @property
+    def _architecture(self) -> Architecture:
+        return Architecture(title=self.arch)
+
+    @property
+    def _flow_loss(self) -> FlowLoss:
+        return "laplace-mixture" if self.has_uncertainty else "l1"
+
+    @property
+    def _class_list(self) -> ClassList:
+        return ()
 
     def train_heads(self, fields: Collection[str]) -> None:
         """Enable gradients only for the heads that fill one of these fields of a prediction."""

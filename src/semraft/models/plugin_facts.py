@@ -53,7 +53,7 @@ def _inspect(build: Callable[[], FlowNetwork]) -> NetworkFacts:
         random = set(parameters)
     inner = unwrap_module(model.module) if isinstance(model, CustomNetwork) else model
     return NetworkFacts(
-        architecture=replace(model.architecture, flow_loss=model.flow_loss),
+        architecture=replace(model._architecture, flow_loss=model._flow_loss),
         is_iterative=isinstance(inner, IterativeNetwork),
         sizes={name: value.numel() for name, value in parameters.items()},
         random=frozenset(random),

@@ -1,6 +1,6 @@
 """RAFT: recurrent all-pairs field transforms for optical flow (Teed and Deng, ECCV 2020)."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Literal
 
@@ -9,6 +9,7 @@ from jaxtyping import Float
 from torch import Tensor
 from torch.nn import functional as F
 
+from semraft.compat.members import replaces_refine
 from semraft.config import CorrelationKind, Recompute
 from semraft.kernels.conv2d import in_fast_format, prepare_all
 from semraft.models.correlation import in_full_precision, make_lookup
@@ -66,12 +67,16 @@ class RAFT(IterativeNetwork):
         self.levels = levels
         self.radius = radius
         self.unit_features = unit_features
-        # The keys of finished jobs depend on the order of the attributes (see `identify_network`).
-        for name in ("correlation", "recompute", "_has_checked_range"):
-            vars(self)[name] = vars(self).pop(name)
 
     def refine(self, pair: EncodedPair) -> Iterator[Refinement]:
         """Yield the kept iterations of `refinements`."""
+        return self._refine(pair)
+
+    def _refine_method(self) -> Callable[[EncodedPair], Iterator[Refinement]]:
+        is_replaced = type(self) is not RAFT or "refine" in self.__dict__
+        return self.refine if is_replaced and replaces_refine(self.refine) else self._refine
+
+    def _refine(self, pair: EncodedPair) -> Iterator[Refinement]:
         for pixels in self.refinements(
             pair.image1,
             pair.features1,

@@ -1,12 +1,13 @@
 """What an iterative network and its base class exchange: an encoded pair, and its refinements."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Literal, NamedTuple
+from dataclasses import dataclass, fields, replace
+from typing import Any, Literal, NamedTuple
 
 import torch
 from jaxtyping import Float
 from torch import Tensor
+from torch.nn import functional as F
 
 from semraft.config import CorrelationKind
 from semraft.models.correlation import Lookup, make_lookup
@@ -18,7 +19,7 @@ class EncodedPair:
     """The input of `IterativeNetwork.refine`.
 
     Attributes:
-        image1: The first frames in -1..1, padded to multiples of 8.
+        image1: The first frames in -1..1, padded to the network's `size_multiple`.
         image2: The second frames.
         features1: The result of `features` for the first frames.
         features2: The same for the second frames.
@@ -60,6 +61,42 @@ class EncodedPair:
         read = make_lookup(self.features1, self.features2, levels, radius, self.num_updates, self.correlation)
         cells = cell_positions(self.features1)
         return lambda flow: read(cells + flow.detach())
+
+
+class _WatchedPair(EncodedPair):
+    """A pair that records whether its initial flow has been read."""
+
+    is_start_read: bool
+
+    def __getattribute__(self, name: str) -> Any:
+        if name == "flow_init":
+            object.__setattr__(self, "is_start_read", True)
+        return object.__getattribute__(self, name)
+
+
+def watch_start(pair: EncodedPair) -> EncodedPair:
+    """Return an equal pair, for which `has_unread_start` can tell later whether its initial flow was used."""
+    if pair.flow_init is None or torch.compiler.is_compiling():
+        return pair
+    watched = _WatchedPair(**{field.name: getattr(pair, field.name) for field in fields(pair)})
+    object.__setattr__(watched, "is_start_read", False)  # A type checker may have read every field.
+    return watched
+
+
+def has_unread_start(pair: EncodedPair) -> bool:
+    """Return whether a result of `watch_start` has an initial flow that nothing has read."""
+    return isinstance(pair, _WatchedPair) and not pair.is_start_read
+
+
+def with_padded_cells(pair: EncodedPair) -> EncodedPair:
+    """Extend the initial flow and the class maps to the size of the features, by repeating their edges."""
+    rows, columns = pair.features1.shape[-2:]
+
+    def pad(cells: Tensor) -> Tensor:
+        return F.pad(cells, (0, columns - cells.shape[-1], 0, rows - cells.shape[-2]), mode="replicate")
+
+    flow_init = None if pair.flow_init is None else pad(pair.flow_init)
+    return replace(pair, flow_init=flow_init, classes=[pad(classes) for classes in pair.classes])
 
 
 class Refinement(NamedTuple):

@@ -114,8 +114,7 @@ def build_model(config: ModelConfig, seed: int) -> FlowNetwork:
                 model.freeze_encoder(part)
     elif isinstance(model, CustomNetwork):
         reject_iterative_options(config)
-        if config.heads:
-            model.add_occlusion_head(seed)
+        model.add_heads(config.heads, seed)
     if config.has_frozen_flow:
         model.requires_grad_(False).train_heads(given_by(config.heads))
     model._keep_frozen_statistics()  # A plugin may have frozen a part too.

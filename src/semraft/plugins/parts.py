@@ -15,6 +15,7 @@ from semraft.models.heads import is_of_head
 from semraft.models.inputs import accepts_keywords
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork
+from semraft.models.raft import RAFT
 from semraft.plugins.loading import Plugin
 from semraft.sample import OPTIONAL_FIELDS, Prediction
 from semraft.storage.user_code import PluginError, PluginRecord, locate, report_errors
@@ -88,10 +89,10 @@ def checked_architecture(plugin: Plugin, name: str, build: object) -> Callable[[
         record = PluginRecord(name=plugin.name, sha256=plugin.sha256, parts=[f"architecture {name}"])
         if not isinstance(module, IterativeNetwork) or not _has_full_signature(module):
             return CustomNetwork(module, name, record)
-        for child, part in module.named_children():
-            is_head = type(part).__module__.startswith("semraft.models.") and is_of_head(f"{child}.")
-            if not is_head and child in dir(IterativeNetwork()):
-                raise PluginError(f"{entry}: {what} has a module `{child}`, which is reserved: rename it")
+        if reserved := _reserved_children(module):
+            if isinstance(module, RAFT):  # The wrapper leaves these modules to the network.
+                return CustomNetwork(module, name, record)
+            raise PluginError(f"{entry}: {what} has a module `{reserved[0]}`, which is reserved: rename it")
         module.own_arch = module.own_arch or module.arch
         module.arch = name
         module.plugin = record
@@ -101,6 +102,17 @@ def checked_architecture(plugin: Plugin, name: str, build: object) -> Callable[[
 
     build_network.__doc__ = _summary(build, plugin)
     return build_network
+
+
+def _reserved_children(network: IterativeNetwork) -> list[str]:
+    """Name the network's own modules that have the name of a head or of another member of the base class."""
+    reserved = dir(IterativeNetwork())
+    return [
+        name
+        for name, part in network.named_children()
+        if name in reserved
+        and not (is_of_head(f"{name}.") and type(part).__module__.startswith("semraft.models."))
+    ]
 
 
 def _has_full_signature(network: IterativeNetwork) -> bool:

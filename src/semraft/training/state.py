@@ -158,7 +158,7 @@ class TrainingState:
         if self.model.untrained_heads:
             saved["untrained_heads"] = list(self.model.untrained_heads)
         if self.model.predicts_mixtures:
-            saved["flow_loss"] = self.model.flow_loss
+            saved["flow_loss"] = self.model._flow_loss
         if not self.has_earlier_batch_norm:
             saved["batch_norm_revision"] = 1
         if self.plugins:

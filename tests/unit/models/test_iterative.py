@@ -1,16 +1,25 @@
 """What the base class gives every family of networks."""
 
 import runpy
+import subprocess
+import sys
 from pathlib import Path
+from unittest.mock import Mock, PropertyMock, patch
 
 import numpy as np
 import pytest
 import torch
 
 import semraft
+from semraft.config import ModelConfig
 from semraft.config.architectures import ARCHITECTURES
 from semraft.models.layouts import build_empty_model
 from semraft.models.raft import RAFT
+from semraft.models.weights import build_model
+from semraft.plugins.registry import use_plugins
+from tests.helpers import PATIENCE_S
+from tests.unit.plugins import networks
+from tests.unit.plugins.networks import WithBatchNorm
 
 SmallNetwork = runpy.run_path(str(Path(__file__).parents[3] / "examples/small_network.py"))["SmallNetwork"]
 SEA_RAFT = pytest.param(semraft.sea_raft_s, marks=pytest.mark.extended)
@@ -45,20 +54,105 @@ def test_kept_and_backward_flows_are_those_of_whole_passes(build, frames):
 
 
 @FAMILIES
-def test_a_stream_encodes_each_frame_once_and_gives_the_flow_of_single_pairs(build, frames):
+def test_a_stream_encodes_each_frame_once_and_gives_the_flow_of_single_pairs(build, frames, monkeypatch):
     model = build().eval()
-    calls = []
-    model.feature_encoder.register_forward_hook(lambda *_: calls.append(1))
+    encoder = Mock(wraps=model.feature_encoder.forward)
+    monkeypatch.setattr(model.feature_encoder, "forward", encoder)
     stream = semraft.Stream(model, finish="none", num_updates=1)
     *_, last = map(stream.push, frames)
-    assert len(calls) == len(frames)
+    assert encoder.call_count == len(frames)
     alone = semraft.estimate(model, *frames[-2:], 1)
     np.testing.assert_array_equal([last.flow], alone.flows)
     np.testing.assert_array_equal(last.uncertainty, alone.uncertainty)
-    next(model.parameters()).detach().neg_()
-    np.testing.assert_array_equal(
-        stream.push(frames[0]).flow, semraft.predict(model, frames[-1], frames[0], 1)
-    )
+
+
+def fused_step(model):
+    for parameter in model.parameters():
+        parameter.grad = torch.ones_like(parameter)
+    torch.optim.AdamW(model.parameters(), lr=0.01, fused=True).step()
+
+
+def exchange_channels(model):
+    weight = next(model.feature_encoder.parameters())
+    weight.data.copy_(weight.data.flip(1))
+
+
+def reversed_colors(_, given):
+    return given[0].flip(1), *given[1:]
+
+
+def own_forward(model):
+    def forward(image1, *arguments, features=None, **options):
+        return type(model).forward(model, image1.flip(1), *arguments, features=features, **options)
+
+    model.forward = forward
+
+
+@pytest.mark.parametrize(
+    ("build", "change"),
+    [
+        (semraft.raft_tiny, fused_step),
+        (semraft.raft_tiny, exchange_channels),
+        (semraft.raft_tiny, own_forward),
+        (semraft.raft_tiny, lambda model: setattr(model, "unit_features", False)),
+        (semraft.raft_tiny, lambda model: model.register_forward_pre_hook(reversed_colors)),
+        (semraft.raft_tiny, lambda model: model.feature_encoder.register_forward_pre_hook(reversed_colors)),
+        (WithBatchNorm, lambda model: model.feature_encoder[0][1].running_mean.data.add_(0.1)),
+    ],
+    ids=["fused step", "data", "forward", "attribute", "hook", "inner hook", "statistics"],
+)
+def test_a_stream_sees_a_change_of_its_network(build, change, frames):
+    model = build().eval()
+    stream = semraft.Stream(model, finish="none", num_updates=1)
+    for frame in frames[:2]:
+        stream.push(frame)
+    change(model)
+    np.testing.assert_array_equal(stream.push(frames[2]).flow, semraft.predict(model, *frames[1:3], 1))
+
+
+def test_an_initial_flow_that_a_network_never_reads_is_reported(frames):
+    class OwnStart(WithBatchNorm):
+        def first_flow(self, pair):
+            return torch.zeros_like(pair.features1[:, :2])
+
+    start = np.full((66, 75, 2), 20, np.float32)
+    semraft.predict(WithBatchNorm(), *frames[:2], 1, start=start)
+    semraft.predict(OwnStart(), *frames[:2], 1)
+    with pytest.warns(semraft.SemraftWarning, match="initial_flow"):
+        semraft.predict(OwnStart(), *frames[:2], 1, start=start)
+
+
+def test_the_range_of_the_first_images_is_checked_on_any_accelerator():
+    model = semraft.raft_tiny()
+    normalized = torch.linspace(-1, 1, 9)
+    with patch.object(torch.Tensor, "device", PropertyMock(return_value=torch.device("mps"))):
+        with pytest.raises(ValueError, match=r"-1\.\.1"):
+            model._check_range(normalized)
+        model._check_range(255 * normalized.abs())
+        model._check_range(normalized)  # Later calls do not wait for the device.
+
+
+def test_a_plugins_network_can_recompute_its_features(frames):
+    with use_plugins([networks]):
+        model = build_model(ModelConfig(arch="random", recompute="ends"), 0)
+    model(*tensors(frames), 1).flow.sum().backward()
+    assert model.feature_encoder[0][0].weight.grad.any()
+
+
+COMPILE = """
+import semraft, torch
+images = 255 * torch.rand(2, 1, 3, 66, 75)
+for model in semraft.raft_tiny().eval(), semraft.sea_raft_s().eval():
+    with torch.no_grad():
+        compiled = torch.compile(model, backend="eager", fullgraph=True)(*images, 1)
+        torch.testing.assert_close(compiled.flow, model(*images, 1).flow, atol=1e-3, rtol=0)
+"""
+
+
+@pytest.mark.extended
+def test_the_built_in_networks_compile_to_one_graph_on_a_cpu():
+    """It runs in its own process, because torch cannot compile the tests' checks of types."""
+    subprocess.run([sys.executable, "-c", COMPILE], check=True, timeout=PATIENCE_S)
 
 
 @pytest.mark.extended

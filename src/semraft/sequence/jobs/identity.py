@@ -14,6 +14,7 @@ import numpy as np
 import torch
 
 import semraft
+from semraft.compat.members import in_stored_order
 from semraft.inference.loading import fingerprint_of
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Settings
@@ -184,7 +185,7 @@ def identify_network(network: FlowNetwork) -> NetworkIdentity:
         plain = {name: value for name, value in vars(module).items() if isinstance(value, str | int | float)}
         if "_has_checked_range" in plain:  # The first prediction sets it, and the same model must resume.
             plain["_has_checked_range"] = False
-        attributes.append(repr(plain | {"training": False, "source": ""}))
+        attributes.append(repr(in_stored_order(plain) | {"training": False, "source": ""}))
         if package not in LIBRARIES:
             own_attributes.append(attributes[-1])
         with suppress(TypeError, OSError):  # A class that was typed into a console has no file.

@@ -1,0 +1,81 @@
+"""The one place where heads are attached to a flow network, trained and removed."""
+
+from collections.abc import Collection, Sequence
+from typing import TypeVar
+
+from torch import Tensor
+
+from semraft.config import DECODERS, Head
+from semraft.models.backbone import Backbone
+from semraft.models.decoder import UNetDecoder
+from semraft.models.heads import OcclusionHead, SegmentationDecoder, given_by, heads_of, make_head
+from semraft.models.network import FlowNetwork
+from semraft.models.occlusion_head import WarpOcclusionHead
+from semraft.sample import Prediction
+
+Network = TypeVar("Network", bound="NetworkWithHeads")
+
+
+def _attribute_of(head: Head) -> str:
+    return "decoder" if head in DECODERS else "occlusion_head"
+
+
+class NetworkWithHeads(FlowNetwork):
+    """A flow network to which semraft can add heads. Every such network supports `warp-occlusion`."""
+
+    def __init__(self, arch: str) -> None:
+        super().__init__(arch)
+        self.occlusion_head: OcclusionHead | WarpOcclusionHead | None = None
+        self.decoder: SegmentationDecoder | UNetDecoder | None = None
+
+    @property
+    def heads(self) -> tuple[Head, ...]:
+        """The names of the network's heads."""
+        return heads_of(name for name, _ in self.named_parameters())
+
+    def add_heads(
+        self: Network, heads: Sequence[Head], seed: int, backbone: Backbone | None = None
+    ) -> Network:
+        """Add the given heads if they are missing, with initial weights determined by `seed`.
+
+        Raises:
+            ValueError: The network does not offer what a head reads.
+        """
+        for head in heads:
+            if head not in self.heads:
+                widths = (0, 0) if head == "warp-occlusion" else self._input_channels(head)
+                setattr(self, _attribute_of(head), make_head(head, *widths, seed, backbone))
+        return self
+
+    def drop_heads(self: Network) -> Network:
+        """Remove the heads. Raise a ValueError if the flow depends on one of them."""
+        if self.conditioning == "decoder":
+            raise ValueError("the decoder cannot be dropped, because the flow is conditioned on its classes")
+        self.decoder = None
+        self.occlusion_head = None
+        self.untrained_heads = ()
+        return self
+
+    def train_heads(self, fields: Collection[str]) -> None:
+        """Enable gradients only for the heads that fill one of these fields of a prediction.
+
+        In distributed training, the processes would otherwise wait for the gradients of a head without a
+        loss.
+        """
+        for head in self.heads:
+            part = self.get_submodule(_attribute_of(head))
+            part.requires_grad_(not given_by([head]).isdisjoint(fields))
+            if isinstance(part, UNetDecoder) and part.backbone is not None:
+                part.backbone.requires_grad_(False)
+
+    def _input_channels(self, head: Head) -> tuple[int, int]:
+        """Return the widths of the hidden state and of the features, for a head that reads one of them."""
+        raise ValueError(
+            f"the head {head} needs the inner parts of network {self.arch!r}: use warp-occlusion"
+        )
+
+    def _add_warp_occlusion(self, prediction: Prediction, image1: Tensor, image2: Tensor) -> None:
+        """Fill in the occlusion of a prediction, if the network has the head `warp-occlusion`."""
+        head = self._modules.get("occlusion_head")
+        if isinstance(head, WarpOcclusionHead):
+            prediction.occlusion = head(image1, image2, prediction.flow.detach())

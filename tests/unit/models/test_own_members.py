@@ -1,0 +1,84 @@
+"""A program may use ordinary names on a RAFT, although semraft has members of these names."""
+
+import numpy as np
+import pytest
+import torch
+from torch import nn
+
+import semraft
+from semraft.inference.loading import describe_network
+from semraft.models.raft import RAFT
+from semraft.models.weights import load_model
+from semraft.plugins.registry import use_plugins
+from semraft.sequence.jobs.identity import identify_network
+from tests.unit.plugins.made import plugin_of
+
+
+@pytest.fixture
+def frames(rng):
+    return rng.integers(0, 256, (2, 64, 72, 3), np.uint8)
+
+
+def streamed(model, frames):
+    _, result = map(semraft.Stream(model, finish="none", num_updates=1).push, frames)
+    return result.flow
+
+
+@pytest.mark.parametrize(
+    "name", ["refine", "encode", "architecture", "flow_loss", "class_names", "class_list"]
+)
+@pytest.mark.parametrize("value", [nn.Identity(), "mine"], ids=["layer", "text"])
+def test_a_layer_or_an_attribute_is_the_programs_own(name, value, frames):
+    model = semraft.raft_tiny().eval()
+    expected = streamed(model, frames)
+    setattr(model, name, value)
+    assert getattr(model, name) is value
+    np.testing.assert_array_equal(streamed(model, frames), expected)
+    assert describe_network(model).startswith("RAFT tiny")
+
+
+class OwnMethod(RAFT):
+    def refine(self, flow):
+        return flow + 1
+
+
+class OwnIterations(RAFT):
+    def refine(self, encoded):
+        for result in super().refine(encoded):
+            yield semraft.Refinement(result.flow + 1)
+
+
+@pytest.mark.parametrize(("kind", "change"), [(OwnMethod, 0), (OwnIterations, 1)])
+def test_only_a_method_refine_that_yields_refinements_replaces_the_iterations(kind, change, frames):
+    model = semraft.raft_tiny().eval()
+    expected = streamed(model, frames) + change
+    model.__class__ = kind
+    np.testing.assert_array_equal(streamed(model, frames), expected)
+
+
+def with_own_decoder():
+    model = semraft.raft_tiny()
+    model.decoder = nn.Sequential(nn.Conv2d(64, 12, 1), nn.Upsample(scale_factor=8))
+    return model
+
+
+def test_a_raft_may_have_a_decoder_of_another_class_also_in_a_plugin():
+    model = with_own_decoder()
+    images = 255 * torch.rand(2, 1, 3, 64, 72)
+    expected = model(*images, 1).segmentation1
+    assert expected.shape == (1, len(model.class_names), 64, 72)
+    with use_plugins([plugin_of(ARCHITECTURES={"mine": with_own_decoder})]):
+        loaded = load_model({"semraft": 1, "arch": "mine", "model": model.state_dict()})
+    torch.testing.assert_close(loaded(*images, 1).segmentation1, expected)
+
+
+def test_the_key_of_a_job_lists_rafts_attributes_as_finished_jobs_have_them():
+    model = semraft.raft_tiny()
+    model.mine = 1
+    stored = (
+        "{'training': False, 'arch': 'tiny', 'batch_norm_is_frozen': False, 'validation_updates': 24, "
+        "'validation_precision': 'float32', 'has_validation_updates': False, 'validation_start': 'zero', "
+        "'validation_finish': 'none', 'levels': 3, 'radius': 3, 'unit_features': True, "
+        "'correlation': 'auto', 'recompute': 'nothing', '_has_checked_range': False, 'mine': 1, 'source': ''}"
+    )
+    assert identify_network(model).attributes[0] == stored
