@@ -1,12 +1,12 @@
 """What a folder of `adapt` was started with, so that the same command resumes it and another is refused."""
 
-import ast
 import json
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 from semraft.adaptation.frames import Drive, Stretch
+from semraft.compat.adaptation import upgrade_request
 from semraft.config.label_models import ObjectOptions
 from semraft.inference.loading import fingerprint_of
 from semraft.models.network import FlowNetwork
@@ -46,24 +46,11 @@ def read_request(root: Path) -> Request | None:
     recorded = read_json(root / REQUEST, dict)
     try:
         if isinstance(recorded["pairs"], str):
-            recorded = _upgrade(recorded)
+            recorded = upgrade_request(recorded)
         recorded_stretches(recorded)
     except (KeyError, TypeError, ValueError, SyntaxError) as error:
         raise DamagedFile(root / REQUEST, "is not a request of `semraft adapt`") from error
     return recorded
-
-
-def _upgrade(old: Request) -> Request:
-    """Convert a request of release 0.4.0, which stored Python's text of its values."""
-    stretches, _, cut = old["pairs"][1:-1].partition(", Cut")
-    nested = ast.literal_eval(stretches.replace("range", ""))
-    return {
-        "drives": old["drives"],
-        "frames": [ast.literal_eval(part.partition("=")[2]) for part in cut[1:-1].split(", ")],
-        "pairs": [[[sequence, *pairs] for sequence, pairs in of_drive] for of_drive in nested],
-        "weights": old["weights"],
-        "names of objects": old["objects"],
-    }
 
 
 def recorded_stretches(recorded: Request) -> list[list[Stretch]]:

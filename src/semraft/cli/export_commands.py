@@ -72,14 +72,14 @@ def export(
     """Export a network as a graph that runs without semraft, and verify its outputs.
 
     The inputs image1 and image2 are uint8 RGB of shape 1 x H x W x 3. H and W must be multiples of 8 and at
-    least 128. The output flow is float32 of shape 1 x H x W x 2, in pixels. The number of iterations is fixed
-    in the graph.
+    least 128, or what the command prints for a plugin's network. The output flow is float32 of shape
+    1 x H x W x 2, in pixels. The number of iterations is fixed in the graph.
 
     Args:
         out: The file to write: .onnx for ONNX, which needs the `export` extra, or .pt2 for torch.export.
         format: The format of a file with another extension.
         heads: Also output the logits of the network's heads: segmentation1 and segmentation2 of shape
-            1 x H x W x classes, and occlusion of shape 1 x H x W.
+            1 x H x W x classes, and occlusion and SEA-RAFT's uncertainty of shape 1 x H x W.
         opset: The version of ONNX's operator set. Default: 18.
         size: Fix the frame size in the graph. Default: any size.
     """

@@ -42,7 +42,7 @@ def test_every_output_and_every_layer_receives_a_gradient(arch, heads, condition
     config = changed(RunConfig(), model=model, loss={"terms": terms}, num_updates=2, precision="float32")
     with use_plugins([networks]):
         state = initial_state(config, torch.device("cpu"))
-    batch = collate([make_sample(np.random.default_rng(seed), 64, 72) for seed in (0, 1)])
+    batch = collate([make_sample(np.random.default_rng(seed), 64, 96) for seed in (0, 1)])
     prediction = predict(state, batch, config)
     outputs = outputs_of(prediction)
     assert ("mixture 0" in outputs) == arch.startswith("sea-raft")
