@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 import semraft
-from semraft.cli.study_commands import _as_begun
+from semraft.compat.stored_runs import with_begun_variants
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.drive.calibration.camera_file import read_camera
@@ -114,7 +114,7 @@ def test_the_built_in_studies_have_the_same_protocols(monkeypatch):
         Path("built-in", name, "runs", "any-seed0", "config.json").touch()
     # `study run` continues the stored variants of a study that has other variants today.
     for name in started & STUDIES.keys():
-        monkeypatch.setitem(STUDIES, name, _as_begun(STUDIES[name], Path("built-in", name), ""))
+        monkeypatch.setitem(STUDIES, name, with_begun_variants(STUDIES[name], Path("built-in", name), ""))
     prepare_built_in_studies()
 
 

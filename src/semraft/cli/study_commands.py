@@ -12,19 +12,18 @@ from typing import Annotated
 import tyro
 from tyro.conf import Positional
 
-from semraft.analysis.study_file import STUDY, read_study
+from semraft.analysis.study_file import STUDY
 from semraft.cli.listings import All, Entry, print_groups
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
-from semraft.compat.stored_runs import study_as_begun
+from semraft.compat.stored_runs import study_as_begun, with_begun_variants
 from semraft.config import RunConfig
 from semraft.config.data import DataConfig, parse_roots
 from semraft.config.purpose import purpose_of
 from semraft.config.superseded import announce_successor
-from semraft.notices import warn
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.studies.lock import lock_study
-from semraft.studies.study import START, Study, load_stored_study, load_study, override, started_variants
+from semraft.studies.study import START, Study, load_study, override, started_variants
 from semraft.system.quoting import split_command
 
 
@@ -68,7 +67,7 @@ def run(arguments: Sequence[str]) -> int:
     found = STUDIES.get(options.study) or load_study(Path(options.study))
     folder = Path(options.out or f"studies/{found.name}")
     if options.study in STUDIES and started_variants(folder):
-        found = _as_begun(found, folder, options.only)
+        found = with_begun_variants(found, folder, options.only)
     compares_iterations = len({(c.num_updates, c.validation_updates) for c in found.variants.values()}) > 1
     fixed = ("num_updates", "validation_updates") if compares_iterations else ()
     with use_plugins(found.plugins):  # An option may name an architecture that a plugin defines.
@@ -82,27 +81,6 @@ def run(arguments: Sequence[str]) -> int:
     if study.next_command and not failed:
         print(f"next: {study.next_command}")
     return 1 if failed else 0
-
-
-def _as_begun(study: Study, folder: Path, only: str) -> Study:
-    """Return a built-in study as the version that began it defined it, if that version had other variants.
-
-    Resuming therefore never starts days of training for a new variant, unless `only` asks for that variant.
-    """
-    stored = read_study(folder)
-    begun = set(stored["variants"])
-    asks_for_more = only and not all(fnmatch.filter(begun, pattern) for pattern in only.split(","))
-    if stored["name"] != study.name or begun == set(study.variants) or asks_for_more:
-        return study
-    added = ", ".join(name for name in study.variants if name not in begun)
-    without = f" without {added}" if added else ""
-    warn(f"{folder} holds an earlier version of the study {study.name}, which is continued{without}")
-    return replace(
-        load_stored_study(folder),
-        optional=tuple(name for name in study.optional if name in begun),
-        next_command=study.next_command,
-        superseded_by=study.superseded_by,
-    )
 
 
 def _run(study: Study, folder: Path, options: RunOptions, is_start: bool = False) -> dict[str, str]:

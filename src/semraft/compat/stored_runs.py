@@ -1,8 +1,10 @@
-"""The settings with which release 0.7.0 began a run of a plugin's network, for commands that continue it."""
+"""The settings with which an earlier release began a run or a study, for the commands that continue it."""
 
+import fnmatch
 from dataclasses import replace
 from pathlib import Path
 
+from semraft.analysis.study_file import read_study
 from semraft.config import RunConfig, changed
 from semraft.notices import warn
 from semraft.plugins.other_networks import without_feature_terms
@@ -37,3 +39,24 @@ def study_as_begun(study: Study, folder: Path) -> Study:
         for name, config in study.variants.items()
     }
     return replace(study, variants=variants, start=start)
+
+
+def with_begun_variants(study: Study, folder: Path, only: str) -> Study:
+    """Return a built-in study as the version that began it defined it, if that version had other variants.
+
+    Resuming therefore never starts days of training for a new variant, unless `only` asks for that variant.
+    """
+    stored = read_study(folder)
+    begun = set(stored["variants"])
+    asks_for_more = only and not all(fnmatch.filter(begun, pattern) for pattern in only.split(","))
+    if stored["name"] != study.name or begun == set(study.variants) or asks_for_more:
+        return study
+    added = ", ".join(name for name in study.variants if name not in begun)
+    without = f" without {added}" if added else ""
+    warn(f"{folder} holds an earlier version of the study {study.name}, which is continued{without}")
+    return replace(
+        load_stored_study(folder),
+        optional=tuple(name for name in study.optional if name in begun),
+        next_command=study.next_command,
+        superseded_by=study.superseded_by,
+    )

@@ -1,6 +1,5 @@
 """Loading of `transformers` models from the Hugging Face Hub or from a folder, with errors of one line."""
 
-import logging
 import pickle
 import re
 import sys
@@ -16,8 +15,17 @@ from safetensors import SafetensorError
 
 from semraft.extras import install_command
 from semraft.notices import inform
+from semraft.shipped.hugging_face import (
+    cached_file,
+    find_file,
+    first_sentence,
+    looks_like_path,
+    quiet_loggers,
+)
+from semraft.shipped.public import TIMEOUT_S
 
 Loaded = TypeVar("Loaded")
+SETTINGS = "config.json"
 
 
 @contextmanager
@@ -39,22 +47,25 @@ def load_from_hub(name: str, purpose: str, load: Callable[[Any, str], Loaded]) -
         raise ValueError(
             f"the model {name} is a file: pass the folder that holds its config.json and weights"
         )
-    if (name.startswith((".", "~")) or Path(name).anchor) and not Path(name).is_dir():
+    if looks_like_path(name) and not Path(name).is_dir():
         raise ValueError(f"cannot load the model {name}: the folder does not exist, so check the path")
     with imported_transformers(purpose) as transformers:
         try:
             if Path(name).is_dir():
                 return load(transformers, name)
-            if cached := _cached_folder(name):
+            # Given the name instead of the folder in the cache, the library would ask the server.
+            if cached := cached_file(name, [SETTINGS]):
                 with suppress(OSError):  # The download may have been interrupted.
-                    return load(transformers, cached)
-            _announce_download(name)
+                    return load(transformers, str(cached.parent))
+            inform(f"downloading the model {name} from Hugging Face; later runs take it from the cache")
+            # Ask once, because the library silently retries each file for minutes.
+            find_file(name, [SETTINGS], TIMEOUT_S)
             return load(transformers, name)
         except ImportError as error:
-            raise ValueError(f"the model {name} needs another package: {_first_sentence(error)}") from error
+            raise ValueError(f"the model {name} needs another package: {first_sentence(error)}") from error
         except (SafetensorError, pickle.UnpicklingError) as error:
             raise ValueError(
-                f"the weights of the model {name} are corrupt: download them again ({_first_sentence(error)})"
+                f"the weights of the model {name} are corrupt: download them again ({first_sentence(error)})"
             ) from error
         except OSError as error:
             advice = (
@@ -63,7 +74,7 @@ def load_from_hub(name: str, purpose: str, load: Callable[[Any, str], Loaded]) -
                 else f"check the name and the network, or download https://huggingface.co/{name} on "
                 "another machine and pass that folder; HF_HUB_OFFLINE=1 forbids downloads"
             )
-            raise ValueError(f"cannot load the model {name}: {advice} ({_first_sentence(error)})") from error
+            raise ValueError(f"cannot load the model {name}: {advice} ({first_sentence(error)})") from error
 
 
 def read_settings(transformers: Any, place: str) -> dict[str, Any]:
@@ -112,29 +123,6 @@ def timm_resnet_keys(prefix: str) -> dict[str, str]:
     }
 
 
-def _cached_folder(name: str) -> str | None:
-    """Return the folder of a model in the Hub's cache. Given the name, the library would ask the server."""
-    with suppress(ValueError):  # The name is not valid.
-        file = import_module("huggingface_hub").try_to_load_from_cache(name, "config.json")
-        return str(Path(file).parent) if isinstance(file, str) else None
-    return None
-
-
-def _announce_download(name: str) -> None:
-    """Ask the Hub for the model once, because the library silently retries each file for minutes."""
-    hub = import_module("huggingface_hub")
-    try:
-        address = hub.hf_hub_url(name, "config.json")
-        inform(f"downloading the model {name} from Hugging Face; later runs take it from the cache")
-        hub.get_hf_file_metadata(address, timeout=hub.constants.HF_HUB_ETAG_TIMEOUT)
-    except Exception as error:  # The client's errors share no base class.
-        raise OSError(str(error) or type(error).__name__) from error
-
-
-def _first_sentence(error: Exception) -> str:
-    return " ".join(str(error).split()).split(". ")[0].removesuffix(".")
-
-
 @contextmanager
 def _without_broken_torchvision() -> Iterator[None]:
     """Hide torchvision if it is installed but cannot be imported.
@@ -160,18 +148,14 @@ def _without_broken_torchvision() -> Iterator[None]:
 def _quiet_transformers() -> Iterator[Any]:
     """Import transformers and silence its loading reports and retries. Errors are reported in one line."""
     transformers = import_module("transformers")
-    levels = {logger: logger.level for logger in map(logging.getLogger, ("transformers", "huggingface_hub"))}
-    for logger in levels:
-        logger.setLevel(logging.ERROR)
     # Hide the progress bar for loading the weights, which would only flicker. Download bars stay visible.
     bars = transformers.logging.is_progress_bar_enabled()
     transformers.logging.disable_progress_bar()
     if bars:
         import_module("huggingface_hub.utils").enable_progress_bars()
     try:
-        yield transformers
+        with quiet_loggers("transformers"):
+            yield transformers
     finally:
         if bars:
             transformers.logging.enable_progress_bar()
-        for logger, level in levels.items():
-            logger.setLevel(level)

@@ -10,6 +10,7 @@ import numpy as np
 from semraft.data.checks.sample_checks import find_sample_fault
 from semraft.data.stills import has_one_frame
 from semraft.notices import option
+from semraft.plugins.class_ids import without_stale_ids, without_unused_classes
 from semraft.plugins.loading import Plugin, import_plugin
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, FlowSample, Pair
 from semraft.storage.user_code import PluginError, locate, report_errors
@@ -61,7 +62,8 @@ class PluginIndex:
         )
         # Runs refer to a dataset by its key in DATASETS, whatever name the function gave it.
         provides = frozenset(dataset.provides)
-        return replace(dataset, name=self.name, split=split, pairs=pairs, provides=provides, **functions)
+        checked = replace(dataset, name=self.name, split=split, pairs=pairs, provides=provides, **functions)
+        return without_unused_classes(checked)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +87,7 @@ class _DatasetFunction:
             return result
         if fault := find_sample_fault(result, self.dataset.provides):
             raise PluginError(f"{where}: {what}: {fault}")
+        result = without_stale_ids(result, self.dataset.classes, self.index.name)
         return _normalize(result, arguments[0], self.index.name, self.dataset.sparse)
 
     def __reduce__(self) -> tuple[Any, ...]:

@@ -1,8 +1,8 @@
-"""Weights in the format of Hugging Face's `PyTorchModelHubMixin`: in a folder, in the cache or on the Hub."""
+"""The client of Hugging Face, and weights in the format of its `PyTorchModelHubMixin`."""
 
 import logging
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -15,12 +15,16 @@ LOCAL_FOLDERS = ("runs", "studies", "checkpoints", "models", "weights", "pretrai
 LOCAL_SUFFIXES = (".pt", ".pth", ".ckpt", ".safetensors", ".bin", ".onnx", ".pt2")
 
 
+def looks_like_path(name: str) -> bool:
+    """Check whether a name is meant as a local path, so that it must not be sent to the server."""
+    if not re.fullmatch(r"(\w[\w.-]*/)?\w[\w.-]*", name, re.ASCII):
+        return True
+    return name.endswith(LOCAL_SUFFIXES) or Path(name).parent.name in LOCAL_FOLDERS
+
+
 def is_repository(name: str) -> bool:
-    """Check whether a name has the form `owner/repo`, and does not look like a local path."""
-    if not re.fullmatch(r"\w[\w.-]*/\w[\w.-]*", name, re.ASCII) or name.endswith(LOCAL_SUFFIXES):
-        return False
-    owner = Path(name).parent
-    return owner.name not in LOCAL_FOLDERS and not owner.exists()
+    """Check whether the name of some weights has the form `owner/repo`, and no folder is called `owner`."""
+    return "/" in name and not looks_like_path(name) and not Path(name).parent.exists()
 
 
 def file_in(folder: Path) -> Path | None:
@@ -47,51 +51,69 @@ def download(repository: str, timeout_s: float) -> Path:
     import huggingface_hub as hub  # Its import is slow, and it reads its environment variables only once.
 
     try:
-        for name in FILES:
-            if isinstance(cached := hub.try_to_load_from_cache(repository, name), str):
-                return Path(cached)
-        if hub.constants.HF_HUB_OFFLINE:
-            raise OSError(f"HF_HUB_OFFLINE is set, and it is not in the cache {hub.constants.HF_HUB_CACHE}")
-        with _quiet_client():
-            name = _find_file(repository, timeout_s)
-            path = Path(hub.hf_hub_download(repository, name))
+        if cached := cached_file(repository, FILES):
+            return cached
+        with quiet_loggers():
+            path = Path(hub.hf_hub_download(repository, find_file(repository, FILES, timeout_s)))
     except Exception as error:  # The client's errors share no base class.
         raise OSError(
-            f"cannot download {hub.constants.ENDPOINT}/{repository} ({_reason(error)}): check the name, or "
-            "download it on another machine and pass its folder"
+            f"cannot download {hub.constants.ENDPOINT}/{repository} ({first_sentence(error)}): check the "
+            "name, or download it on another machine and pass its folder"
         ) from error
     inform(f"downloaded {repository} to {path}")
     return path
 
 
-def _find_file(repository: str, timeout_s: float) -> str:
-    """Ask the server for the name of the weights. Unlike a download, this fails without long retries."""
+def cached_file(repository: str, names: Sequence[str]) -> Path | None:
+    """Return the first of a repository's files that is in the cache, without asking the server."""
+    import huggingface_hub as hub
+
+    for name in names:
+        with suppress(ValueError):  # The repository's name is not valid.
+            if isinstance(cached := hub.try_to_load_from_cache(repository, name), str):
+                return Path(cached)
+    return None
+
+
+def find_file(repository: str, names: Sequence[str], timeout_s: float) -> str:
+    """Ask the server which of these files a repository has. Unlike a download, this fails without retries.
+
+    Raises:
+        OSError: The server cannot be asked, or it has none of the files.
+    """
     import huggingface_hub as hub
     from huggingface_hub.errors import EntryNotFoundError, RepositoryNotFoundError
 
-    try:
-        for name in FILES:
-            with suppress(EntryNotFoundError):
-                answer = hub.get_hf_file_metadata(hub.hf_hub_url(repository, name), timeout=timeout_s)
-                if answer.commit_hash is None:
-                    raise OSError("the answer is not from Hugging Face, but perhaps from a proxy")
-                return name
-    except RepositoryNotFoundError as error:
-        raise OSError("the repository does not exist, or it needs HF_TOKEN") from error
-    raise OSError(f"the repository has no {FILES[0]}")
+    if hub.constants.HF_HUB_OFFLINE:
+        raise OSError(f"HF_HUB_OFFLINE is set, and it is not in the cache {hub.constants.HF_HUB_CACHE}")
+    for name in names:
+        try:
+            answer = hub.get_hf_file_metadata(hub.hf_hub_url(repository, name), timeout=timeout_s)
+        except EntryNotFoundError:
+            continue
+        except RepositoryNotFoundError as error:
+            raise OSError("the repository does not exist, or it needs HF_TOKEN") from error
+        except Exception as error:  # The client's errors share no base class.
+            raise OSError(first_sentence(error)) from error
+        if answer.commit_hash is None:
+            raise OSError("the answer is not from Hugging Face, but perhaps from a proxy")
+        return name
+    raise OSError(f"the repository has no {names[0]}")
 
 
-def _reason(error: Exception) -> str:
+def first_sentence(error: Exception) -> str:
+    """Shorten an error of the client or of `transformers` to the reason that fits into one line."""
     return re.split(r"\. |\n| for url", str(error).strip())[0].removesuffix(".") or type(error).__name__
 
 
 @contextmanager
-def _quiet_client() -> Iterator[None]:
-    """Silence the client's reports of retries, because a failure is reported in one line."""
-    logger = logging.getLogger("huggingface_hub")
-    level = logger.level
-    logger.setLevel(logging.ERROR)
+def quiet_loggers(*others: str) -> Iterator[None]:
+    """Silence the client's reports of retries, and other loggers, because a failure gets one line."""
+    levels = {logger: logger.level for logger in map(logging.getLogger, ("huggingface_hub", *others))}
+    for logger in levels:
+        logger.setLevel(logging.ERROR)
     try:
         yield
     finally:
-        logger.setLevel(level)
+        for logger, level in levels.items():
+            logger.setLevel(level)

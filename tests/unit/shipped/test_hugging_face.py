@@ -14,6 +14,7 @@ from huggingface_hub import constants, file_download
 
 import semraft
 from semraft.cli import main
+from semraft.models.hub import load_from_hub
 from semraft.shipped import catalog, public, weights_file
 from tests.helpers import PATIENCE_S
 from tests.unit.shipped.server import QuietHandler, serve
@@ -147,6 +148,22 @@ def test_a_missing_path_is_not_sent_to_the_server(hub: Hub, name: str) -> None:
     with pytest.raises(ValueError, match=r"unknown weights .* existing file"):
         weights_file(name)
     assert not hub.requests
+
+
+@pytest.mark.parametrize("name", ["models/detector", "./some/detector", "a/b/c"])
+def test_a_missing_folder_of_a_detector_is_not_sent_either(hub: Hub, name: str) -> None:
+    with pytest.raises(ValueError, match="folder does not exist"):
+        load_from_hub(name, "the test", lambda _, place: place)
+    assert not hub.requests
+
+
+@pytest.mark.extended
+def test_a_detector_that_the_server_lacks_is_asked_for_once(hub: Hub) -> None:
+    assert load_from_hub("some/detector", "the test", lambda _, place: place) == "some/detector"
+    hub.behavior = "RepoNotFound"
+    with pytest.raises(ValueError, match="repository does not exist"):
+        load_from_hub("some/detector", "the test", lambda _, place: place)
+    assert hub.requests == ["/some/detector/resolve/main/config.json"] * 2
 
 
 def test_a_name_that_is_neither_path_nor_repository_says_both(hub: Hub) -> None:

@@ -1,0 +1,48 @@
+"""Class ids that a plugin's dataset has left behind while it changed the other fields of a sample."""
+
+from contextlib import suppress
+from dataclasses import replace
+
+from semraft.notices import warn
+from semraft.ops.class_lists import common_lookup, has_other_ids
+from semraft.sample import IGNORE_LABEL, ClassList, DamagedFile, FlowDataset, FlowSample
+from semraft.sample.samples import CLASS_FIELDS
+
+MAX_CONTRADICTING_FRAC = 0.05
+"""Class ids may contradict a few common labels, because a class may join rows of several meanings."""
+
+
+def without_stale_ids(sample: FlowSample, classes: ClassList, dataset: str) -> FlowSample:
+    """Remove a sample's class ids if they do not fit its images or its common labels, as after a crop."""
+    if not any(_is_stale(sample, role, classes) for role in CLASS_FIELDS):
+        return sample
+    if has_other_ids(classes):
+        warn(
+            f"dataset {dataset!r} has only the common classes, because its class ids do not fit its labels: "
+            "transform class_ids1 and class_ids2 like labels1 and labels2"
+        )
+    return sample.without_class_ids()
+
+
+def without_unused_classes(dataset: FlowDataset) -> FlowDataset:
+    """Remove a dataset's list of classes if its first sample has labels but no class ids."""
+    if dataset.classes and dataset.pairs:
+        with suppress(DamagedFile, OSError):  # Whoever needs the sample reports this.
+            sample = dataset.read(dataset.pairs[0])
+            if sample.labels1 is not None and sample.class_ids1 is None:
+                return replace(dataset, classes=())
+    return dataset
+
+
+def _is_stale(sample: FlowSample, role: str, classes: ClassList) -> bool:
+    ids = getattr(sample, CLASS_FIELDS[role])
+    labels = getattr(sample, role)
+    if ids is None:
+        return False
+    if ids.shape != sample.valid.shape:
+        return True
+    if labels is None:
+        return False
+    implied = common_lookup(classes)[ids]
+    contradicts = (implied != labels) & (implied != IGNORE_LABEL) & (labels != IGNORE_LABEL)
+    return bool(contradicts.mean() > MAX_CONTRADICTING_FRAC)
