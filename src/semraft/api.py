@@ -168,8 +168,11 @@ def _apply_options(config: RunConfig, options: Mapping[str, Any]) -> RunConfig:
 def _recorded_config(run: Path, wanted: RunConfig) -> RunConfig:
     """Return the configuration of a resumed run, after checking that it matches the requested one."""
     recorded = load_config(run / CONFIG)
-    if wanted.optim.micro_batch:  # It may change to suit another machine.
+    # These two may change to suit another machine.
+    if wanted.optim.micro_batch:
         recorded = changed(recorded, optim={"micro_batch": wanted.optim.micro_batch})
+    if wanted.data.root:
+        recorded = changed(recorded, data={"root": wanted.data.root})
     asked, found = settings_of(as_begun(wanted, recorded)), settings_of(recorded)
     for name in [*differing_fields(asked, found), "seed"]:
         if asked[name] not in ("auto", found[name]):  # A run records what "auto" resolved to.

@@ -18,7 +18,7 @@ from semraft.config.superseded import announce_successor
 from semraft.runs.find import is_run
 from semraft.system.quoting import shell_command
 
-MACHINE_OPTIONS = ("--device", "--kernels", "--optim.micro-batch")
+MACHINE_OPTIONS = ("--device", "--kernels", "--optim.micro-batch", "--data.root")
 WEIGHTS_SUFFIXES = (".pt", ".pth", ".ckpt", ".safetensors")
 
 
@@ -169,7 +169,7 @@ recipes of the original study (`semraft recipes` describes them and others):
 
 options:
   --from RUN        Repeat a run from its folder or its config.json.
-  --resume RUN      Continue a run. Only --device, --kernels and
+  --resume RUN      Continue a run. Only --device, --kernels, --data.root and
                     --optim.micro-batch may change. The result is bit-identical
                     to an uninterrupted run on a CPU, and on a GPU with
                     --deterministic.

@@ -50,6 +50,8 @@ class Job:
     """The values of `--plugin` for the training command."""
     micro_batch: int = 0
     """The micro-batch size to resume with. With 0, a run keeps the size that it has recorded."""
+    data_root: str = ""
+    """The data folder to resume with, which differs from the recorded one if the study has moved."""
 
     @property
     def name(self) -> str:
@@ -137,6 +139,7 @@ def training_command(job: Job) -> list[str]:
     plugins = [word for name in job.plugins for word in ("--plugin", name)]
     if job.last_checkpoint.exists():
         machine = ["--optim.micro-batch", str(job.micro_batch)] if job.micro_batch else []
+        machine += ["--data.root", job.data_root] if job.data_root else []
         return [*semraft, "--resume", str(job.run), *machine, *plugins]
     weights = ["--model.weights", str(job.start)] if job.start else []
     mode = [] if job.steps else ["--validate-only"]

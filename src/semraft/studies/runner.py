@@ -57,6 +57,7 @@ def jobs_of(study: Study, folder: Path) -> list[Job]:
             start=starts[seed] if variant in study.continuing else None,
             plugins=tuple(map(str, study.plugins)),
             micro_batch=config.optim.micro_batch,
+            data_root=config.data.root,
         )
         for seed in study.seeds
         for variant, config in study.variants.items()

@@ -126,6 +126,8 @@ def _prepare(
     recorded: RunData = {}
     if resume and (run / directory.ENVIRONMENT).exists():
         recorded = read_json(run / directory.ENVIRONMENT, Environment).get("data", {})
+    if recorded and config.data.root != load_config(run / directory.CONFIG).data.root:
+        run_data.require_same_roots(left_out, recorded)
     validation = run_data.without_left_out(validation, recorded)
     validation = {**validation, **run_data.training_draws(config.data, training)}
     if recorded and processes.is_main:

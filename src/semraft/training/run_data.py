@@ -178,8 +178,19 @@ def _holds(name: str, root: Path | None) -> bool:
 
 def without_left_out(validation: Validation, recorded: RunData) -> Validation:
     """Remove the sets that a resumed run started without, because its best score is a mean over all sets."""
-    names = {line.partition(":")[0] for line in recorded.get("left_out", ())}
+    names = _names_in(recorded.get("left_out", ()))
     return {split: draw for split, draw in validation.items() if draw[0].name not in names}
+
+
+def require_same_roots(left_out: Iterable[str], recorded: RunData) -> None:
+    """Raise a ValueError if a run resumes without the folder of a validation set that it started with."""
+    if missing := sorted(_names_in(left_out) - _names_in(recorded.get("left_out", ()))):
+        remedy = option("data.root", f"...,{missing[0]}=FOLDER")
+        raise ValueError(f"the run validates on {missing[0]}, but its folder is not given: pass {remedy}")
+
+
+def _names_in(left_out: Iterable[str]) -> set[str]:
+    return {line.partition(":")[0] for line in left_out}
 
 
 def checked_validation_data(config: RunConfig) -> tuple[Validation, list[str]]:

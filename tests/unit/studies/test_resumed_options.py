@@ -30,6 +30,14 @@ def test_a_study_resumes_with_micro_batches_unless_it_trains_batch_norm(tmp_path
     assert training_command(job)[4:] == ["--resume", str(job.run), "--optim.micro-batch", "1"]
 
 
+def test_a_study_resumes_with_its_data_in_another_folder(tmp_path):
+    moved = override(STUDY, lambda config: changed(config, data={"root": "D:/moved"}))
+    job, *_ = runner.prepare(moved, tmp_path)
+    job.last_checkpoint.parent.mkdir(parents=True)
+    job.last_checkpoint.touch()
+    assert training_command(job)[4:] == ["--resume", str(job.run), "--data.root", "D:/moved"]
+
+
 def test_seeds_with_different_micro_batches_are_one_variant(tmp_path):
     study = make_study(tmp_path, {"base": (0, 0), "other": (0.1, 0.2)})
     for number, path in enumerate(study.glob("runs/*/config.json")):

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import torch
 
+import semraft
 from semraft.cli import main
 from semraft.config import DataConfig, OptimConfig, WorldConfig
 from semraft.data.loader import training_batches
@@ -147,9 +148,23 @@ def test_resuming_asks_for_the_same_data(
     run = str(tmp_path / "run")
     command = ["train", "world-base", *small.split(), *few.split(), "--data.root", str(tmp_path / "viper")]
     assert main.run([*command, "--output", run]) == 0
-    next(tmp_path.glob("viper/val/flow/*/*.npz")).unlink()
+    moved = (tmp_path / "viper").rename(tmp_path / "moved")
+    assert main.run(["train", "--resume", run, "--extend", "1", "--data.root", str(moved)]) == 0
+    next(moved.glob("val/flow/*/*.npz")).unlink()
     assert main.run(["train", "--resume", run, "--extend", "1"]) == 2
     assert re.search("viper-val has 1 .*had 2", capsys.readouterr().err)
+
+
+@pytest.mark.extended
+def test_moved_data_must_include_every_validation_set(folders: Path, tmp_path: Path) -> None:
+    def train(root: str, **more: bool) -> Path:
+        data = {"train": "viper", "validation": ["kitti"], "root": root, "crop": [64, 64], "workers": 0}
+        few = {"optim": {"steps": 1, "batch": 1}, "num_updates": 1, "validation_updates": 1}
+        return semraft.train("world-base", output=tmp_path / "run", data=data, device="cpu", **few, **more)
+
+    train(f"viper={folders / 'viper'},kitti={folders / 'kitti'}")
+    with pytest.raises(ValueError, match=r"validates on kitti.*kitti=FOLDER"):
+        train(f"viper={folders / 'viper'}", resume=True)
 
 
 def test_pictures_only_affects_only_the_named_dataset(folders: Path) -> None:
