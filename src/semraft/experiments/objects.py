@@ -10,7 +10,7 @@ from semraft.studies.study import Study
 _BASE = changed(
     RECIPES["world-base"].config,
     # The term's settings were chosen on the world of seed 21, with the seeds 0 and 1.
-    data={"validation_pairs": 200, "world": {"photographs": True, "seed": 22, "scenes": 600}},
+    data={"validation_pairs": 150, "world": {"photographs": True, "seed": 22, "scenes": 600}},
     model=ModelConfig(arch="small", weights="small", recompute="nothing"),
     loss=LossConfig(),
     optim=OptimConfig(steps=300, batch=2, learning_rate=4e-4, weight_decay=1e-5, ema=0.98),
@@ -20,6 +20,8 @@ _BASE = changed(
     validate_start=False,  # The study scores the initial weights once for all runs.
     saved_pairs=8,
 )
+_OTHER_WEIGHTS = {f"objects-{weight}": with_terms(_BASE, f"class-weight:{weight}") for weight in (0.1, 0.5)}
+"""The optional variants, which show how the gain and its price depend on the weight."""
 
 
 def objects_and_control(base: RunConfig) -> dict[str, RunConfig]:
@@ -36,7 +38,8 @@ OBJECTS = Study(
     "minutes per run on one core",
     question="Does more weight on people and vehicles improve the flow of moving objects?",
     metric="epe_moving",
-    variants={"base": _BASE, **objects_and_control(_BASE)},
+    variants={"base": _BASE, **objects_and_control(_BASE), **_OTHER_WEIGHTS},
     base="base",
     seeds=(10, 11, 12, 13, 14),
+    optional=tuple(_OTHER_WEIGHTS),
 )

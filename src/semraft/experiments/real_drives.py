@@ -4,7 +4,7 @@ docs/answer.md has its results, and benchmarks/results/real_drives.py has the co
 """
 
 from semraft.config import ModelConfig, OptimConfig, changed, with_terms
-from semraft.config.recipes import RECIPES
+from semraft.config.recipes import OBJECT_WEIGHT, RECIPES
 from semraft.studies.study import Study
 
 _FRAMES = RECIPES["files-frames"].config
@@ -19,6 +19,7 @@ _LIDAR = changed(
     validate_start=False,  # The study scores the initial weights once for all runs.
 )
 _CENSUS = changed(_LIDAR, data={"truth_frac": 0.0}, loss=_FRAMES.loss)
+_REFINED_LABELS = changed(_LIDAR, data={"train": "files-refined-labels"})
 
 REAL_DRIVES = Study(
     name="real-drives",
@@ -33,10 +34,12 @@ REAL_DRIVES = Study(
         "census": _CENSUS,
         "census-labels": changed(_CENSUS, loss=RECIPES["files-unsupervised"].config.loss),
         "refined": changed(_LIDAR, data={"train": "files-refined"}),
-        "refined-labels": changed(_LIDAR, data={"train": "files-refined-labels"}),
+        "refined-labels": _REFINED_LABELS,
+        # This variant is judged by `fl_objects`, because it is meant to help on vehicles.
+        "refined-objects": with_terms(_REFINED_LABELS, OBJECT_WEIGHT),
     },
     base="lidar",
     seeds=(0, 1, 2),
     may_differ=("loss", "data.train", "data.truth_frac"),
-    against={"census-labels": "census", "refined-labels": "refined"},
+    against={"census-labels": "census", "refined-labels": "refined", "refined-objects": "refined-labels"},
 )
