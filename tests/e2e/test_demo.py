@@ -3,6 +3,7 @@
 import json
 import shutil
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,9 +13,12 @@ from semraft.analysis.conclusion import MIN_SEEDS
 from semraft.analysis.statistics import MIN_SCENES
 from semraft.cli import demo_command, study_commands
 from semraft.cli.main import run
+from semraft.config import changed, load_config
 from semraft.config.recipes import RECIPES
 from semraft.engine.local import share_cores
 from semraft.experiments.catalog import STUDIES
+from semraft.studies.study import override
+from tests.e2e.jobs import run_jobs_in_this_process
 
 ROOT = Path(__file__).parents[2]
 
@@ -96,6 +100,25 @@ def test_the_demo_overwrites_no_other_files(tmp_path, studies, capsys, name):
     assert str(tmp_path / Path(name).parts[0]) in capsys.readouterr().err
     assert contents(tmp_path) == before
     assert not studies
+
+
+@pytest.mark.extended
+def test_the_demo_runs_through_its_stages_at_toy_size(tmp_path, monkeypatch):
+    def shrink(config):
+        data = {"crop": (64, 64), "validation_pairs": 1}
+        return changed(config, data=data, optim={"steps": 2}, num_updates=1, validation_updates=1)
+
+    monkeypatch.setenv("OMP_NUM_THREADS", "1")  # The fixture restores what the demo sets.
+    monkeypatch.setattr(demo_command, "PAIRS", {"train": 2, "val": 1})
+    monkeypatch.setattr(demo_command, "SIZE", (80, 96))
+    monkeypatch.setitem(STUDIES, "viper-mini", replace(override(STUDIES["viper-mini"], shrink), seeds=(0,)))
+    run_jobs_in_this_process(monkeypatch)
+    assert run(["demo", "--out", str(tmp_path)]) == 0
+    summary = json.loads((tmp_path / "summary.json").read_text(encoding="utf-8"))
+    assert (len(summary["runs"]), summary["missing"]) == (len(STUDIES["viper-mini"].variants), [])
+    config = load_config(tmp_path / "runs" / "heads-seed0" / "config.json")
+    assert Path(config.model.weights).samefile(tmp_path / "start/runs/decoder-seed1/checkpoints/last.pt")
+    assert (tmp_path / "report.html").is_file()
 
 
 @pytest.mark.slow

@@ -1,6 +1,7 @@
 """SEA-RAFT and the networks of plugins, through the commands."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -12,6 +13,7 @@ from semraft.cli import study_commands
 from semraft.cli.options import run_config
 from semraft.config.recipes import RECIPES
 from semraft.data.files.pictures import write_image
+from semraft.experiments.catalog import STUDIES
 from semraft.export.conversion import made_pair
 from semraft.plugins.registry import use_plugins
 from tests.e2e.jobs import run_jobs_in_this_process
@@ -138,7 +140,7 @@ def test_sea_raft_trains_in_micro_batches_and_writes_its_uncertainty(call):
 
 
 @pytest.mark.slow
-def test_the_other_commands_work_with_sea_raft(call, monkeypatch):
+def test_the_other_commands_work_with_sea_raft(call):
     terms = (
         "semantic-v1:1 label-warp:1,mask=forward-backward zero-forcing:1 transform-consistency:1 matching:1"
     )
@@ -146,10 +148,7 @@ def test_the_other_commands_work_with_sea_raft(call, monkeypatch):
     options = "--model.conditioning decoder --precision bfloat16 --health-every 1 --optim.batch 1"
     train = f"{TRAIN} --model.arch sea-raft-s --optim.learning-rate 1e-5"
     call(f"{train} {heads} {options} --optim.steps 1 --out terms")
-    call(f"{train} --optim.steps 2 --optim.ema 0.5 --out run")
-    call(f"{train} --optim.steps 2 --optim.ema 0.5 --out parts --max-minutes 0", 75)
-    call("train --resume parts")
-    assert_same_weights("run", "parts")
+    call(f"{train} --optim.steps 1 --out run")
 
     write_frames()
     for finish in ("none", "fused", "rigid"):
@@ -158,12 +157,29 @@ def test_the_other_commands_work_with_sea_raft(call, monkeypatch):
         )
         assert np.load(next(Path(finish).glob("*_uncertainty.npy"))).shape == (70, 90)
     call("evaluate run --dataset world --pairs 1 --size 64 96")
-    assert "uncertainty" in call("export run net.onnx --heads --num-updates 1")
 
+
+def test_sea_raft_resumes_exactly_and_is_exported(call):
+    train = f"{TRAIN} --model.arch sea-raft-s --optim.learning-rate 1e-5 --optim.steps 2 --optim.ema 0.5"
+    call(f"{train} --out run")
+    call(f"{train} --out parts --max-minutes 0", 75)
+    call("train --resume parts")
+    assert_same_weights("run", "parts")
+    assert "uncertainty" in call("export parts net.onnx --heads --num-updates 1")  # It verifies the graph.
+
+
+def test_the_original_study_runs_on_sea_raft(call, monkeypatch):
     run_jobs_in_this_process(monkeypatch)
-    call("data synthesize viper --layout viper --train 4 --val 2 --size 64 96")
-    call(f"study run viper-overfit --weights run --data.root viper {SHORT} --optim.steps 2 --out study")
-    assert "SEA-RAFT S" in Path("study/report.html").read_text()
+    monkeypatch.setitem(STUDIES, "viper", replace(STUDIES["viper"], seeds=(0,)))
+    torch.save(semraft.sea_raft_s().state_dict(), "start.pt")
+    call("data synthesize toy/viper --layout viper --train 2 --val 1 --size 64 96")
+    call("data synthesize toy/kitti --layout kitti --train 1 --val 0 --size 64 96")
+    options = f"{SHORT} --optim.steps 1 --optim.batch 1 --log-every 1 --precision float32"
+    call(f"study run viper --weights start.pt --data.root toy {options} --out study")
+    assert "SEA-RAFT S" in Path("study/report.html").read_text("utf-8")
+    runs = sorted(Path("study/runs").iterdir())
+    assert {"base-seed0", "v1-no-labels-seed0", "v1-seed0"} <= {run.name for run in runs}
+    assert {semraft.load(run).flow_loss for run in runs} == {"laplace-mixture"}
     call("diagnose study/runs/v1-seed0")
 
 

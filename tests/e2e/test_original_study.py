@@ -117,10 +117,10 @@ def test_every_command_has_a_toy_variant():
         return words[: {"study": 3 if words[1] == "run" else 2, "train": 2, "data": 2}.get(words[0], 1)]
 
     toys = [kind(words) for words in COMMANDS[FIRST_TOY:]]
-    assert [words for words in COMMANDS[:FIRST_TOY] if kind(words) not in toys] == []
+    studies = [words for words in commands_of(DOCS.parent / "README.md") if words[:2] == ["study", "run"]]
+    assert [words for words in COMMANDS[:FIRST_TOY] + studies if kind(words) not in toys] == []
 
 
-@pytest.mark.slow
 def test_the_study_is_complete_and_has_the_curves_of_kitti(toy):
     summary = read(toy / "study" / "summary.json")
     assert summary["against"] == {
@@ -139,13 +139,11 @@ def test_the_study_is_complete_and_has_the_curves_of_kitti(toy):
     assert "kitti-f1 over step" in page
 
 
-@pytest.mark.slow
 def test_the_initial_score_equals_the_first_validation_of_a_run(toy):
     scored, run = (load_run(toy / "overfit" / runs / "base-seed0") for runs in ("initial/runs", "runs"))
     assert scored.final("viper-val") == (0, pytest.approx(run.logged["viper-val"][0], nan_ok=True))
 
 
-@pytest.mark.slow
 def test_overfit_answers_with_the_error_on_its_training_pairs(toy):
     summary = read(toy / "overfit" / "summary.json")
     (start,) = [mean for mean in summary["initial"]["means"] if mean["split"] == "viper-train"]
@@ -156,14 +154,12 @@ def test_overfit_answers_with_the_error_on_its_training_pairs(toy):
     assert not [warning for warning in record["warnings"] if "viper-train" in warning]
 
 
-@pytest.mark.slow
 def test_the_study_on_virtual_kitti_trains_on_every_scene(toy):
     (training,) = read(toy / "second-dataset" / "runs" / "v1-seed0" / "environment.json")["data"]["train"]
     assert (toy / "virtual-kitti" / "Scene02").is_dir()
     assert training["pairs"] == len(list((toy / "virtual-kitti").rglob("Camera_0/flow_*.png")))
 
 
-@pytest.mark.slow
 def test_the_sequential_study_continues_from_its_viper_run(toy):
     study = toy / "sequence"
     start = study / "start" / "runs" / "viper-base-seed0"
@@ -174,7 +170,6 @@ def test_the_sequential_study_continues_from_its_viper_run(toy):
     assert read(study / "summary.json")["initial"]["missing"] == []
 
 
-@pytest.mark.slow
 def test_the_next_steps_have_their_own_scores_and_plots(toy):
     summary = read(toy / "viper-next" / "summary.json")
     means = {mean["variant"]: mean["metrics"] for mean in summary["means"] if mean["split"] == "viper-val"}
@@ -189,7 +184,6 @@ def test_the_next_steps_have_their_own_scores_and_plots(toy):
         assert "semantic_loss at each iteration" in text
 
 
-@pytest.mark.slow
 def test_the_reports_command_compares_two_versions(toy, monkeypatch):
     monkeypatch.chdir(toy.parent)
     write_folder(toy.parent / "VIDEO", drive_frames()[:3])
