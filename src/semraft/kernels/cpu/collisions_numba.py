@@ -6,6 +6,7 @@ A pixel is named by its index in the flattened image, and -1 means no pixel.
 import numpy as np
 
 from semraft.kernels.compiled import exact_kernel, expanded
+from semraft.kernels.cpu.segments_numba import find_root
 
 MIN_JUMP_PX = 0.3
 """Two pixels can belong to different surfaces if their flows differ by more than this."""
@@ -154,19 +155,11 @@ def group_overlaps(pixels, relative, width):
             if not 0 <= other < number or _jump(relative, number, other) > tolerance:
                 continue
             if pixel - pixels[other] <= width + 1 and abs(pixel % width - pixels[other] % width) <= 1:
-                first, second = _root(groups, number), _root(groups, other)
+                first, second = find_root(groups, number), find_root(groups, other)
                 groups[max(first, second)] = min(first, second)
     for number in range(pixels.size):
         groups[number] = groups[groups[number]]
     return groups
-
-
-@expanded
-def _root(groups, member):
-    while groups[member] != member:
-        groups[member] = groups[groups[member]]
-        member = groups[member]
-    return member
 
 
 @expanded

@@ -1,6 +1,6 @@
 """Numba kernel for the connected components of a label map."""
 
-from semraft.kernels.compiled import exact_checked_kernel
+from semraft.kernels.compiled import exact_checked_kernel, expanded
 
 
 @exact_checked_kernel
@@ -20,15 +20,16 @@ def first_pixels(ids, ignore, first):
             if x > 0 and ids[y, x - 1] == ids[y, x]:
                 first[here] = first[here - 1]
             if y > 0 and ids[y - 1, x] == ids[y, x]:
-                one, other = _root(first, here), _root(first, here - width)
+                one, other = find_root(first, here), find_root(first, here - width)
                 first[max(one, other)] = min(one, other)
                 first[here] = min(one, other)
     for here in range(first.size):
         first[here] = first[first[here]]
 
 
-@exact_checked_kernel
-def _root(first, here):
+@expanded
+def find_root(first, here):
+    """Return the root of a member in a union-find forest, and halve the path to it."""
     while first[here] != here:
         first[here] = first[first[here]]
         here = first[here]
