@@ -34,6 +34,7 @@ def _miniature(config: RunConfig) -> RunConfig:
         config,
         data={
             "validation": ("viper",),
+            "validation_pairs": 40,
             "crop": (96, 192),
             "workers": 0,
             # So few steps cannot teach a decoder to ignore strong changes of color, or to read upside down.
@@ -51,12 +52,12 @@ def _miniature(config: RunConfig) -> RunConfig:
             },
         },
         model={"arch": "auto", "weights": "small", "recompute": "nothing"},
-        optim={"steps": 48, "batch": 1, "learning_rate": 5e-5, "ema": 0.9},
+        optim={"steps": 40, "batch": 1, "learning_rate": 5e-5, "ema": 0.9},
         num_updates=3,
         validation_updates=3,
-        log_every=6,
-        health_every=12,
-        validate_every=24,
+        log_every=5,
+        health_every=10,
+        validate_every=20,
         validate_start=False,
     )
 
