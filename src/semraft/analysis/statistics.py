@@ -14,6 +14,7 @@ of seeds, C of scenes, M of metrics, P of parts of metrics and R of bootstrap sa
 - The first significant step comes from a paired t-test at every validation, with Holm's correction.
 """
 
+import math
 from bisect import bisect_left
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -290,9 +291,10 @@ def power(shift: float, freedom: float | int) -> float:
     It uses both tails of the noncentral t distribution (Cohen, Statistical Power Analysis, 1988, 2.5).
     """
     critical = special.stdtrit(freedom, (1 + CONFIDENCE) / 2)
-    tails = special.nctdtr(freedom, abs(shift), np.array([critical, -critical]))
+    below_upper = special.nctdtr(freedom, abs(shift), critical)
+    below_lower = special.nctdtr(freedom, abs(shift), -critical)
     # Far from zero the lower tail underflows to NaN, and its true value is negligible.
-    return float(1 - tails[0] + np.nan_to_num(tails[1]))
+    return float(1 - below_upper + (0.0 if math.isnan(below_lower) else below_lower))
 
 
 def seeds_needed(effect: float, spread: float) -> int | None:
