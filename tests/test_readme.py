@@ -107,14 +107,15 @@ def test_the_command_for_your_own_video_runs(tmp_path: Path) -> None:
         assert len(list(overlay.decode(video=0))) == 2
 
 
-def test_the_flow_of_two_images(tmp_path: Path, rng: np.random.Generator) -> None:
-    texture = cv2.resize(rng.integers(0, 256, (24, 40, 3), np.uint8), (160, 96))
+@pytest.mark.extended
+def test_the_first_example_needs_no_file(tmp_path: Path) -> None:
     names = {}
-    with chdir(tmp_path), warnings.catch_warnings(action="ignore", category=semraft.SemraftWarning):
-        cv2.imwrite("frame1.png", texture[:, 3:])
-        cv2.imwrite("frame2.png", texture[:, :-3])
+    with chdir(tmp_path), warnings.catch_warnings(action="error"):
         exec(readme_block("semraft.predict"), names)
-    assert np.median(names["flow"], axis=(0, 1)).tolist() == pytest.approx([3, 0], abs=0.3)
+    pair = names["pair"]
+    errors_px = np.linalg.norm(names["flow"] - pair.flow, axis=-1)[pair.valid]
+    assert errors_px.mean() < 0.5 * np.linalg.norm(pair.flow, axis=-1)[pair.valid].mean()
+    assert np.array_equal(semraft.read_image(tmp_path / "flow.png"), semraft.flow_to_image(names["flow"]))
 
 
 def test_no_page_replaces_the_editable_installation() -> None:
@@ -138,5 +139,6 @@ def test_the_package_describes_itself_as_the_readme_does() -> None:
         "description"
     ]
     assert semraft.__doc__ == f"{description}."
+    sentence = f"semraft is {description[0].lower()}{description[1:]}."
     for page in ("README.md", "docs/index.md"):
-        assert (ROOT / page).read_text(encoding="utf-8").startswith(f"# semraft\n\nsemraft is {description}.")
+        assert (ROOT / page).read_text(encoding="utf-8").startswith(f"# semraft\n\n{sentence}")

@@ -1,4 +1,4 @@
-"""RAFT optical flow with object awareness, for driving video."""
+"""A PyTorch toolkit for optical flow in driving video, with or without semantic labels."""
 
 from importlib import import_module
 from typing import TYPE_CHECKING, Any

@@ -21,7 +21,7 @@ TRAIN_IDS = np.array([0, 1, 9, 2, 4, 5, 8, 10, 11, 18, 13, 14], np.uint8)
 HERE = {"--data.crop 96 160": "--data.crop 64 96"}
 """Text of the page -> text of the test."""
 QUICKER = HERE | {
-    "--model.weights small": "--model.weights start.pt",
+    "--weights small": "--weights start.pt",
     "--optim.steps 500 --validate-every 100": "--optim.steps 2 --validate-every 2 --optim.batch 2 "
     "--num-updates 2 --validation-updates 2",
 }

@@ -143,5 +143,5 @@ def _fit_loss(
 
 def _scale_term(term: TermConfig, factor: float) -> TermConfig:
     """Scale a term's weight, unless its strength is already relative to the flow loss."""
-    is_relative = term.share is not None
+    is_relative = term.share is not None or term.name == "class-weight"
     return term if is_relative else replace(term, weight=factor * term.weight)

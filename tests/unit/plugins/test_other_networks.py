@@ -46,6 +46,11 @@ def test_the_way_back_keeps_the_users_settings_and_the_strength_of_the_terms():
     assert configure(of_sea_raft, "--model.arch small --loss.terms census:1").loss.terms[0].weight == 1
 
 
+def test_the_weight_on_objects_is_the_same_beside_every_flow_loss():
+    recipe = RECIPES["viper-objects"].config
+    assert configure(recipe, "--model.arch sea-raft-s").loss.terms == recipe.loss.terms
+
+
 def test_terms_that_were_never_halved_are_not_doubled():
     recipe = RECIPES["viper-v1"].config
     of_sea_raft = configure(recipe, "--model.arch sea-raft-s --loss.flow l1")
