@@ -67,6 +67,11 @@ def test_the_tasks_of_a_slot_share_its_process_and_its_gpu():
     assert not any(map(psutil.pid_exists, early))
 
 
+def test_a_task_may_hold_a_function_that_the_worker_cannot_import():
+    with local_engine(1, [], {}) as submit:
+        assert submit(Call(lambda number: number + 1, 2)).result() == 3
+
+
 def test_a_task_that_loses_its_process_is_repeated_and_does_not_stop_the_next(tmp_path):
     with local_engine(1, [], {}) as submit:
         hopeless, lucky = [submit(Call(die, tmp_path / str(times))) for times in (RETRIES + 1, 1)]

@@ -94,15 +94,21 @@ def test_a_failing_compiler_costs_one_line_with_its_message(
 
 @pytest.mark.usefixtures("kernels")
 @pytest.mark.usefixtures("as_command")
+@pytest.mark.parametrize(("is_linux", "says"), [(True, "ModuleNotFoundError"), (False, "Triton needs Linux")])
 def test_triton_that_cannot_be_imported_is_reported(
-    monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str], tmp_path: Path
+    is_linux: bool,
+    says: str,
+    monkeypatch: pytest.MonkeyPatch,
+    capfd: pytest.CaptureFixture[str],
+    tmp_path: Path,
 ) -> None:
+    monkeypatch.setattr("semraft.system.IS_LINUX", is_linux)
     monkeypatch.setenv("TRITON_CACHE_DIR", str(tmp_path))
     monkeypatch.setitem(sys.modules, "semraft.kernels.gpu.correlation_triton", None)
-    device = torch.device("cuda", 99)
+    device = torch.device("cuda", 98 + is_linux)
     assert correlation._import_triton_kernels(device) is None
     assert kernel_choice.prefers_plain(device)
-    assert "ModuleNotFoundError" in capfd.readouterr().err
+    assert says in capfd.readouterr().err
 
 
 def test_plain_calls_no_kernel(kernels: ModuleType, capfd: pytest.CaptureFixture[str]) -> None:
