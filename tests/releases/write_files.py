@@ -123,6 +123,11 @@ def prepare_built_in_studies() -> None:
     for study in import_module("semraft.studies.catalog").STUDIES.values():
         for part in filter(None, (study, study.start)):
             runner.prepare(replace(part, seeds=part.seeds[:1]), Path("built-in", part.name))
+        folder, start = Path("built-in", study.name), study.start
+        while start:  # A stored study is loaded together with the starts in its folder.
+            folder /= "start"
+            runner.prepare(replace(start, seeds=start.seeds[:1]), folder)
+            start = start.start
 
 
 def write_data() -> None:
