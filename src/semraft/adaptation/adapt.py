@@ -236,7 +236,7 @@ def _configure(network: FlowNetwork, root: Path, device: torch.device, steps: in
         config = changed(
             config, optim={"steps": 3000, "batch": 4}, model={"recompute": "auto"}, num_updates=12
         )
-    elif not network.architecture.is_light:
+    elif not network._architecture.is_light:
         config = changed(config, optim={"steps": config.optim.steps // 2})
     size = np.median([dataset[at].valid.shape for at in spread(range(len(dataset)), 9)], axis=0)
     crop = np.minimum(config.data.crop, np.maximum(size // 8 * 8, 64)).astype(int).tolist()

@@ -274,7 +274,7 @@ def _add_setup(
         warn(f"{' and '.join(idle)} never acts: {measured}")
     record["warnings"] += weight_warnings(config, state.model, validation)
     record["warnings"] += head_warnings(config, state.model)
-    if not state.model.architecture.builder:
+    if not state.model._architecture.builder:
         record["warnings"].append(
             f"network {state.model.arch!r} is not RAFT: the checks of correlation_abs_max, hidden_abs_max "
             "and inactive_context_pct are skipped"

@@ -107,8 +107,8 @@ def try_validation_pair(state: TrainingState, validation: Validation, config: Ru
         except PluginError as error:
             height, width = sample.valid.shape
             raise PluginError(
-                f"{error}; this was a pair of {split} with {height} x {width} px: if the sides must be "
-                "multiples of a number, give the network that number as the attribute `size_multiple`"
+                f"{str(error).rstrip('.')}; this was a pair of {split} with {height} x {width} px: if the "
+                "sides must be multiples of a number, give the network that number as `size_multiple`"
             ) from error
 
 
