@@ -84,7 +84,7 @@ def table(results: Results) -> str:
     if START in fl:
         lines.append(f"| {START} | {fl[START]} | | | | |")
     for name, control in {"lidar-v1": "lidar", **REAL_DRIVES.against}.items():
-        if name in sums:
+        if name in sums and control in sums:
             found = crossed_interval(sums[name], sums[control], np.eye(len(REGIONS)), fewest_scenes=2)
             overall, objects, _ = (
                 f"{mean:+.2f} ({low:+.2f} to {high:+.2f})" for mean, low, high in zip(*found[:3], strict=True)

@@ -53,8 +53,8 @@ def class_weight_tables(text: str, native: ClassList) -> tuple[Weights, Weights]
             of_common[class_id] = weights[ALL_THINGS]
     for name, weight in weights.items():
         for classes, table in ((COMMON_LIST, of_common), (native, of_native)):
-            if (class_id := _find(classes, name)) is not None:
-                table[class_id] = weight
+            if (found := _find(classes, name)) is not None:
+                table[found] = weight
     return tuple(of_common), tuple(of_native)
 
 

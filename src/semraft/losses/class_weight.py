@@ -60,7 +60,7 @@ def class_weight(
     factors = classes if isinstance(classes, Mapping) else dict.fromkeys(classes, 1.0)
     weights = torch.zeros_like(at_least_float32(flow_gt[:, 0]))
     for class_id, factor in factors.items():
-        if isinstance(class_id, str) or not 0 <= factor < math.inf:
+        if not str(class_id).isdecimal() or not 0 <= factor < math.inf:
             raise ValueError(f"classes has {class_id!r}: {factor}: expected an id and a weight of 0 or more")
         weights = weights.masked_fill(labels1 == class_id, factor)
     trusted = trusted_pixels(flow_gt, valid, max_flow_px)
@@ -85,7 +85,7 @@ def _weighted_means(
     sums = torch.cat([torch.where(chosen, weights * some, 0).flatten(1).sum(dim=1) for some in losses])
     divided = torch.ones_like(supervised) if normalize == "all" else supervised
     counts = torch.stack([chosen.sum(), supervised.sum(), divided.sum()])
-    per_chosen, per_supervised, per_divided = over_counts(sums.new_ones(3), counts)
+    per_chosen, per_supervised, per_divided = over_counts(sums.new_ones(3), counts).unbind()
     # The last factor keeps the ratio to a flow loss that is divided by all pixels.
     return sums * torch.minimum(per_chosen, per_supervised / min_frac) * (per_divided / per_supervised)
 
