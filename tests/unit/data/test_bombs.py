@@ -1,6 +1,7 @@
 """Files that declare a huge size are rejected by their headers, before memory is allocated."""
 
 import io
+import re
 import struct
 import zipfile
 import zlib
@@ -105,5 +106,5 @@ def test_a_bomb_is_refused_by_its_header(name: str, tmp_path: Path) -> None:
     """A file of 3 MB can decode to 15 GB."""
     file, content, read, reason = BOMBS[name]
     (tmp_path / file).write_bytes(content)
-    with pytest.raises(DamagedFile, match=f"{file}: .*{reason}"):
+    with pytest.raises(DamagedFile, match=f"{re.escape(str(file))}: .*{reason}"):
         read(tmp_path / file)

@@ -10,6 +10,7 @@ from jaxtyping import jaxtyped
 from numba.core import caching
 
 from semraft.kernels import compiled
+from semraft.system import IS_WINDOWS
 from tests.first_calls import checked
 
 
@@ -38,11 +39,13 @@ def test_loops_are_kept_in_a_temporary_folder(
         compiled.require_cache()
         compiled.require_cache()
         numba.njit(cache=True)(_nothing_is_writable)
-        assert os.environ["NUMBA_CACHE_DIR"] == str(tmp_path / f"semraft-{os.getuid()}")
+        (folder,) = tmp_path.glob("semraft-*" if IS_WINDOWS else f"semraft-{os.getuid()}")
+        assert os.environ["NUMBA_CACHE_DIR"] == str(folder)
         assert capsys.readouterr().err.count("NUMBA_CACHE_DIR") == 1
     numba.config.reload_config()
 
 
+@pytest.mark.skipif(IS_WINDOWS, reason="needs the owners and modes of POSIX files")
 def test_code_is_not_loaded_from_a_folder_that_others_can_write(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

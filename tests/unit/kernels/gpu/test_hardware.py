@@ -9,8 +9,9 @@ import torch
 from semraft import runtime
 from semraft.cli import main
 from semraft.kernels.gpu import hardware
+from semraft.system import IS_WINDOWS
 
-LISTED = "echo 'GPU 0: NVIDIA A100 (UUID: GPU-1)'"
+LISTED = "GPU 0: NVIDIA A100 (UUID: GPU-1)"
 
 
 @pytest.fixture
@@ -27,9 +28,12 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def add_nvidia_smi(machine: Path, script: str) -> None:
-    (machine / "nvidia-smi").write_text(f"#!/bin/sh\n{script}\n")
-    (machine / "nvidia-smi").chmod(0o755)
+def add_nvidia_smi(machine: Path, output: str, code: int = 0) -> None:
+    if IS_WINDOWS:
+        (machine / "nvidia-smi.bat").write_text(f"@echo {output}\n@exit /b {code}\n")
+    else:
+        (machine / "nvidia-smi").write_text(f"#!/bin/sh\necho '{output}'\nexit {code}\n")
+        (machine / "nvidia-smi").chmod(0o755)
 
 
 def add_pci_device(machine: Path, vendor: str, kind: str) -> None:
@@ -40,7 +44,7 @@ def add_pci_device(machine: Path, vendor: str, kind: str) -> None:
 
 def test_a_machine_without_a_gpu_trains_on_the_cpu(machine: Path) -> None:
     """CPU nodes of a cluster often have nvidia-smi, and NVIDIA also makes PCI bridges."""
-    add_nvidia_smi(machine, "echo 'NVIDIA-SMI has failed'; exit 9")
+    add_nvidia_smi(machine, "NVIDIA-SMI has failed", 9)
     add_pci_device(machine, "0x8086", "0x030000")
     add_pci_device(machine, "0x10de", "0x060400")
     assert runtime.choose_training_device("auto").type == "cpu"
@@ -50,7 +54,7 @@ def test_each_cause_is_named(machine: Path, monkeypatch: pytest.MonkeyPatch) -> 
     add_pci_device(machine, "0x10de", "0x030200")
     assert "--gpus all" in hardware.unusable_gpu()
     (machine / "nvidia0").touch()
-    add_nvidia_smi(machine, "echo 'Failed to initialize NVML: Driver/library version mismatch'; exit 18")
+    add_nvidia_smi(machine, "Failed to initialize NVML: Driver/library version mismatch", 18)
     assert "version mismatch" in hardware.unusable_gpu()
     add_nvidia_smi(machine, LISTED)
     assert "NVIDIA A100 is present" in hardware.unusable_gpu()
