@@ -348,7 +348,7 @@ def outcome(target: Target, path: Path) -> str:
 
 def peak_bytes() -> int:
     """Return the peak resident memory of this process since the counter was reset."""
-    lines = Path("/proc/self/status").read_text().splitlines()
+    lines = Path("/proc/self/status").read_text("utf-8").splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("VmHWM")) << 10
 
 

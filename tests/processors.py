@@ -84,7 +84,7 @@ def run(chosen: dict[str, str]) -> tuple[int, str]:
 def processor() -> str:
     """Return the processor's model name, if the system reports it."""
     known = Path("/proc/cpuinfo")
-    found = re.search(r"model name\s*: (.*)", known.read_text()) if known.exists() else None
+    found = re.search(r"model name\s*: (.*)", known.read_text("utf-8")) if known.exists() else None
     return found[1] if found else platform.processor() or platform.machine()
 
 

@@ -97,7 +97,7 @@ def package_of(module: str) -> str:
 def imports_of(file: Path) -> set[str]:
     """Return the semraft modules that a file imports, at the top or inside a function."""
     names = set()
-    for node in ast.walk(ast.parse(file.read_text())):
+    for node in ast.walk(ast.parse(file.read_text("utf-8"))):
         if isinstance(node, ast.Import):
             names |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom):
@@ -129,14 +129,14 @@ def test_no_internal_class_has_a_public_name() -> None:
     namesakes = [
         f"{module}.{name}"
         for module, file in MODULES.items()
-        for name in re.findall(r"(?m)^ *class (\w+)[(:]", file.read_text())
+        for name in re.findall(r"(?m)^ *class (\w+)[(:]", file.read_text("utf-8"))
         if name in public and getattr(public[name], "__module__", "") != module
     ]
     assert namesakes == []
 
 
 def test_type_checkers_see_every_public_name_and_no_other() -> None:
-    body = ast.parse(MODULES["semraft"].read_text()).body
+    body = ast.parse(MODULES["semraft"].read_text("utf-8")).body
     blocks = {ast.unparse(node.test): node.body for node in body if isinstance(node, ast.If)}
     exported = {alias.asname: node.module for node in blocks["TYPE_CHECKING"] for alias in node.names}
     assert exported == semraft._HOMES | {"losses": "semraft", "metrics": "semraft"}
@@ -146,8 +146,8 @@ def test_type_checkers_see_every_public_name_and_no_other() -> None:
 def nodes_outside(modules: tuple[str, ...], pattern: str) -> list[tuple[str, ast.AST]]:
     """Return the nodes of the other modules. Only files that match `pattern` are parsed, to save time."""
     files = (file for module, file in MODULES.items() if not module.startswith(modules))
-    files = (file for file in files if re.search(pattern, file.read_text()))
-    return [(file.name, node) for file in files for node in ast.walk(ast.parse(file.read_text()))]
+    files = (file for file in files if re.search(pattern, file.read_text("utf-8")))
+    return [(file.name, node) for file in files for node in ast.walk(ast.parse(file.read_text("utf-8")))]
 
 
 def test_the_library_names_no_flags() -> None:

@@ -19,7 +19,7 @@ SUCCESSORS = {
 
 
 def test_one_page_lists_every_superseded_name_with_its_successor():
-    rows = re.findall(r"(?m)^\| (`.*?) \| (.*?) \|", SUPERSEDED.read_text())
+    rows = re.findall(r"(?m)^\| (`.*?) \| (.*?) \|", SUPERSEDED.read_text("utf-8"))
     listed = {name: new.replace("`", "") for old, new in rows for name in re.findall("`(.*?)`", old)}
     assert listed == SUCCESSORS
 
@@ -38,7 +38,7 @@ def pattern_of(name):
     "page", sorted({*PAGES} - {SUPERSEDED}), ids=lambda page: str(page.relative_to(ROOT))
 )
 def test_no_other_page_names_them(page):
-    text = page.read_text()
+    text = page.read_text("utf-8")
     assert [name for name in SUCCESSORS if re.search(pattern_of(name), text)] == []
 
 
@@ -54,7 +54,7 @@ def test_every_command_of_the_guide_gives_v1_its_original_strength(monkeypatch):
     monkeypatch.setattr(study_commands, "_run", lambda study, *_: trained.extend(study.variants.values()))
     monkeypatch.setattr("semraft.training.loop.train", lambda config, *_: trained.append(config))
     original = [strength(VIPER.variants[name]) for name in ("v1", "v1-no-labels", "as-it-was")]
-    toy = re.search(r'(?m)^TOY="(.*)"$', GUIDE.read_text())[1].replace("--weights small", "").split()
+    toy = re.search(r'(?m)^TOY="(.*)"$', GUIDE.read_text("utf-8"))[1].replace("--weights small", "").split()
     with_v1 = set()
     for command in commands_of(GUIDE) + mentioned_in(GUIDE):
         if (command[0] != "train" and command[:2] != ["study", "run"]) or "NAME" in command:

@@ -24,12 +24,12 @@ OF_OTHER_PROGRAMS = {"--shm-size", "--max-restarts"}
 
 
 def prose_of(page: Path) -> str:
-    return FENCED.sub("", page.read_text())
+    return FENCED.sub("", page.read_text("utf-8"))
 
 
 def code_of(page: Path) -> list[str]:
     """Return the spans in backticks and the lines of the shell blocks."""
-    shell = "".join(text for language, text in FENCED.findall(page.read_text()) if language == "sh")
+    shell = "".join(text for language, text in FENCED.findall(page.read_text("utf-8")) if language == "sh")
     return [*re.findall(r"`([^`\n]+)`", prose_of(page)), *shell.replace("\\\n", " ").splitlines()]
 
 
@@ -55,7 +55,7 @@ def test_links_lead_to_a_file_and_a_heading(page: Path) -> None:
 @pytest.mark.parametrize("page", sorted(ROOT.glob("docs/**/*.md")), ids=lambda page: page.name)
 def test_a_page_renders_on_the_site(page: Path) -> None:
     """The strict build accepts a link that leaves docs/, and shows a fence with other options as prose."""
-    for fence in re.findall(r"^```.*$", page.read_text(), re.MULTILINE):
+    for fence in re.findall(r"^```.*$", page.read_text("utf-8"), re.MULTILINE):
         assert re.fullmatch(r'```(\w+( title="\S+")?)?', fence), fence
     for path in re.findall(r"\]\((?!https?://)([^)#\s]+)", prose_of(page)):
         assert (page.parent / path).resolve().is_relative_to((ROOT / "docs").resolve()), path
@@ -63,7 +63,7 @@ def test_a_page_renders_on_the_site(page: Path) -> None:
 
 @each_page
 def test_files_and_make_targets_in_backticks_exist(page: Path) -> None:
-    targets = re.findall(r"^([\w-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    targets = re.findall(r"^([\w-]+):", (ROOT / "Makefile").read_text("utf-8"), re.MULTILINE)
     for code in code_of(page):
         for path in PATH.findall(code):
             assert any(ROOT.glob(path)), code
@@ -93,24 +93,24 @@ def test_options_in_backticks_exist(page: Path) -> None:
             r"(?:python (?:-m )?)?((?:benchmarks|examples)(?:/\w+|\.(?!py\b)\w+)+)", code
         ):
             files = ROOT.glob(f"{script[1].replace('.', '/')}*")
-            source = "".join(file.read_text() for file in files if file.is_file())
+            source = "".join(file.read_text("utf-8") for file in files if file.is_file())
             assert all(option in source or f"{option[2:]}:" in source for option in options), code
 
 
 def test_pages_that_the_code_names_exist() -> None:
     sources = [ROOT / "Makefile", *ROOT.glob("src/**/*.py"), *ROOT.glob("benchmarks/**/*.py")]
-    named = {page for file in sources for page in re.findall(r"docs/[\w/-]+\.md", file.read_text())}
+    named = {page for file in sources for page in re.findall(r"docs/[\w/-]+\.md", file.read_text("utf-8"))}
     assert {page for page in named if not (ROOT / page).exists()} == set()
 
 
 def test_every_page_is_in_the_navigation() -> None:
-    navigation = str(tomllib.loads((ROOT / "zensical.toml").read_text())["project"]["nav"])
-    pages = {str(page.relative_to(ROOT / "docs")) for page in ROOT.glob("docs/**/*.md")}
+    navigation = str(tomllib.loads((ROOT / "zensical.toml").read_text("utf-8"))["project"]["nav"])
+    pages = {page.relative_to(ROOT / "docs").as_posix() for page in ROOT.glob("docs/**/*.md")}
     assert set(re.findall(r"'([\w/-]+\.md)'", navigation)) == pages
 
 
 def test_every_dependency_is_listed() -> None:
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
     groups = [project["dependencies"], *project["optional-dependencies"].values()]
     required = {re.split(r"[^\w-]", requirement)[0] for group in groups for requirement in group}
-    assert required <= set(re.findall(r"[\w-]+", (ROOT / "docs" / "dependencies.md").read_text()))
+    assert required <= set(re.findall(r"[\w-]+", (ROOT / "docs" / "dependencies.md").read_text("utf-8")))

@@ -70,7 +70,7 @@ STANDS_FOR = {
 def files_of(page: Path) -> dict[str, str]:
     """Return the files that a page asks the reader to write, from blocks marked ```python title="NAME"."""
     block = r'^```python title="(\S+)"\n(.*?)^```$'
-    return dict(re.findall(block, page.read_text(), re.MULTILINE | re.DOTALL))
+    return dict(re.findall(block, page.read_text("utf-8"), re.MULTILINE | re.DOTALL))
 
 
 def commands_in(line: str) -> list[list[str]]:
@@ -84,7 +84,7 @@ def commands_in(line: str) -> list[list[str]]:
 
 def commands_of(page: Path) -> list[list[str]]:
     """Return the arguments of each `semraft` command in the page's shell blocks."""
-    blocks = re.findall(r"^```([^\n]*)\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
+    blocks = re.findall(r"^```([^\n]*)\n(.*?)^```$", page.read_text("utf-8"), re.MULTILINE | re.DOTALL)
     shell = "".join(text for language, text in blocks if language in ("sh", "console", ""))
     lines = [line for line in shell.replace("\\\n", " ").splitlines() if "semraft " in line]
     return [command for line in lines for command in commands_in(line)]
@@ -92,7 +92,7 @@ def commands_of(page: Path) -> list[list[str]]:
 
 def mentioned_in(page: Path) -> list[list[str]]:
     """Return the arguments of the `semraft` commands in the page's paragraphs and tables."""
-    text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
+    text = re.sub(r"^```.*?^```$", "", page.read_text("utf-8"), flags=re.MULTILINE | re.DOTALL)
     codes = [code for code in re.findall(r"`([^`\n]+)`", text) if "semraft " in code]
     found = [command for code in codes for command in commands_in(code)]
     return [command for command in found if " ".join(command) not in main.COMMANDS]
@@ -114,7 +114,7 @@ def test_the_tutorial(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     page = tmp_path / "tutorial.md"
-    text = (DOCS / "tutorial.md").read_text()
+    text = (DOCS / "tutorial.md").read_text("utf-8")
     for said, done in QUICKER.items():
         assert said in text
         text = text.replace(said, done)
@@ -145,7 +145,7 @@ def test_how_to_add_a_recipe(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 @pytest.mark.extended
 def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     page = DOCS / "how-to" / "compare-curves.md"
-    text = page.read_text()
+    text = page.read_text("utf-8")
     monkeypatch.chdir(tmp_path)
     kitti = ["--layout", "kitti", "--train", "1", "--val", "1", "--size", "64", "96"]
     assert main.run(["data", "synthesize", "kitti", *kitti]) == 0
@@ -155,7 +155,7 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     (report,) = (command for command in commands_of(page) if command[0] == "report")
     assert main.run(report) == 0
 
-    figures = [tag for name, tag in Page(Path("curves.html").read_text()).tags if name == "figure"]
+    figures = [tag for name, tag in Page(Path("curves.html").read_text("utf-8")).tags if name == "figure"]
     drawn = {
         str(tag["aria-label"]): json.loads(str(tag["data-chart"])) for tag in figures if "data-chart" in tag
     }
@@ -166,7 +166,9 @@ def test_how_to_compare_curves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     for run in board.Runs():
         tags = board.Runs()[run]["scalars"]
         assert {tag for tag in tags if re.search(tag_filter, tag)} == {name for name, _, _ in named}
-        lines = [json.loads(line) for line in Path("runs", run, "metrics.jsonl").read_text().splitlines()]
+        lines = [
+            json.loads(line) for line in Path("runs", run, "metrics.jsonl").read_text("utf-8").splitlines()
+        ]
         for name, split, metric in named:
             logged = {line["step"]: line[metric] for line in lines if line["split"] == split}
             assert {event.step: event.value for event in board.Scalars(run, name)} == pytest.approx(logged)
@@ -228,7 +230,7 @@ def test_the_example_for_onnxruntime(tmp_path: Path) -> None:
     import onnx.parser
     import onnxruntime
 
-    example = imported("onnx_flow", (ROOT / "examples" / "onnx_flow.py").read_text(), tmp_path)
+    example = imported("onnx_flow", (ROOT / "examples" / "onnx_flow.py").read_text("utf-8"), tmp_path)
     network, clip, out = (str(tmp_path / name) for name in ("a.onnx", "clip.avi", "out.mp4"))
     onnx.save(onnx.parser.parse_model(DIFFERENCE), network)
     frames = np.random.default_rng(0).integers(0, 256, (2, 66, 70, 3), dtype=np.uint8)

@@ -146,7 +146,7 @@ def test_float16_scales_its_gradients_and_resumes_exactly(told: Told, tmp_path: 
     torch.testing.assert_close(weights(resumed), last["model"], rtol=0, atol=0)
     assert lines(resumed) == lines(run)
     semraft(*of_world, "--device", "cpu", "--precision", "float32", "--json", str(scores[1]))
-    there, here = (json.loads(path.read_text())["metrics"]["epe"] for path in scores)
+    there, here = (json.loads(path.read_text("utf-8"))["metrics"]["epe"] for path in scores)
     assert there == pytest.approx(here, rel=0.01)
     assert there != here
     assert list((tmp_path / "flow").iterdir())

@@ -44,7 +44,7 @@ def train(tmp_path, rng):
 )
 def test_the_loss_averages_the_named_classes(train, tmp_path, classes, expected_px):
     assert train(f"class-weight:0.2{classes}") == 0
-    line = json.loads((tmp_path / "run/metrics.jsonl").read_text().splitlines()[0])
+    line = json.loads((tmp_path / "run/metrics.jsonl").read_text("utf-8").splitlines()[0])
     (value,) = (value for name, value in line.items() if name.endswith("class_weight_loss"))
     assert value == pytest.approx(expected_px, abs=5)
 
@@ -52,7 +52,7 @@ def test_the_loss_averages_the_named_classes(train, tmp_path, classes, expected_
 def test_a_native_class_can_be_named_if_all_classes_have_common_ones(train, tmp_path):
     commons = ("road", "large_vehicle", "large_vehicle", "sky")
     assert train("class-weight:0.2,classes=truck", commons=commons) == 0
-    line = json.loads((tmp_path / "run/metrics.jsonl").read_text().splitlines()[0])
+    line = json.loads((tmp_path / "run/metrics.jsonl").read_text("utf-8").splitlines()[0])
     (value,) = (value for name, value in line.items() if name.endswith("class_weight_loss"))
     assert value == pytest.approx(200, abs=5)
 

@@ -113,15 +113,15 @@ def test_a_job_whose_time_is_up_is_queued_again(script: str, tmp_path: Path, clu
     job.send_signal(signal.SIGTERM)
     job.wait(PATIENCE_S)
     assert (tmp_path / "runs/a/checkpoints/last.pt").exists()
-    assert (tmp_path / "asked").read_text() == f"requeue {JOB}\n"
+    assert (tmp_path / "asked").read_text("utf-8") == f"requeue {JOB}\n"
     if script == "job.sh":  # A run that has finished or made no progress is not requeued.
         for code in (0, 1):
             again = subprocess.run(command, cwd=tmp_path, env=cluster | {"RESUMED": str(code)})
             assert again.returncode == code
-        first, *others = (tmp_path / "called").read_text().splitlines()
+        first, *others = (tmp_path / "called").read_text("utf-8").splitlines()
         assert first.startswith("train world-base")
         assert others == ["train --resume runs/a"] * 2
-        assert (tmp_path / "asked").read_text() == f"requeue {JOB}\n"
+        assert (tmp_path / "asked").read_text("utf-8") == f"requeue {JOB}\n"
 
 
 @pytest.mark.parametrize("script", ["job.sh", "study.sh"])
@@ -157,7 +157,7 @@ def test_a_missing_launcher_is_named(tmp_path):
     job.lock.parent.mkdir()
     assert run_job(job, environment={}, directory=tmp_path, launcher=["no-such-launcher"]) == 1
     assert "no-such-launcher" in complaint(job)
-    assert "Traceback" not in job.log.read_text()
+    assert "Traceback" not in job.log.read_text("utf-8")
 
 
 @pytest.mark.slow
@@ -167,7 +167,7 @@ def test_a_run_resumes_in_the_next_job(tmp_path: Path, cluster: dict[str, str]) 
     wait_for(lambda: logged(run) > 3, job)
     job.send_signal(signal.SIGTERM)
     job.wait(PATIENCE_S)
-    assert (tmp_path / "asked").read_text() == f"requeue {JOB}\n"
+    assert (tmp_path / "asked").read_text("utf-8") == f"requeue {JOB}\n"
     assert 3 < logged(run) < STEPS
     subprocess.run(command, cwd=tmp_path, env=cluster, check=True, timeout=PATIENCE_S)
     assert steps(run) == list(range(1, STEPS + 1))
@@ -176,7 +176,9 @@ def test_a_run_resumes_in_the_next_job(tmp_path: Path, cluster: dict[str, str]) 
 @pytest.mark.slow
 def test_one_of_two_machines_is_lost(tmp_path: Path, cluster: dict[str, str]) -> None:
     """The two machines are two torchrun processes on this host."""
-    (typed,) = re.findall(r"^```sh\n(export TORCH_.*?)^```$", DOCUMENT.read_text(), re.MULTILINE | re.DOTALL)
+    (typed,) = re.findall(
+        r"^```sh\n(export TORCH_.*?)^```$", DOCUMENT.read_text("utf-8"), re.MULTILINE | re.DOTALL
+    )
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port = probe.getsockname()[1]
@@ -212,17 +214,17 @@ def test_one_of_two_machines_is_lost(tmp_path: Path, cluster: dict[str, str]) ->
 @pytest.mark.slow
 def test_submitit_queues_an_interrupted_training_again(tmp_path: Path, cluster: dict[str, str]) -> None:
     pytest.importorskip("submitit")
-    text = (ROOT / "examples" / "submitit_job.py").read_text()
+    text = (ROOT / "examples" / "submitit_job.py").read_text("utf-8")
     said = ", ".join(f'"{word}"' for word in RECIPE.split())
     assert said in text
     (tmp_path / "submit.py").write_text(text.replace(said, ", ".join(map(repr, BEGIN))))
     (tmp_path / "programs" / "srun").unlink()  # submitit would use srun if it found one.
     with open(tmp_path / "job", "w") as printed:  # A pipe would stay open as long as the job runs.
         subprocess.run([sys.executable, "submit.py"], cwd=tmp_path, env=cluster, check=True, stdout=printed)
-    controller, run = int((tmp_path / "job").read_text()), tmp_path / "runs" / "a"
+    controller, run = int((tmp_path / "job").read_text("utf-8")), tmp_path / "runs" / "a"
     result = tmp_path / "jobs" / f"{controller}_0_result.pkl"
     wait_for(lambda: logged(run) > 3 or result.exists())
-    assert not result.exists(), (tmp_path / "jobs" / f"{controller}_0_log.err").read_text()
+    assert not result.exists(), (tmp_path / "jobs" / f"{controller}_0_log.err").read_text("utf-8")
     job, *_ = family(controller)
     for pid in (job, *family(job)):  # SLURM signals every process of a job.
         with suppress(ProcessLookupError):

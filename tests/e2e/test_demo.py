@@ -132,7 +132,7 @@ def test_the_demo_answers_the_four_questions(tmp_path, monkeypatch, capsys):
     assert "semraft study run viper " in printed.splitlines()[-1]
     page = (tmp_path / "demo" / "report.html").read_text(encoding="utf-8")
     assert all(f'<section id="{name}">' in page for name in ("floors", "steps", "iterations", "pairs"))
-    summary = json.loads((tmp_path / "demo" / "summary.json").read_text())
+    summary = json.loads((tmp_path / "demo" / "summary.json").read_text("utf-8"))
     assert all(entry["interval"] for entry in summary["by_step"])
     (heads,) = (mean["metrics"] for mean in summary["means"] if mean["variant"] == "heads")
     assert heads["miou_pct"] > 50  # Without its own stage, the decoder has 36.

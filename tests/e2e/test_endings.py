@@ -48,7 +48,7 @@ def endings(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def ended(folder: Path, case: str) -> list[str]:
-    return [(folder / f"{case}-{rank}.txt").read_text() for rank in (0, 1)]
+    return [(folder / f"{case}-{rank}.txt").read_text("utf-8") for rank in (0, 1)]
 
 
 def last_step(folder: Path, case: str) -> int:
@@ -75,7 +75,7 @@ def test_both_refuse_a_loss_that_is_not_finite_in_one(endings: Path, case: str) 
 
 def test_both_ranks_roll_back_to_a_healthy_checkpoint(endings: Path) -> None:
     assert ended(endings, "gone_back") == ["together: done"] * 2
-    assert len((endings / "gone_back" / "rollbacks.jsonl").read_text().splitlines()) == 1
+    assert len((endings / "gone_back" / "rollbacks.jsonl").read_text("utf-8").splitlines()) == 1
     assert last_step(endings, "gone_back") == 4
 
 
@@ -104,7 +104,7 @@ def test_both_refuse_a_share_that_cannot_be_measured(endings: Path) -> None:
 
 
 def test_a_rank_reports_that_the_other_was_killed(endings: Path) -> None:
-    said = (endings / "killed-0.txt").read_text()
+    said = (endings / "killed-0.txt").read_text("utf-8")
     assert re.match("alone: TrainingStopped: .*0 of 2.*lost", said)
     assert SAVED in said
     assert last_step(endings, "killed") == 3
@@ -144,14 +144,14 @@ WHOLE = [
 
 def family(pid: int) -> list[int]:
     """Return the descendants of a process, children first."""
-    children = [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+    children = [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text("utf-8").split()]
     return children + [pid for child in children for pid in family(child)]
 
 
 def logged(run: Path) -> int:
     """Return the last step in a run's metrics."""
     metrics = run / "metrics.jsonl"
-    return metrics.read_text().count("\n") if metrics.exists() else 0
+    return metrics.read_text("utf-8").count("\n") if metrics.exists() else 0
 
 
 def interrupted(command: list[str], run: Path, number: signal.Signals, whom: str) -> tuple[int, str, float]:

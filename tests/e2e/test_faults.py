@@ -25,7 +25,7 @@ NAMED = {"v1-weight": "term-too-heavy", "v1-constant": "term-biased"}
 
 
 def verdict(run: Path) -> dict[str, Any]:
-    found: dict[str, Any] = json.loads((run / "verdict.json").read_text())
+    found: dict[str, Any] = json.loads((run / "verdict.json").read_text("utf-8"))
     return found
 
 
@@ -38,7 +38,7 @@ def test_a_fault_in_the_data_is_named_while_it_trains(tmp_path: Path) -> None:
     found = verdict(run)
     assert (found["state"], found["first_step"]) == ("worse", 31)
     assert found["causes"][0]["name"] == "label-resize"
-    pulses = [json.loads(line) for line in (run / "pulse.jsonl").read_text().splitlines()]
+    pulses = [json.loads(line) for line in (run / "pulse.jsonl").read_text("utf-8").splitlines()]
     assert [line["step"] for line in pulses] == list(range(1, 61))
 
 
@@ -59,7 +59,7 @@ def test_a_run_stops_when_rollbacks_do_not_help(tmp_path: Path) -> None:
     done = semraft("train", "fault-half-overflow", *options, "--output", str(run), check=False)
     assert done.returncode == 1
     assert "after 3 rollbacks" in done.stderr
-    rollbacks = [json.loads(line) for line in (run / "rollbacks.jsonl").read_text().splitlines()]
+    rollbacks = [json.loads(line) for line in (run / "rollbacks.jsonl").read_text("utf-8").splitlines()]
     assert [(line["step"], line["rate_frac"]) for line in rollbacks] == [(10, 0.5)] * 3
 
 
@@ -78,7 +78,7 @@ def test_a_rollback_drops_the_faulty_term(tmp_path: Path) -> None:
     run, again = tmp_path / "run", tmp_path / "again"
     options = [*SHORT, "--optim.steps", "60", "--altered", "v1-weight@25", "--when-worse", "drop-term"]
     done = semraft("train", "fault-v1-weight", *options, "--output", str(run))
-    (rollback,) = [json.loads(line) for line in (run / "rollbacks.jsonl").read_text().splitlines()]
+    (rollback,) = [json.loads(line) for line in (run / "rollbacks.jsonl").read_text("utf-8").splitlines()]
     assert rollback["dropped"] == "semantic-v1"
     # After five steps, rounding decides between these.
     assert rollback["cause"] in ("term-too-heavy", "term-biased")
@@ -88,10 +88,12 @@ def test_a_rollback_drops_the_faulty_term(tmp_path: Path) -> None:
     found = verdict(run)
     assert found["state"] == "healthy"
     assert "without semantic-v1" in found["rollbacks"][0]
-    pulses = [json.loads(line) for line in (run / "pulse.jsonl").read_text().splitlines()]
+    pulses = [json.loads(line) for line in (run / "pulse.jsonl").read_text("utf-8").splitlines()]
     assert [line["step"] for line in pulses] == list(range(1, 61))
     assert ["weight_semantic-v1" in line for line in pulses] == [True] * 20 + [False] * 40
-    names = [chosen["name"] for chosen in json.loads((run / "config.json").read_text())["loss"]["terms"]]
+    names = [
+        chosen["name"] for chosen in json.loads((run / "config.json").read_text("utf-8"))["loss"]["terms"]
+    ]
     assert names == ["matching", "semantic-v1"]
     # The result must equal a run that has the term for the first 20 steps only.
     semraft("train", "--from", str(run), "--output", str(again), "--altered")
@@ -106,8 +108,8 @@ def test_two_processes_go_back_together(tmp_path: Path) -> None:
     done = on_two_processes("train", "fault-v1-weight", *options, "--output", str(run))
     assert "without semantic-v1" in done.stderr
     assert verdict(run)["state"] == "healthy"
-    assert len((run / "rollbacks.jsonl").read_text().splitlines()) == 1
-    assert len((run / "pulse.jsonl").read_text().splitlines()) == 60
+    assert len((run / "rollbacks.jsonl").read_text("utf-8").splitlines()) == 1
+    assert len((run / "pulse.jsonl").read_text("utf-8").splitlines()) == 60
 
 
 @pytest.mark.slow
@@ -116,6 +118,6 @@ def test_every_fault_recipe_is_found(fault: str, tmp_path: Path) -> None:
     run = tmp_path / "run"
     semraft("train", f"fault-{fault}", "--output", str(run), check=False)
     found = verdict(run)
-    planted = fault_of(json.loads((run / "config.json").read_text())["altered"]).step
+    planted = fault_of(json.loads((run / "config.json").read_text("utf-8"))["altered"]).step
     assert found["causes"][0]["name"] == NAMED.get(fault, fault)
     assert found["first_step"] == pytest.approx(planted, rel=0.1)

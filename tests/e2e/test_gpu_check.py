@@ -50,7 +50,7 @@ def test_the_command_of_the_part_resume_trains(tmp_path: Path) -> None:
     """Only the command is checked here, because the whole part starts four training runs."""
     setting, run = small_setting(tmp_path), tmp_path / "run"
     arguments = ["train", *resuming.RUNS["semantic-v1"], *resuming.options_of(setting), "--output", str(run)]
-    assert resuming.started(arguments, run, setting).wait() == 0, resuming.log_of(run).read_text()
+    assert resuming.started(arguments, run, setting).wait() == 0, resuming.log_of(run).read_text("utf-8")
     assert resuming.step_of(run / "checkpoints" / "last.pt") == resuming.steps_of(setting)
     assert resuming.difference(resuming.weights(run), resuming.weights(run)) == "yes"
 
@@ -63,16 +63,18 @@ def test_every_part_runs_or_says_why_not(device: str, tmp_path: Path) -> None:
     command = [sys.executable, "-m", "benchmarks.tools.gpu_check", "--out", str(tmp_path), "--device", device]
     command += ["--small", "--minutes", "60", "--workers", "1", "--parts", *parts]
     done = subprocess.run(command, env=ONE_THREAD, capture_output=True, text=True)
-    results = json.loads((tmp_path / "results.json").read_text())
+    results = json.loads((tmp_path / "results.json").read_text("utf-8"))
     ended = {name: (part["state"], part["why"]) for name, part in results["parts"].items()}
     assert list(ended) == parts
     for name, (state, why) in ended.items():
         expected = "skipped" if name in ONLY_ON_A_GPU else "done"
-        assert state == expected, f"{name}: {state}, {why}\n{(tmp_path / f'{name}.log').read_text()[-2000:]}"
+        assert state == expected, (
+            f"{name}: {state}, {why}\n{(tmp_path / f'{name}.log').read_text('utf-8')[-2000:]}"
+        )
         assert bool(why) == (state == "skipped")
         assert results["parts"][name]["rows"]
     assert done.returncode == 0
-    written = (tmp_path / "results.md").read_text()
+    written = (tmp_path / "results.md").read_text("utf-8")
     assert done.stdout == written + "\n"
     assert all(f"\n## {name}\n" in written for name in parts)
 

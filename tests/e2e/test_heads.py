@@ -60,7 +60,7 @@ def test_heads_are_trained_and_scored(run: Path, tmp_path: Path) -> None:
     world = ("--dataset", "world", "--size", "64", "96", "--pairs", "8")
     printed = semraft("evaluate", checkpoint, *world, "--json", str(tmp_path / "scores.json")).stdout
     assert all(f"{name} " in printed.partition("heads of ")[2] for name in SCORES - {"iou_pct_road"})
-    assert json.loads((tmp_path / "scores.json").read_text())["metrics"].keys() >= SCORES
+    assert json.loads((tmp_path / "scores.json").read_text("utf-8"))["metrics"].keys() >= SCORES
 
 
 @pytest.mark.slow
@@ -72,12 +72,12 @@ def test_two_processes_train_heads_as_one(tmp_path: Path) -> None:
     runs = tmp_path / "one", tmp_path / "two"
     semraft("train", "world-base", *options, "--output", str(runs[0]))
     on_two_processes("train", "world-base", *options, "--output", str(runs[1]))
-    shares = [json.loads((run / "weights.jsonl").read_text()) for run in runs]
+    shares = [json.loads((run / "weights.jsonl").read_text("utf-8")) for run in runs]
     assert shares[1]["weight"] == pytest.approx(shares[0]["weight"], rel=AS_ONE)
     for part in ("", "occlusion_head."):
         assert apart(*runs, part) < AS_ONE
     for run in runs:
-        assert json.loads((run / "verdict.json").read_text())["causes"] == []
+        assert json.loads((run / "verdict.json").read_text("utf-8"))["causes"] == []
 
 
 def test_a_network_conditioned_on_labels(tmp_path: Path) -> None:
@@ -88,7 +88,9 @@ def test_a_network_conditioned_on_labels(tmp_path: Path) -> None:
     assert weights(run)["label_conditioning.layers.truth.weight"].any()
     world = ("--dataset", "world", "--size", "64", "96", "--pairs", "3")
     semraft("evaluate", checkpoint, *world, "--json", str(scores))
-    assert json.loads(scores.read_text())["metrics"]["epe"] == pytest.approx(validated["epe"], rel=1e-6)
+    assert json.loads(scores.read_text("utf-8"))["metrics"]["epe"] == pytest.approx(
+        validated["epe"], rel=1e-6
+    )
     for path in (tmp_path / "a.png", tmp_path / "b.png"):
         write_image(path, np.zeros((64, 72, 3), dtype=np.uint8))
     images = str(tmp_path / "a.png"), str(tmp_path / "b.png")

@@ -23,7 +23,7 @@ from tests.e2e.test_plugins import EXAMPLES, SHORT, assert_same_weights, call  #
 # ruff: noqa: F811
 pytestmark = pytest.mark.extended
 
-EXAMPLE = (EXAMPLES / "small_network.py").read_text()
+EXAMPLE = (EXAMPLES / "small_network.py").read_text("utf-8")
 TRAIN = f"train world-base {SHORT} --precision float32 --log-every 1 --no-validate-start"
 HEADS = "--model.heads segmentation warp-occlusion --loss.terms semantic-v1:1 segmentation:1 occlusion:1"
 
@@ -43,7 +43,7 @@ def write_frames():
 
 
 def test_the_example_network_trains_resumes_freezes_and_exports_with_both_heads(call):
-    assert EXAMPLE in (EXAMPLES.parent / "docs/reference/plugins.md").read_text()
+    assert EXAMPLE in (EXAMPLES.parent / "docs/reference/plugins.md").read_text("utf-8")
     Path("net.py").write_text(EXAMPLE)
     train = f"{TRAIN} {HEADS} --plugin net.py --model.arch small-net --optim.steps 2"
     call(f"{train} --optim.ema 0.9 --out whole")
@@ -117,7 +117,8 @@ def test_sea_raft_trains_in_micro_batches_and_writes_its_uncertainty(call):
     call(f"{train} --out parts --optim.micro-batch 1")
     call(f"{train} --out l1 --loss.flow l1")
     whole, parts, l1 = (
-        json.loads(Path(run, "metrics.jsonl").read_text().splitlines()[0]) for run in ("whole", "parts", "l1")
+        json.loads(Path(run, "metrics.jsonl").read_text("utf-8").splitlines()[0])
+        for run in ("whole", "parts", "l1")
     )
     for name in ("flow_loss", "semantic_loss", "gradient_norm"):
         assert parts[name] == pytest.approx(whole[name], rel=1e-3)
@@ -126,7 +127,10 @@ def test_sea_raft_trains_in_micro_batches_and_writes_its_uncertainty(call):
     assert [name for name in whole if name.startswith(("flow_loss_iter", "epe_iter"))] == [
         f"{name}_iter_00{iteration}" for name in ("flow_loss", "epe") for iteration in (0, 1)
     ]
-    assert ["l1_px" in Path(run, "pulse.jsonl").read_text() for run in ("whole", "l1")] == [False, True]
+    assert ["l1_px" in Path(run, "pulse.jsonl").read_text("utf-8") for run in ("whole", "l1")] == [
+        False,
+        True,
+    ]
 
     write_frames()
     predict = "predict a.png b.png --out found --formats uncertainty --weights"

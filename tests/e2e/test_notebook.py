@@ -22,7 +22,7 @@ def test_the_notebook_trains_and_shows_three_versions(tmp_path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     shown = []
     monkeypatch.setitem(sys.modules, "IPython.display", SimpleNamespace(Image=shown.append))
-    cells = json.loads(NOTEBOOK.read_text())["cells"]
+    cells = json.loads(NOTEBOOK.read_text("utf-8"))["cells"]
     source = "\n".join("".join(cell["source"]) for cell in cells if cell["cell_type"] == "code")
     for name, value in SMALLER.items():
         source = re.sub(rf"(?m)^{name} = .*", f"{name} = {value}", source)

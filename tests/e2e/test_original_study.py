@@ -26,7 +26,7 @@ from tests.unit.sequence.drives import drive_frames, write_folder
 pytestmark = pytest.mark.extended
 
 PAGE = DOCS / "how-to" / "run-the-original-study.md"
-TOY = re.search(r'^TOY="(.*)"$', PAGE.read_text(), re.MULTILINE)[1].split()
+TOY = re.search(r'^TOY="(.*)"$', PAGE.read_text("utf-8"), re.MULTILINE)[1].split()
 QUICKER = shlex.split(
     "--data.crop 64 64 --data.workers 0 --optim.steps 2 --log-every 1 --validation-updates 1 "
     "--data.validation-pairs 1 --saved-pairs 0 --device cpu --precision float32"
@@ -58,7 +58,7 @@ def write_archives(downloads):
         assert main.run(["data", "synthesize", str(root), "--layout", dataset, *size]) == 0
         for file in sorted(path.relative_to(root) for path in root.rglob("*") if path.is_file()):
             name = archive_name(dataset, file)
-            if f"`{name}`" not in PAGE.read_text():
+            if f"`{name}`" not in PAGE.read_text("utf-8"):
                 continue
             if name.endswith(".zip"):
                 with zipfile.ZipFile(downloads / name, "a") as archive:
@@ -98,7 +98,7 @@ def toy(tmp_path_factory):
 
 
 def read(path):
-    return json.loads(path.read_text())
+    return json.loads(path.read_text("utf-8"))
 
 
 def test_the_archives_unpack_to_valid_datasets(tmp_path, monkeypatch):
@@ -106,7 +106,7 @@ def test_the_archives_unpack_to_valid_datasets(tmp_path, monkeypatch):
         pytest.skip("needs unzip")
     monkeypatch.chdir(tmp_path)
     write_archives(tmp_path / "downloads")
-    unpack = re.search(r"^```sh\n(mkdir .*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)[1]
+    unpack = re.search(r"^```sh\n(mkdir .*?)^```$", PAGE.read_text("utf-8"), re.MULTILINE | re.DOTALL)[1]
     subprocess.run(["sh", "-ec", unpack], check=True)
     for command in [*COMMANDS[:2], ["data", "check", "data/vkitti2", "--dataset", "virtual-kitti"]]:
         assert main.run(command) == 0, command
@@ -133,7 +133,7 @@ def test_the_study_is_complete_and_has_the_curves_of_kitti(toy):
     assert summary["verdict"]["variants"][0]["control"] == "v1-no-labels"
     assert {entry["step"] for entry in summary["by_step"]} == {1, 2}
     assert len(list((toy / "study" / "initial" / "runs").iterdir())) == 1
-    page = (toy / "study" / "report.html").read_text()
+    page = (toy / "study" / "report.html").read_text("utf-8")
     assert "semantic-v1 loss of v1 over step" in page
     assert "kitti-epe over step" in page
     assert "kitti-f1 over step" in page
@@ -179,7 +179,7 @@ def test_the_next_steps_have_their_own_scores_and_plots(toy):
     assert controls["segmentation"] == controls["warp-flow"] == "base"
     assert controls["warp-predicted"] is None
     for page in ("report.html", "runs/v1-seed0/diagnosis.html"):
-        text = (toy / "study" / page).read_text()
+        text = (toy / "study" / page).read_text("utf-8")
         assert "flow_loss at each iteration" in text
         assert "semantic_loss at each iteration" in text
 
@@ -187,7 +187,7 @@ def test_the_next_steps_have_their_own_scores_and_plots(toy):
 def test_the_reports_command_compares_two_versions(toy, monkeypatch):
     monkeypatch.chdir(toy.parent)
     write_folder(toy.parent / "VIDEO", drive_frames()[:3])
-    page = html.unescape((toy / "study" / "report.html").read_text())
+    page = html.unescape((toy / "study" / "report.html").read_text("utf-8"))
     command = re.search("<code>semraft (predict .*?)</code>", page)[1]
     assert main.run(shlex.split(command)) == 0
     assert (toy.parent / "comparison.mp4").stat().st_size > 0

@@ -87,7 +87,7 @@ def test_the_classes_are_learned_and_named_in_every_output(root, tmp_path, capsy
     command = "evaluate run --dataset files --root data --json a.json --per-sample a.csv"
     assert run(command.split()) == 0
     table = capsys.readouterr().out
-    metrics = json.loads((tmp_path / "a.json").read_text())["metrics"]
+    metrics = json.loads((tmp_path / "a.json").read_text("utf-8"))["metrics"]
     columns = next(csv.reader((tmp_path / "a.csv").read_text("utf-8").splitlines()))
     assert run(["report", "run", "--out", "report.html"]) == 0
     page = (tmp_path / "report.html").read_text("utf-8")
@@ -225,7 +225,7 @@ def test_the_terms_of_the_flow_do_not_need_common_classes(root, tmp_path):
     for name, commons in {"own": ("", "car", "", ""), "common": ("road", "car", "sky", "person")}.items():
         write_classes(root, commons)
         train(config, tmp_path / name)
-        line = json.loads((tmp_path / name / "metrics.jsonl").read_text().splitlines()[0])
+        line = json.loads((tmp_path / name / "metrics.jsonl").read_text("utf-8").splitlines()[0])
         losses[name] = {key: value for key, value in line.items() if key.endswith("_loss")}
     assert losses["common"]["semantic_loss"] > 0
     assert losses["own"] == pytest.approx(losses["common"], rel=1e-4)

@@ -50,7 +50,7 @@ def follow(folder: Path, pairs: int, size: tuple[int, int], changed: dict[str, s
         write_flow(folder / "own/motion" / f"shot{number + 1:02d}.flo", sample.flow, sample.valid)
     torch.save({"semraft": 1, "arch": "tiny", "model": raft_tiny().state_dict()}, folder / "start.pt")
     page = folder / "page.md"
-    text = PAGE.read_text()
+    text = PAGE.read_text("utf-8")
     for said, done in changed.items():
         assert said in text
         text = text.replace(said, done)
@@ -69,13 +69,13 @@ def judge(folder: Path, pairs: int) -> None:
         assert ("signed_distance_loss" in trained) == (recipe == "semantic")
     assert lines(folder / "runs" / "files-segmentation-seed0")[-1]["miou_pct"] > 0
     assert (folder / "report.html").stat().st_size > 10_000
-    rows = (folder / "own/pairs.csv").read_text().splitlines()[1:]
+    rows = (folder / "own/pairs.csv").read_text("utf-8").splitlines()[1:]
     assert len(rows) == pairs
     assert rows[0].startswith(
         "frames/shot01a.png,frames/shot01b.png,motion/shot01.flo,what it is/shot01a.png,"
     )
     assert sum(row.endswith(",val") for row in rows) == max(1, round(pairs / 5))
-    assert "car,car,yes,yes" in (folder / "own/classes.csv").read_text()
+    assert "car,car,yes,yes" in (folder / "own/classes.csv").read_text("utf-8")
     assert len(list((folder / "own/labels").glob("*_labels.png"))) == 2 * pairs
 
 

@@ -117,14 +117,14 @@ def test_a_custom_network_is_trained_resumed_evaluated_and_reported(call):
     assert_same_weights("whole", "parts")
 
     call("evaluate parts --dataset world --pairs 1 --size 64 96 --json e.json --plugin=mine.py")
-    last = json.loads(Path("parts/metrics.jsonl").read_text().splitlines()[-1])
-    assert json.loads(Path("e.json").read_text())["metrics"]["epe"] == pytest.approx(last["epe"])
-    health = json.loads(Path("parts/health.jsonl").read_text().splitlines()[-1])
+    last = json.loads(Path("parts/metrics.jsonl").read_text("utf-8").splitlines()[-1])
+    assert json.loads(Path("e.json").read_text("utf-8"))["metrics"]["epe"] == pytest.approx(last["epe"])
+    health = json.loads(Path("parts/health.jsonl").read_text("utf-8").splitlines()[-1])
     assert health["share_pct_length"] > 0
     assert -1 <= health["cosine_length_network"] <= 1
     assert health["floor_length"] != health["value_length"]
     call("report parts --plugin mine.py")
-    assert "length_loss" in Path("report.html").read_text()
+    assert "length_loss" in Path("report.html").read_text("utf-8")
     assert "parts" in call("diagnose parts")
 
     for number in (1, 2):
@@ -263,14 +263,14 @@ def test_a_term_written_into_semrafts_own_dict_counts_as_the_plugins(call):
 
 
 def test_a_study_file_may_use_the_names_of_the_dicts_for_settings(call):
-    text = (EXAMPLES / "edge_loss.py").read_text()
+    text = (EXAMPLES / "edge_loss.py").read_text("utf-8")
     Path("study.py").write_text(text + 'TERMS = {"v1": "semantic-v1:0.5"}\nDATASETS = ["viper"]\n')
     assert load_study(Path("study.py")).plugins == ()
 
 
 @pytest.mark.slow
 def test_the_example_loss_reaches_the_runs_of_its_study(call):
-    text = (EXAMPLES / "edge_loss.py").read_text()
+    text = (EXAMPLES / "edge_loss.py").read_text("utf-8")
     assert text.count("\n") <= 30
     Path("study.py").write_text(text.replace("(0, 1, 2)", "(0,)").replace('"edge:', '"egde:'))
     assert re.search("edge: unknown .*'egde'", call("study run study.py", 2))
@@ -279,7 +279,7 @@ def test_the_example_loss_reaches_the_runs_of_its_study(call):
     Path("mine.py").rename("folder/network.py")
     Path("folder/study.py").write_text(text.replace("(0, 1, 2),", "(0,), plugins=['network.py'],"))
     call(f"study run folder/study.py {SHORT} --model.arch mynet --optim.steps 2 --jobs 1 --only edge")
-    lines = Path("studies/edge/runs/edge-seed0/metrics.jsonl").read_text().splitlines()
+    lines = Path("studies/edge/runs/edge-seed0/metrics.jsonl").read_text("utf-8").splitlines()
     assert json.loads(lines[0])["edge_loss"] > 0
 
 
@@ -338,13 +338,13 @@ def test_two_processes_train_a_network_with_unused_parameters(call):
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore")  # Ray leaves files open.
 def test_the_parts_of_a_study_file_reach_its_runs_on_ray(call, cluster):  # noqa: F811
-    Path("study.py").write_text((EXAMPLES / "edge_loss.py").read_text().replace("(0, 1, 2)", "(0,)"))
+    Path("study.py").write_text((EXAMPLES / "edge_loss.py").read_text("utf-8").replace("(0, 1, 2)", "(0,)"))
     options = (
         f"{SHORT} --optim.steps 2 --model.arch mynet --plugin mine.py --only edge --ray {cluster.address}"
     )
     command = [sys.executable, "-m", "semraft", "study", "run", "study.py", *shlex.split(options)]
     subprocess.run(command, check=True, timeout=PATIENCE_S)
-    assert "edge_loss" in Path("studies/edge/runs/edge-seed0/metrics.jsonl").read_text()
+    assert "edge_loss" in Path("studies/edge/runs/edge-seed0/metrics.jsonl").read_text("utf-8")
 
 
 @pytest.mark.extended
@@ -358,7 +358,7 @@ def test_compiled_code_allows_a_backward_pass_for_each_term(call, plain_calls):
     step = f"self.decoder(wave(features) if self.training and next(calls) >= {plain_calls} else features)"
     Path("mine.py").write_text(PLUGIN.replace("self.decoder(features)", step) + compiled)
     call(f"{TRAIN} --optim.steps 2 --output run")
-    assert json.loads(Path("run/health.jsonl").read_text().splitlines()[-1])["share_pct_length"] > 0
+    assert json.loads(Path("run/health.jsonl").read_text("utf-8").splitlines()[-1])["share_pct_length"] > 0
 
 
 @pytest.mark.filterwarnings("ignore:None of the inputs")

@@ -31,13 +31,13 @@ def test_the_stages_finish_however_they_are_interrupted(tmp_path: Path) -> None:
     carried = str(tmp_path / "carried.pt")
     alone = pretrain("--out", str(tmp_path / "a"), "--carry", carried)
     assert "all stages are finished" in alone
-    card = json.loads((tmp_path / "a" / "milestone.json").read_text())
+    card = json.loads((tmp_path / "a" / "milestone.json").read_text("utf-8"))
     stages = [f"pretrain-gpu-{number}" for number in (1, 2, 3)]
     assert [entry["recipe"] for entry in card["curve"]] == stages
     assert set(card["scores"]) == {"shapes-val", "world-val"}
     model = semraft.load(tmp_path / "a" / "milestone.safetensors")
     assert model.arch == "small"
-    config = json.loads((tmp_path / "a" / stages[2] / "config.json").read_text())
+    config = json.loads((tmp_path / "a" / stages[2] / "config.json").read_text("utf-8"))
     assert config["model"]["weights"] == str(tmp_path / "a" / stages[1] / "checkpoints" / "last.pt")
     assert "all stages are finished" in pretrain("--out", str(tmp_path / "b"), "--carry", carried)
     assert [folder.name for folder in (tmp_path / "b").iterdir() if folder.is_dir()] == [stages[-1]]

@@ -24,7 +24,7 @@ SHORTER = {
 
 def test_the_page_on_python_runs_from_top_to_bottom(tmp_path, monkeypatch):
     page = DOCS / "how-to" / "use-from-python.md"
-    blocks = re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
+    blocks = re.findall(r"```python\n(.*?)```", page.read_text("utf-8"), re.DOTALL)
     assert blocks[0].count("\n") <= 15
     code = "\n".join(blocks)
     for printed, shorter in SHORTER.items():
@@ -38,11 +38,11 @@ def test_the_page_on_python_runs_from_top_to_bottom(tmp_path, monkeypatch):
     exec(code, names)
     assert all(parameter.grad.isfinite().all() for parameter in names["model"].parameters())
     assert names["colors"].shape == names["warped"].shape == (2, 3, 128, 128)
-    assert "edge_loss" in Path("runs/edge/metrics.jsonl").read_text()
+    assert "edge_loss" in Path("runs/edge/metrics.jsonl").read_text("utf-8")
 
 
 @pytest.mark.parametrize("page", ["how-to/add-a-loss.md", "how-to/add-a-dataset.md", "reference/plugins.md"])
 def test_a_page_shows_the_tested_example(page):
     shown = files_of(DOCS / page)
     assert shown
-    assert shown == {name: (ROOT / "examples" / name).read_text() for name in shown}
+    assert shown == {name: (ROOT / "examples" / name).read_text("utf-8") for name in shown}

@@ -81,7 +81,7 @@ def test_runs_save_when_the_study_ends(cluster, tmp_path, number):
     study.send_signal(signal.Signals[number])
     code = study.wait(PATIENCE_S)
     if number == "SIGTERM":
-        assert code == 1, (tmp_path / "study.log").read_text()
+        assert code == 1, (tmp_path / "study.log").read_text("utf-8")
     else:
         wait_for(lambda: all(row["state"] != "running" for row in runner.states(tmp_path / "out").values()))
     assert [saved_step(run) for run in runs] == [5, 5]
@@ -101,12 +101,12 @@ def test_a_run_moves_to_another_node_when_its_node_is_lost(cluster, tmp_path):
         process.kill()
     for run in runs:
         (run / "continue").touch()
-    assert study.wait(PATIENCE_S) == 0, (tmp_path / "study.log").read_text()
+    assert study.wait(PATIENCE_S) == 0, (tmp_path / "study.log").read_text("utf-8")
     for run, resumes in zip(runs, ([False], [False, True]), strict=True):
-        log = (tmp_path / "out" / "jobs" / f"{run.name}.log").read_text().splitlines()
+        log = (tmp_path / "out" / "jobs" / f"{run.name}.log").read_text("utf-8").splitlines()
         assert ["--resume" in line for line in log if line.startswith("$ ")] == resumes
         assert [line["step"] for line in lines(run) if line["split"] == "train"] == [2, 4, 6, 8]
-    assert len(json.loads((tmp_path / "out" / "summary.json").read_text())["runs"]) == 2
+    assert len(json.loads((tmp_path / "out" / "summary.json").read_text("utf-8"))["runs"]) == 2
 
 
 def test_a_job_with_a_gpu_has_cores_for_four_loader_workers():

@@ -104,7 +104,7 @@ def test_training_as_a_slurm_task_prints_the_right_command(
 
 
 def test_the_examples_start_a_number_of_processes_that_divides_the_batch() -> None:
-    text = DOCUMENT.read_text()
+    text = DOCUMENT.read_text("utf-8")
     by_torchrun = re.findall(r"(?:--nnodes (\d+) )?--nproc-per-node (\d+)", text)
     by_slurm = re.findall(r"--nodes=(\d+) --ntasks-per-node=1 --gpus-per-node=(\d+)", text)
     counts = [int(nodes or 1) * int(gpus) for nodes, gpus in by_torchrun + by_slurm]

@@ -70,12 +70,12 @@ def run_study(file: Path, out: Path, *options: str) -> subprocess.CompletedProce
 
 
 def lines(run: Path) -> list[dict[str, float]]:
-    return [json.loads(line) for line in (run / "metrics.jsonl").read_text().splitlines()]
+    return [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
 
 
 def lines_written(out: Path) -> int:
     """Return the number of metric lines that all runs of a study have written."""
-    return sum(file.read_text().count("\n") for file in (out / "runs").glob("*/metrics.jsonl"))
+    return sum(file.read_text("utf-8").count("\n") for file in (out / "runs").glob("*/metrics.jsonl"))
 
 
 def kill_at_a_random_moment(file: Path, out: Path, between_lines: tuple[int, int]) -> None:
@@ -99,11 +99,11 @@ def test_a_study_trains_its_variants_and_reports_their_difference(tmp_path: Path
     semraft.train(load_study(file).variants["v1"], tmp_path / "warm-up", data={"workers": 0})
     assert main.run(["study", "run", str(file), *options]) == 0
     base, v1 = (lines(out / "runs" / f"{name}-seed0")[-1]["epe"] for name in ("base", "v1"))
-    comparisons = json.loads((out / "summary.json").read_text())["comparisons"]
+    comparisons = json.loads((out / "summary.json").read_text("utf-8"))["comparisons"]
     (epe,) = [entry for entry in comparisons if entry["metric"] == "epe"]
     assert epe["difference"] == pytest.approx(v1 - base)
     assert v1 != base
-    assert f"{v1:.3f}" in (out / "report.html").read_text()
+    assert f"{v1:.3f}" in (out / "report.html").read_text("utf-8")
 
 
 @pytest.mark.slow
@@ -116,7 +116,7 @@ def test_three_variants_and_three_seeds_killed_twice(tmp_path: Path) -> None:
         between_lines = (1 + most * kill // kills, most * (kill + 1) // kills)
         kill_at_a_random_moment(file, tmp_path / "killed", between_lines)
     run_study(file, tmp_path / "killed")
-    summaries = [(tmp_path / name / "summary.json").read_text() for name in ("undisturbed", "killed")]
+    summaries = [(tmp_path / name / "summary.json").read_text("utf-8") for name in ("undisturbed", "killed")]
     assert summaries[1] == summaries[0]
     assert len(json.loads(summaries[0])["runs"]) == 9
     for run in (tmp_path / "undisturbed" / "runs").iterdir():
@@ -131,7 +131,7 @@ def test_a_cell_of_two_processes_under_torchrun(tmp_path: Path) -> None:
     folder = Path(sys.executable).parent
     run_study(file, tmp_path / "ddp", "--launcher", f"{folder}/{launcher}")
     for run in (tmp_path / "ddp" / "runs").iterdir():
-        assert json.loads((run / "environment.json").read_text())["processes"] == 2
+        assert json.loads((run / "environment.json").read_text("utf-8"))["processes"] == 2
         steps = [line["step"] for line in lines(run) if line["split"] == "train"]
         assert steps == [2, 4, 6]
 

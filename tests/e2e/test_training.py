@@ -79,7 +79,7 @@ def weights(run: Path) -> dict[str, torch.Tensor]:
 
 
 def lines(run: Path) -> list[dict[str, float]]:
-    return [json.loads(line) for line in (run / "metrics.jsonl").read_text().splitlines()]
+    return [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
 
 
 @pytest.fixture(scope="module")
@@ -90,10 +90,10 @@ def undisturbed(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_a_run_leaves_what_the_report_reads(undisturbed: Path) -> None:
-    config = json.loads((undisturbed / "config.json").read_text())
+    config = json.loads((undisturbed / "config.json").read_text("utf-8"))
     assert config["seed"] == 3
     assert config["precision"] == "float32"
-    environment = json.loads((undisturbed / "environment.json").read_text())
+    environment = json.loads((undisturbed / "environment.json").read_text("utf-8"))
     ids = environment["data"]["validation"]["world-val"]["ids"]
     assert len(set(ids)) == 3
     train = [line for line in lines(undisturbed) if line["split"] == "train"]
@@ -148,7 +148,7 @@ def test_killed_at_any_step_it_ends_with_the_same_weights(
     expected, found = weights(undisturbed), weights(run)
     assert all(torch.equal(expected[name], found[name]) for name in expected)
     assert lines(run) == lines(undisturbed)
-    pulses = [(folder / "pulse.jsonl").read_text() for folder in (run, undisturbed)]
+    pulses = [(folder / "pulse.jsonl").read_text("utf-8") for folder in (run, undisturbed)]
     assert pulses[0] == pulses[1]
 
 
@@ -207,7 +207,7 @@ def test_terms_are_held_alike_on_two_processes(tmp_path: Path) -> None:
 
 def same_gradients_seen(one: Path, other: Path) -> None:
     """Check that two runs logged the same gradient norms and ratios for their second step."""
-    first = [json.loads((run / "health.jsonl").read_text().splitlines()[1]) for run in (one, other)]
+    first = [json.loads((run / "health.jsonl").read_text("utf-8").splitlines()[1]) for run in (one, other)]
     seen = [name for name in first[0] if name.startswith(("gradient_norm_", "share_pct_"))]
     assert len(seen) > 3
     assert [first[1][name] for name in seen] == pytest.approx([first[0][name] for name in seen], rel=AS_ONE)
@@ -294,12 +294,12 @@ def test_a_checkpoint_is_scored_from_the_command_line(undisturbed: Path, tmp_pat
     last, out, rows = undisturbed / "checkpoints" / "last.pt", tmp_path / "out.json", tmp_path / "rows.csv"
     world = ["--dataset", "world", "--pairs", "3", "--size", "64", "96"]
     semraft("evaluate", str(last), *world, "--device", "cpu", "--json", str(out), "--per-sample", str(rows))
-    result = json.loads(out.read_text())
+    result = json.loads(out.read_text("utf-8"))
     assert result["pairs"] == 3
     assert {"epe_iter_001", "fl_road", "1px_speed_0_10", "epe_moving"} <= result["metrics"].keys()
     assert "epe_iter_002" not in result["metrics"]
     assert result["metrics"]["epe"] == pytest.approx(lines(undisturbed)[-1]["epe"], rel=1e-6)
-    assert len(rows.read_text().splitlines()) == 4
+    assert len(rows.read_text("utf-8").splitlines()) == 4
     both = json.loads(semraft("evaluate", "zero", "dis", *world, "--json", "-").stdout)
     assert both["dis"]["metrics"]["epe"] < both["zero"]["metrics"]["epe"]
 
@@ -324,7 +324,7 @@ def test_a_report_of_real_runs(undisturbed: Path, tmp_path: Path) -> None:
     done = semraft("report", str(undisturbed), "--out", str(page))
     epe = lines(undisturbed)[-1]["epe"]
     assert f"{epe:.3f}" in done.stdout
-    assert f"{epe:.3f}" in page.read_text()
+    assert f"{epe:.3f}" in page.read_text("utf-8")
 
 
 @pytest.mark.extended

@@ -54,7 +54,7 @@ def trained(tmp_path_factory):
 
 def test_every_validation_is_printed(trained):
     run, out, err = trained
-    metrics = [json.loads(line) for line in (run / "metrics.jsonl").read_text().splitlines()]
+    metrics = [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
     first, last = (line for line in metrics if line["split"] == "world-val")
     printed = re.findall(
         r"(?m)^step (\d+): world-val EPE ([\d.]+) px.*Fl ([\d.]+)%, zero flow ([\d.]+) px", out

@@ -32,10 +32,10 @@ def test_report_outline(tmp_path: Path, request: pytest.FixtureRequest) -> None:
         for seed in (0, 42)
     ]
     write_report(runs, tmp_path / "report.html")
-    page = Page((tmp_path / "report.html").read_text())
+    page = Page((tmp_path / "report.html").read_text("utf-8"))
     found = outline(page)
     if request.config.getoption("--update-golden", default=False):
         GOLDEN.write_text(json.dumps(found, indent=2, ensure_ascii=False) + "\n")
-    assert found == json.loads(GOLDEN.read_text())
+    assert found == json.loads(GOLDEN.read_text("utf-8"))
     ids = {a["id"] for _, a in page.tags if "id" in a}
     assert {str(link).removeprefix("#") for link in found["links"]} <= ids

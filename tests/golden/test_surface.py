@@ -30,7 +30,7 @@ def compare(name: str, found: Any, request: pytest.FixtureRequest) -> Any:
     path = HERE / name
     if request.config.getoption("--update-golden"):
         path.write_text(json.dumps(found, indent=1) + "\n")
-    return json.loads(path.read_text())
+    return json.loads(path.read_text("utf-8"))
 
 
 def test_the_samples_of_training(request: pytest.FixtureRequest) -> None:

@@ -42,7 +42,7 @@ def short_drives_suffice(monkeypatch):
 
 
 def rows_of(out):
-    return list(csv.DictReader((out / "targets/pairs.csv").read_text().splitlines()))
+    return list(csv.DictReader((out / "targets/pairs.csv").read_text("utf-8").splitlines()))
 
 
 @pytest.mark.extended

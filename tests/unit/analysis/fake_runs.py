@@ -166,7 +166,7 @@ def make_run(
 
 def rewrite(run: Run, split: str, **changes: Any) -> Run:
     """Change metrics of a run's last validation on disk, and return the reloaded run."""
-    lines = [json.loads(line) for line in (run.path / "metrics.jsonl").read_text().splitlines()]
+    lines = [json.loads(line) for line in (run.path / "metrics.jsonl").read_text("utf-8").splitlines()]
     [line for line in lines if line["split"] == split][-1].update(changes)
     (run.path / "metrics.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
     return load_run(run.path)

@@ -136,7 +136,7 @@ def test_the_first_screen_has_question_answer_and_images(browser: Any, tmp_path:
     }
     study = make_study(tmp_path, {"base": (0.0,) * 3, **effects})
     question = "Does a semantic loss improve the flow of moving objects that have no ground truth?"
-    described = json.loads((study / "study.json").read_text()) | {
+    described = json.loads((study / "study.json").read_text("utf-8")) | {
         "question": question,
         "metric": "epe_moving",
     }
@@ -195,7 +195,7 @@ def test_no_header_breaks_inside_a_word(page: Any) -> None:
 
 
 def test_every_number_of_the_page_is_one_of_the_summary(page: Any, study: Path) -> None:
-    numbers = json.loads((study / "summary.json").read_text())
+    numbers = json.loads((study / "summary.json").read_text("utf-8"))
     known = numbers_in(numbers)
     shown = shown_numbers(page)
     assert len(shown) > 200
@@ -214,7 +214,7 @@ def test_every_number_of_the_page_is_one_of_the_summary(page: Any, study: Path) 
 
 
 def test_the_page_shows_the_summary_it_is_given(browser: Any, study: Path, report: Path) -> None:
-    numbers = json.loads((report.parent / "summary.json").read_text())
+    numbers = json.loads((report.parent / "summary.json").read_text("utf-8"))
     for entry in numbers["comparisons"]:
         if entry["metric"] == "epe":
             entry["low"], entry["relative_pct"][0] = -77.123, -66.6

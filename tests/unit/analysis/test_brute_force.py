@@ -66,7 +66,7 @@ def with_heads(run: Path, rng: np.random.Generator) -> None:
         writer = csv.DictWriter(file, list(rows[0]))
         writer.writeheader()
         writer.writerows(rows)
-    lines = [json.loads(line) for line in (run / "metrics.jsonl").read_text().splitlines()]
+    lines = [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
     pairs = [row for scene in rows_of(run).values() for row in scene]
     for line in lines:
         if line["split"] == SPLIT:
@@ -94,7 +94,7 @@ def comparisons(study: Path) -> Iterator[dict[str, Any]]:
 def finals(study: Path, variant: str, metric: str, step: int = 400) -> list[float]:
     values = []
     for seed in SEEDS:
-        lines = (study / "runs" / f"{variant}-seed{seed}" / "metrics.jsonl").read_text().splitlines()
+        lines = (study / "runs" / f"{variant}-seed{seed}" / "metrics.jsonl").read_text("utf-8").splitlines()
         found = [row for row in map(json.loads, lines) if row["split"] == SPLIT and row["step"] == step]
         values.append(float(found[-1][metric]))
     return values

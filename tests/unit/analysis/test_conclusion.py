@@ -19,7 +19,7 @@ NULL = (0.1, -0.1, 0.2, -0.2, 0.01)
 
 
 def summarize(study, **fields):
-    described = json.loads((study / "study.json").read_text())
+    described = json.loads((study / "study.json").read_text("utf-8"))
     (study / "study.json").write_text(json.dumps(described | fields))
     return summarize_study(study)[1]
 

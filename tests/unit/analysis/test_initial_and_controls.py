@@ -56,9 +56,9 @@ def plant(folder, start_epe, **effects):
 def report(study):
     """Return the terminal text, the text of the page's header and first section, the page and the summary."""
     text = write_report([study], study / "report.html")
-    page = (study / "report.html").read_text()
+    page = (study / "report.html").read_text("utf-8")
     header = html.unescape(re.sub(r"<[^>]+>", "", page.partition("<header>")[2].partition("</section>")[0]))
-    summary = json.loads((study / "summary.json").read_text())
+    summary = json.loads((study / "summary.json").read_text("utf-8"))
     return " ".join(text.split()), " ".join(header.split()), page, summary
 
 

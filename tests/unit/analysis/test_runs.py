@@ -179,7 +179,7 @@ def test_a_count_that_is_none_is_refused_by_name(tmp_path: Path, count: float | 
 
 def test_a_loss_term_of_another_shape_is_refused_by_name(tmp_path: Path) -> None:
     run = make_run(tmp_path / "run")
-    config = json.loads((run / "config.json").read_text())
+    config = json.loads((run / "config.json").read_text("utf-8"))
     config["loss"]["terms"] = [{"name": "matching", "weight": "much"}]
     (run / "config.json").write_text(json.dumps(config))
     with pytest.raises(DamagedFile, match=r"config\.json: .*`str`"):
@@ -192,7 +192,7 @@ def test_a_run_that_did_not_watch_itself(tmp_path: Path) -> None:
         health_of(load_run(make_run(tmp_path / "cut", steps=(200,), validated=(200,)))).state == "unfinished"
     )
     path = make_run(tmp_path / "broken") / "metrics.jsonl"
-    lines = [json.loads(line) for line in path.read_text().splitlines()]
+    lines = [json.loads(line) for line in path.read_text("utf-8").splitlines()]
     lines[0]["flow_loss"] = math.nan
     path.write_text("".join(json.dumps(line) + "\n" for line in lines))
     found = health_of(load_run(path.parent))

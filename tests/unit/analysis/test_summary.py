@@ -101,7 +101,7 @@ def test_every_number_of_a_comparison(tmp_path: Path) -> None:
 
 def test_a_part_of_a_study_is_compared_with_its_own_reference(tmp_path: Path) -> None:
     study = make_study(tmp_path, {"base": (0.0,) * 3, "v1": (-0.3, -0.25, -0.35)})
-    described = json.loads((study / "study.json").read_text())
+    described = json.loads((study / "study.json").read_text("utf-8"))
     described |= {"base": "other-base", "against": {"v1": "base"}}
     (study / "study.json").write_text(json.dumps(described | {"variants": ["other-base", "base", "v1"]}))
     numbers = summarize_study(study)[1]
@@ -112,7 +112,7 @@ def test_a_part_of_a_study_is_compared_with_its_own_reference(tmp_path: Path) ->
 def test_a_variant_may_be_compared_with_another_than_base(tmp_path: Path) -> None:
     effects = {"base": (0.0,) * 3, "other": (0.5, 0.4, 0.6), "other-v1": (0.2, 0.2, 0.2)}
     study = make_study(tmp_path, effects)
-    described = json.loads((study / "study.json").read_text())
+    described = json.loads((study / "study.json").read_text("utf-8"))
     (study / "study.json").write_text(json.dumps(described | {"against": {"other-v1": "other"}}))
     numbers = summarize_study(study)[1]
     assert numbers["against"] == {"other": "base", "other-v1": "other"}
@@ -123,7 +123,7 @@ def test_a_variant_may_be_compared_with_another_than_base(tmp_path: Path) -> Non
     results = [(said["against"], said["state"]) for said in numbers["verdict"]["variants"]]
     assert results == [("base", "worse"), ("other", "better")]
     write_report([study], tmp_path / "report.html")
-    assert "against other" in (tmp_path / "report.html").read_text()
+    assert "against other" in (tmp_path / "report.html").read_text("utf-8")
 
 
 def test_p_values_are_corrected_over_the_variants(tmp_path: Path) -> None:
@@ -140,7 +140,7 @@ def test_one_scene_carries_no_verdict(tmp_path: Path) -> None:
     effects = {"base": (0.0,) * 5, "v1": (-0.3, -0.25, -0.35, -0.3, -0.31)}
     study = make_study(tmp_path, effects)
     for path in (study / "runs").glob("*/per_sample.csv"):
-        lines = [line.split(",") for line in path.read_text().splitlines()]
+        lines = [line.split(",") for line in path.read_text("utf-8").splitlines()]
         path.write_text(
             "\n".join(
                 ",".join([*row[:2], "scene" if n == 0 else "one", *row[3:]]) for n, row in enumerate(lines)
@@ -181,7 +181,7 @@ def test_rows_of_another_evaluation_are_not_taken(tmp_path: Path) -> None:
 def test_duplicate_seeds_are_named_and_not_counted(tmp_path: Path) -> None:
     study = make_study(tmp_path, {"base": (0.0,) * 3, "v1": (-0.3, -0.2, -0.25)})
     path = study / "runs" / "v1-seed2" / "environment.json"
-    environment = json.loads(path.read_text())
+    environment = json.loads(path.read_text("utf-8"))
     environment["fingerprints"]["sample_order"] = "sample_order 0"
     path.write_text(json.dumps(environment))
     numbers = summarize_study(study)[1]
@@ -203,7 +203,7 @@ def test_weights_from_a_file_may_be_the_same_for_all_seeds(tmp_path: Path) -> No
         runs.append(make_run(path, environment=environment, config=dataclasses.replace(config, seed=seed)))
     assert compare([load_run(run) for run in runs], {}, "base")["duplicate_seeds"] == []
     for path in runs:
-        text = (path / "config.json").read_text().replace('"things.pth"', '""')
+        text = (path / "config.json").read_text("utf-8").replace('"things.pth"', '""')
         (path / "config.json").write_text(text)
     assert compare([load_run(run) for run in runs], {}, "base")["duplicate_seeds"][0]["same"] == [
         "initial weights"
@@ -213,7 +213,7 @@ def test_weights_from_a_file_may_be_the_same_for_all_seeds(tmp_path: Path) -> No
 def test_runs_with_different_batches_are_not_paired(tmp_path: Path) -> None:
     study = make_study(tmp_path, {"base": (0.0,) * 3, "v1": (-0.3, -0.2, -0.25)})
     path = study / "runs" / "v1-seed1" / "environment.json"
-    path.write_text(path.read_text().replace("first_batches 1", "something else"))
+    path.write_text(path.read_text("utf-8").replace("first_batches 1", "something else"))
     numbers = summarize_study(study)[1]
     assert numbers["unpaired_runs"] == [{"variant": "v1", "seed": 1, "differs": ["first batches"]}]
     assert comparison(numbers, "v1")["by_seed"].keys() == {"0", "2"}
@@ -238,7 +238,7 @@ def test_runs_of_another_protocol_are_refused(tmp_path: Path, what: str) -> None
         (path / "environment.json").write_text(json.dumps(make_environment(seed=1)))
         expected = "world-val differ in pairs"
     else:
-        text = (path / "environment.json").read_text().replace('"t0"', '"t1"')
+        text = (path / "environment.json").read_text("utf-8").replace('"t0"', '"t1"')
         (path / "environment.json").write_text(text)
         expected = "world differs between base-seed0 and v1-seed1"
     with pytest.raises(ValueError, match=expected):
@@ -248,7 +248,7 @@ def test_runs_of_another_protocol_are_refused(tmp_path: Path, what: str) -> None
 def test_unfinished_runs_are_missing_and_other_folders_are_rejected(tmp_path: Path) -> None:
     study = make_study(tmp_path, {"base": (0.0,) * 2, "v1": (-0.3, -0.2)})
     shutil.rmtree(study / "runs" / "v1-seed0")
-    lines = (study / "runs" / "v1-seed1" / "metrics.jsonl").read_text().splitlines()
+    lines = (study / "runs" / "v1-seed1" / "metrics.jsonl").read_text("utf-8").splitlines()
     (study / "runs" / "v1-seed1" / "metrics.jsonl").write_text("\n".join(lines[:2]) + "\n")
     numbers = summarize_study(study)[1]
     assert numbers["missing"] == ["v1-seed0", "v1-seed1"]
@@ -271,9 +271,9 @@ def test_the_summary_does_not_depend_on_place_or_order_of_work(tmp_path: Path) -
         study = make_study(tmp_path / place, effects)
         np.random.default_rng().random()
         summarize_study(study)
-        texts.append((study / "summary.json").read_text())
+        texts.append((study / "summary.json").read_text("utf-8"))
         summarize_study(study)
-        assert (study / "summary.json").read_text() == texts[-1]
+        assert (study / "summary.json").read_text("utf-8") == texts[-1]
     assert texts[0] == texts[1]
 
 

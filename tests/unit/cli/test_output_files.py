@@ -18,7 +18,7 @@ def test_a_file_that_can_be_written_leaves_no_trace(tmp_path: Path) -> None:
     for name in ("new.json", "old.json"):
         require_writable(tmp_path / name)
     assert [path.name for path in tmp_path.iterdir()] == ["old.json"]
-    assert (tmp_path / "old.json").read_text() == "kept"
+    assert (tmp_path / "old.json").read_text("utf-8") == "kept"
 
 
 @pytest.mark.parametrize(

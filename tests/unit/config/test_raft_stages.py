@@ -105,7 +105,7 @@ def test_both_stages_run_one_after_the_other(root: Path, tmp_path: Path) -> None
     ):
         run = tmp_path / recipe
         assert main.run(["train", recipe, *toy, "--model.weights", weights, "--output", str(run)]) == 0
-        lines = [json.loads(line) for line in (run / "metrics.jsonl").read_text().splitlines()]
+        lines = [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
         assert {line["split"] for line in lines if line["step"] == 2} == {"train", *validated}
 
 

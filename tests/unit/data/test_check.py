@@ -331,7 +331,7 @@ def real_samples() -> dict[str, FlowSample]:
 
 @needs_real_data
 def test_real_pairs_are_aligned_and_their_misreadings_are_not() -> None:
-    reference = json.loads((REAL_DATA / "reference_values.json").read_text())["pairs"]
+    reference = json.loads((REAL_DATA / "reference_values.json").read_text("utf-8"))["pairs"]
     for name, sample in real_samples().items():
         test = check_dataset(dataset_of(sample)).alignment
         assert test.verdict == "aligned"

@@ -18,7 +18,7 @@ pytestmark = needs_real_data
 def reference(*kinds: str) -> dict[str, dict[str, Any]]:
     """Return the reference entries of these kinds by path. This runs during test collection."""
     path = REAL_DATA / "reference_values.json"
-    files = json.loads(path.read_text())["files"] if path.is_file() else {}
+    files = json.loads(path.read_text("utf-8"))["files"] if path.is_file() else {}
     return {name: values for name, values in files.items() if values["kind"] in kinds}
 
 

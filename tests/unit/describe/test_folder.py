@@ -200,7 +200,7 @@ def test_nothing_is_overwritten(
     table.write_text("mine\n")
     assert main.run(["data", "describe", str(tmp_path / "own")]) == 2
     assert "will not be overwritten" in capsys.readouterr().err
-    assert table.read_text() == "mine\n"
+    assert table.read_text("utf-8") == "mine\n"
     assert main.run(["data", "describe", str(tmp_path / "own"), "--out", str(tmp_path / "tables")]) == 0
     with (tmp_path / "tables" / "pairs.csv").open() as file:
         row = next(csv.DictReader(file))

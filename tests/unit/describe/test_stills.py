@@ -89,7 +89,7 @@ def test_binary_labels_leave_255_to_the_user_and_void_labels_fail_the_check(tmp_
     save_series(tmp_path, "labels/{}.png", lambda number: labels(number, (0, 0, 0, 0, 255, 0, 0)))
     describe(tmp_path)
     classes = tmp_path / "classes.csv"
-    assert [row["common"] for row in csv.DictReader(classes.read_text().splitlines())] == ["", ""]
+    assert [row["common"] for row in csv.DictReader(classes.read_text("utf-8").splitlines())] == ["", ""]
     for common, exit_code in (("ignored", 1), ("road", 0)):
         classes.write_text(f"id,name,common\n0,rest,ignored\n255,lane,{common}\n")
         assert run(["data", "check", str(tmp_path), "--dataset", "files"]) == exit_code

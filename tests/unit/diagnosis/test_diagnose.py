@@ -63,7 +63,7 @@ def test_json_is_json_and_has_all_of_it(
 
 def test_the_page_escapes_names_and_marks_the_first_symptom(run: Path) -> None:
     assert main.run(["diagnose", str(run)]) == 0
-    text = (run / "diagnosis.html").read_text()
+    text = (run / "diagnosis.html").read_text("utf-8")
     assert "<b>run" not in text
     assert "co<script>" not in text
     page = Page(text)
@@ -119,7 +119,7 @@ def test_a_rollback_is_reported_first(tmp_path: Path, capsys: pytest.CaptureFixt
     append_line(run / "rollbacks.jsonl", asdict(rollback))
     assert main.run(["diagnose", str(run)]) == 0
     assert "! rolled back from step 30 to 20" in capsys.readouterr().out
-    assert "rolled back from step 30 to 20" in (run / "diagnosis.html").read_text()
+    assert "rolled back from step 30 to 20" in (run / "diagnosis.html").read_text("utf-8")
 
 
 def test_runs_that_have_only_begun(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

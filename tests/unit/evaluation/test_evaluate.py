@@ -379,7 +379,7 @@ REAL_PAIRS = {
 @pytest.mark.parametrize("name", REAL_PAIRS)
 def test_dis_on_real_frames_matches_the_reference_scores(name: str) -> None:
     """DIS is compared within 2 %, because OpenCV's versions round differently."""
-    reference = json.loads((REAL_DATA / "reference_values.json").read_text())["pairs"][name]
+    reference = json.loads((REAL_DATA / "reference_values.json").read_text("utf-8"))["pairs"][name]
     image1, image2, flow_file = (REAL_DATA / part for part in REAL_PAIRS[name])
     truth, valid = read_flow(flow_file, encoding="kitti" if flow_file.suffix == ".png" else None)
     assert evaluate_flow(np.zeros_like(truth), truth, valid)["epe"] == pytest.approx(

@@ -63,7 +63,7 @@ def scored(
 def test_every_pair_left_out_is_named(broken: Path, tmp_path: Path) -> None:
     evaluations = scored(broken, "skip")
     write_json(str(tmp_path / "out.json"), evaluations)
-    result = json.loads((tmp_path / "out.json").read_text())
+    result = json.loads((tmp_path / "out.json").read_text("utf-8"))
     assert result["checkpoint"] == "zero"
     assert result["pairs"] == 2
     named = {problem["pair_id"]: problem["kind"] for problem in result["skipped"]}
@@ -194,7 +194,7 @@ def test_python_has_the_options_and_the_results_of_the_command(tmp_path):
     found = semraft.evaluate(
         ["zero", "dis"], "world", size=(64, 96), pairs=2, held_out="0.3", json=tmp_path / "b.json"
     )
-    assert (tmp_path / "a.json").read_text() == (tmp_path / "b.json").read_text()
+    assert (tmp_path / "a.json").read_text("utf-8") == (tmp_path / "b.json").read_text("utf-8")
     assert found["dis"].metrics["epe"] < found["zero"].metrics["epe"]
 
 

@@ -72,7 +72,7 @@ def test_a_folder_called_like_a_baseline_is_scored_beside_it(
         write_flow(Path("zero") / f"{sample.id}_10.flo", sample.flow)
     options = ["--dataset", "kitti", "--root", "kitti", "--flow", "zero", "--json", "scores.json"]
     assert main.run(["evaluate", "zero", *options]) == 0
-    scores = json.loads(Path("scores.json").read_text())
+    scores = json.loads(Path("scores.json").read_text("utf-8"))
     assert scores["zero"]["metrics"]["epe"] > 1
     assert scores["zero/"]["metrics"]["epe"] == 0
 

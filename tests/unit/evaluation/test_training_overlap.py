@@ -156,4 +156,7 @@ def test_evaluate_prints_and_records_the_overlap(
     command += ["--num-updates", "1", "--start", "zero", "--finish", "none", "--kernels", "plain"]
     assert main.run([*command, "--json", str(tmp_path / "scores.json")]) == 0
     assert found.training_overlap in capsys.readouterr().out
-    assert json.loads((tmp_path / "scores.json").read_text())["training_overlap"] == found.training_overlap
+    assert (
+        json.loads((tmp_path / "scores.json").read_text("utf-8"))["training_overlap"]
+        == found.training_overlap
+    )

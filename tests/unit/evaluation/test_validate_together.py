@@ -82,7 +82,7 @@ def test_two_processes_score_what_one_scores(together: Path, tmp_path: Path) -> 
     expected = scored(tmp_path, CONFIG, BROKEN["skip"], Processes())
     torch.set_num_threads(threads)
     assert (len(expected["a-val"].per_sample), len(expected["a-val"].skipped)) == (3, 1)
-    assert [(together / f"skip-{rank}.txt").read_text() for rank in (0, 1)] == [repr(expected)] * 2
+    assert [(together / f"skip-{rank}.txt").read_text("utf-8") for rank in (0, 1)] == [repr(expected)] * 2
     runs = tmp_path, together / "skip"
     kept = [sorted(path.relative_to(run) for path in run.rglob("*.npz")) for run in runs]
     assert kept[0] == kept[1]
@@ -90,7 +90,7 @@ def test_two_processes_score_what_one_scores(together: Path, tmp_path: Path) -> 
 
 
 def test_a_damaged_pair_ends_the_validation_of_both(together: Path) -> None:
-    other, met = ((together / f"refuse-{rank}.txt").read_text() for rank in (0, 1))
+    other, met = ((together / f"refuse-{rank}.txt").read_text("utf-8") for rank in (0, 1))
     assert met == "b.npz: truncated"
     assert other.startswith("another process failed")
 

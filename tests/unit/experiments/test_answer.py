@@ -20,7 +20,7 @@ def test_results_of_other_variants_and_starts_are_kept(tmp_path: Path) -> None:
     for start, variants, epe in (("public", names, 1), ("small", names[:1], 2), ("public", names[:1], 3)):
         runs = [{"variant": v, "seed": 0, "split": "world-val", "metrics": {"epe": epe}} for v in variants]
         add_results(path, start, {"runs": runs_of({"runs": runs})})
-    found = [run["metrics"]["epe"] for run in json.loads(path.read_text())["runs"]]
+    found = [run["metrics"]["epe"] for run in json.loads(path.read_text("utf-8"))["runs"]]
     assert found == [3, *[1] * (len(names) - 1), 2]
 
 
@@ -48,7 +48,9 @@ def test_a_table_has_one_regime_against_the_reference_that_was_asked_for(
     effects = {"static-base": 0, "static-pictures": -0.3, "static-things": -0.5, "dense-base": -1}
     study = make_study(tmp_path, {name: [effect] * 3 for name, effect in effects.items()})
     changes = {"base": "static-base", "protocol": {"model.weights": ""}}
-    (study / "study.json").write_text(json.dumps(json.loads((study / "study.json").read_text()) | changes))
+    (study / "study.json").write_text(
+        json.dumps(json.loads((study / "study.json").read_text("utf-8")) | changes)
+    )
     monkeypatch.setattr(answer, "METRICS", {"epe": "all pixels"})
     answer.main(answer.Options(study, against=against))
     first, _, row = capsys.readouterr().out.splitlines()[:3]
@@ -75,5 +77,5 @@ def test_cells_that_share_seeds_count_once_for_each_seed() -> None:
 
 
 def test_the_documents_have_the_numbers_of_the_results_file() -> None:
-    assert plot() == PLOT.read_text()
+    assert plot() == PLOT.read_text("utf-8")
     assert short_table() in (RESULTS.parents[1] / "answer.md").read_text(encoding="utf-8")

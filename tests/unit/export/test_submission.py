@@ -154,7 +154,7 @@ def test_a_submission_of_another_revision_is_not_completed(weights, tmp_path, ca
     command += ["--weights", str(weights), "--num-updates", "1", "--finish", "rigid"]
     assert [run(command), run(command)] == [0, 0]
     record = tmp_path / "s" / ".semraft.json"
-    *call, last = json.loads(record.read_text())
+    *call, last = json.loads(record.read_text("utf-8"))
     for earlier in (call, [*call, {"revision": last["revision"] - 1}]):
         record.write_text(json.dumps(earlier))
         assert run(command) == 2

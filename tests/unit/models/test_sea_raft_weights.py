@@ -23,7 +23,7 @@ State = dict[str, Tensor]
 
 def official_shapes(size: str) -> dict[str, tuple[int, ...]]:
     shapes = {}
-    for line in Path(__file__).with_name("sea_raft_layout.txt").read_text().splitlines():
+    for line in Path(__file__).with_name("sea_raft_layout.txt").read_text("utf-8").splitlines():
         sizes, pattern, *shape = line.split()
         if size in sizes:
             for parts in product(*(part.split("|") for part in pattern.split("."))):

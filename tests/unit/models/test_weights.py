@@ -16,7 +16,7 @@ from semraft.models.raft import ARCHITECTURES, raft_large
 from semraft.models.weights import aliases, build_model, convert, load_model, load_state, names, revert
 from semraft.sample import DamagedFile
 
-OFFICIAL = json.loads((Path(__file__).parent / "official_layout.json").read_text())
+OFFICIAL = json.loads((Path(__file__).parent / "official_layout.json").read_text("utf-8"))
 PUBLIC = [(layout, arch) for layout in ("princeton", "torchvision") for arch in ("large", "small")]
 
 

@@ -120,7 +120,7 @@ def test_evaluate_refines_flow_files_and_uses_labels_only_on_request(tmp_path, m
             )
             == 0
         )
-        return json.loads(Path("r.json").read_text()), capsys.readouterr().out
+        return json.loads(Path("r.json").read_text("utf-8")), capsys.readouterr().out
 
     (plain, _), (rigid, rigid_table) = scored(), scored("--finish", "rigid")
     (labeled, labeled_table), (from_files, _) = (

@@ -126,7 +126,7 @@ def test_versions_warnings_and_unreadable_validation_pairs(tmp_path: Path) -> No
     environment = make_environment() | {"torch": "2.14.0", "warnings": ["the <disk> is slow"]}
     first = load_run(make_run(tmp_path / "a"))
     path = make_run(tmp_path / "b", seed=1, environment=environment)
-    lines = [json.loads(line) for line in (path / "metrics.jsonl").read_text().splitlines()]
+    lines = [json.loads(line) for line in (path / "metrics.jsonl").read_text("utf-8").splitlines()]
     lines[-1] |= {"skipped": 1.0, "pairs": 1.0, "non_finite": 12}
     (path / "metrics.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
     runs = [first, load_run(path)]
@@ -142,7 +142,7 @@ def test_runs_that_do_not_count_are_named_once(tmp_path: Path) -> None:
     for name, seed, field in (("v1-seed2", 2, "sample_order"), ("v1-seed1", 1, "first_batches")):
         path = study / "runs" / name / "environment.json"
         other = "sample_order 0" if field == "sample_order" else "another"
-        path.write_text(path.read_text().replace(f"{field} {seed}", other))
+        path.write_text(path.read_text("utf-8").replace(f"{field} {seed}", other))
     runs = finished_runs(study)
     numbers = compare(runs, {}, "base") | {"missing": ["v1-seed9"]}
     said = [caveat.text for caveat in replicate_caveats(numbers)]

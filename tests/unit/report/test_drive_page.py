@@ -43,7 +43,7 @@ def encounter(row, name="a_000001", picture=b"jpeg"):
 
 def write(path, rows, name="a", encounters=()):
     write_drive_page(path, name, rows, encounters, [f"lens of {name}"], [name], name)
-    return Page(path.read_text())
+    return Page(path.read_text("utf-8"))
 
 
 def test_the_page_shows_the_speed_and_what_is_not_known(tmp_path):

@@ -47,7 +47,7 @@ def test_better_is_to_the_right_where_higher_is(numbers: dict[str, Any]) -> None
 def test_one_seed_has_a_point_and_no_interval(tmp_path: Path) -> None:
     study = make_study(tmp_path, {"base": (0,), "v1": (-0.3,)}, scenes=3)
     write_report([study], tmp_path / "report.html")
-    page = Page((tmp_path / "report.html").read_text())
+    page = Page((tmp_path / "report.html").read_text("utf-8"))
     drawn = [attributes.get("class") for _, attributes in page.tags]
     assert "over-both" not in drawn
     assert drawn.count("of-seed") == drawn.count("mean") > 0

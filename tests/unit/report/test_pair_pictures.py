@@ -145,7 +145,7 @@ def test_head_outputs_are_shown_below_the_flow(tmp_path: Path) -> None:
     assert (decode(occlusion.uri)[..., 0] == np.where(occluded, 235, 45)).all()
     assert [name for name, _ in pair.classes] == ["road", "car", "ignored"]
     write_report(paths, tmp_path / "report.html")
-    layers = re.findall(r'data-layer="([^"]*)"', (tmp_path / "report.html").read_text())
+    layers = re.findall(r'data-layer="([^"]*)"', (tmp_path / "report.html").read_text("utf-8"))
     assert [layer for layer in layers if layer.startswith("world-base seed 1")][:4] == [
         f"world-base seed 1: {name}" for name in ("flow", "error", "classes", "occlusion")
     ]

@@ -23,7 +23,7 @@ def write_lines(path, lines, mode="w"):
 
 def render(study, **options):
     write_report([study], study / "report.html", **options)
-    return Page((study / "report.html").read_text())
+    return Page((study / "report.html").read_text("utf-8"))
 
 
 def lines_of(page, title):
@@ -56,10 +56,11 @@ def test_the_difference_is_plotted_with_its_interval_over_seeds_and_scenes(study
 
 def test_a_step_is_judged_with_the_runs_that_failed_later_and_keeps_the_summary(study):
     render(study)
-    summary = (study / "summary.json").read_text()
+    summary = (study / "summary.json").read_text("utf-8")
     failed = study / "runs" / f"{V1}-seed1" / "metrics.jsonl"
     write_lines(
-        failed, [line for line in map(json.loads, failed.read_text().splitlines()) if line["step"] < 400]
+        failed,
+        [line for line in map(json.loads, failed.read_text("utf-8").splitlines()) if line["step"] < 400],
     )
     page = render(study, step=200)
     assert page.summary["verdict"]["headline"].startswith(
@@ -67,7 +68,7 @@ def test_a_step_is_judged_with_the_runs_that_failed_later_and_keeps_the_summary(
     )
     assert page.summary["variants"][V1] == [0, 1, 2]
     assert "not a fair test" in page.html.partition("</header>")[0]
-    assert (study / "summary.json").read_text() == summary
+    assert (study / "summary.json").read_text("utf-8") == summary
 
 
 def test_an_earlier_step_shows_no_images_of_the_last_step(study):

@@ -43,7 +43,7 @@ def make_four(folder: Path) -> list[Path]:
 
 def render(folder: Path, runs: list[Path]) -> Page:
     write_report(runs, folder / "out" / "report.html")
-    return Page((folder / "out" / "report.html").read_text())
+    return Page((folder / "out" / "report.html").read_text("utf-8"))
 
 
 def test_no_runs_and_folders_that_are_none_are_refused(tmp_path: Path) -> None:
@@ -110,7 +110,7 @@ def test_untrusted_names_are_text(tmp_path: Path, hostile: str) -> None:
     environment["data"]["train"][0]["name"] = hostile
     environment["classes"][0]["name"] = hostile
     run = make_run(tmp_path / hostile.replace("/", "_"), recipe=f"{hostile}", environment=environment)
-    text = (run / "metrics.jsonl").read_text().replace(SPLIT, "<b>val")
+    text = (run / "metrics.jsonl").read_text("utf-8").replace(SPLIT, "<b>val")
     (run / "metrics.jsonl").write_text(text)
     (run / "pairs" / SPLIT).rename(run / "pairs" / "<b>val")
     np.savez_compressed(run / "pairs" / "<b>val" / "scene_000003.npz", **make_pair(hostile))
@@ -178,7 +178,7 @@ def test_a_folder_of_runs_is_compared_with_its_base_by_the_given_metric(tmp_path
     make_run(tmp_path / "runs" / "a-seed0", "world-semantic-v1", epe=1.0)
     make_run(tmp_path / "runs" / "base-seed0")
     write_report([tmp_path / "runs"], tmp_path / "report.html", metric="fl_moving")
-    page = Page((tmp_path / "report.html").read_text())
+    page = Page((tmp_path / "report.html").read_text("utf-8"))
     assert (page.summary["against"], page.summary["verdict"]["metric"]) == ({"a": "base"}, "fl_moving")
     assert page.cells[0].metric == "fl_moving"
     with pytest.raises(ValueError, match=r"^metric"):
@@ -200,7 +200,7 @@ def test_incomparable_runs_are_reported_and_not_ranked(tmp_path: Path) -> None:
 
 def test_a_number_that_is_none_is_a_dash(tmp_path: Path) -> None:
     run = make_run(tmp_path / "run")
-    lines = [json.loads(line) for line in (run / "metrics.jsonl").read_text().splitlines()]
+    lines = [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
     lines[-1]["epe"] = None
     (run / "metrics.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
     page = render(tmp_path, [run])
@@ -277,12 +277,12 @@ def test_six_runs_of_twelve_hd_pairs_stay_below_8_mb(tmp_path: Path) -> None:
 def test_omitting_a_split_s_images_equals_saving_none(tmp_path: Path) -> None:
     runs, out = make_four(tmp_path), tmp_path / "report.html"
     write_report(runs, out)
-    before = out.read_text()
+    before = out.read_text("utf-8")
     for run in runs:
         shutil.copytree(run / "pairs" / SPLIT, run / "pairs" / "kitti")
     write_report(runs, out)
-    assert out.read_text().count("data:image") > before.count("data:image")
+    assert out.read_text("utf-8").count("data:image") > before.count("data:image")
     write_report(runs, out, without_pictures=["kitti"])
-    assert out.read_text() == before
+    assert out.read_text("utf-8") == before
     with pytest.raises(ValueError, match=r"'kiti'.*kitti, world-val"):
         write_report(runs, out, without_pictures=["kiti"])

@@ -32,7 +32,7 @@ def test_a_study_is_shown_before_and_after_its_runs_finish(tmp_path):
     running = make_study(tmp_path / "a", {"base": (0.0,), "v1": (-0.3,)}, steps=(100, 200), validated=())
     assert ("h3", "Training") in shown(running).outline
     finished = make_study(tmp_path / "b", {"base": (0.0,), "v1": (-0.3,)})
-    described = json.loads((finished / "study.json").read_text())
+    described = json.loads((finished / "study.json").read_text("utf-8"))
     (finished / "study.json").write_text(json.dumps(described | {"question": "Does V1 help?"}))
     assert shown(finished).outline[0] == ("h1", "Does V1 help?")
 

@@ -29,13 +29,13 @@ def test_resuming_forgets_what_came_after_the_checkpoint(tmp_path: Path) -> None
     with open(file, "a") as torn:
         torn.write('{"step": 20, "ep')
     directory.forget_after(file, 10)
-    assert [json.loads(line)["step"] for line in file.read_text().splitlines()] == [5, 10]
+    assert [json.loads(line)["step"] for line in file.read_text("utf-8").splitlines()] == [5, 10]
 
 
 def test_numbers_that_json_lacks_become_null(tmp_path: Path) -> None:
     file = tmp_path / "metrics.jsonl"
     directory.append_line(file, {"step": 1, "epe": float("nan"), "fl": float("inf"), "1px": 0.5})
-    assert json.loads(file.read_text()) == {"step": 1, "epe": None, "fl": None, "1px": 0.5}
+    assert json.loads(file.read_text("utf-8")) == {"step": 1, "epe": None, "fl": None, "1px": 0.5}
 
 
 @pytest.mark.parametrize(

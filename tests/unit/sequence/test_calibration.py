@@ -155,11 +155,11 @@ def test_calibrate_replaces_only_its_own_file(tmp_path, capsys):
     command = f"calibrate {folder} --field-of-view 70 --out {file} --camera-height".split()
     assert [run([*command, height]) for height in ("1.2", "1.5")] == [0, 0]
     assert read_camera(file).height_m == 1.5
-    of_checkerboard = file.read_text().partition("semraft:")[0]
+    of_checkerboard = file.read_text("utf-8").partition("semraft:")[0]
     file.write_text(of_checkerboard)
     assert run([*command, "1.2"]) == 2
     assert "not written by semraft" in capsys.readouterr().err
-    assert file.read_text() == of_checkerboard
+    assert file.read_text("utf-8") == of_checkerboard
 
 
 def test_a_broken_video_and_a_video_of_one_frame_are_reported_among_others(tmp_path, capsys):

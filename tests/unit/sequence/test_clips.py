@@ -210,7 +210,7 @@ def test_a_job_writes_one_table_for_all_chapters(tmp_path):
     options = {"formats": ["pairs"], "fast": True, "workers": 1, "chapters": True}
     assert semraft.predict_files(semraft.load(), [tmp_path], out=tmp_path / "out", **options).written == 11
     (table,) = (tmp_path / "out").glob("*.csv")
-    rows = list(csv.DictReader(table.read_text().splitlines()))
+    rows = list(csv.DictReader(table.read_text("utf-8").splitlines()))
     assert [(row["name"], float(row["time_s"])) for row in rows] == [
         (f"a_9_{n:06}", n / 10) for n in range(11)
     ]

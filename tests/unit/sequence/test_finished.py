@@ -22,7 +22,7 @@ def test_its_results_are_not_passed_off_as_those_of_other_weights(tmp_path, monk
         patch.setattr(identity, "METHOD_REVISION", 0)
         semraft.predict_files(model, video, out, **options)
     (settings,) = out.rglob(SETTINGS)
-    stored = json.loads(settings.read_text())
+    stored = json.loads(settings.read_text("utf-8"))
     del stored["request"]
     settings.write_text(json.dumps(stored))
     os.utime(settings.with_name(PROGRESS), (0, 0))

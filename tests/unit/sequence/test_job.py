@@ -207,7 +207,9 @@ def test_a_job_records_its_settings_and_says_which_have_changed(pan, tmp_path, c
     network, out = Shift(), tmp_path / "out"
     for updates in (2, 3):
         semraft.predict_files(network, pan, out, formats=["flo"], num_updates=updates)
-        assert json.loads((out / "pan_settings.json").read_text())["settings"]["num_updates"] == updates
+        assert (
+            json.loads((out / "pan_settings.json").read_text("utf-8"))["settings"]["num_updates"] == updates
+        )
     assert "changed: num_updates from 2 to 3\n" in caplog.text
 
 
@@ -422,11 +424,11 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
         "labels",
         "against-labels",
     }
-    guide = (request.config.rootpath / "docs/how-to/predict.md").read_text()
+    guide = (request.config.rootpath / "docs/how-to/predict.md").read_text("utf-8")
     assert [
         name for name, kind in FORMATS.items() if f"| `{name}` | `NAME{kind.ending}` |" not in guide
     ] == []
-    reference = (request.config.rootpath / "docs/reference/frames-and-video.md").read_text()
+    reference = (request.config.rootpath / "docs/reference/frames-and-video.md").read_text("utf-8")
     columns = [*tables.SHARED_COLUMNS, *" ".join(one.columns for one in tables.TABLES.values()).split()]
     assert [name for name in columns if f"`{name}`" not in reference] == []
     write_folder(tmp_path, [frame(0), frame(1)])

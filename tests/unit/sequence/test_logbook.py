@@ -110,7 +110,7 @@ def test_the_header_of_the_page_warns_of_an_uncertain_scale(tmp_path, lens, heig
     book = logbook.log_pair(logbook.log_camera(logbook.Logbook(), "0", camera), facts_of())
     (tmp_path / "log").write_bytes(logbook.format_row(facts_of(), 1, Waypoint(), Waypoint(), []))
     logbook.write_page(tmp_path / "page.html", "a", tmp_path / "log", book, Mock(FramePairs, left_out=()), "")
-    header = (tmp_path / "page.html").read_text().partition("</header>")[0]
+    header = (tmp_path / "page.html").read_text("utf-8").partition("</header>")[0]
     assert named in header
     assert ("--known-speed" in header) == bool(named)
 
@@ -129,10 +129,10 @@ def test_several_videos_get_an_index_that_never_replaces_a_file_of_the_user(tmp_
     (out / "index.html").write_text("mine")
     with pytest.warns(SemraftWarning, match="index.html"):
         predict()
-    assert (out / "index.html").read_text() == "mine"
+    assert (out / "index.html").read_text("utf-8") == "mine"
     (out / "index.html").unlink()
     (out / "a_report.html").unlink()
     predict()
-    links = [tag["href"] for name, tag in Page((out / "index.html").read_text()).tags if name == "a"]
+    links = [tag["href"] for name, tag in Page((out / "index.html").read_text("utf-8")).tags if name == "a"]
     assert links == ["a_report.html", "day/b%20%231_report.html"]
     assert read_summary(out / "a_report.html").pairs == 2

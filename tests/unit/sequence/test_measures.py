@@ -171,7 +171,7 @@ def test_the_tables_the_path_and_the_depth_match_a_turning_drive(tmp_path, caplo
     assert np.linalg.norm(poses[-1, 1:4] - pose[:3, 3]) < 0.25 * np.linalg.norm(pose[:3, 3])
     ratios = np.load(out / "f4_depth.npy") * truths[4].inverse_depth
     assert np.nanmedian(ratios[truths[4].sample.labels1 == 0]) == pytest.approx(1, 0.2)
-    assert json.loads((out / "in_settings.json").read_text())["assumed"] == ""
+    assert json.loads((out / "in_settings.json").read_text("utf-8"))["assumed"] == ""
 
 
 @pytest.fixture

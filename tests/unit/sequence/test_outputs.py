@@ -171,7 +171,7 @@ def test_the_finish_is_the_one_asked_for(tmp_path: Path, weights: Path, rng: np.
         scenes = ("--dataset", "world", "--pairs", "1", "--size", "64", "96")
         json_file = ("--json", tmp_path / "out.json")
         assert run("evaluate", weights, *scenes, "--finish", finish, *json_file) == 0
-        scored[finish] = json.loads((tmp_path / "out.json").read_text())
+        scored[finish] = json.loads((tmp_path / "out.json").read_text("utf-8"))
         assert scored[finish]["finish"] == finish
     assert scored["none"]["metrics"]["epe"] != scored["fused"]["metrics"]["epe"]
 

@@ -17,6 +17,6 @@ def test_the_trajectory_has_the_unix_times_and_the_masks_have_the_extensions_of_
         write_image(folder / file, image)
     out = tmp_path / "out"
     semraft.predict_files(semraft.load(), folder, out, formats=["trajectory", "colmap"], fast=True)
-    lines = (out / "rgb_trajectory.txt").read_text().splitlines()
+    lines = (out / "rgb_trajectory.txt").read_text("utf-8").splitlines()
     assert [line.split()[0] for line in lines if not line.startswith("#")] == [file[:-4] for file in files]
     assert sorted(mask.stem for mask in out.glob("*.png")) == files

@@ -17,7 +17,7 @@ from tests.unit.evaluation.test_training_overlap import named
 
 
 def test_the_docs_have_the_table_of_the_command() -> None:
-    page = (Path(__file__).parents[3] / "docs" / "weights.md").read_text()
+    page = (Path(__file__).parents[3] / "docs" / "weights.md").read_text("utf-8")
     table = next(block for block in page.split("\n\n") if block.startswith("| name |"))
     heading, _, *rows = (line.replace("`", "").strip("| ").split(" | ") for line in table.splitlines())
     assert heading == list(COLUMNS)

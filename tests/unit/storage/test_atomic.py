@@ -64,14 +64,14 @@ def test_nothing_stays_of_a_file_that_the_disk_has_no_room_for(tmp_path: Path, n
     ):
         WRITERS[name](tmp_path / name)
     assert [path.name for path in tmp_path.iterdir()] == [name]
-    assert (tmp_path / name).read_text() == "old"
+    assert (tmp_path / name).read_text("utf-8") == "old"
 
 
 def test_a_line_is_appended_whole_or_not_at_all(tmp_path: Path) -> None:
     append_line(tmp_path / "a.jsonl", {"step": 1})
     with limit_files(4000), pytest.raises(OSError, match=r"a\.jsonl can't be written"):
         append_line(tmp_path / "a.jsonl", {"step": 2, "text": "x" * 9000})
-    assert (tmp_path / "a.jsonl").read_text() == '{"step": 1}\n'
+    assert (tmp_path / "a.jsonl").read_text("utf-8") == '{"step": 1}\n'
 
 
 def test_the_rest_of_a_line_follows_its_first_part(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -83,7 +83,7 @@ def test_the_rest_of_a_line_follows_its_first_part(tmp_path: Path, monkeypatch: 
 
     monkeypatch.setattr(atomic, "open", lambda path, mode, buffering: Halting(path, "a"), raising=False)
     append_line(tmp_path / "a.jsonl", {"a": 12})
-    assert (tmp_path / "a.jsonl").read_text() == '{"a": 12}\n'
+    assert (tmp_path / "a.jsonl").read_text("utf-8") == '{"a": 12}\n'
 
 
 @pytest.mark.skipif(IS_WINDOWS, reason="needs POSIX symbolic links")
@@ -91,8 +91,8 @@ def test_a_link_in_the_place_of_the_partial_file_is_not_written_through(tmp_path
     (tmp_path / "precious").write_text("precious")
     (tmp_path / ".a.txt.partial").symlink_to(tmp_path / "precious")
     write_text(tmp_path / "a.txt", "new")
-    assert (tmp_path / "precious").read_text() == "precious"
-    assert (tmp_path / "a.txt").read_text() == "new"
+    assert (tmp_path / "precious").read_text("utf-8") == "precious"
+    assert (tmp_path / "a.txt").read_text("utf-8") == "new"
 
 
 def test_two_that_write_one_file_wait_for_each_other(tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ def main() -> None:
     arguments = sys.argv[sys.argv.index("train") + 1 :]
     resume = arguments[0] == "--resume"
     run = Path(arguments[1] if resume else arguments[arguments.index("--output") + 1])
-    config = json.loads((run / "config.json" if resume else Path(arguments[1])).read_text())
+    config = json.loads((run / "config.json" if resume else Path(arguments[1])).read_text("utf-8"))
     if "--model.weights" in arguments:
         config["model"]["weights"] = arguments[arguments.index("--model.weights") + 1]
         assert Path(config["model"]["weights"]).is_file()
@@ -39,7 +39,7 @@ def main() -> None:
         record = {"data": {"train": [], "validation": {}}, "fingerprints": prints}
         (run / "environment.tmp").write_text(json.dumps(record))
         (run / "environment.tmp").replace(run / "environment.json")
-    first = int(last.read_text()) if resume else 0
+    first = int(last.read_text("utf-8")) if resume else 0
     for step in range(first + 1, steps + 1):
         while step == 3 and "wait_for" in wrong and not Path(wrong["wait_for"]).exists():
             time.sleep(0.02)

@@ -117,7 +117,7 @@ def test_a_study_of_several_datasets_is_checked_per_comparison(name: str, tmp_pa
         jobs.append(begin(tmp_path, variant, 0, config, **record))
     check_comparable(jobs, origin.base)
     path = jobs[3].run / "environment.json"
-    environment = json.loads(path.read_text())
+    environment = json.loads(path.read_text("utf-8"))
     environment["fingerprints"][name] = "else"
     path.write_text(json.dumps(environment))
     assert (jobs[3].variant, origin.against[jobs[3].variant]) == (

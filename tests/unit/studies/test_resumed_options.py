@@ -41,11 +41,11 @@ def test_a_study_resumes_with_its_data_in_another_folder(tmp_path):
 def test_seeds_with_different_micro_batches_are_one_variant(tmp_path):
     study = make_study(tmp_path, {"base": (0, 0), "other": (0.1, 0.2)})
     for number, path in enumerate(study.glob("runs/*/config.json")):
-        config = json.loads(path.read_text())
+        config = json.loads(path.read_text("utf-8"))
         config["model"]["batch_norm"] = "freeze"
         config["optim"]["micro_batch"] = number
         path.write_text(json.dumps(config))
-    described = json.loads((study / "study.json").read_text())
+    described = json.loads((study / "study.json").read_text("utf-8"))
     (study / "study.json").write_text(json.dumps(described | {"protocol": {"optim.micro_batch": 1}}))
     _, summary = summarize_study(study)
     assert summary["variants"] == {"base": [0, 1], "other": [0, 1]}
@@ -57,4 +57,4 @@ def test_an_optional_variant_runs_only_if_it_is_selected(tmp_path, monkeypatch, 
     monkeypatch.setitem(STUDIES, STUDY.name, replace(STUDY, optional=("other",)))
     monkeypatch.setattr(runner, "run_jobs", lambda *_: {})
     assert run(["study", "run", STUDY.name, "--out", str(tmp_path), *only]) == 0
-    assert json.loads((tmp_path / "study.json").read_text())["skipped"] == skipped
+    assert json.loads((tmp_path / "study.json").read_text("utf-8"))["skipped"] == skipped

@@ -42,7 +42,7 @@ def engine(jobs: int = 2, gpus: Sequence[str] = ()) -> runner.Engine:
 
 
 def lines(job: Job) -> list[dict[str, float]]:
-    return [json.loads(line) for line in (job.run / "metrics.jsonl").read_text().splitlines()]
+    return [json.loads(line) for line in (job.run / "metrics.jsonl").read_text("utf-8").splitlines()]
 
 
 def test_what_is_missing_is_run_and_what_is_done_is_not(tmp_path: Path) -> None:
@@ -79,7 +79,7 @@ def test_a_run_is_judged_by_its_last_training(tmp_path: Path) -> None:
 def test_cells_share_the_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     jobs = runner.prepare(STUDY, tmp_path)
     runner.run_jobs(jobs, "base", engine(2, ["4", "7"]))
-    saw = [json.loads((job.run / "saw.json").read_text()) for job in jobs]
+    saw = [json.loads((job.run / "saw.json").read_text("utf-8")) for job in jobs]
     assert Counter(record["CUDA_VISIBLE_DEVICES"] for record in saw) in (
         Counter({"4": 2, "7": 2}),
         Counter({"4": 1, "7": 3}),
@@ -266,7 +266,7 @@ def test_a_cell_is_not_one_of_the_tasks_of_its_allocation(
     show = "import os; print(*map('='.join, os.environ.items()), sep='\\n')"
     monkeypatch.setattr("semraft.studies.job.training_command", lambda _: [sys.executable, "-c", show])
     assert run_job(job, environment={"FOR": "it"}, directory=tmp_path) == 1
-    said = job.log.read_text()
+    said = job.log.read_text("utf-8")
     assert "FOR=it" in said
     assert "SLURM_NTASKS=4" not in said
     assert "\nRANK=" not in said
@@ -396,14 +396,14 @@ study = Study(
     assert main.run([*arguments, str(tmp_path / "out")]) == 0
     for seed in (0, 1):
         weights = {
-            json.loads((tmp_path / "out" / "runs" / f"{name}-seed{seed}" / "config.json").read_text())[
+            json.loads((tmp_path / "out" / "runs" / f"{name}-seed{seed}" / "config.json").read_text("utf-8"))[
                 "model"
             ]["weights"]
             for name in ("base", "other")
         }
         begun = tmp_path / "out" / "start" / "runs" / f"only-seed{seed}" / "checkpoints" / "last.pt"
         assert weights == {str(begun)}
-        assert begun.read_text() == "6"
+        assert begun.read_text("utf-8") == "6"
     scored = sorted(path.name for path in (tmp_path / "out" / "initial" / "runs").iterdir())
     assert scored == ["base-seed0", "base-seed1"]
     (tmp_path / "out").rename(tmp_path / "moved")

@@ -76,7 +76,7 @@ def test_a_folder_takes_more_seeds_and_variants_of_its_protocol_only(tmp_path: P
     prepare(override(STUDY, lambda config: with_steps(config, 60)), tmp_path)
     job, *_ = prepare(STUDY, tmp_path)  # No run has started, so the steps may change.
     job.run.mkdir(parents=True)
-    (job.run / "config.json").write_text(job.config.read_text())
+    (job.run / "config.json").write_text(job.config.read_text("utf-8"))
     settle(tmp_path, override(STUDY, lambda config: replace(config, data=replace(config.data, root="/b"))))
     v2 = replace(BASE, loss=LossConfig(gamma=0.9))
     more = replace(STUDY, seeds=(0, 42, 7), variants={"base": BASE, "v1": V1, "v2": v2})

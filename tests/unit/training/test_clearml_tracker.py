@@ -54,7 +54,7 @@ def run_scenario(name, folder, **variables):
     assert done.returncode == 0, output[-3000:]
     assert "Traceback" not in output
     assert "were not uploaded" not in output
-    codes = json.loads((folder / "codes.json").read_text())
+    codes = json.loads((folder / "codes.json").read_text("utf-8"))
     return SimpleNamespace(folder=folder, server=server, host=host, codes=codes, stderr=done.stderr)
 
 
@@ -69,7 +69,7 @@ def offline(tmp_path_factory):
 
 
 def task_of(online, run):
-    return online.server.tables["tasks"][(online.folder / run / "clearml" / "task.txt").read_text()]
+    return online.server.tables["tasks"][(online.folder / run / "clearml" / "task.txt").read_text("utf-8")]
 
 
 def events_of(online, run, kind):
@@ -94,7 +94,9 @@ def test_the_status_follows_the_outcome(online):
 
 def test_a_resumed_run_continues_its_task_without_a_gap(online):
     """SIGTERM goes to the whole process group, as it does under SLURM."""
-    lines = [json.loads(line) for line in (online.folder / "a" / "metrics.jsonl").read_text().splitlines()]
+    lines = [
+        json.loads(line) for line in (online.folder / "a" / "metrics.jsonl").read_text("utf-8").splitlines()
+    ]
     scalars = events_of(online, "a", "training_stats_scalar")
     for name, split, metric in (("1px", "train", "1px"), ("kitti-epe", "kitti", "epe_image_mean")):
         reported = sorted((e["iter"], e["value"]) for e in scalars if e["metric"] == e["variant"] == name)

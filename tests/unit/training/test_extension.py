@@ -58,7 +58,7 @@ def test_a_run_is_the_same_whenever_it_was_extended(tmp_path: Path) -> None:
         moments = [saved["optimizer"]["state"] for saved in (expected, found)]
         for number, values in moments[0].items():
             assert all(torch.equal(value, moments[1][number][name]) for name, value in values.items())
-        assert (run / "metrics.jsonl").read_text() == (planned / "metrics.jsonl").read_text()
+        assert (run / "metrics.jsonl").read_text("utf-8") == (planned / "metrics.jsonl").read_text("utf-8")
         assert load_config(run / "config.json") == load_config(planned / "config.json")
     assert validated_at(finished) == [3, 5]
 
@@ -76,7 +76,7 @@ def test_extended_twice_from_the_command_line(tmp_path: Path, capsys: pytest.Cap
 
     optim = load_config(run / "config.json").optim
     assert (optim.steps, optim.restarts) == (4, ((1, 1e-3), (3, 1e-5)))
-    extensions = json.loads((run / "environment.json").read_text())["extensions"]
+    extensions = json.loads((run / "environment.json").read_text("utf-8"))["extensions"]
     assert [(entry["after_step"], entry["steps"]) for entry in extensions] == [(1, 3), (3, 4)]
     assert all({"started", "torch", "commit", "device"} <= entry.keys() for entry in extensions)
     curves = EventAccumulator(str(run)).Reload()

@@ -26,7 +26,7 @@ def config_of(*terms: str, steps: int = STEPS, **loss: Any) -> RunConfig:
 
 
 def training_lines(run: Path) -> list[dict[str, float]]:
-    lines = [json.loads(line) for line in (run / "metrics.jsonl").read_text().splitlines()]
+    lines = [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
     return [line for line in lines if line["split"] == "train"]
 
 
@@ -122,7 +122,7 @@ def test_a_resumed_run_is_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPat
             with pytest.raises(TrainingStopped):
                 loop.train(config, cut_short, resume=(cut_short / "config.json").exists())
     loop.train(config, cut_short, resume=True)
-    assert (cut_short / "metrics.jsonl").read_text() == (whole / "metrics.jsonl").read_text()
+    assert (cut_short / "metrics.jsonl").read_text("utf-8") == (whole / "metrics.jsonl").read_text("utf-8")
     expected, resumed = last(whole), last(cut_short)
     assert all(torch.equal(value, resumed["model"][key]) for key, value in expected["model"].items())
     assert torch.equal(expected["flow_level"], resumed["flow_level"])

@@ -64,7 +64,7 @@ def test_the_decoder_learns_and_the_flow_stays_the_same(tmp_path):
     assert best["miou_pct"] > 20
     assert best["iou_pct_road"] > 60
     assert torch.load(run / "checkpoints/best.pt")["step"] == best["step"]
-    assert json.loads((run / "verdict.json").read_text())["causes"] == []
+    assert json.loads((run / "verdict.json").read_text("utf-8"))["causes"] == []
     before = semraft.load()
     after = semraft.load(run)
     assert after.decoder.training_height == 72

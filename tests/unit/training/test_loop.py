@@ -77,9 +77,9 @@ def test_a_resumed_run_takes_up_optimiser_schedule_scaler_and_window(
         assert float(values["step"]) == 4
         assert all(torch.equal(value, moments[1][number][name]) for name, value in values.items())
     assert all(torch.equal(value, found["model"][name]) for name, value in expected["model"].items())
-    assert (cut_short / "metrics.jsonl").read_text() == (whole / "metrics.jsonl").read_text()
-    assert (cut_short / "pulse.jsonl").read_text() == (whole / "pulse.jsonl").read_text()
-    assert json.loads((whole / "pulse.jsonl").read_text())["seen_samples"] == 4
+    assert (cut_short / "metrics.jsonl").read_text("utf-8") == (whole / "metrics.jsonl").read_text("utf-8")
+    assert (cut_short / "pulse.jsonl").read_text("utf-8") == (whole / "pulse.jsonl").read_text("utf-8")
+    assert json.loads((whole / "pulse.jsonl").read_text("utf-8"))["seen_samples"] == 4
 
 
 def test_other_ranks_do_not_accumulate_statistics(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -120,7 +120,7 @@ def test_a_run_from_given_weights_is_validated_before_its_first_step(tmp_path: P
 
 
 def validated_at(run: Path) -> list[int]:
-    lines = [json.loads(line) for line in (run / "metrics.jsonl").read_text().splitlines()]
+    lines = [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
     return [line["step"] for line in lines if line["split"] != "train"]
 
 
@@ -175,7 +175,7 @@ def test_heads_change_nothing_that_variants_of_a_seed_share(tmp_path: Path) -> N
         model = replace(CONFIG.model, heads=heads, conditioning=conditioning)
         config = replace(CONFIG, model=model, optim=replace(CONFIG.optim, steps=1))
         loop.train(config, tmp_path / name)
-        records.append(json.loads((tmp_path / name / "environment.json").read_text())["fingerprints"])
+        records.append(json.loads((tmp_path / name / "environment.json").read_text("utf-8"))["fingerprints"])
     assert records[0] == records[1]
     assert set(records[0]) == {"initial_weights", "sample_order", "first_batches"}
 
@@ -194,7 +194,7 @@ def test_resuming_after_every_step_equals_an_uninterrupted_run(tmp_path: Path) -
     for key in ("model", "unaveraged"):
         assert expected[key].keys() == found[key].keys() != set()
         assert all(torch.equal(value, found[key][name]) for name, value in expected[key].items())
-    assert (sittings / "metrics.jsonl").read_text() == (whole / "metrics.jsonl").read_text()
+    assert (sittings / "metrics.jsonl").read_text("utf-8") == (whole / "metrics.jsonl").read_text("utf-8")
 
 
 def test_a_run_stops_at_its_time_limit(tmp_path: Path) -> None:

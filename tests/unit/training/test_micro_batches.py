@@ -303,4 +303,4 @@ def test_the_monitor_finds_no_fault_in_frozen_encoders(tmp_path: Path) -> None:
     moved = {name for name, value in last(tmp_path)["model"].items() if not torch.equal(value, start[name])}
     assert {name.split(".")[0] for name in moved} == {"update_block", "mask_head", "decoder"}
     assert list(dead_term(RecordReader(tmp_path).read())) == []
-    assert json.loads((tmp_path / "verdict.json").read_text())["causes"] == []
+    assert json.loads((tmp_path / "verdict.json").read_text("utf-8"))["causes"] == []

@@ -99,8 +99,8 @@ def test_a_rollback_returns_to_the_last_healthy_checkpoint(
     assert goes_back(monitor_of(run, state, "lower-rate", 25), state)
     assert "rolled back from step 30 to 20" in capsys.readouterr().err
     assert kept(run) == ["last", "sound-000000", "sound-000010", "step-000020"]
-    assert (run / "checkpoints" / "last.pt").read_text() == "step-000020"
-    (line,) = [json.loads(line) for line in (run / "rollbacks.jsonl").read_text().splitlines()]
+    assert (run / "checkpoints" / "last.pt").read_text("utf-8") == "step-000020"
+    (line,) = [json.loads(line) for line in (run / "rollbacks.jsonl").read_text("utf-8").splitlines()]
     assert (line["step"], line["seen_at"], line["first_step"], line["rate_frac"]) == (20, 30, 25, 0.5)
 
 
@@ -121,7 +121,7 @@ def test_a_best_checkpoint_that_went_wrong_is_replaced_by_the_best_before(
             directory.append_line(run / "metrics.jsonl", {"step": step, **line})
     assert goes_back(monitor_of(run, state, "lower-rate", 25), state)
     assert kept(run) == ["best", "last", "sound-000005", "step-000010", "step-000020"]
-    assert (run / "checkpoints" / "best.pt").read_text() == "step-000010"
+    assert (run / "checkpoints" / "best.pt").read_text("utf-8") == "step-000010"
 
 
 def test_a_run_goes_on_without_the_terms_that_were_dropped(tmp_path: Path) -> None:
@@ -141,7 +141,7 @@ def test_a_run_goes_on_without_the_terms_that_were_dropped(tmp_path: Path) -> No
     with pytest.raises(OutOfTime):
         loop.train(config, run, resume=True, max_minutes=0.0)
     loop.train(config, run, resume=True)
-    line, _ = [json.loads(line) for line in (run / "metrics.jsonl").read_text().splitlines()]
+    line, _ = [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
     assert (line["step"], line["split"]) == (3, "train")
     assert not [name for name in line if "occlusion" in name or "semantic" in name]
 

@@ -125,7 +125,7 @@ def test_a_small_shared_memory_trains_without_workers(
     monkeypatch.setattr(shared_memory, "free_shared_bytes", lambda: 1e5)
     run = loop.train(changed(CONFIG, data={"workers": 3}, optim={"steps": 1}), tmp_path)
     assert capsys.readouterr().err.count("--shm-size") == 1
-    assert '"loader_workers": 0' in (run / "environment.json").read_text()
+    assert '"loader_workers": 0' in (run / "environment.json").read_text("utf-8")
 
 
 @pytest.mark.usefixtures("as_command")

@@ -27,7 +27,7 @@ def config_of(*terms: str, steps: int) -> RunConfig:
 
 
 def lines(path: Path) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in path.read_text().splitlines()]
+    return [json.loads(line) for line in path.read_text("utf-8").splitlines()]
 
 
 @pytest.mark.usefixtures("as_command")
@@ -62,7 +62,7 @@ def test_a_share_is_measured_recorded_and_survives_a_resume(
                 loop.train(config, cut_short, resume=(cut_short / "config.json").exists())
     loop.train(config, cut_short, resume=True)
     for name in ("weights.jsonl", "metrics.jsonl"):
-        assert (cut_short / name).read_text() == (whole / name).read_text()
+        assert (cut_short / name).read_text("utf-8") == (whole / name).read_text("utf-8")
     expected, resumed = last(whole)["model"], last(cut_short)["model"]
     assert all(torch.equal(value, resumed[name]) for name, value in expected.items())
 

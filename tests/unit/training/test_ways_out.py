@@ -55,7 +55,7 @@ def undisturbed(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def assert_same(run: Path, undisturbed: Path) -> None:
     """Check that two runs are bit-identical."""
     for name in RECORDS:
-        assert (run / name).read_text() == (undisturbed / name).read_text(), name
+        assert (run / name).read_text("utf-8") == (undisturbed / name).read_text("utf-8"), name
     assert leaves(last(run)) == leaves(last(undisturbed))
     names = [
         sorted(path.name for path in (folder / "checkpoints").iterdir()) for folder in (run, undisturbed)
@@ -183,7 +183,7 @@ def test_a_validation_that_left_lines_but_no_checkpoint_is_repeated(
         with pytest.raises(TrainingFailed):
             loop.train(CONFIG, run, resume=True)
     assert last(run)["step"] == 2
-    assert '"step": 2, "split": "world-val"' in (run / "metrics.jsonl").read_text()
+    assert '"step": 2, "split": "world-val"' in (run / "metrics.jsonl").read_text("utf-8")
     loop.train(CONFIG, run, resume=True)
     assert_same(run, undisturbed)
 
@@ -288,7 +288,7 @@ def test_a_second_training_of_a_run_is_refused(tmp_path: Path) -> None:
     process.kill()
     process.communicate(timeout=PATIENCE_S)
     lock_run(tmp_path).close()
-    assert (tmp_path / LOCK).read_text().strip().startswith(f"process {os.getpid()} on ")
+    assert (tmp_path / LOCK).read_text("utf-8").strip().startswith(f"process {os.getpid()} on ")
 
 
 def test_a_damaged_last_checkpoint_names_the_sound_one_before(tmp_path: Path, undisturbed: Path) -> None:

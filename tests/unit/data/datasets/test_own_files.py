@@ -97,7 +97,7 @@ def test_the_table_is_read(tmp_path: Path, drive: Sequence) -> None:
 def test_semicolons_a_spreadsheets_mark_and_json_lines_are_read(tmp_path: Path, drive: Sequence) -> None:
     whole = write(tmp_path, drive) / "pairs.csv"
     first = opened(tmp_path).pairs
-    whole.write_text("\ufeff" + whole.read_text().replace(",", ";"), encoding="utf-8")
+    whole.write_text("\ufeff" + whole.read_text("utf-8").replace(",", ";"), encoding="utf-8")
     assert opened(tmp_path).pairs == first
     whole.unlink()
     lines = [json.dumps({name: text or None for name, text in row.items()}) for row in rows()]
@@ -192,7 +192,7 @@ def test_another_label_table_than_the_files_hold_is_named(tmp_path: Path, drive:
     with pytest.raises(ValueError, match=r"Cityscapes labelIds.*labelTrainIds"):
         refuse_doubtful_table(opened(root))
     refuse_doubtful_table(open_dataset("files", root, "train", WorldConfig(), label_table="label-ids"))
-    text = (root / "classes.csv").read_text()
+    text = (root / "classes.csv").read_text("utf-8")
     (root / "classes.csv").write_text(text.replace("0,road,road", "0,lawn,terrain"))
     refuse_doubtful_table(opened(root))
 
@@ -268,7 +268,7 @@ def test_label_files_have_up_to_255_colours(tmp_path: Path) -> None:
 
 def test_another_mapping_is_other_data(tmp_path: Path, drive: Sequence) -> None:
     public = fingerprint(opened(write(tmp_path, drive)))
-    text = (tmp_path / "classes.csv").read_text()
+    text = (tmp_path / "classes.csv").read_text("utf-8")
     (tmp_path / "classes.csv").write_text(text.replace("building,building", "building,barrier"))
     changed = fingerprint(opened(tmp_path))
     assert changed != public
@@ -287,7 +287,7 @@ def test_packing_does_not_resume_after_a_table_changed(tmp_path: Path, drive: Se
 
     with pytest.raises(InterruptedError):
         packed.pack(source, root, tmp_path / "pack", ["train"], progress=stop)
-    text = (root / "classes.csv").read_text()
+    text = (root / "classes.csv").read_text("utf-8")
     (root / "classes.csv").write_text(text.replace("building,building", "building,barrier"))
     with pytest.raises(ValueError, match=r"unfinished.*different"):
         packed.pack(source, root, tmp_path / "pack", ["train"])
@@ -307,7 +307,7 @@ def test_runs_mix_hold_out_and_pack_them(tmp_path: Path, drive: Sequence) -> Non
     assert {len(train), len(validated)} == {1}
     rewrite(root, 1, flow="", labels1="", labels2="")
     table = root / "pairs.csv"  # Frame 1 has labels in the first pair and none in the second.
-    table.write_text(re.sub(r",instances(1|/\d\.png)", "", table.read_text()))
+    table.write_text(re.sub(r",instances(1|/\d\.png)", "", table.read_text("utf-8")))
     packed.pack(lambda split: opened(root, split), root, tmp_path / "pack", ["train"])
     source, copy = opened(root), open_dataset("files", tmp_path / "pack", "train", WorldConfig())
     assert fingerprint(copy) == fingerprint(source)
@@ -327,7 +327,7 @@ def test_a_pack_keeps_per_pair_settings(tmp_path: Path, drive: Sequence) -> None
         for number, is_sparse in enumerate((True, False)):
             assert copy[number].sparse == source[number].sparse == is_sparse
             np.testing.assert_array_equal(copy[number].occluded1, source[number].occluded1)
-        begun = json.loads((out / packed.MANIFEST).read_text())
+        begun = json.loads((out / packed.MANIFEST).read_text("utf-8"))
         del begun["splits"]
         (out / packed.UNFINISHED).write_text(json.dumps(begun))
         (out / packed.MANIFEST).unlink()

@@ -168,8 +168,8 @@ def test_root_may_be_the_folder_of_the_split(root: Path) -> None:
 def test_the_real_ids(tmp_path: Path) -> None:
     """A real download has flow for 13,367 frames, of which 13,282 have a next frame."""
     lists = REAL_DATA / "viper" / "lists"
-    with_flow = [line.split("/")[1] for line in (lists / "train_every10.txt").read_text().split()]
-    usable = (lists / "train_pairs_seen.txt").read_text().split()
+    with_flow = [line.split("/")[1] for line in (lists / "train_every10.txt").read_text("utf-8").split()]
+    usable = (lists / "train_pairs_seen.txt").read_text("utf-8").split()
     partners = {f"{name[:4]}{int(name[4:]) + 1:05d}" for name in usable}
     for kind, suffix, names in (("flow", "npz", with_flow), ("img", "jpg", [*with_flow, *partners])):
         for sequence, group in itertools.groupby(sorted(names), lambda name: name[:3]):

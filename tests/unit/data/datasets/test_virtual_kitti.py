@@ -174,5 +174,5 @@ def test_boxes_with_0_and_1_in_a_folder_named_after_the_archive(tmp_path: Path) 
     expected = [sample.moving1.tolist() for sample in virtual_kitti.index(tmp_path, "train")]
     folder = (tmp_path / "vkitti_2.0.3_textgt").rename(tmp_path / "vkitti_2.0.3_textgt.tar")
     for path in folder.rglob("bbox.txt"):
-        path.write_text(path.read_text().replace("True", "1").replace("False", "0"))
+        path.write_text(path.read_text("utf-8").replace("True", "1").replace("False", "0"))
     assert [sample.moving1.tolist() for sample in virtual_kitti.index(tmp_path, "train")] == expected

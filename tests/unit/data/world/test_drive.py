@@ -86,7 +86,7 @@ def test_a_video_shows_and_prints_its_true_speed(tmp_path, monkeypatch, capsys):
 def test_the_labels_and_the_camera_of_a_video_are_read_back(tmp_path):
     assert synthesize(tmp_path / "drive.mp4", "--size", "288", "480") == 0
     camera = read_camera(tmp_path / "drive.camera.yaml")
-    annotations = json.loads((tmp_path / "drive.labels.json").read_text())["annotations"]
+    annotations = json.loads((tmp_path / "drive.labels.json").read_text("utf-8"))["annotations"]
     read_back = [
         one for frame in read_json_file(tmp_path / "drive.labels.json").frames.values() for one in frame
     ]
@@ -104,6 +104,6 @@ def test_a_video_keeps_other_files_of_its_name(tmp_path, capsys):
     mine.write_text("my calibration")
     assert synthesize(tmp_path / "drive.mp4") == 0
     printed = capsys.readouterr()
-    assert mine.read_text() == "my calibration"
+    assert mine.read_text("utf-8") == "my calibration"
     assert str(mine) in printed.err
     assert str(mine) not in printed.out

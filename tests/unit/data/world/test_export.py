@@ -53,7 +53,7 @@ def test_nothing_is_overwritten(tmp_path: Path) -> None:
     (tmp_path / "mine.txt").write_text("precious")
     with pytest.raises(ValueError, match="not empty"):
         write(tmp_path, "kitti")
-    assert (tmp_path / "mine.txt").read_text() == "precious"
+    assert (tmp_path / "mine.txt").read_text("utf-8") == "precious"
 
 
 def test_an_interrupted_writing_leaves_nothing_behind(
@@ -86,7 +86,7 @@ def test_the_loader_finds_every_pair_and_the_known_answers(
 ) -> None:
     dataset = opened(roots, layout, split)
     assert dataset.problems == ()
-    answers = json.loads((roots[layout] / ANSWERS).read_text())["splits"][
+    answers = json.loads((roots[layout] / ANSWERS).read_text("utf-8"))["splits"][
         "all" if layout == "kitti" else split
     ]
     assert (
@@ -178,13 +178,13 @@ def test_viper_files_are_as_awkward_as_the_real_ones(roots: dict[str, Path]) -> 
 def test_virtual_kitti_has_its_text_files(roots: dict[str, Path]) -> None:
     boxes = 0
     for drive in sorted(roots["virtual-kitti"].glob("Scene*/*")):
-        colors = (drive / "colors.txt").read_text().splitlines()
+        colors = (drive / "colors.txt").read_text("utf-8").splitlines()
         assert colors[:2] == ["Category r g b", "Terrain 210 0 200"]
         maps = {
             number: read_ids(drive / f"frames/instanceSegmentation/Camera_0/instancegt_0000{number}.png")
             for number in "01"
         }
-        for line in (drive / "bbox.txt").read_text().splitlines()[1:]:
+        for line in (drive / "bbox.txt").read_text("utf-8").splitlines()[1:]:
             frame, _, track, left, right, top, bottom, pixels, *_ = line.split()
             y, x = np.nonzero(maps[frame] == int(track) + 1)
             found = [str(value) for value in (x.min(), x.max(), y.min(), y.max(), len(x))]

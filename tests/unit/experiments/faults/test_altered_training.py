@@ -63,7 +63,7 @@ def observed(
     for _ in range(steps):
         result = altered_step(frozenset(), fault_of(config.altered), state, batch, config)
         monitor.observe(result, batch)
-    return result.ending, [json.loads(line) for line in (run / "pulse.jsonl").read_text().splitlines()]
+    return result.ending, [json.loads(line) for line in (run / "pulse.jsonl").read_text("utf-8").splitlines()]
 
 
 def lines_of(fault: Fault, batch: FlowBatch, steps: int, run: Path) -> list[dict[str, float]]:
@@ -136,7 +136,7 @@ def test_an_overflow_moves_no_weight_and_leaves_its_line(batch: FlowBatch, tmp_p
     assert [line["step"] for line in lines] == [1, 2]
     assert lines[0]["correlation_abs_max"] is not None
     assert lines[1]["correlation_abs_max"] is None  # JSON has no infinity.
-    assert json.loads((tmp_path / "verdict.json").read_text())["causes"][0]["name"] == "half-overflow"
+    assert json.loads((tmp_path / "verdict.json").read_text("utf-8"))["causes"][0]["name"] == "half-overflow"
 
 
 @pytest.mark.parametrize("fault", ["label-resize", "learning-rate"])
@@ -147,7 +147,7 @@ def test_a_training_has_its_fault(fault: Fault, tmp_path: Path) -> None:
     optim = replace(config.optim, steps=2, batch=2)
     config = replace(config, data=data, optim=optim, saved_pairs=0, device="cpu")
     train(config, tmp_path / "run")
-    lines = [json.loads(line) for line in (tmp_path / "run" / "pulse.jsonl").read_text().splitlines()]
+    lines = [json.loads(line) for line in (tmp_path / "run" / "pulse.jsonl").read_text("utf-8").splitlines()]
     name = "between_classes_frac" if fault == "label-resize" else "rate_ratio"
     assert lines[1][name] > 2 * lines[0][name]
 

@@ -148,7 +148,7 @@ def test_a_broken_model_folder_is_named(named, models, tmp_path):
     weights, config = folder / "model.safetensors", folder / "config.json"
     if named == "corrupt":
         weights.write_bytes(weights.read_bytes()[:5000])
-    config.write_text(config.read_text().replace('"num_queries": 1', '"num_queries": 2'))
+    config.write_text(config.read_text("utf-8").replace('"num_queries": 1', '"num_queries": 2'))
     with pytest.raises(ValueError, match=named):
         Labeler(str(config if named == "is a file" else folder), None)
 

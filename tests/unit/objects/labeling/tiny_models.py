@@ -102,7 +102,7 @@ def save_published_families(folder):
             model.save_pretrained(folder / name)
             hf.RTDetrImageProcessorPil(size=SIZE).save_pretrained(folder / name)
         config = folder / "rt_detr" / "config.json"
-        config.write_text(config.read_text().replace("RTDetrV2For", "RtDetrV2For"))
+        config.write_text(config.read_text("utf-8").replace("RTDetrV2For", "RtDetrV2For"))
 
         swin = hf.SwinConfig(
             embed_dim=8, depths=[1] * 4, num_heads=[1] * 4, window_size=2, out_indices=[1, 2, 3, 4]

@@ -71,11 +71,11 @@ def separated(state: TrainingState) -> StepGradients:
 
 
 def lines_of(run: Path) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in (run / "pulse.jsonl").read_text().splitlines()]
+    return [json.loads(line) for line in (run / "pulse.jsonl").read_text("utf-8").splitlines()]
 
 
 def state_of(run: Path) -> str:
-    verdict: str = json.loads((run / "verdict.json").read_text())["state"]
+    verdict: str = json.loads((run / "verdict.json").read_text("utf-8"))["state"]
     return verdict
 
 
@@ -124,7 +124,7 @@ def test_a_cause_is_named_once(run: Path, state: TrainingState, capsys: pytest.C
         monitor.judge()
     named = [line.partition(":")[0] for line in capsys.readouterr().err.splitlines()]
     assert named == ["! learning-rate since step 4", "! half-overflow since step 6"]
-    found = json.loads((run / "verdict.json").read_text())
+    found = json.loads((run / "verdict.json").read_text("utf-8"))
     assert "rolled back from step 2 to 1" in found["rollbacks"][0]
     monitor.end()
     first, last = capsys.readouterr().err.splitlines()
