@@ -41,4 +41,5 @@ def synchronize_norms(model: nn.Module) -> None:
     for name, module in list(model.named_modules(remove_duplicate=False)):
         if module in plain:
             parent, _, child = name.rpartition(".")
-            setattr(model.get_submodule(parent), child, nn.SyncBatchNorm.convert_sync_batchnorm(module))
+            converted = nn.SyncBatchNorm.convert_sync_batchnorm(module)  # type: ignore[no-untyped-call]
+            setattr(model.get_submodule(parent), child, converted)
