@@ -20,6 +20,12 @@ CHECKED_CALLS = 5
 
 _calls: Counter[str] = Counter()
 
+# On Windows, NumPy has two types for a 32-bit integer, and jaxtyping knows only one of their names.
+for _kind in (jaxtyping.Int32, jaxtyping.Int, jaxtyping.Integer):
+    _kind.dtypes += ("intc",)
+for _kind in (jaxtyping.UInt32, jaxtyping.Integer):
+    _kind.dtypes += ("uintc",)
+
 
 def limit_checks(every_call: bool = False) -> None:
     """Replace the decorator that jaxtyping's import hook puts on semraft's functions and classes."""

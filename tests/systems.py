@@ -19,6 +19,11 @@ needs_symlinks = pytest.mark.skipif(
 needs_shell = pytest.mark.skipif(IS_WINDOWS, reason="runs a script for a POSIX shell")
 
 
+def native(text: str) -> str:
+    """Write the paths in a text with this system's separator, as messages do."""
+    return text.replace("/", os.sep)
+
+
 def needs_linux(feature: str) -> pytest.MarkDecorator:
     return pytest.mark.skipif(not IS_LINUX, reason=f"{feature} needs Linux")
 

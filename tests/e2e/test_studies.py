@@ -16,7 +16,7 @@ import semraft
 from semraft.cli import main
 from semraft.studies.study import load_study
 from tests.helpers import PATIENCE_S
-from tests.systems import KILLED
+from tests.systems import KILLED, native
 
 MINE = """
 from dataclasses import replace
@@ -187,8 +187,8 @@ def test_status_of_a_study_that_has_not_begun(
     assert call("study", "status") == 0
     runner.prepare(STUDIES["smoke"], Path("studies/smoke"))
     assert call("study", "status") == 0
-    assert "studies/smoke: 0 of 4 runs done" in capsys.readouterr().out
+    assert native("studies/smoke: 0 of 4 runs done") in capsys.readouterr().out
     assert call("study", "status", "studies/smoke", "--json") == 0
-    rows = json.loads(capsys.readouterr().out)["studies/smoke"]
+    rows = json.loads(capsys.readouterr().out)[native("studies/smoke")]
     assert rows["base-seed1"] == {"state": "missing", "step": 0, "steps": 20, "said": ""}
     shutil.rmtree("studies")

@@ -21,6 +21,7 @@ from semraft.distributed import (
 from semraft.system.connections import SILENCE_S
 from semraft.training import step
 from semraft.training.step import agreed_ending
+from tests.systems import native
 
 FINITE, NOT_FINITE = torch.tensor(True), torch.tensor(False)
 GLOO = "[../third_party/gloo/gloo/transport/tcp/pair.cc:553] Connection closed by peer [127.0.0.1]:12011"
@@ -100,7 +101,7 @@ def test_a_lost_process_gives_a_one_line_error() -> None:
         with pytest.raises(TrainingStopped) as told, lost_processes_named(two, run):
             raise lost
         assert "process 1 of 2" in str(told.value)
-        assert "`semraft train --resume runs/a`" in str(told.value)
+        assert native("`semraft train --resume runs/a`") in str(told.value)
     with pytest.raises(RuntimeError, match="shapes"), lost_processes_named(two, run):
         raise RuntimeError("shapes do not fit")
     with pytest.raises(RuntimeError, match="gloo"), lost_processes_named(Processes(), run):

@@ -46,7 +46,7 @@ def test_commands_refuse_their_output_first(
 ) -> None:
     out = str(tmp_path / "gone" / "out")
     assert run([out if word == "OUT" else word for word in command]) == 2
-    assert f"{tmp_path}/gone does not exist" in capsys.readouterr().err
+    assert f"{tmp_path / 'gone'} does not exist" in capsys.readouterr().err
 
 
 @pytest.fixture

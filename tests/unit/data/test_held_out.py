@@ -129,7 +129,7 @@ def test_missing_files_are_skipped_or_refused(tmp_path: Path) -> None:
     (skipping,), _ = training_data(config)
     assert ids(skipping) == ["000001", "000003", "000004"]
     assert "labels1" in skipping.provides
-    with pytest.raises(ValueError, match=r"semantic/000002_10.png: missing .*--data.missing skip"):
+    with pytest.raises(ValueError, match=r"semantic[/\\]000002_10.png: missing .*--data.missing skip"):
         training_data(dataclasses.replace(config, missing="refuse"))
 
 

@@ -398,7 +398,7 @@ def test_a_file_that_cannot_be_opened_is_damaged(number: int) -> None:
     (skipped,) = training_sample(due, 42, [dataset], [1.0], config).skipped
     assert (skipped["id"], skipped["path"]) == ("one/002", "/data/one/002.flo")
     assert skipped["reason"] == f"can't be read: {os.strerror(number)}"
-    with pytest.raises(DamagedFile, match=r"/data/one/002\.flo: can't be read"):
+    with pytest.raises(DamagedFile, match=r"[/\\]data[/\\]one[/\\]002\.flo: can't be read"):
         training_sample(due, 42, [dataset], [1.0], CONFIG)
     with pytest.raises(OSError, match="Too many"), unreadable_is_damaged(dataset.pairs[0]):
         raise OSError(errno.EMFILE, "Too many open files")

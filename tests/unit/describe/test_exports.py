@@ -14,6 +14,7 @@ from semraft.cli.main import run
 from semraft.data.files.pictures import write_palette
 from semraft.data.labels.public_classes import CAMVID_GROUPS
 from semraft.describe import annotations
+from tests.systems import native
 from tests.unit.data.files.test_orientation import save_photograph
 from tests.unit.data.streets import COLORS, COMMON, HEIGHT, IDS, WIDTH, frame, labels, save, save_series
 from tests.unit.describe.test_stills import describe
@@ -143,7 +144,7 @@ def test_a_name_outranks_numbers_and_a_second_label_is_reported(tmp_path, capsys
     save(tmp_path / "v2.0/labels/a3.png", MASK)
     found = {row["image1"]: row["labels1"] for row in describe(tmp_path, *options)}
     assert found == {f"images/{stem}.jpg": f"v1.2/labels/{stem}.png" for stem in stems}
-    assert "not v2.0/labels/a3.png" in capsys.readouterr().out
+    assert native("not v2.0/labels/a3.png") in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("options", [[], ["--label-table", "camvid"]])
@@ -165,7 +166,7 @@ def test_jpeg_masks_are_refused(tmp_path, capsys, options):
     for k in range(3):
         save(tmp_path / f"images/{k}.jpg", frame(0, k))
         save(tmp_path / f"masks/{k}.jpg", MASK == 2)
-    assert "masks/0.jpg" in (message := refusal(tmp_path, capsys, *options))
+    assert native("masks/0.jpg") in (message := refusal(tmp_path, capsys, *options))
     assert "as PNG" in message
 
 

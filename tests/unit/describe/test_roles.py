@@ -12,6 +12,7 @@ from semraft.data import open_dataset
 from semraft.data.files.pictures import write_ids, write_palette
 from semraft.data.labels.taxonomy import PALETTE
 from semraft.describe.folder import as_text, describe, write
+from semraft.system import IS_WINDOWS
 from tests.unit.data.streets import (
     COLORS,
     COMMON,
@@ -237,11 +238,12 @@ def test_an_option_that_does_not_fit_is_named_and_nothing_is_written(options, tm
 
 
 def test_names_that_look_like_formulas_stay_text(tmp_path):
-    names = ["=1+1", "+a", "-b", "@SUM(x)", "'=c", " d", "e\nf", '#g "h";']
+    names = ["=1+1", "+a", "-b", "@SUM(x)", "'=c", " d", "#e;"]
+    names += [] if IS_WINDOWS else ["f\ng", '#h "i";']  # Windows forbids these names.
     for drive, name in enumerate(names):
         save_series(tmp_path, name + "_{}.png", lambda k, drive=drive: frame(k, drive), 2)
     write(describe(tmp_path), tmp_path)
-    with (tmp_path / "pairs.csv").open(newline="") as file:
+    with (tmp_path / "pairs.csv").open(encoding="utf-8", newline="") as file:
         assert [cell for row in csv.reader(file) for cell in row if cell[0] in "=+-@"] == []
     pairs = [
         pair

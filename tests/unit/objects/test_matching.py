@@ -104,7 +104,7 @@ def test_a_frame_never_gets_the_labels_of_another(files, frames, expected):
 
 
 def test_two_sequences_do_not_share_one_label():
-    with pytest.raises(ValueError, match=r"cave/1 and .*alley/1"):
+    with pytest.raises(ValueError, match=r"cave[/\\]1 and .*alley[/\\]1"):
         of_images(["cave/1", "alley/1"], ["1"])
 
 

@@ -57,7 +57,7 @@ def test_missing_empty_damaged_and_wrong_size_files_are_named(tmp_path: Path) ->
 
 
 def test_split_file(tmp_path: Path) -> None:
-    with pytest.raises(ValueError, match=r"no folder .*FlyingChairs_release/data or "):
+    with pytest.raises(ValueError, match=r"no folder .*FlyingChairs_release[/\\]data or "):
         flying_chairs.index(tmp_path, "train")
     write_flying_chairs(tmp_path, "112")
     path = tmp_path / "FlyingChairs_train_val.txt"

@@ -69,12 +69,12 @@ def test_missing_and_damaged_files_are_named(root: Path) -> None:
         ("0000003", "missing", "0000003.png"),
     ]
     cut_off(root / "train/flow/left/into_future/0000000.flo")
-    with pytest.raises(DamagedFile, match=r"into_future/0000000\.flo"):
+    with pytest.raises(DamagedFile, match=r"into_future[/\\]0000000\.flo"):
         dataset[0]
 
 
 def test_wrong_root(root: Path) -> None:
-    with pytest.raises(ValueError, match=r"no folder .*nowhere/train/flow"):
+    with pytest.raises(ValueError, match=r"no folder .*nowhere[/\\]train[/\\]flow"):
         flying_things_subset.index(root / "nowhere", "train")
     with pytest.raises(ValueError, match=r"flying-things: .* holds the subset: .* flying-things-subset"):
         flying_things.index(root, "train")

@@ -54,13 +54,13 @@ def test_missing_empty_and_damaged_files_are_named(tmp_path: Path) -> None:
         ("000000_0003", "missing", "000000_0004.png"),
     ]
     cut_off(tmp_path / "hd1k_flow_gt/flow_occ/000000_0001.png")
-    with pytest.raises(DamagedFile, match=r"flow_occ/000000_0001\.png"):
+    with pytest.raises(DamagedFile, match=r"flow_occ[/\\]000000_0001\.png"):
         dataset[1]
 
 
 def test_wrong_root(tmp_path: Path) -> None:
-    with pytest.raises(ValueError, match=r"hd1k: no folder .*hd1k_flow_gt/flow_occ"):
+    with pytest.raises(ValueError, match=r"hd1k: no folder .*hd1k_flow_gt[/\\]flow_occ"):
         hd1k.index(tmp_path, "train")
     (tmp_path / "hd1k_flow_gt/flow_occ").mkdir(parents=True)
-    with pytest.raises(ValueError, match=r"hd1k: no folder .*hd1k_input/image_2"):
+    with pytest.raises(ValueError, match=r"hd1k: no folder .*hd1k_input[/\\]image_2"):
         hd1k.index(tmp_path, "train")

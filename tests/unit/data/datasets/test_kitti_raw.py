@@ -286,7 +286,7 @@ def test_missing_and_corrupt_files_are_named(tmp_path):
         (folder / file).write_text("R: 1 2")
         with pytest.raises(DamagedFile, match=file.split("/")[-1]), pytest.warns(semraft.SemraftWarning):
             semraft.open_dataset("kitti-raw", tmp_path)[0]
-    with pytest.raises(ValueError, match="image_02/data"):
+    with pytest.raises(ValueError, match=r"image_02[/\\]data"):
         semraft.open_dataset("kitti-raw", folder / "oxts")
 
 

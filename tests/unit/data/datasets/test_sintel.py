@@ -75,13 +75,13 @@ def test_missing_empty_damaged_and_wrong_size_files_are_named(training: Path) ->
         ("temple_3/frame_0003", "missing", "frame_0004.png"),
     ]
     cut_off(training / "occlusions/temple_3/frame_0001.png")
-    with pytest.raises(DamagedFile, match=r"occlusions/temple_3/frame_0001\.png"):
+    with pytest.raises(DamagedFile, match=r"occlusions[/\\]temple_3[/\\]frame_0001\.png"):
         dataset[0]
     write_image(training / "invalid/temple_3/frame_0002.png", color_image(1, height=4))
-    with pytest.raises(WrongSize, match=r"invalid/temple_3/frame_0002\.png: is 9x4"):
+    with pytest.raises(WrongSize, match=r"invalid[/\\]temple_3[/\\]frame_0002\.png: is 9x4"):
         dataset[1]
 
 
 def test_wrong_root(tmp_path: Path) -> None:
-    with pytest.raises(ValueError, match=r"sintel-final: no folder .*training/final or "):
+    with pytest.raises(ValueError, match=r"sintel-final: no folder .*training[/\\]final or "):
         sintel.index_final(tmp_path, "val")

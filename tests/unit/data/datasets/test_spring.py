@@ -92,5 +92,5 @@ def test_without_h5py(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_wrong_root(tmp_path: Path) -> None:
-    with pytest.raises(ValueError, match=r"spring: no folder .*train or .*spring/train"):
+    with pytest.raises(ValueError, match=r"spring: no folder .*train or .*spring[/\\]train"):
         spring.index(tmp_path, "train")

@@ -160,7 +160,7 @@ def test_root_may_be_the_folder_of_the_split(root: Path) -> None:
     assert viper.index(root / "val", "val").pairs == viper.index(root, "val").pairs
     with pytest.raises(ValueError, match=r"val was requested, but .*train holds train"):
         viper.index(root / "train", "val")
-    with pytest.raises(ValueError, match="nowhere/train/flow"):
+    with pytest.raises(ValueError, match=r"nowhere[/\\]train[/\\]flow"):
         viper.index(root / "nowhere", "train")
 
 
