@@ -44,10 +44,13 @@ CASES = {
         "boundary-weight:0.3,mask=predicted",
         "gradient-matching:0.3,labels=decoder,where=things",
     ),
+    "few objects": with_terms(BASE, "class-weight:0.3,labels=none,min-frac=0.9"),
+    "many objects": with_terms(BASE, "class-weight:0.3,classes=person:3+car+road"),
     "surgery": changed(
         with_terms(BASE, "semantic-v1:30", "census:share=0.2"), loss={"combine": "project", "share_cap": 0.1}
     ),
 }
+IN_TWO_PROCESSES = ("masks of the flow", "few objects", "many objects", "surgery")
 ROUNDING = 1e-10
 """Far above the rounding of float64, and far below the effect of one miscounted pixel."""
 
@@ -115,7 +118,7 @@ def test_micro_batches_give_the_gradient_of_the_batch(case: str, sizes: tuple[in
 def step_in_process(rank: int, folder: Path) -> None:
     torch.distributed.init_process_group("gloo", f"file://{folder}/store", rank=rank, world_size=2)
     part = uneven_batch().part(slice(3 * rank, 3 * rank + 3))
-    for case in ("masks of the flow", "surgery"):
+    for case in IN_TWO_PROCESSES:
         config = changed(CASES[case], optim={"micro_batch": 2})
         state = initial_state(config, torch.device("cpu"))
         state.model.double().train()
@@ -129,7 +132,7 @@ def step_in_process(rank: int, folder: Path) -> None:
 @pytest.mark.slow
 def test_micro_batches_in_two_processes_give_the_gradient_of_the_batch(tmp_path: Path) -> None:
     torch.multiprocessing.spawn(step_in_process, (tmp_path,), nprocs=2)
-    for case in ("masks of the flow", "surgery"):
+    for case in IN_TWO_PROCESSES:
         whole = gradient_of(one_step(CASES[case], 0, uneven_batch())[0])
         for rank in (0, 1):
             assert distance(torch.load(tmp_path / f"{case} {rank}"), whole) < ROUNDING
