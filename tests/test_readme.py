@@ -10,7 +10,6 @@ from contextlib import chdir
 from pathlib import Path
 
 import av
-import cv2
 import numpy as np
 import pytest
 from benchmarks.tools.wheel_check import ROOT, readme_block, readme_commands

@@ -15,6 +15,7 @@ from semraft.cli import main
 from semraft.cli.options import run_config
 from semraft.cli.study_commands import RunOptions
 from semraft.config import DECODERS, RunConfig
+from semraft.config.term import ONLY_LABEL_TERMS
 from semraft.losses.auxiliary_term import check_options
 from semraft.losses.terms import TERMS
 from tests.releases import write_interface
@@ -148,6 +149,7 @@ def test_options_of_loss_terms(commit):
         for term, options in FROZEN[commit]["term_options"].items()
         for option, values in options.items()
         for value in values
+        if not (term in ONLY_LABEL_TERMS and (option, value) == ("labels", "none"))  # No release accepted it.
     ]
     for term in run_config(RunConfig(), ["--loss.terms", *texts], "train").loss.terms:
         if term.mask not in TERMS[term.name].refused_masks:

@@ -106,7 +106,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "refuse_tables": "semraft.describe.description:refuse_tables",
         "write": "semraft.describe.description:write",
         "LABELS_LOOKED_AT": "semraft.describe.roles:LABELS_LOOKED_AT",
-        "HELD_OUT_FRAC": "semraft.describe.scenes:HELD_OUT_FRAC",
+        "HELD_OUT_FRAC": "semraft.describe.held_out:HELD_OUT_FRAC",
     },
     "semraft.describe.kinds": {"MOST_CLASSES": "MAX_CLASSES", "MOST_INSTANCES": "MAX_INSTANCES"},
     "semraft.data.files.formats": {"VIPER_LIMIT_PX": "semraft.compat.retired:VIPER_LIMIT_PX"},
