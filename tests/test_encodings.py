@@ -1,6 +1,7 @@
 """The source never depends on the system's default encoding, which is a code page on Windows."""
 
 import ast
+import re
 from pathlib import Path
 
 import semraft
@@ -13,8 +14,11 @@ OTHER_OWNERS = {"av", "os", "archive", "directory"}
 
 
 def uses_default_encoding(call: ast.Call) -> bool:
-    keywords = {keyword.arg: keyword.value for keyword in call.keywords}
-    owner, _, name = ast.unparse(call.func).rpartition(".")
+    keywords = {keyword.arg for keyword in call.keywords}
+    name = getattr(call.func, "attr", getattr(call.func, "id", ""))
+    if name not in ("open", *ENCODING_AT) and "text" not in keywords:
+        return False
+    owner = ast.unparse(call.func).rpartition(".")[0]
     if "encoding" in keywords or owner in OTHER_OWNERS:
         return False
     if name == "open":
@@ -29,7 +33,8 @@ def test_text_is_read_and_written_in_a_stated_encoding() -> None:
     found = [
         f"{file.relative_to(SOURCE)}:{node.lineno}"
         for file in SOURCE.rglob("*.py")
-        for node in ast.walk(ast.parse(file.read_bytes()))
+        if re.search(rb"(open|_text)\(|text=", source := file.read_bytes())
+        for node in ast.walk(ast.parse(source))
         if isinstance(node, ast.Call) and uses_default_encoding(node)
     ]
     assert found == []

@@ -18,7 +18,7 @@ def test_the_manual_lists_every_requirement():
     page = (ROOT / "docs/how-to/install.md").read_text("utf-8")
     required = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["dependencies"]
     assert [name for name in required if f"'{name}'" not in page and "opencv" not in name] == []
-    assert [extra for extra in EXTRAS if install_command(extra) not in page] == []
+    assert [extra for extra in EXTRAS if install_command(extra).replace('"', "'") not in page] == []
 
 
 def test_nothing_asks_pypi_for_semraft():

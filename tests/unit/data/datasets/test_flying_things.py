@@ -78,7 +78,7 @@ def test_missing_empty_damaged_and_wrong_size_files_are_named(tmp_path: Path) ->
 
 
 def test_wrong_root(tmp_path: Path) -> None:
-    with pytest.raises(ValueError, match=r"no folder .*optical_flow/TEST"):
+    with pytest.raises(ValueError, match=r"no folder .*optical_flow[/\\]TEST"):
         flying_things.index(tmp_path, "val")
     (tmp_path / "optical_flow/TEST").mkdir(parents=True)
     with pytest.raises(ValueError, match=r"no folder .*frames_cleanpass/TEST or .*frames_finalpass/TEST"):

@@ -87,7 +87,7 @@ def test_missing_damaged_and_wrong_size_files_are_named(tmp_path: Path) -> None:
 def test_without_h5py(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_spring(tmp_path, "0001", frames=2)
     monkeypatch.setitem(sys.modules, "h5py", None)
-    with pytest.raises(ValueError, match="pip install 'h5py"):
+    with pytest.raises(ValueError, match=r"pip install .h5py"):
         spring.index(tmp_path, "train")
 
 
