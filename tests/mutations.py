@@ -117,7 +117,7 @@ def write_run(name: str) -> Callable[[Path], object]:
             "per_sample.csv": "split,id,scene,epe\nworld-val,a,s,1.5\nworld-val,b,s,2.5\n",
         }
         for other, text in contents.items():
-            (path.parent / other).write_text(text)
+            (path.parent / other).write_text(text, "utf-8")
         assert name in contents
 
     return write
@@ -194,13 +194,17 @@ TARGETS = (
     Target("pair.npz", write_pair, load_pair, "npz"),
     Target("flow.pack", write_pack_file, lambda path: PackedFile(path).read(WHOLE), "pack"),
     Target("manifest.json", write_manifest, lambda path: packed.index("kitti", path.parent, "train"), "json"),
-    Target("bbox.txt", lambda path: path.write_text(BOX), lambda path: read_moving_tracks.__wrapped__(path)),
+    Target(
+        "bbox.txt",
+        lambda path: path.write_text(BOX, "utf-8"),
+        lambda path: read_moving_tracks.__wrapped__(path),
+    ),
     Target("last.pt", write_checkpoint, load_checkpoint),
     Target("weights.pt", write_checkpoint, load_model),
     Target("weights.safetensors", write_safetensors, load_model),
     Target("study.json", write_study, lambda path: read_study(path.parent), "json"),
     Target("rollbacks.jsonl", write_rollbacks, lambda path: read_rollbacks(path.parent), "json"),
-    Target("start.json", lambda path: path.write_text(to_json(RunConfig())), load_config, "json"),
+    Target("start.json", lambda path: path.write_text(to_json(RunConfig()), "utf-8"), load_config, "json"),
     *(
         Target(name, write_run(name), read_run, "json" if "json" in name else "bytes")
         for name in ("config.json", "environment.json", "verdict.json", "metrics.jsonl", "pulse.jsonl")

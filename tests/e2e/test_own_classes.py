@@ -60,7 +60,7 @@ def root(tmp_path, monkeypatch):
         write_image(root / f"{number}.png", COLORS[true_ids(number)])
         write_ids(root / f"mask{number}.png", FILE_IDS[true_ids(number)])
         rows.append((f"{number}.png", f"mask{number}.png", "train" if number < 3 else "val"))
-    (root / "pairs.csv").write_text(format_csv(rows))
+    (root / "pairs.csv").write_text(format_csv(rows), "utf-8")
     write_classes(root)
     return root
 
@@ -213,7 +213,7 @@ def test_the_decoders_objects_follow_the_common_classes(root):
 def test_the_terms_of_the_flow_do_not_need_common_classes(root, tmp_path):
     semraft.write_flow(root / "0.flo", np.ones((64, 96, 2), np.float32))
     table = "image1,image2,labels1,labels2,flow\n0.png,1.png,mask0.png,mask1.png,0.flo"
-    (root / "pairs.csv").write_text(table)
+    (root / "pairs.csv").write_text(table, "utf-8")
     terms = ("semantic-v1:1", "signed-distance:1,mask=none", "label-warp:1,mask=none", "boundary-weight:1")
     config = changed(
         configure(root, validation=()),

@@ -4,7 +4,6 @@ import contextlib
 import io
 import json
 import re
-import shlex
 import shutil
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from semraft.distributed import OutOfTime
 from semraft.runs.directory import is_same_file
 from semraft.runs.pair_scores import read_pair_scores, scored_steps
 from semraft.runs.scores import best_score, read_scores
+from semraft.system.quoting import split_command
 from semraft.training.loop import train
 from semraft.training.state import link_checkpoint
 
@@ -42,7 +42,7 @@ def run_command(*words, code=0):
 
 def next_command(out):
     (line,) = re.findall(r"(?m)^next: (.*)$", out)
-    return shlex.split(line)[1:]
+    return split_command(line)[1:]
 
 
 @pytest.fixture(scope="module")

@@ -156,6 +156,6 @@ def test_lists_in_ordinary_forms_hold_out_the_same_pairs(text, tmp_path):
 
 @pytest.mark.parametrize("text", ["airport\ns4\n", "made/s 4\ns2\n", "s4\nscene\ns2\n", '"s4\ns2\n'])
 def test_a_doubtful_first_line_is_not_skipped_as_a_title(text, tmp_path):
-    (tmp_path / "list.txt").write_text(text)
+    (tmp_path / "list.txt").write_text(text, "utf-8")
     with pytest.raises(ValueError, match=r"list\.txt line 1: "):
         part_of_split(made(), str(tmp_path / "list.txt"), 0, "val")

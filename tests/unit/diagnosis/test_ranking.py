@@ -1,7 +1,6 @@
 """The ranking of causes, their evidence, and the suggested commands."""
 
 import re
-import shlex
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -16,6 +15,7 @@ from semraft.diagnosis.causes import CAUSES
 from semraft.diagnosis.diagnose import Diagnosis, diagnose
 from semraft.diagnosis.ranking import RankedCause
 from semraft.diagnosis.record import Line
+from semraft.system.quoting import split_command
 from tests.unit.diagnosis.made_runs import CONFIG, ONSET, health, pulse, set_from, validation, write_run
 
 HEALTHY = validation([2.0, 1.8, 1.7, 1.65, 1.6, 1.58])
@@ -45,7 +45,7 @@ def test_a_contradiction_comes_first_with_its_number(tmp_path: Path) -> None:
     assert (guilty.name, guilty.is_broken) == ("learning-rate", True)
     assert "30 times" in guilty.evidence_for[0]
     # The applied value then equals the requested one.
-    words = shlex.split(guilty.experiment)
+    words = split_command(guilty.experiment)
     assert float(words[words.index("--optim.learning-rate") + 1]) == pytest.approx(2e-3 / 30, rel=1e-3)
 
 
@@ -290,7 +290,7 @@ def test_every_experiment_is_a_command_that_works(
     assert len(found.causes) >= 18
     for cause in found.causes:
         for command in cause.experiment.split(" && "):
-            program, *words = shlex.split(command)
+            program, *words = split_command(command)
             assert program == "semraft"
             assert main.run(words) == 0, command
     trained = [given for what, given in done if what == "training.loop.train"]

@@ -9,6 +9,7 @@ from semraft.cli import main
 from semraft.config import changed
 from semraft.diagnosis.diagnose import diagnose
 from semraft.diagnosis.zero_flow import largest_update
+from semraft.system.quoting import shell_command
 from tests.unit.diagnosis.made_runs import CONFIG, health, made, pulse, set_from, write_run
 
 FLOOR = 2.0
@@ -140,7 +141,7 @@ def test_a_folder_of_runs_gets_one_line_per_run(tmp_path, capsys):
     assert main.run(["diagnose", str(tmp_path)]) == 0
     title, bad, good, details = capsys.readouterr().out.splitlines()
     assert ("1 of 2" in title, "learning rate" in bad, "healthy" in good) == (True, True, True)
-    assert details.endswith(f"semraft diagnose '{runs / 'bad one'}'")
+    assert details.endswith(shell_command("semraft", "diagnose", runs / "bad one"))
     (runs / "good" / "pulse.jsonl").write_text("corrupt\n")
     assert main.run(["diagnose", str(tmp_path), "--json"]) == 1
     found = json.loads(capsys.readouterr().out)

@@ -116,7 +116,7 @@ def test_submissions_are_read_back(
     if benchmark.startswith("kitti"):
         found = zipfile.ZipFile(out).namelist()
     else:
-        found = [str(path.relative_to(out)) for path in sorted(out.rglob("*.flo*"))]
+        found = [path.relative_to(out).as_posix() for path in sorted(out.rglob("*.flo*"))]
     assert sorted(found) == sorted(FILES[benchmark])
     model = semraft.load(weights)
     padding = "none" if benchmark.startswith("kitti") else "half"

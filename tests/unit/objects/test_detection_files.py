@@ -117,7 +117,7 @@ FILES = {
 
 def write(folder, name, text):
     (folder / name).parent.mkdir(exist_ok=True)
-    (folder / name).write_text(text)
+    (folder / name).write_text(text, "utf-8")
     return folder
 
 

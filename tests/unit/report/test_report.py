@@ -111,7 +111,7 @@ def test_untrusted_names_are_text(tmp_path: Path, hostile: str) -> None:
     environment["classes"][0]["name"] = hostile
     run = make_run(tmp_path / hostile.replace("/", "_"), recipe=f"{hostile}", environment=environment)
     text = (run / "metrics.jsonl").read_text("utf-8").replace(SPLIT, "<b>val")
-    (run / "metrics.jsonl").write_text(text)
+    (run / "metrics.jsonl").write_text(text, "utf-8")
     (run / "pairs" / SPLIT).rename(run / "pairs" / "<b>val")
     np.savez_compressed(run / "pairs" / "<b>val" / "scene_000003.npz", **make_pair(hostile))
     plain = render(tmp_path / "plain", [make_run(tmp_path / "run")])
@@ -202,7 +202,7 @@ def test_a_number_that_is_none_is_a_dash(tmp_path: Path) -> None:
     run = make_run(tmp_path / "run")
     lines = [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
     lines[-1]["epe"] = None
-    (run / "metrics.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
+    (run / "metrics.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines), "utf-8")
     page = render(tmp_path, [run])
     assert "epe" not in {cell.metric for cell in page.cells}
     assert page.html.count('data-metric="epe">-</td>') == 2  # In the results, and by stratum.

@@ -55,7 +55,7 @@ class Shift(torch.nn.Module):
 
 def contents(folder):
     files = (path for path in folder.rglob("*") if path.is_file())
-    return {str(path.relative_to(folder)): path.read_bytes() for path in files}
+    return {path.relative_to(folder).as_posix(): path.read_bytes() for path in files}
 
 
 def visible(folder):

@@ -70,7 +70,9 @@ def test_extended_twice_from_the_command_line(tmp_path: Path, capsys: pytest.Cap
     assert main.run([*extend, "2", "--max-minutes", "0"]) == main.OUT_OF_TIME
     assert "from 1 to 3 steps" in capsys.readouterr().err
     assert main.run([*extend, "2"]) == 2
-    assert re.search(f"step 2 .*extension to 3.*`semraft train --resume {run}`", capsys.readouterr().err)
+    assert re.search(
+        f"step 2 .*extension to 3.*`semraft train --resume {re.escape(str(run))}`", capsys.readouterr().err
+    )
     assert main.run(["train", "--resume", str(run)]) == 0
     assert main.run([*extend, "1", "--peak", "1e-5"]) == 0
 

@@ -28,7 +28,7 @@ def test_a_step_runs_no_monitor_or_fault_code() -> None:
 
     def note(frame: FrameType, event: str, argument: Any) -> None:
         if event == "call" and frame.f_code.co_filename.startswith(str(SOURCE)):
-            seen.add(str(Path(frame.f_code.co_filename).relative_to(SOURCE)))
+            seen.add(Path(frame.f_code.co_filename).relative_to(SOURCE).as_posix())
 
     before = sys.gettrace()
     sys.settrace(note)  # `setprofile` would also report Numba kernels, which run no Python.

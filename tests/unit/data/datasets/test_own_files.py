@@ -101,7 +101,7 @@ def test_semicolons_a_spreadsheets_mark_and_json_lines_are_read(tmp_path: Path, 
     assert opened(tmp_path).pairs == first
     whole.unlink()
     lines = [json.dumps({name: text or None for name, text in row.items()}) for row in rows()]
-    (tmp_path / "pairs.jsonl").write_text("\n".join(lines) + "\n")
+    (tmp_path / "pairs.jsonl").write_text("\n".join(lines) + "\n", "utf-8")
     assert opened(tmp_path).pairs == first
 
 
@@ -176,7 +176,7 @@ def test_files_that_are_wrong_are_named(tmp_path: Path, drive: Sequence) -> None
     write_ids(write(tmp_path, drive) / "small.png", np.zeros((8, 8), np.uint8))
     rewrite(tmp_path, labels1="small.png", flow="flow/none.flo")
     report = check_dataset(open_dataset("files", tmp_path, "train", WorldConfig(), may_be_empty=True))
-    assert "flow/none.flo" in report.contradictions[0]
+    assert str(Path("flow/none.flo")) in report.contradictions[0]
     rewrite(tmp_path, labels1="small.png")
     (bad,) = check_dataset(open_dataset("files", tmp_path, "train", WorldConfig())).problems
     assert (bad.pair_id, bad.kind) == ("frames/0", "size")
@@ -193,7 +193,7 @@ def test_another_label_table_than_the_files_hold_is_named(tmp_path: Path, drive:
         refuse_doubtful_table(opened(root))
     refuse_doubtful_table(open_dataset("files", root, "train", WorldConfig(), label_table="label-ids"))
     text = (root / "classes.csv").read_text("utf-8")
-    (root / "classes.csv").write_text(text.replace("0,road,road", "0,lawn,terrain"))
+    (root / "classes.csv").write_text(text.replace("0,road,road", "0,lawn,terrain"), "utf-8")
     refuse_doubtful_table(opened(root))
 
 
@@ -220,7 +220,7 @@ CLASSES = """id,color,name,common,thing,moves
 
 
 def test_classes_of_ones_own(tmp_path: Path) -> None:
-    (tmp_path / "classes.csv").write_text(CLASSES)
+    (tmp_path / "classes.csv").write_text(CLASSES, "utf-8")
     table = read_classes(tmp_path / "classes.csv")
     ids = np.array([[3, 11, 12, 255]], np.uint8)
     write_ids(tmp_path / "ids.png", ids)
@@ -251,17 +251,17 @@ def test_classes_of_ones_own(tmp_path: Path) -> None:
     ],
 )
 def test_a_wrong_class_is_named(line: str, message: str, tmp_path: Path) -> None:
-    (tmp_path / "classes.csv").write_text(f"{CLASSES}{line}\n")
+    (tmp_path / "classes.csv").write_text(f"{CLASSES}{line}\n", "utf-8")
     with pytest.raises(ValueError, match=message):
         read_classes(tmp_path / "classes.csv")
 
 
 def test_label_files_have_up_to_255_colours(tmp_path: Path) -> None:
     lines = ["color,name,common", *(f"#0000{number:02x},class {number},sky" for number in range(256))]
-    (tmp_path / "classes.csv").write_text("\n".join(lines[:-1]))
+    (tmp_path / "classes.csv").write_text("\n".join(lines[:-1]), "utf-8")
     write_image(tmp_path / "a.png", np.full((2, 3, 3), (0, 0, 254), np.uint8))
     assert (read_labels(tmp_path / "a.png", read_classes(tmp_path / "classes.csv")) == 7).all()
-    (tmp_path / "classes.csv").write_text("\n".join(lines))
+    (tmp_path / "classes.csv").write_text("\n".join(lines), "utf-8")
     with pytest.raises(ValueError, match="has 256 classes"):
         read_classes(tmp_path / "classes.csv")
 
@@ -269,7 +269,7 @@ def test_label_files_have_up_to_255_colours(tmp_path: Path) -> None:
 def test_another_mapping_is_other_data(tmp_path: Path, drive: Sequence) -> None:
     public = fingerprint(opened(write(tmp_path, drive)))
     text = (tmp_path / "classes.csv").read_text("utf-8")
-    (tmp_path / "classes.csv").write_text(text.replace("building,building", "building,barrier"))
+    (tmp_path / "classes.csv").write_text(text.replace("building,building", "building,barrier"), "utf-8")
     changed = fingerprint(opened(tmp_path))
     assert changed != public
     rewrite(tmp_path, sparse="yes")
@@ -288,7 +288,7 @@ def test_packing_does_not_resume_after_a_table_changed(tmp_path: Path, drive: Se
     with pytest.raises(InterruptedError):
         packed.pack(source, root, tmp_path / "pack", ["train"], progress=stop)
     text = (root / "classes.csv").read_text("utf-8")
-    (root / "classes.csv").write_text(text.replace("building,building", "building,barrier"))
+    (root / "classes.csv").write_text(text.replace("building,building", "building,barrier"), "utf-8")
     with pytest.raises(ValueError, match=r"unfinished.*different"):
         packed.pack(source, root, tmp_path / "pack", ["train"])
 
@@ -307,7 +307,7 @@ def test_runs_mix_hold_out_and_pack_them(tmp_path: Path, drive: Sequence) -> Non
     assert {len(train), len(validated)} == {1}
     rewrite(root, 1, flow="", labels1="", labels2="")
     table = root / "pairs.csv"  # Frame 1 has labels in the first pair and none in the second.
-    table.write_text(re.sub(r",instances(1|/\d\.png)", "", table.read_text("utf-8")))
+    table.write_text(re.sub(r",instances(1|/\d\.png)", "", table.read_text("utf-8")), "utf-8")
     packed.pack(lambda split: opened(root, split), root, tmp_path / "pack", ["train"])
     source, copy = opened(root), open_dataset("files", tmp_path / "pack", "train", WorldConfig())
     assert fingerprint(copy) == fingerprint(source)
@@ -319,7 +319,7 @@ def test_runs_mix_hold_out_and_pack_them(tmp_path: Path, drive: Sequence) -> Non
 def test_a_pack_keeps_per_pair_settings(tmp_path: Path, drive: Sequence) -> None:
     root, out = write(tmp_path / "own", drive), tmp_path / "pack"
     pairs = ["frames/0.png,frames/1.png,occ/0.png,yes", "frames/0.png,frames/2.png,occ/1.png,"]
-    (root / "pairs.csv").write_text("\n".join(["image1,image2,occlusion,sparse", *pairs]))
+    (root / "pairs.csv").write_text("\n".join(["image1,image2,occlusion,sparse", *pairs]), "utf-8")
     source = opened(root)
     for _ in range(2):
         packed.pack(lambda split: source, root, out, ["train"])

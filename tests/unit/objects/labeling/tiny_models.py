@@ -4,7 +4,7 @@ import json
 import re
 
 import torch
-from safetensors.torch import load_file, save_file
+from safetensors.torch import load, save_file
 
 from semraft.models import hub
 
@@ -117,9 +117,9 @@ def save_published_families(folder):
         segmenter.save_pretrained(folder / "mask2former")
         hf.Mask2FormerImageProcessorPil(size=SIZE).save_pretrained(folder / "mask2former")
         file = folder / "mask2former" / "model.safetensors"
-        weights = load_file(file)
+        weights = load(file.read_bytes())  # Windows cannot replace a file that is mapped into memory.
         kept = {
-            key: value.clone()
+            key: value
             for key, value in weights.items()
             if not re.search(r"encoder\.(swin\.)?layernorm\.", key)
         }
