@@ -43,6 +43,7 @@ from semraft.sample import (
     WrongSize,
     unreadable_is_damaged,
 )
+from semraft.system import IS_WINDOWS
 from tests.helpers import collate, global_numpy, make_sample
 from tests.unit.data.fake_trees import write_kitti
 
@@ -405,12 +406,13 @@ def test_a_file_that_cannot_be_opened_is_damaged(number: int) -> None:
 
 
 def test_the_death_of_a_worker_is_an_error_of_the_next_batch() -> None:
-    before = signal.getsignal(signal.SIGCHLD)
+    child_ended = signal.SIGINT if IS_WINDOWS else signal.SIGCHLD  # Windows has no SIGCHLD.
+    before = signal.getsignal(child_ended)
     optim = dataclasses.replace(OPTIM, steps=50)
     batches = training_batches([make_dataset()], [1.0], dataclasses.replace(CONFIG, workers=2), 1, optim)
     next(batches)
     workers = multiprocessing.active_children()
-    assert signal.getsignal(signal.SIGCHLD) == before
+    assert signal.getsignal(child_ended) == before
     workers[0].kill()
     workers[0].join()
     with pytest.raises(ChildProcessError, match=r"loader.*killed.*memory"):
