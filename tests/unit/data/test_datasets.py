@@ -70,8 +70,8 @@ def test_the_world_needs_no_root() -> None:
     [
         ("vipers", "train", "'vipers'.* viper, virtual-kitti, "),
         ("viper", "test", "expected 'train' or 'val', got 'test'"),
-        ("viper", "val", r"viper: no folder .*/val/flow or .*/flow"),
-        ("kitti", "val", r"kitti: no folder .*/training/flow_occ or "),
+        ("viper", "val", r"viper: no folder .*[/\\]val[/\\]flow or .*[/\\]flow"),
+        ("kitti", "val", r"kitti: no folder .*[/\\]training[/\\]flow_occ or "),
     ],
 )
 def test_wrong_calls_say_what_was_expected(tmp_path: Path, name: str, split: str, message: str) -> None:

@@ -45,6 +45,7 @@ from semraft.sample import (
 )
 from semraft.system import IS_WINDOWS
 from tests.helpers import collate, global_numpy, make_sample
+from tests.systems import native
 from tests.unit.data.fake_trees import write_kitti
 
 pytestmark = pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
@@ -358,7 +359,7 @@ def test_a_damaged_pair_stops_the_run_by_name(workers: int) -> None:
     config = dataclasses.replace(CONFIG, workers=workers)
     with pytest.raises(DamagedFile) as caught:
         list(training_batches([make_dataset(damaged=(2,))], [1.0], config, 42, OPTIM))
-    assert str(caught.value) == "/data/one/002.flo: is truncated"
+    assert str(caught.value) == native("/data/one/002.flo: is truncated")
 
 
 def test_a_damaged_pair_is_skipped_and_named() -> None:
@@ -370,7 +371,7 @@ def test_a_damaged_pair_is_skipped_and_named() -> None:
     assert sorted({entry["sample_number"] for entry in skipped}) == due
     assert {entry["id"] for entry in skipped} == {"one/002", "one/005"}
     assert skipped[0]["dataset"] == "one"
-    assert skipped[0]["path"] == f"/data/{skipped[0]['id']}.flo"
+    assert skipped[0]["path"] == native(f"/data/{skipped[0]['id']}.flo")
     assert skipped[0]["reason"] == "is truncated"
     for workers in (0, 2):
         again = training_batches(damaged, [1.0], dataclasses.replace(config, workers=workers), 42, OPTIM)
@@ -397,7 +398,7 @@ def test_a_file_that_cannot_be_opened_is_damaged(number: int) -> None:
     config = dataclasses.replace(CONFIG, damaged="skip")
     due = next(n for n in range(20) if sample_address(n, 42, [7], [1.0])[1] == 2)
     (skipped,) = training_sample(due, 42, [dataset], [1.0], config).skipped
-    assert (skipped["id"], skipped["path"]) == ("one/002", "/data/one/002.flo")
+    assert (skipped["id"], skipped["path"]) == ("one/002", native("/data/one/002.flo"))
     assert skipped["reason"] == f"can't be read: {os.strerror(number)}"
     with pytest.raises(DamagedFile, match=r"[/\\]data[/\\]one[/\\]002\.flo: can't be read"):
         training_sample(due, 42, [dataset], [1.0], CONFIG)
@@ -515,7 +516,7 @@ def test_pinned_memory_holds_the_same_small_batch(monkeypatch: pytest.MonkeyPatc
     sample = partial(training_sample, seed=42, datasets=datasets, weights=[1.0], config=config)
     steps = _Steps(sample, batch=4, part=range(4), optional=OPTIONAL_FIELDS)
     expected = training_batches(datasets, [1.0], config, 42, OPTIM)
-    for sent in _on_their_way([pin_memory(steps[step]) for step in range(5)], torch.device("cpu")):
+    for sent in _on_their_way([pin_memory(steps[step]) for step in range(5)], torch.device("cpu"), ()):
         assert_same(sent, next(expected))
     # Each pixel has two images, two flows, labels, instances, four masks and two validity masks.
     bytes_a_pixel = 2 * 3 + 2 * 8 + 2 + 2 * 4 + 6

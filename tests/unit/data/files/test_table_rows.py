@@ -9,6 +9,7 @@ from semraft.data.datasets.pair_table import read_pair_table
 from semraft.data.files.table_rows import read_rows
 from semraft.evaluation.evaluate import Evaluation, write_per_sample
 from semraft.storage.records import read_table
+from semraft.system import IS_WINDOWS
 
 TABLE = """image1,image2,scene,split
 a/0.png,a/1.png,north,train
@@ -81,11 +82,12 @@ def test_unknown_columns_are_reported_once(tmp_path, capsys):
 
 def test_paths_are_found_as_windows_finds_them_unless_they_exist_as_written(tmp_path):
     (tmp_path / "Drive").mkdir()
+    (tmp_path / "a").mkdir()
     for name in ("Drive/Cafe\u0301.png", "a\\b.png", "'=1.png", "=2.png"):
         (tmp_path / name).touch()
     rows = read(tmp_path, "image1,image2\nDRIVE\\café.PNG,a\\b.png\n'=1.png,'=2.png\n")
     assert [[*row.paths.values()] for row in rows.values()] == [
-        ["Drive/Cafe\u0301.png", "a\\b.png"],
+        ["Drive/Cafe\u0301.png", "a/b.png" if IS_WINDOWS else "a\\b.png"],
         ["'=1.png", "=2.png"],
     ]
 

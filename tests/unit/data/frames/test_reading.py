@@ -10,7 +10,7 @@ import pytest
 from semraft.data.files.pictures import write_image
 from semraft.data.frames import Cut, FramePairs, frame_pairs, single_frames
 from semraft.data.frames.reading import open_pairs, pairs_at
-from tests.systems import needs_symlinks
+from tests.systems import native, needs_symlinks
 from tests.unit.data.frames.clips import frame
 
 
@@ -163,7 +163,7 @@ def test_pairs_stay_inside_a_sequence(tmp_path: Path, layout: str) -> None:
     found = listed(tmp_path, files)
     assert found.frames == len(files)
     assert found.count == len(pairs)
-    assert [line.split(":")[0] for line in found.left_out] == alone
+    assert [line.split(":")[0] for line in found.left_out] == list(map(native, alone))
 
 
 def test_files_of_one_stem_get_names_of_their_own(tmp_path: Path) -> None:
@@ -256,7 +256,7 @@ def test_lost_video_frames_are_reported(tmp_path: Path) -> None:
     assert found.frames == 5
     assert found.damaged == 1
     (note,) = found.left_out
-    assert re.search(f"{path}: 1 of 5 .*number 2", note)
+    assert re.search(f"{re.escape(str(path))}: 1 of 5 .*number 2", note)
 
 
 @pytest.mark.parametrize("inputs", [[], ["a.png"], ["a.png", "b.png", "c.png"], ["notes.txt"]])
