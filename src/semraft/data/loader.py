@@ -271,7 +271,7 @@ class _Steps(Dataset[_Result]):
 
 
 def _on_their_way(
-    loader: Iterable[_Result], device: torch.device, classes: ClassList
+    loader: Iterable[_Result], device: torch.device, classes: ClassList = ()
 ) -> Generator[TrainingBatch, None, None]:
     # DataLoader's handler would raise an exception in the middle of a step when a worker dies.
     with keeping_child_handler():

@@ -59,7 +59,7 @@ def test_a_mask_s_count_is_exchanged_once(
     config = LossConfig(terms=(term,))
     together = objective(prediction, batch, config)
     assert len(exchanges) <= 2, [tensor.shape for tensor in exchanges]
-    assert all(tensor.numel() in (1, UPDATES) for tensor in exchanges)
+    assert all(tensor.numel() in (1, 3, UPDATES) for tensor in exchanges)  # class-weight has three counts.
     monkeypatch.undo()
     alone = objective(prediction, batch, config)
     torch.testing.assert_close(value(together, term), value(alone, term))

@@ -8,6 +8,7 @@ import torch
 
 import semraft
 from semraft.config import changed
+from semraft.data.files.pictures import write_image
 from semraft.losses.terms import TERMS
 from semraft.models.weights import build_model
 from semraft.plugins.registry import use_plugins
@@ -54,6 +55,8 @@ def stills(*roles_of_pairs):
 def test_the_example_trains_a_decoder_on_still_images(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     write_stills()
+    for path in tmp_path.glob("stills/val/*.png"):  # A copy of a training image would not be validated on.
+        write_image(path, 255 - semraft.read_image(path))
     run("data describe stills --stills")
     options = "--loss.terms focal:1 --optim.steps 2 --optim.batch 2 --optim.micro-batch 1"
     run(f"train files-segmentation --data.root stills --model.weights small {TINY} {options} --output run")

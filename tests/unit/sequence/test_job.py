@@ -423,6 +423,7 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
         "report",
         "labels",
         "against-labels",
+        "class-overlay",
     }
     guide = (request.config.rootpath / "docs/how-to/predict.md").read_text("utf-8")
     assert [
