@@ -17,6 +17,7 @@ from semraft.analysis.summary import compare
 from semraft.report import report
 from semraft.report.pair_pictures import data_uri
 from semraft.report.report import final_table, write_report
+from semraft.system import IS_WINDOWS
 from tests.unit.analysis.fake_runs import (
     SPLIT,
     make_environment,
@@ -109,11 +110,14 @@ def test_untrusted_names_are_text(tmp_path: Path, hostile: str) -> None:
     environment["data"]["left_out"] = [hostile]
     environment["data"]["train"][0]["name"] = hostile
     environment["classes"][0]["name"] = hostile
-    run = make_run(tmp_path / hostile.replace("/", "_"), recipe=f"{hostile}", environment=environment)
-    text = (run / "metrics.jsonl").read_text("utf-8").replace(SPLIT, "<b>val")
+    # Windows forbids angle brackets in the name of a folder.
+    name = "'&lt;" if IS_WINDOWS else hostile.replace("/", "_")
+    split = "&lt;val" if IS_WINDOWS else "<b>val"
+    run = make_run(tmp_path / name, recipe=f"{hostile}", environment=environment)
+    text = (run / "metrics.jsonl").read_text("utf-8").replace(SPLIT, split)
     (run / "metrics.jsonl").write_text(text, "utf-8")
-    (run / "pairs" / SPLIT).rename(run / "pairs" / "<b>val")
-    np.savez_compressed(run / "pairs" / "<b>val" / "scene_000003.npz", **make_pair(hostile))
+    (run / "pairs" / SPLIT).rename(run / "pairs" / split)
+    np.savez_compressed(run / "pairs" / split / "scene_000003.npz", **make_pair(hostile))
     plain = render(tmp_path / "plain", [make_run(tmp_path / "run")])
     page = render(tmp_path, [run])
     for tag in ("script", "b", "img"):
