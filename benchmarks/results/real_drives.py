@@ -21,6 +21,10 @@ drives `a` and `b`.
 
 The stored runs used the drives 0013 and 0009. Only every fourth frame was model-labelled, by DETR and SAM 2,
 and the labels were carried along the flow in between.
+
+docs/results/real_drives_objects.json holds the runs of `--only refined-labels,refined-objects`. Their targets
+come from the second `adapt` command with `--objects detect`. In their table, the column "with labels" is the
+variant with `class-weight`.
 """
 
 import argparse

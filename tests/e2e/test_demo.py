@@ -137,6 +137,7 @@ def test_the_demo_answers_the_four_questions(tmp_path, monkeypatch, capsys):
     (heads,) = (mean["metrics"] for mean in summary["means"] if mean["variant"] == "heads")
     assert heads["miou_pct"] > 50  # Without its own stage, the decoder has 36.
     assert heads["covered_f1_pct"] > 15  # Without its own stage, the head has 7.
-    (control,) = summary["controls"]
-    assert (control["variant"], control["against"]) == ("v1", "v1-no-labels")
-    assert control["smallest_visible"] < 0.01 * control["means"][0]
+    controls = {(entry["variant"], entry["against"]) for entry in summary["controls"]}
+    assert controls == {("v1", "v1-no-labels"), ("objects", "objects-no-labels")}
+    of_v1 = next(entry for entry in summary["controls"] if entry["variant"] == "v1")
+    assert of_v1["smallest_visible"] < 0.01 * of_v1["means"][0]

@@ -28,7 +28,7 @@ _NEXT_STEPS = (
 def _miniature(config: RunConfig) -> RunConfig:
     """Shrink a run to less than a minute of a CPU core, with the same loss terms.
 
-    The settings were chosen on files of seed 1, and `make demo` writes those of seed 0.
+    The settings were chosen on files of seed 1, and the demo writes those of seed 0.
     """
     return changed(
         config,
@@ -126,7 +126,7 @@ _MINI_DECODER = changed(
 
 VIPER_MINI = Study(
     name="viper-mini",
-    about="the study of `make demo`: viper in miniature, with both heads; minutes on a CPU",
+    about="the study of `semraft demo`: viper in miniature, with both heads; minutes on a CPU",
     question="Does RAFT's flow improve with more weight on the objects, the semantic loss V1, or two heads?",
     variants={
         "base": _miniature(_ON_VIPER["base"]),
