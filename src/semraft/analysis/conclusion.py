@@ -127,7 +127,8 @@ def judged(comparisons: list[dict[str, Any]], deciding: str = METRIC) -> list[di
 
 def describe_change(comparison: Mapping[str, Any]) -> str:
     """Format a comparison's relative change, followed by the ends of its interval if it has one."""
-    change, interval = format_change(comparison, comparison["difference"]), comparison["interval"]
+    change = format_change(comparison, comparison["difference"])
+    interval = comparison["interval"]
     ends = [format_change(comparison, interval[end]) for end in ("low", "high")] if interval else []
     return f"{change}, interval {' to '.join(ends)}" if ends else change
 

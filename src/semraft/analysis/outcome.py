@@ -174,7 +174,8 @@ def describe_outcomes(outcomes: Sequence[Outcome]) -> str:
     reference = references.pop() if len(references) == 1 else "the reference"
     clauses = []
     for group in _group_alike(outcomes):
-        names, first = [outcome.variant for outcome in group], group[0]
+        names = [outcome.variant for outcome in group]
+        first = group[0]
         subject = list_words(names) if len(names) <= MAX_LISTED else f"{len(names)} variants"
         is_notable = len(outcomes) == 1 or first.metrics("better") or first.metrics("worse")
         with_changes = bool(is_notable) and len(group) == 1 and len(first.changes) > 1 and first.has_interval

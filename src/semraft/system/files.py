@@ -182,7 +182,7 @@ else:
             if path.is_symlink():
                 path.unlink()
             flags = os.O_WRONLY | os.O_CREAT | getattr(os, "O_NOFOLLOW", 0)
-            file = open(os.open(path, flags, 0o666), "wb")  # noqa: SIM115
+            file = open(os.open(path, flags, 0o666), "wb")  # noqa: SIM115 - it must keep its lock.
             with suppress(OSError):  # The file system may not support locks.
                 lock_file(file, wait=True)
             with suppress(FileNotFoundError):

@@ -9,7 +9,7 @@ from typing import IO
 
 assert sys.platform == "win32"
 
-import msvcrt  # noqa: E402
+import msvcrt  # noqa: E402 - only Windows has it, so it follows the check above.
 
 ERROR_SHARING_VIOLATION = 32
 GENERIC_READ_AND_WRITE = 0xC0000000

@@ -65,7 +65,7 @@ class PackedFunction(Generic[Result]):
         notices.is_command_line = self._is_command_line
         try:
             self._function = pickle.loads(self._function)
-        except Exception as error:
+        except Exception as error:  # Unpickling runs the user's code, which may raise anything.
             raise UnpackingFailed(str(error).partition("\n")[0]) from error
         return self(*arguments)
 
