@@ -43,6 +43,11 @@ def join_some(texts: Sequence[object], most: int, total: int = 0) -> str:
     return ", ".join(map(str, texts[:most])) + (f" and {rest} more" if rest else "")
 
 
+def limit_lines(lines: Sequence[str], most: int) -> list[str]:
+    """Return the first `most` lines, followed by a line that counts the rest if there are more."""
+    return [*lines[:most], f"and {len(lines) - most} more"] if len(lines) > most else list(lines)
+
+
 def option(name: str, value: object = None) -> str:
     """Spell an argument or a configuration field, and optionally its value, as the caller knows it.
 

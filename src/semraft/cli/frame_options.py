@@ -8,6 +8,7 @@ from tyro.conf import arg
 
 from semraft.config.data import IdTable
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions, ObjectReading
+from semraft.notices import limit_lines
 
 if TYPE_CHECKING:
     from semraft.data.frames import Cut
@@ -66,6 +67,5 @@ def video_cut(frames: tuple[int, int] | None, every: int) -> "Cut":
 
 def print_left_out(left_out: Sequence[str], notices: Sequence[str]) -> None:
     """Print the notices and the first of the frames that were left out, to standard error."""
-    more = [f"and {len(left_out) - MAX_LINES} more"] if len(left_out) > MAX_LINES else []
-    for line in filter(None, [*notices, *left_out[:MAX_LINES], *more]):
+    for line in filter(None, [*notices, *limit_lines(left_out, MAX_LINES)]):
         print(f"! {line}", file=sys.stderr)

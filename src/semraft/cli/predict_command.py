@@ -48,7 +48,7 @@ from semraft.cli.options import (
 from semraft.config.formats import DEFAULT_FORMATS, FORMATS, Format, formats_that_need
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.engine.worker import start_early
-from semraft.notices import inform
+from semraft.notices import inform, join_some
 from semraft.runs.find import is_run
 from semraft.system.limits import usable_cores, usable_memory
 
@@ -217,8 +217,7 @@ def _report_all(results: Iterable["JobResult"], out: Path | None) -> int:
         if result.found.damaged or not result.written:
             failed.append(result.name)
     if videos > 1:
-        more = ", ..." if len(failed) > MAX_LINES else ""
-        errors = f"; errors in {', '.join(sorted(failed)[:MAX_LINES])}{more}" if failed else ""
+        errors = f"; errors in {join_some(sorted(failed), MAX_LINES)}" if failed else ""
         succeeded = videos - len(failed)
         print(f"videos: {succeeded} of {videos} were predicted without an error ({written} pairs{errors})")
     return 1 if failed else 0

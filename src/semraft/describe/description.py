@@ -17,6 +17,7 @@ from semraft.data.labels.class_table import write_classes
 from semraft.data.labels.converted import record_sources
 from semraft.data.labels.label_images import ClassGuess, Sure
 from semraft.describe.label_set import LabelSet, with_progress
+from semraft.notices import limit_lines
 from semraft.ops.class_lists import palette_of, with_distinct_colors
 from semraft.sample import IGNORE_LABEL, NamedClass
 from semraft.storage.atomic import errors_with_path, write_text
@@ -126,9 +127,7 @@ def as_text(description: Description, out: Path, max_unused: int = 10) -> str:
         lines.append(f"{'':{width}}    there is only one scene, so the validation error will be optimistic")
     if description.labels:
         lines += [f"note: {line}" for line in description.labels.notes]
-    lines += [f"not used: {line}" for line in description.unused[:max_unused]]
-    if len(description.unused) > max_unused:
-        lines.append(f"not used: and {len(description.unused) - max_unused} more")
+    lines += [f"not used: {line}" for line in limit_lines(description.unused, max_unused)]
     first, *others = _next_steps(description, out)
     return "\n".join([*lines, f"next: {first}", *(f"      {step}" for step in others)])
 

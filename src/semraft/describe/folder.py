@@ -38,6 +38,7 @@ from semraft.describe.series import LOOKED_AT, Series, classify
 from semraft.describe.splits import is_split_list, stated_splits
 from semraft.describe.stated import Role, Stated
 from semraft.describe.stills import is_video, separate_stills
+from semraft.notices import join_some
 from semraft.sample import DamagedFile, spread
 from semraft.storage.paths import with_slashes
 
@@ -321,9 +322,8 @@ def _rows(
 
 def _guess_of_frames(series: Series, bits: int | None, stated: Stated) -> Guess:
     frames = [(kind, paths) for kind, paths in series if kind.name == "frames"]
-    names = ", ".join(group_name(paths) for _, paths in frames[:3])
+    names = join_some([group_name(paths) for _, paths in frames], 3)
     found = f"{sum(len(paths) for _, paths in frames)} in {names}"
-    found += f" and {len(frames) - 3} more series" if len(frames) > 3 else ""
     why = frames[0][0].why + (f"; 16-bit files that use {bits} bits" if bits else "")
     if bits and bits < 16 and not stated.bits:
         return Guess("frames", found, "likely", f"{why}, judging by their largest value (set it with --bits)")

@@ -15,6 +15,7 @@ from semraft.diagnosis.run_diff import Comparison
 from semraft.diagnosis.validation_symptoms import main_metric
 from semraft.diagnosis.zero_flow import zero_flow_curves
 from semraft.metrics import CONSISTENCY, COVERED_F1, MIOU
+from semraft.notices import limit_lines
 from semraft.report.figures import Chart, Curve, Mark, iteration_charts, losses_by_iteration, make_chart
 from semraft.report.page import write_html
 from semraft.runs.directory import METRICS
@@ -112,10 +113,11 @@ def beside(against: Comparison) -> Iterator[str]:
         )
     else:
         yield "this run's error is not significantly higher"
-    for found in against.earlier[:MAX_DIFFERENCES]:
-        yield f"{found.quantity} since step {found.step}: {found.own:.3g} here, {found.other:.3g} there"
-    if (more := len(against.earlier) - MAX_DIFFERENCES) > 0:
-        yield f"and {more} more"
+    differences = [
+        f"{found.quantity} since step {found.step}: {found.own:.3g} here, {found.other:.3g} there"
+        for found in against.earlier
+    ]
+    yield from limit_lines(differences, MAX_DIFFERENCES)
 
 
 def _scores(diagnosis: Diagnosis) -> list[str]:

@@ -21,7 +21,7 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.labels.class_table import COMMON, COMMON_NAMES
 from semraft.data.labels.label_tables import contradiction, count_ids, label_files
 from semraft.data.labels.taxonomy import classes_of, read_source_ids, table_name
-from semraft.notices import join_some, option
+from semraft.notices import join_some, limit_lines, option
 from semraft.ops.class_lists import has_own_classes
 from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Pair, Problem, WrongSize, spread
 from semraft.sample.datasets import count_text
@@ -304,10 +304,8 @@ def _lines(report: Report) -> Iterator[str]:
     sizes = [f"{size} ({count})" for size, count in report.image_sizes.items()]
     yield f"sizes: {join_some(sizes, MAX_NAMED) or 'none'}"
     yield f"problems: {', '.join(f'{count} {kind}' for kind, count in kinds.items()) or 'none'}"
-    for problem in report.problems[:MAX_NAMED]:
-        yield f"  {problem.kind:8} {problem.pair_id}: {problem.path}: {problem.detail}"
-    if len(report.problems) > MAX_NAMED:
-        yield f"  and {len(report.problems) - MAX_NAMED} more"
+    problems = [f"{bad.kind:8} {bad.pair_id}: {bad.path}: {bad.detail}" for bad in report.problems]
+    yield from (f"  {line}" for line in limit_lines(problems, MAX_NAMED))
     if not report.has_flow_files:
         yield "flow: no ground truth, so the alignment test is skipped"
     if (flow := report.flow) is not None:

@@ -9,7 +9,7 @@ from semraft.data.files.orientation import UPRIGHT
 from semraft.data.files.pictures import MaskGrid, grid_of_mask, read_grid
 from semraft.data.files.table_rows import notify_once
 from semraft.data.labels.converted import CONVERTED
-from semraft.notices import warn
+from semraft.notices import join_some, warn
 from semraft.sample import DamagedFile, Pair
 
 MAX_NAMED = 20
@@ -47,12 +47,10 @@ def describe_doubts(pairs: Iterable[Pair]) -> list[str]:
             if "flow" not in pair.files:
                 image, grid = _labeled_grid(pair)
                 images += [str(image)] if grid == "unknown" else []
-    names = ", ".join(images[:MAX_NAMED]) + (", ..." if len(images) > MAX_NAMED else "")
-    return (
-        [f"{len(images)} images are turned by their EXIF orientation, but {IN_DOUBT}: {names}"]
-        if images
-        else []
-    )
+    if not images:
+        return []
+    names = join_some(images, MAX_NAMED)
+    return [f"{len(images)} images are turned by their EXIF orientation, but {IN_DOUBT}: {names}"]
 
 
 def warn_of_stored_grid(pairs: Iterable[Pair]) -> None:

@@ -10,7 +10,7 @@ from jaxtyping import Bool, Float, Int32
 
 from semraft.config.label_models import DETECTOR, MASK_MODEL
 from semraft.kernels.conv2d import autocast
-from semraft.notices import option
+from semraft.notices import join_some, option
 from semraft.objects.detections import Detection, is_wanted, paint
 from semraft.objects.instances import Instances, box_overlaps, number_parts, split_into_parts
 from semraft.objects.labeling.box_masks import masks_of_boxes
@@ -94,9 +94,8 @@ class Labeler:
         self.notice = ""
         if unknown and not self.is_detector:  # Most detector classes are not traffic.
             self.notice = (
-                f"{len(unknown)} classes of {model} are written as unlabeled: {', '.join(unknown[:8])}"
+                f"{len(unknown)} classes of {model} are written as unlabeled: {join_some(unknown, 8)}"
             )
-            self.notice += ", ..." if len(unknown) > 8 else ""
         usual = MIN_SCORE if config.model_type in ("detr", "yolos") else MIN_SIGMOID_SCORE
         self.min_score = usual if min_score is None else min_score
         self.sam = None
