@@ -264,7 +264,11 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "MOST_TEXT_BYTES": "MAX_TEXT_BYTES",
         "MOST_INFLATED": "MAX_INFLATED",
     },
-    "semraft.storage.records": {"parsed": "parse_json", "shaped": "validate_schema"},
+    "semraft.storage.records": {
+        "parsed": "parse_json",
+        "shaped": "validate_schema",
+        "file_sha256": "semraft.storage.hashes:file_sha256",
+    },
     "semraft.studies.job": {"Engine": "semraft.engine.tasks:Engine", "Submit": "semraft.engine.tasks:Submit"},
     "semraft.studies.preflight": {"begun": "started_jobs"},
     "semraft.studies.runner": {

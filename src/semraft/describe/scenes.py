@@ -18,7 +18,7 @@ from scipy.sparse.csgraph import connected_components
 from semraft.data.checks.overlap import MIN_CORRELATION, appearance, flow_varies
 from semraft.describe.pairing import Candidate, Fit, Pairs
 from semraft.sample import DamagedFile
-from semraft.storage.records import file_sha256
+from semraft.storage.hashes import file_sha256
 
 MAX_OPENED = 2000
 """If there are more sequences than this, they are grouped by their names only."""

@@ -10,7 +10,8 @@ from typing import Any
 from semraft.shipped import catalog, hugging_face, public
 from semraft.shipped.catalog import PRINCETON as PRINCETON
 from semraft.shipped.catalog import TORCHVISION as TORCHVISION
-from semraft.storage.records import file_sha256, read_json
+from semraft.storage.hashes import file_sha256
+from semraft.storage.records import read_json
 
 HERE = Path(__file__).parent
 DEFAULT = "small"

@@ -17,7 +17,7 @@ from semraft.shipped.catalog import (
     TORCHVISION_FILES,
     PublicWeights,
 )
-from semraft.storage.records import file_sha256
+from semraft.storage.hashes import file_sha256
 
 TORCHVISION_URL = "https://download.pytorch.org/models"
 MIRROR_VARIABLE = "SEMRAFT_WEIGHTS_URL"

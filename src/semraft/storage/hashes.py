@@ -4,7 +4,11 @@ import hashlib
 from collections.abc import Iterable
 from pathlib import Path
 
-from semraft.storage.records import file_sha256
+
+def file_sha256(path: Path) -> str:
+    """Compute the SHA-256 digest of a file, in hexadecimal digits."""
+    with open(path, "rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def hash_file(path: Path) -> bytes:

@@ -6,7 +6,6 @@ match raises `DamagedFile`, with the path and the location of the mismatch. This
 
 import csv
 import dataclasses
-import hashlib
 import io
 import json
 import re
@@ -52,12 +51,6 @@ def read_bytes(path: Path) -> bytes:
     if not content:
         raise DamagedFile(path, "is empty (0 bytes)")
     return content
-
-
-def file_sha256(path: Path) -> str:
-    """Compute the SHA-256 digest of a file, in hexadecimal digits."""
-    with open(path, "rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def read_text(path: Path, newline: str | None = None) -> str:

@@ -8,7 +8,8 @@ from typing import TypedDict
 
 from semraft.runs.directory import CHECKPOINTS, ENVIRONMENT
 from semraft.storage.atomic import append_line
-from semraft.storage.records import Count, DamagedFile, file_sha256, read_lines
+from semraft.storage.hashes import file_sha256
+from semraft.storage.records import Count, DamagedFile, read_lines
 
 REFUSED = "refused.jsonl"
 

@@ -12,7 +12,7 @@ from semraft.cli.weights_table import COLUMNS, table_cells
 from semraft.evaluation.evaluate_command import draw_seeds_of
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.shipped import catalog, public, weights_file, weights_table
-from semraft.storage.records import file_sha256
+from semraft.storage.hashes import file_sha256
 from tests.unit.evaluation.test_training_overlap import named
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from semraft.data.checks.overlap import appearance, middle_block
 from semraft.sample import Pair
 from semraft.sample.datasets import frame_files
-from semraft.storage.records import file_sha256
+from semraft.storage.hashes import file_sha256
 
 Use = tuple[Path, str]
 """An image file, and a split that has it."""

@@ -15,7 +15,7 @@ from semraft.data.files.locate import fold_name
 from semraft.data.files.pictures import read_full_depth
 from semraft.notices import join_some
 from semraft.sample import DamagedFile, FlowDataset, Pair, spread
-from semraft.storage.records import file_sha256
+from semraft.storage.hashes import file_sha256
 
 THUMBNAIL_SIZE = (64, 48)
 """Width and height at which frames are compared."""

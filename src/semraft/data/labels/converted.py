@@ -10,8 +10,9 @@ from pathlib import Path
 
 from semraft.data.files.table_rows import notify_once
 from semraft.storage.atomic import write_text
+from semraft.storage.hashes import file_sha256
 from semraft.storage.paths import relative_path
-from semraft.storage.records import file_sha256, read_json
+from semraft.storage.records import read_json
 
 CONVERTED = "converted-labels"
 EMBEDDED = Path(CONVERTED, "embedded-images")
