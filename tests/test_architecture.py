@@ -51,6 +51,8 @@ LAYERS = [
 UPWARD_IMPORTS = {
     ("semraft.config.run", "semraft.compat.configs"),
     ("semraft.analysis.runs", "semraft.compat.configs"),
+    ("semraft.analysis.steps", "semraft.compat.object_scores"),
+    ("semraft.analysis.summary", "semraft.compat.object_scores"),
     ("semraft.training.state", "semraft.compat.optimizer_groups"),
     ("semraft.training.open_session", "semraft.compat.resumed_data"),
     ("semraft.models.raft", "semraft.compat.members"),

@@ -149,13 +149,6 @@ def describe_relation(outcome: str, subject: str, reference: str, plural: bool =
             return f"there is no verdict on {subject} against {reference}"
 
 
-def sentence(comparison: dict[str, Any]) -> str:
-    """Describe one comparison: its outcome, the change with its interval, and what prevents a verdict."""
-    outcome = comparison["reason"] or comparison["state"]
-    clause = describe_relation(outcome, comparison["variant"], comparison["against"])
-    return f"On {comparison['split']}, {clause}: {describe_evidence(comparison)}"
-
-
 def describe_evidence(comparison: Mapping[str, Any]) -> str:
     """Give the figures of a comparison, and explain what prevents a verdict."""
     metric, scenes = comparison["metric"], comparison["scenes"]

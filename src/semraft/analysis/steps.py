@@ -6,11 +6,11 @@ from itertools import chain
 from typing import Any
 
 from semraft.analysis.conclusion import MIN_SEEDS, judged
-from semraft.analysis.earlier_runs import add_objects
 from semraft.analysis.outcome import answer_metrics, find_outcomes
 from semraft.analysis.paired_effects import compare_variant
 from semraft.analysis.runs import Run, add_conditions
 from semraft.analysis.statistics import CONFIDENCE
+from semraft.compat.object_scores import add_objects
 from semraft.notices import option
 from semraft.runs.pair_scores import read_pair_scores, scored_steps
 

@@ -61,7 +61,6 @@ from semraft.analysis.comparability import (
     without_fingerprints,
 )
 from semraft.analysis.conclusion import MAX_LISTED, METRIC, judged
-from semraft.analysis.earlier_runs import complete_objects
 from semraft.analysis.headline import headline
 from semraft.analysis.initial import compare_with_initial, describe_changes, direction, scored_starts
 from semraft.analysis.introduction import default_question, describe_setup
@@ -74,6 +73,7 @@ from semraft.analysis.steps import at_step, compare_each_step, require_step, val
 from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, read_study, selected_variants
 from semraft.analysis.variants import Counted, comparable, mean_metrics, variants
 from semraft.analysis.verdict import verdict
+from semraft.compat.object_scores import complete_objects
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.runs.scores import HEAD_TITLES

@@ -1,13 +1,16 @@
 """Functions and constants that exist only for programs of earlier releases. See `compat.table`."""
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from semraft.analysis.conclusion import describe_evidence, describe_relation
 from semraft.config.formats import formats_that_need
 from semraft.data.datasets.pairs import SamplePart
+from semraft.data.file_names import series_name
 from semraft.data.files.flow_units import FLOW_ENCODINGS
 from semraft.data.files.packed import read_packed_part
 from semraft.data.frames import FramePair, FramePairs
@@ -105,6 +108,21 @@ def unwrapped(
 def head_scores(sample: FlowSample, found: Estimate, masks: Mapping[str, Mask]) -> dict[str, Ratio]:
     """Call `score_heads`, and return only its ratios."""
     return score_heads(sample, found, masks.get("occluded")).ratios
+
+
+def sentence(comparison: dict[str, Any]) -> str:
+    """Describe one comparison: its outcome, the change with its interval, and what prevents a verdict."""
+    outcome = comparison["reason"] or comparison["state"]
+    clause = describe_relation(outcome, comparison["variant"], comparison["against"])
+    return f"On {comparison['split']}, {clause}: {describe_evidence(comparison)}"
+
+
+def series_of(paths: Sequence[Path]) -> dict[str, list[Path]]:
+    """Group files whose paths differ only in their numbers, by the name of their series."""
+    found: dict[str, list[Path]] = defaultdict(list)
+    for path in paths:
+        found[series_name(path)].append(path)
+    return dict(found)
 
 
 def read_pickled_pack(name: str, sparse: frozenset[str], *arguments: Any) -> SamplePart:

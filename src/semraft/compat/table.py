@@ -63,6 +63,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.analysis.conclusion": {
         "FEWEST_SEEDS": "MIN_SEEDS",
         "doubt": "explain_undecided",
+        "sentence": "semraft.compat.retired:sentence",
         "verdict": "semraft.analysis.verdict:verdict",
     },
     "semraft.analysis.statistics": {
@@ -109,6 +110,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "HELD_OUT_FRAC": "semraft.describe.held_out:HELD_OUT_FRAC",
     },
     "semraft.describe.kinds": {"MOST_CLASSES": "MAX_CLASSES", "MOST_INSTANCES": "MAX_INSTANCES"},
+    "semraft.data.file_names": {"series_of": "semraft.compat.retired:series_of"},
     "semraft.data.files.formats": {"VIPER_LIMIT_PX": "semraft.compat.retired:VIPER_LIMIT_PX"},
     "semraft.data.files.packed": {"_read_part": "semraft.compat.retired:read_pickled_pack"},
     "semraft.data.files.pictures": {"MOST_JPEG_PIXELS": "MAX_JPEG_PIXELS"},

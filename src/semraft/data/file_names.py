@@ -33,14 +33,6 @@ def series_name(path: Path) -> str:
     return mask_numbers(path.as_posix())
 
 
-def series_of(paths: Sequence[Path]) -> dict[str, list[Path]]:
-    """Group files whose paths differ only in their numbers, by the name of their series."""
-    found: dict[str, list[Path]] = defaultdict(list)
-    for path in paths:
-        found[series_name(path)].append(path)
-    return dict(found)
-
-
 def collection_names(paths: Sequence[Path]) -> dict[Path, str]:
     """Name the group of each file: its series, or its collection if its name is free text or a hash.
 

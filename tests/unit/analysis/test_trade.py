@@ -7,8 +7,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from semraft.analysis.earlier_runs import add_objects
 from semraft.analysis.summary import compare, finished_runs
+from semraft.compat.object_scores import add_objects
 from semraft.config import with_terms
 from semraft.metrics import measure, pool
 from semraft.ops.classes import CLASSES
