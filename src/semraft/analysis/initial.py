@@ -100,10 +100,8 @@ def direction(change: Mapping[str, Any]) -> str:
     The result is `trade` if the metrics disagree: significantly, or the mean with a significant change.
     """
     of_mean = _direction_of_mean(change)
-    is_contradicted = (
-        change["worse_in"] if of_mean == "better" else of_mean == "worse" and change["better_in"]
-    )
-    return "trade" if change["state"] == "trade" or is_contradicted else of_mean
+    contradicting = {"better": change["worse_in"], "worse": change["better_in"]}.get(of_mean)
+    return "trade" if change["state"] == "trade" or contradicting else of_mean
 
 
 def _direction_of_mean(change: Mapping[str, Any]) -> str:

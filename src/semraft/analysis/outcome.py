@@ -147,9 +147,8 @@ def find_outcomes(comparisons: Iterable[Mapping[str, Any]], deciding: str) -> li
     for entry in comparisons:
         if entry["metric"] in wanted:
             change = Change(entry["metric"], entry["state"], entry["reason"], entry["difference"], entry)
-            groups.setdefault((entry["variant"], entry["against"], entry["split"]), {})[change.metric] = (
-                change
-            )
+            key = entry["variant"], entry["against"], entry["split"]
+            groups.setdefault(key, {})[change.metric] = change
     return [
         Outcome(*key, _stated_changes(by_metric, deciding if deciding in by_metric else METRIC))
         for key, by_metric in groups.items()

@@ -59,10 +59,10 @@ def _draw_disc(pen: ImageDraw.ImageDraw, center: tuple[float, float], radius: fl
 def embedded_folder(folder: Path, out: Path) -> Path:
     """Return the folder of the embedded images, relative to the described `folder` if it lies inside it."""
     place = (out / EMBEDDED).absolute()
-    is_inside = (
-        place.is_relative_to(folder.absolute()) and ".." not in place.parts[len(folder.absolute().parts) :]
-    )
-    return place.relative_to(folder.absolute()) if is_inside else place
+    if not place.is_relative_to(folder.absolute()):
+        return place
+    relative = place.relative_to(folder.absolute())
+    return place if ".." in relative.parts else relative
 
 
 def extract_image(folder: Path, out: Path, file: Path, embedded: str) -> Path | None:

@@ -41,7 +41,7 @@ def fit_to_network(recipe: RunConfig, config: RunConfig, given: Collection[str])
         config = _restore_iterations(config, before, given)
     if config.model.has_frozen_flow:
         return config
-    config = replace(config, loss=_fit_loss(recipe, config, network, given))
+    config = replace(config, loss=_fit_loss(recipe, config, before, network, given))
     losses = " + ".join([config.loss.flow, *map(term_text, config.loss.terms)])
     inform(f"{network.title} trains with {config.num_updates} iterations and the loss {losses}")
     return config
@@ -121,11 +121,10 @@ def _named_recipe(config: RunConfig) -> RunConfig:
 
 
 def _fit_loss(
-    recipe: RunConfig, config: RunConfig, network: Architecture, given: Collection[str]
+    recipe: RunConfig, config: RunConfig, before: Architecture, network: Architecture, given: Collection[str]
 ) -> LossConfig:
     """Use a network's flow loss and gamma, and keep the strength of the terms beside that loss."""
     loss = config.loss
-    before = _describe(_arch_of(recipe.model))
     old_flow = before.flow_loss if recipe.loss.flow == "auto" else recipe.loss.flow
     new_flow = loss.flow
     if new_flow == "auto" or (new_flow == "laplace-mixture" and "loss.flow" not in given):

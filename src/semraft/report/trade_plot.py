@@ -59,9 +59,8 @@ def trade_plots(tables: Sequence[Table], base: str) -> Iterator[TradePlot]:
     """
     for table in tables:
         measure = split_metric_name(table.deciding)[0]
-        overall = (
-            measure if metric_name(measure, OBJECTS) in table.metrics and measure != "iou_pct" else METRIC
-        )
+        covers_objects = metric_name(measure, OBJECTS) in table.metrics and measure != "iou_pct"
+        overall = measure if covers_objects else METRIC
         on_objects = metric_name(overall, OBJECTS)
         # The initial weights are left out, because their distance would squeeze the runs into a corner.
         trained = [row for row in table.rows if row.counted and not row.is_initial]

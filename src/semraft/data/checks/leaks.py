@@ -1,5 +1,6 @@
 """Detection of images that are in several splits, as the same file or as a copy."""
 
+import os
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -18,7 +19,8 @@ def find_leaks(uses: Iterable[Use]) -> list[list[Use]]:
     """Return the uses of each image that is in more than one split. Files with equal bytes are one image."""
     groups = [list(dict.fromkeys(uses))]
     # Each key costs more than the one before it, and is computed only for the files that remain.
-    for key in (_file_size, middle_block, file_sha256):
+    keys: list[Callable[[Path], Hashable]] = [os.path.getsize, middle_block, file_sha256]
+    for key in keys:
         groups = [part for group in groups for part in _divide(group, key)]
     # Two cameras can record the same blank frame.
     return [
@@ -65,7 +67,3 @@ def _divide(uses: list[Use], key: Callable[[Path], Hashable]) -> list[list[Use]]
         with suppress(OSError):  # Reading the pair reports it.
             groups[key(use[0])].append(use)
     return [group for group in groups.values() if len({split for _, split in group}) > 1]
-
-
-def _file_size(path: Path) -> int:
-    return path.stat().st_size

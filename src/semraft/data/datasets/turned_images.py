@@ -1,6 +1,6 @@
 """The rows of the dataset `files` to which the EXIF orientation applies, and the notices about them."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -55,7 +55,8 @@ def describe_doubts(pairs: Iterable[Pair]) -> list[str]:
 
 def warn_of_stored_grid(pairs: Iterable[Pair]) -> None:
     """Warn if `semraft predict` turns a frame whose ground-truth flow refers to the stored pixels."""
-    if frame := next(_turned_with_flow(pairs), None):
+    frames = (pair.files["image1"] for pair in pairs if {"image1", "flow"} <= pair.files.keys())
+    if frame := next(filter(_is_turned, frames), None):
         warn(
             f"{frame} has an EXIF orientation, which `semraft predict` applies and the ground truth does "
             "not, so the flow of that command lies on another grid than the flow that is scored: to compare "
@@ -63,13 +64,10 @@ def warn_of_stored_grid(pairs: Iterable[Pair]) -> None:
         )
 
 
-def _turned_with_flow(pairs: Iterable[Pair]) -> Iterator[Path]:
-    for pair in pairs:
-        with suppress(DamagedFile, OSError):  # Reading the sample reports it.
-            if {"image1", "flow"} <= pair.files.keys() and read_grid(
-                pair.files["image1"]
-            ).orientation != UPRIGHT:
-                yield pair.files["image1"]
+def _is_turned(image: Path) -> bool:
+    with suppress(DamagedFile, OSError):  # Reading the sample reports it.
+        return read_grid(image).orientation != UPRIGHT
+    return False
 
 
 def _labeled_grid(pair: Pair) -> tuple[Path, MaskGrid]:

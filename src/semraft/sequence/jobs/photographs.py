@@ -104,12 +104,10 @@ def _find_obstacle(network: FlowNetwork, options: JobOptions) -> str:
         option("track"): options.track is not None,
         option("chapters"): options.chapters,
     }
-    name = next((name for name, is_given in of_pairs.items() if is_given), None)
-    return (
-        f"{name} does not apply to a single image, whose classes are written to {option('out')}"
-        if name
-        else ""
-    )
+    for name, is_given in of_pairs.items():
+        if is_given:
+            return f"{name} does not apply to a single image, whose classes are written to {option('out')}"
+    return ""
 
 
 def _is_pair(one: Path, other: Path, formats: Collection[str]) -> bool:
