@@ -53,6 +53,8 @@ def settle_classes(
         datasets = _keep_own_classes(config, datasets)
         is_decoded = any(term.labels == "decoder" for term in config.loss.terms)
         require_kept_classes(config, before if is_decoded else datasets[0].target_classes)
+        if named_classes(config.loss) and datasets[0].target_classes:
+            return _keep_sides(config, datasets, reports and not resume)
         return datasets
     classes = _choose_classes(config, datasets, before)
     if resume:
@@ -66,20 +68,18 @@ def settle_classes(
         _report(state.model, before, datasets)
     if classes == COMMON_LIST:
         return datasets
-    datasets = [
-        replace(dataset, target_classes=classes, mirrored_ids=mirrored_ids(dataset.classes))
-        for dataset in datasets
-    ]
-    if reports and not resume:
-        _report_mirroring(config, datasets)
-    return datasets
+    datasets = [replace(dataset, target_classes=classes) for dataset in datasets]
+    return _keep_sides(config, datasets, reports and not resume)
 
 
-def _report_mirroring(config: RunConfig, datasets: Sequence[FlowDataset]) -> None:
+def _keep_sides(config: RunConfig, datasets: list[FlowDataset], reports: bool) -> list[FlowDataset]:
+    """Keep a class such as `left lane` on its side in mirrored crops."""
+    datasets = [replace(dataset, mirrored_ids=mirrored_ids(dataset.classes)) for dataset in datasets]
     for dataset in datasets:
-        if dataset.mirrored_ids and is_mirrored(config.data.augment_of(dataset.name)):
+        if reports and dataset.mirrored_ids and is_mirrored(config.data.augment_of(dataset.name)):
             sided = (dataset.classes[old] for old, new in enumerate(dataset.mirrored_ids) if new != old)
             inform(f"{dataset.name}: a mirrored crop exchanges left and right in {quote_names(sided)}")
+    return datasets
 
 
 def _keep_own_classes(config: RunConfig, datasets: list[FlowDataset]) -> list[FlowDataset]:
@@ -165,14 +165,14 @@ def _describe_conversion(source: ClassList, target: ClassList) -> Iterator[str]:
 
 
 def label_warnings(config: RunConfig, datasets: Sequence[FlowDataset]) -> Iterator[str]:
-    """Warn of each dataset that is not mirrored or ignores most pixels, if the run trains a decoder."""
-    if not _trains_decoder(config):
-        return
+    """Warn of each dataset that is not mirrored, or that gives the run's decoder few labeled pixels."""
     for dataset in datasets:
         if dataset.name in config.data.pictures_only:
             continue
         if dataset.mirrored_ids is None and is_mirrored(config.data.augment_of(dataset.name)):
             yield f"{dataset.name}: {describe_unpaired(without_partner(dataset.classes))}"
+        if not _trains_decoder(config):
+            continue
         indices = [index for index, pair in enumerate(dataset.pairs) if "labels1" in dataset.roles_of(pair)]
         counts = []
         for index in spread(indices, MEASURED_LABELS):

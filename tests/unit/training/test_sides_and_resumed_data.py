@@ -67,7 +67,7 @@ def samples(monkeypatch):
     return drawn
 
 
-def train(root, *options):
+def train(root, *options, recipe="files-segmentation"):
     settings = {
         "data.root": root,
         "out": root / "run",
@@ -80,7 +80,7 @@ def train(root, *options):
     }
     words = [str(word) for name, value in settings.items() for word in (f"--{name}", value)]
     crop = ["--data.crop", str(HEIGHT), str(WIDTH)]
-    assert run(["train", "files-segmentation", *words, *crop, "--data.validation", *options]) == 0
+    assert run(["train", recipe, *words, *crop, "--data.validation", *options]) == 0
 
 
 def is_bright_on_the_left(sample):
@@ -109,6 +109,19 @@ def test_training_keeps_the_side_of_a_class(
     assert "semraft predict IMAGES --weights" in summary
     assert message in printed
     assert ("mirrored" in printed) == bool(message)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("name", "message"), [("right lane", "exchanges left"), ("verge", "not mirrored")])
+def test_a_weighted_class_keeps_its_side_without_a_decoder(tmp_path, capsys, samples, name, message):
+    save_halves(tmp_path, ("left lane", name))
+    semraft.write_flow(tmp_path / "0.flo", np.ones((HEIGHT, WIDTH, 2), np.float32))
+    table = "image1,image2,labels1,flow\n0.png,1.png,mask.png,0.flo"
+    (tmp_path / "pairs.csv").write_text(table, encoding="utf-8")
+    options = ["--weights", "small", "--num-updates", "1", "--data.augment.vertical-flip-probability", "0"]
+    train(tmp_path, *options, "--loss.terms", "class-weight:0.2,classes=left-lane", recipe="files-base")
+    np.testing.assert_array_equal(samples[-1].class_ids1 == 0, LEFT)
+    assert message in capsys.readouterr().err
 
 
 @pytest.mark.filterwarnings("ignore:.*not mirrored")
