@@ -18,7 +18,7 @@ V1 significantly worse, although `broadcast-flow-mask` harms even without V1. Th
 `v1-mean-all` ran at V1's original strength, and the others at half of it.
 
 The replacement loss of the study `divergence-cured` gave no significant gain. The runs of 6,000 steps are
-`semraft study run late --weights raft-small.pth`, which has no base. Their curves are in
+`semraft study run late --weights raft-small.pth`, without its base. Their curves are in
 docs/results/late.json.
 """
 

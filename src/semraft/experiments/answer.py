@@ -62,8 +62,7 @@ _VARIANTS = {
         **_V1,
     },
 }
-"""The loss terms of each variant, by regime. `pictures` uses no labels, so any gain over it is due to the
-labels."""
+"""The loss terms of each variant, by regime. `pictures` uses no labels."""
 
 ANSWER = Study(
     name="answer",
