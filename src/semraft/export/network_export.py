@@ -133,7 +133,7 @@ def export_network(
     # An odd number of rows and columns at 1/8 resolution tests how the coarser levels round their size.
     height, width = size or (next(side for side in sides if side >= least) for least in (136, 168))
     frames = [torch.from_numpy(image)[None] for image in made_pair(height, width)]
-    classes = network.class_list if heads else ()
+    classes = network._class_list if heads else ()
     with warnings.catch_warnings(), torch.no_grad():
         warnings.simplefilter("ignore")  # torch warns about its own internals.
         expected = _to_arrays(wrapped(*frames))

@@ -368,7 +368,7 @@ def estimate(
     scores1, scores2 = (class_probabilities(network, image, settings) for image in (first, second))
     return replace(
         found,
-        classes=network.class_list,
+        classes=network._class_list,
         labels1=to_labels(scores1, first.shape),
         labels2=to_labels(scores2, second.shape),
         probabilities1=to_probabilities(scores1, first.shape),

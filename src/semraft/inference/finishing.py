@@ -86,7 +86,7 @@ def estimate_pair(
         found = replace(found, occluded1=of_network.occluded1)
     if segments_apart:
         labels1, labels2 = (segment_frame(network, image, settings) for image in (image1, image2))
-        found = replace(found, labels1=labels1, labels2=labels2, classes=network.class_list)
+        found = replace(found, labels1=labels1, labels2=labels2, classes=network._class_list)
     return found if stays_reduced else to_full_size(found, size, hints)
 
 

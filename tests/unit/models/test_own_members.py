@@ -6,6 +6,7 @@ import torch
 from torch import nn
 
 import semraft
+from semraft.data.files.pictures import write_image
 from semraft.inference.loading import describe_network
 from semraft.models.raft import RAFT
 from semraft.models.weights import load_model
@@ -35,6 +36,16 @@ def test_a_layer_or_an_attribute_is_the_programs_own(name, value, frames):
     assert getattr(model, name) is value
     np.testing.assert_array_equal(streamed(model, frames), expected)
     assert describe_network(model).startswith("RAFT tiny")
+
+
+def test_an_own_class_list_does_not_replace_the_classes_of_the_decoder(frames, tmp_path):
+    model = semraft.raft_tiny().add_heads(["segmentation"], seed=0).eval()
+    classes = model.class_list
+    model.class_list = ["mine"]
+    write_image(tmp_path / "photo.png", frames[0])
+    assert semraft.predict_files(model, tmp_path / "photo.png", tmp_path / "out").written == 1
+    found = semraft.estimate(model, *frames, finish="none", num_updates=1, probabilities=True)
+    assert found.classes == classes
 
 
 class OwnMethod(RAFT):

@@ -67,7 +67,7 @@ def _choose_outputs(network: FlowNetwork, other: FlowNetwork, options: JobOption
         inform("the classes are not compared, because only one of the networks has a decoder")
     if not (has_decoder(network) and has_decoder(other)):
         return ()
-    first, second = network.class_list or COMMON_LIST, other.class_list or COMMON_LIST
+    first, second = network._class_list or COMMON_LIST, other._class_list or COMMON_LIST
     for place, own in (("first", missing_from(second, first)), ("second", missing_from(first, second))):
         if own:
             warn(f"only the {place} decoder has {quote_names(own)}: pixels of these classes are not compared")

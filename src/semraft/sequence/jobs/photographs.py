@@ -161,7 +161,7 @@ def _segment(
                 found.left_out.append(f"{path}: each side needs at least {MIN_SIZE_PX} px: enlarge the image")
                 continue
             labels = segment_frame(network, image, settings)
-            write_classes(name, image, labels, network.class_list, formats, folder.claim)
+            write_classes(name, image, labels, network._class_list, formats, folder.claim)
             count += 1
     found.damaged += frames.damaged
     found.notices += frames.notices

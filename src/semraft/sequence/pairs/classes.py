@@ -97,7 +97,10 @@ class ClassFollower:
         task.second.set_result(second)
         # The caller may change the arrays of the result.
         return replace(
-            found, labels1=first.labels.copy(), labels2=second.labels.copy(), classes=self._network.class_list
+            found,
+            labels1=first.labels.copy(),
+            labels2=second.labels.copy(),
+            classes=self._network._class_list,
         )
 
     def _segment(self, image: Image, known: ClassScores | None = None) -> ClassScores:
