@@ -2,7 +2,7 @@
 
 import pytest
 
-from semraft.notices import join_some
+from semraft.notices import join_some, limit_lines
 
 
 @pytest.mark.parametrize(
@@ -11,3 +11,8 @@ from semraft.notices import join_some
 )
 def test_the_first_texts_are_listed_and_the_rest_are_counted(texts, total, expected):
     assert join_some(list(texts), 2, total) == expected
+
+
+def test_a_last_line_counts_the_lines_that_are_left_out():
+    assert limit_lines(list("ab"), 2) == ["a", "b"]
+    assert limit_lines(list("abcde"), 2) == ["a", "b", "and 3 more"]
