@@ -67,13 +67,13 @@ def predictor_with(
             return predict_pair(sample, HEAD_OUTPUTS)
         if is_still(sample):
             zero = np.zeros_like(sample.flow)
-            return Estimate(flows=[zero], labels1=segment(sample.image1), classes=model.class_list)
+            return Estimate(flows=[zero], labels1=segment(sample.image1), classes=model._class_list)
         images = sample.image1, sample.image2
         if sample.valid.any() and all(is_segmented_unchanged(model, image, settings) for image in images):
             return predict_pair(sample, HEAD_OUTPUTS)
         found = predict_pair(sample, ["occlusion"])
         labels1, labels2 = map(segment, images)
-        return replace(found, labels1=labels1, labels2=labels2, classes=model.class_list)
+        return replace(found, labels1=labels1, labels2=labels2, classes=model._class_list)
 
     def predict_pair(sample: FlowSample, outputs: Collection[HeadOutput]) -> Estimate:
         padding: TopPadding = "none" if sample.dataset in PADDED_BELOW else "half"

@@ -372,7 +372,7 @@ class IterativeNetwork(NetworkWithHeads):
         return hidden_channels, self._feature_channels()
 
     @property
-    def _class_list(self) -> ClassList:
+    def _decoder_classes(self) -> ClassList:
         # A program may attach a decoder of its own class.
         return () if self.decoder is None else getattr(self.decoder, "class_list", COMMON_LIST)
 

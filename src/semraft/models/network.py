@@ -13,7 +13,7 @@ from semraft.config import Conditioning, Head
 from semraft.config.architectures import Architecture, FlowLoss
 from semraft.models.batch_norm import batch_norms, norms_of_frozen_parts
 from semraft.notices import option
-from semraft.sample import ClassList, Prediction, required
+from semraft.sample import ClassList, NamedClass, Prediction, required
 from semraft.storage.user_code import PluginRecord
 
 
@@ -112,7 +112,7 @@ class FlowNetwork(nn.Module):
     @property
     def class_list(self) -> ClassList:
         """The name, color and common class of each output of the decoder. It is empty without a decoder."""
-        return self._class_list
+        return self._decoder_classes
 
     @property
     def class_names(self) -> tuple[str, ...]:
@@ -136,6 +136,14 @@ class FlowNetwork(nn.Module):
 
     @property
     def _class_list(self) -> ClassList:
+        """The value of `class_list`, which a subclass may override, unless that is not a list of classes."""
+        stated: object = self.class_list
+        if isinstance(stated, tuple) and all(isinstance(entry, NamedClass) for entry in stated):
+            return stated
+        return self._decoder_classes
+
+    @property
+    def _decoder_classes(self) -> ClassList:
         return ()
 
     def train_heads(self, fields: Collection[str]) -> None:

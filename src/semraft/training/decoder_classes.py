@@ -43,7 +43,7 @@ def settle_classes(
     Raises:
         ValueError: Native classes are requested, but there are none, or too many, or no decoder learns them.
     """
-    before = state.model.class_list
+    before = state.model._class_list
     if not _trains_decoder(config):
         if config.data.classes == "native":
             raise ValueError(
@@ -124,7 +124,7 @@ def _extend_moments(optimizer: torch.optim.Optimizer) -> None:
 
 
 def _report(model: FlowNetwork, before: ClassList, datasets: Sequence[FlowDataset]) -> None:
-    classes = model.class_list
+    classes = model._class_list
     if classes != COMMON_LIST:
         inform(f"the decoder learns {len(classes)} classes: {quote_names(classes)}")
     elif any(

@@ -297,8 +297,8 @@ def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:
 def _record_classes(run: Path, state: TrainingState) -> None:
     """Write a decoder's own classes to environment.json, with which a report draws the saved pairs."""
     path = run / directory.ENVIRONMENT
-    if has_other_ids(state.model.class_list) and path.exists():
-        record = read_json(path, dict) | {"classes": class_records(state.model.class_list)}
+    if has_other_ids(state.model._class_list) and path.exists():
+        record = read_json(path, dict) | {"classes": class_records(state.model._class_list)}
         directory.write_text(path, json.dumps(record, indent=2))
 
 

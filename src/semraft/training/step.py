@@ -122,7 +122,7 @@ def _total_counts(sums: GradientSums, parts: Sequence[FlowBatch], loss_function:
     config = sums.config
     needs_network = counts_need_network(config.loss)
     unwrapped = replace(sums.state, network=sums.state.model)  # This pass exchanges no gradients.
-    num_classes = len(unwrapped.model.class_list or CLASSES)
+    num_classes = len(unwrapped.model._class_list or CLASSES)
 
     def evaluate(part: FlowBatch) -> Objective:
         prediction = (

@@ -48,6 +48,18 @@ def test_an_own_class_list_does_not_replace_the_classes_of_the_decoder(frames, t
     assert found.classes == classes
 
 
+def test_a_subclass_may_rename_the_classes(frames):
+    class Renamed(RAFT):
+        @property
+        def class_list(self):
+            return tuple(entry._replace(name=entry.name.upper()) for entry in super().class_list)
+
+    model = semraft.raft_tiny().add_heads(["segmentation"], seed=0).eval()
+    model.__class__ = Renamed
+    found = semraft.estimate(model, *frames, finish="none", num_updates=1)
+    assert found.classes[0].name == model.class_names[0] == "ROAD"
+
+
 class OwnMethod(RAFT):
     def refine(self, flow):
         return flow + 1
