@@ -286,6 +286,7 @@ def test_a_reader_that_has_had_enough_ends_it_quietly() -> None:
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     assert process.stdout is not None
     process.stdout.close()  # The command has not printed anything yet.
+    process.stdout = None  # On Windows, `communicate` would read the closed pipe.
     told = process.communicate(timeout=PATIENCE_S)[1]
     assert (process.returncode, told) == (1, "")
 

@@ -25,10 +25,10 @@ def accept_any_text() -> None:
 
 def is_output_closed(error: OSError) -> bool:
     """Return whether an error arose because a reader such as `head` has closed the standard output."""
-    if error.errno != errno.EINVAL:
+    if error.errno != errno.EINVAL or error.filename:
         return isinstance(error, BrokenPipeError)
     try:  # Windows reports a closed pipe as an invalid argument, which has other causes too.
-        sys.stdout.flush()
+        print(flush=True)  # An unbuffered output has nothing left to flush, so this writes a line.
     except OSError:
         return True
     return False

@@ -35,10 +35,11 @@ def test_a_name_outside_the_code_page_is_printed(monkeypatch, is_terminal, varia
     assert stream.buffer.getvalue() == expected
 
 
-def test_an_invalid_argument_means_a_closed_pipe_only_if_the_output_fails(monkeypatch):
+@pytest.mark.parametrize("failing", ["write", "flush"])
+def test_an_invalid_argument_means_a_closed_pipe_only_if_the_output_fails(monkeypatch, failing):
     invalid = OSError(errno.EINVAL, "Invalid argument")
     assert is_output_closed(BrokenPipeError())
     assert not is_output_closed(invalid)
-    monkeypatch.setattr(sys, "stdout", Mock(flush=Mock(side_effect=invalid)))
+    monkeypatch.setattr(sys, "stdout", Mock(**{failing: Mock(side_effect=invalid)}))
     assert is_output_closed(invalid)
     assert not is_output_closed(OSError(errno.ENOSPC, "No space left on device"))
