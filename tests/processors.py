@@ -16,6 +16,7 @@ import sys
 from pathlib import Path
 
 ARITHMETIC = (
+    "tests/golden/test_stored_meanings.py",
     "tests/golden/test_surface.py",
     "tests/parity",
     "tests/property",

@@ -1,12 +1,9 @@
 """The samples and the first steps of training. `make golden` rewrites their golden files."""
 
-import json
 import subprocess
 import sys
 from dataclasses import replace
 from itertools import islice
-from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
@@ -20,17 +17,8 @@ from semraft.models.weights import build_model
 from semraft.sample import FlowDataset, FlowSample, Pair
 from semraft.training.optim import make_optimizer
 from semraft.training.run_data import training_data
+from tests.golden.files import golden_value
 from tests.helpers import PATIENCE_S
-
-HERE = Path(__file__).parent
-
-
-def compare(name: str, found: Any, request: pytest.FixtureRequest) -> Any:
-    """Compares with tests/golden/NAME, or writes it under --update-golden."""
-    path = HERE / name
-    if request.config.getoption("--update-golden"):
-        path.write_text(json.dumps(found, indent=1) + "\n")
-    return json.loads(path.read_text("utf-8"))
 
 
 def test_the_samples_of_training(request: pytest.FixtureRequest) -> None:
@@ -53,7 +41,7 @@ def test_the_samples_of_training(request: pytest.FixtureRequest) -> None:
         for batch, _ in batches
         for i, identity in enumerate(batch.ids)
     ]
-    golden = compare("samples.json", samples, request)
+    golden = golden_value("samples.json", samples, request)
     assert [sample["id"] for sample in golden] == [sample["id"] for sample in samples]
     pixels_at_borders = 20  # Of 6144.
     for expected, found in zip(golden, samples, strict=True):
@@ -77,7 +65,7 @@ def test_the_first_steps_of_training(request: pytest.FixtureRequest) -> None:
     9 x 160 products) is at most 9e-5.
     """
     curve = first_steps(torch.float64, 12)
-    golden = compare("loss_curve_cpu.json", curve, request)
+    golden = golden_value("loss_curve_cpu.json", curve, request)
     assert len(golden) == len(curve)
     for step, (expected, found) in enumerate(zip(golden, curve, strict=True)):
         assert found.keys() == expected.keys()
