@@ -16,7 +16,7 @@ import semraft
 from semraft.cli import main
 from semraft.studies.study import load_study
 from tests.helpers import PATIENCE_S
-from tests.systems import KILLED, native
+from tests.systems import KILLED, native, needs_linux
 
 MINE = """
 from dataclasses import replace
@@ -159,7 +159,7 @@ def test_the_shipped_studies_are_listed(capsys: pytest.CaptureFixture[str]) -> N
         (["run", "smoke", "--loss.terms", "semantic-v1:0.5"], "same configuration"),
         (["run", "smoke", "--loss.terms", "semantic-v1:x"], "weight is 'x'"),
         (["run", "smoke", "--ray", "auto", "--jobs", "2"], "--jobs"),
-        (["run", "smoke", "--ray", "127.0.0.1:1"], "no Ray cluster at"),
+        pytest.param(["run", "smoke", "--ray", "127.0.0.1:1"], "no Ray cluster at", marks=needs_linux("Ray")),
         (["status", "nowhere"], "no study"),
     ],
 )

@@ -58,7 +58,7 @@ def save(path, rows, form):
         if isinstance(value, float):
             return str(value).replace(".", "," if form["decimal_comma"] else ".")
         if isinstance(value, Path):
-            return str(value).replace("/", "\\" if form["backslashes"] else "/")
+            return value.as_posix().replace("/", "\\" if form["backslashes"] else "/")
         return form["value_case"](value) if isinstance(value, Keyword) else value
 
     rows = [row | ({"remarks": form["remark"]} if form["remark"] else {}) for row in rows]
@@ -106,7 +106,7 @@ def test_pairs_read_back(folder, pairs, form):
         (row.paths, row.scene, row.split, row.storage.sparse, row.storage.units) for row in read.values()
     ] == [
         (
-            {name: str(row[name]) for name in ("image1", "image2")},
+            {name: row[name].as_posix() for name in ("image1", "image2")},
             *(row[name] for name in ("scene", "split", "sparse")),
             ("grid-sample", (1, row["scale_v"])),
         )
@@ -171,7 +171,7 @@ def test_held_out_lists_read_back(folder, scenes, prefix, form):
 @given(st.lists(TEXT, min_size=1, max_size=4, unique=True))
 def test_written_text_is_no_formula_and_reads_back(folder, names):
     (folder / "scores.csv").write_text(
-        format_csv([["id", "epe"], *([name, -1.5] for name in names)]), "utf-8"
+        format_csv([["id", "epe"], *([name, -1.5] for name in names)]), "utf-8", newline=""
     )
     assert read_table(folder / "scores.csv") == [{"id": name, "epe": "-1.5"} for name in names]
     write_classes(

@@ -17,3 +17,5 @@ WINEPATH="$(windows_path "$folder/python");$(windows_path "$folder/python/Librar
 export WINEPATH
 # torch's OpenMP would call GetNumaNodeProcessorMaskEx, which Wine 8 lacks.
 export KMP_AFFINITY=disabled
+# Wine 8 reports success for a symbolic link without creating it, which would leave Hugging Face's cache empty.
+export HF_HUB_DISABLE_SYMLINKS=1

@@ -7,6 +7,7 @@ import pytest
 
 from semraft.config import DataConfig, LossConfig, ModelConfig, RunConfig, TermConfig
 from semraft.diagnosis.causes import experiment
+from tests.systems import native
 from tests.unit.diagnosis.made_runs import CONFIG, made
 
 RUN = Path("runs/a")
@@ -58,7 +59,7 @@ def again(options: str, suffix: str) -> str:
     ],
 )
 def test_an_experiment_changes_the_setting_of_its_cause(name: str, config: RunConfig, expected: str) -> None:
-    assert experiment(name, made(RATES, config=config), RUN)[0] == expected
+    assert experiment(name, made(RATES, config=config), RUN)[0] == native(expected)
 
 
 def test_a_rate_that_is_not_finite_is_not_divided_by() -> None:
@@ -77,7 +78,7 @@ def test_the_outcome_is_read_as_that_of_the_command() -> None:
 def test_the_term_it_is_about_is_left_out(name: str) -> None:
     record = made(config=replace(CONFIG, loss=TERMS))
     left = again("--loss.terms matching:0.5", "without-census")
-    assert experiment(name, record, RUN, "census")[0] == left
+    assert experiment(name, record, RUN, "census")[0] == native(left)
 
 
 def test_a_run_that_one_stands_in_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

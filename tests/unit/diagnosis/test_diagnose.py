@@ -17,6 +17,7 @@ from semraft.diagnosis.symptoms import Finding
 from semraft.report.diagnosis_section import charts
 from semraft.runs.directory import append_line
 from semraft.storage.records import DamagedFile
+from semraft.system import IS_WINDOWS
 from tests.helpers import PATIENCE_S
 from tests.unit.analysis.page import UPLOT, Page
 from tests.unit.diagnosis.made_runs import ONSET, health, pulse, set_from, validation, write_run
@@ -28,7 +29,7 @@ HEALTHY = validation([2.0, 1.8, 1.7, 1.65, 1.6, 1.58])
 def run(tmp_path: Path) -> Path:
     """Write a run whose learning rate leaves the schedule at ONSET, and whose name contains HTML."""
     pulses = set_from(pulse({"epe_px": 8.0, "first_epe_px": 8.0}), rate_ratio=30.0)
-    folder = tmp_path / "<b>run & co<script>"
+    folder = tmp_path / ("run & co" if IS_WINDOWS else "<b>run & co<script>")  # Windows forbids < and >.
     return write_run(folder, pulses=pulses, healths=health(moved=30), metrics=HEALTHY)
 
 
@@ -64,6 +65,7 @@ def test_json_is_json_and_has_all_of_it(
 def test_the_page_escapes_names_and_marks_the_first_symptom(run: Path) -> None:
     assert main.run(["diagnose", str(run)]) == 0
     text = (run / "diagnosis.html").read_text("utf-8")
+    assert "run &amp; co" in text
     assert "<b>run" not in text
     assert "co<script>" not in text
     page = Page(text)

@@ -14,6 +14,7 @@ from semraft.sample import Estimate, NamedClass
 from semraft.sequence.jobs.against import name_networks
 from semraft.sequence.writers.class_comparison import compare_classes
 from semraft.sequence.writers.panels import LINE_PX
+from tests.systems import native
 from tests.unit.inference.decoders import random_network
 from tests.unit.sequence.drives import SIZE, drive_frames, write_folder
 from tests.unit.sequence.test_classes import stop_at
@@ -71,7 +72,7 @@ def test_the_command_compares_a_pair_and_rejects_what_cannot_be_compared(frames,
 
 def test_networks_are_named_by_what_distinguishes_their_paths():
     paths = (f"/runs/{name}/seed-0/checkpoints/best.pt" for name in ("v1", "base"))
-    assert name_networks(*paths) == ["v1/seed-0/best.pt", "base/seed-0/best.pt"]
+    assert name_networks(*paths) == [native("v1/seed-0/best.pt"), native("base/seed-0/best.pt")]
     assert name_networks("a/one.pt", "b/two.pt") == ["one.pt", "two.pt"]
 
 

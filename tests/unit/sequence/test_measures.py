@@ -213,10 +213,14 @@ def test_a_stream_reports_a_fault_of_its_clock_once(rate, stamps, expected, noti
 
 
 def test_a_stream_has_seconds_from_its_stamps_and_skips_repeats_and_shares_no_arrays():
+    """In the smaller `drive_frames`, rounding decides from which pair on the speed is known."""
+
     def push_all(numbers, edit=False, step_s=None, **options):
         stream, results = semraft.Stream(semraft.load(), fast=True, **options), []
         for number in numbers:
-            if result := stream.push(drive_frames()[number], time_s=step_s and number * step_s):
+            if result := stream.push(
+                turning_pairs()[number].sample.image1, time_s=step_s and number * step_s
+            ):
                 results.append(replace(result, scene=replace(result.scene, flow=result.scene.flow.copy())))
                 for array in (result.scene.moving, result.scene.flow, result.scene.inverse_depth) * edit:
                     array[:] = 1

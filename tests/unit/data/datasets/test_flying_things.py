@@ -81,7 +81,7 @@ def test_wrong_root(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match=r"no folder .*optical_flow[/\\]TEST"):
         flying_things.index(tmp_path, "val")
     (tmp_path / "optical_flow/TEST").mkdir(parents=True)
-    with pytest.raises(ValueError, match=r"no folder .*frames_cleanpass/TEST or .*frames_finalpass/TEST"):
+    with pytest.raises(ValueError, match=r"no folder .*frames_cleanpass.TEST or .*frames_finalpass.TEST"):
         flying_things.index(tmp_path, "val")
 
 
