@@ -10,6 +10,7 @@ from typing import Literal
 import numpy as np
 import pytest
 import torch
+from PIL import Image
 
 import semraft
 from semraft.cli import main, network_commands
@@ -21,6 +22,7 @@ from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.evaluate import Evaluation, evaluate
 from semraft.evaluation.evaluate_command import score, table, write_json
 from semraft.evaluation.validate import network_predictor
+from semraft.objects.sources import objects_of_sample
 from semraft.sample import DamagedFile
 from semraft.training.state import initial_state
 
@@ -245,3 +247,34 @@ def test_max_side_is_recorded() -> None:
 def test_objects_of_a_decoder_need_a_decoder(method: str) -> None:
     with pytest.raises(ValueError, match=r"needs a segmentation decoder|have no decoder"):
         semraft.evaluate(method, "world", pairs=1, objects="decoder")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("source", ["dataset", "folder"])
+def test_each_pair_is_refined_with_its_objects_by_every_method(source, tmp_path):
+    root = tmp_path / "kitti"
+    synthesize(root, "kitti", train=2, val=0, size=(96, 192), seed=0, progress=False)
+    for folder in ("raw", "objects"):
+        (tmp_path / folder).mkdir()
+    errors = {"with": [], "without": []}
+    for number, sample in enumerate(semraft.open_dataset("kitti", root)):
+        frames = sample.image1, sample.image2
+        ids = objects_of_sample(sample)
+        padded = np.pad(frames, ((0, 0), (0, -len(ids) % 8), (0, 0), (0, 0)), "edge")  # As for all of KITTI.
+        raw = semraft.predict(semraft.load(), *padded, 2, finish="none")[: len(ids)]
+        semraft.write_flow(tmp_path / f"raw/{number:06}_10.flo", raw)
+        Image.fromarray(ids.astype(np.uint16)).save(tmp_path / f"objects/{number:06}_10.png")
+        for case, objects in (("with", ids), ("without", None)):
+            flow = semraft.refine_flow(*frames, raw, objects=objects)
+            errors[case].append(np.linalg.norm(flow - sample.flow, axis=2)[sample.valid].mean())
+    assert errors["with"] != pytest.approx(errors["without"], rel=1e-4)
+
+    objects = "dataset" if source == "dataset" else str(tmp_path / "objects")
+    scores = semraft.evaluate(
+        "small", "kitti", root=root, num_updates=2, flow=tmp_path / "raw", objects=objects
+    )
+    assert len(scores) == 2
+    for evaluation in scores.values():
+        assert [row["epe"] for row in evaluation.per_sample] == pytest.approx(errors["with"], rel=1e-5)
+        assert evaluation.finish == "rigid"
+        assert evaluation.objects

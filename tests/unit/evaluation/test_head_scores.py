@@ -8,8 +8,9 @@ import pytest
 
 from semraft.data.labels.taxonomy import CLASSES
 from semraft.evaluation.evaluate import evaluate
+from semraft.evaluation.head_scores import score_heads
 from semraft.evaluation.score_table import table
-from semraft.metrics import COVERED, METRICS, split_metric_name
+from semraft.metrics import BY_LABELS, COVERED, METRICS, split_metric_name
 from semraft.sample import Estimate, FlowSample
 from tests.helpers import make_sample
 from tests.unit.evaluation.test_evaluate import make_dataset
@@ -144,3 +145,16 @@ def test_absent_classes_and_unlabeled_predictions_only_count_as_misses(rng: np.r
     sample = replace(moving_square(rng)[0], labels1=np.zeros((40, 60), np.uint8))
     found = Estimate(flows=[sample.flow], labels1=np.tile(np.uint8([0, 0, 2, 255]), (40, 15)))
     assert evaluate(lambda _: found, make_dataset([sample])).metrics["miou_pct"] == 50
+
+
+def test_without_a_mask_the_labels_reveal_the_occluded_pixels(rng):
+    labels1, labels2 = np.zeros((2, 40, 60), np.uint8)
+    labels1[10:30, 10:30] = labels2[10:30, 16:36] = 10
+    flow = np.where(labels1[..., None], np.float32([6, 0]), np.float32(0))
+    valid = np.ones((40, 60), bool)
+    valid[:, 35:] = False  # This leaves five of the six covered columns.
+    sample = replace(make_sample(rng, 40, 60), flow=flow, valid=valid, labels1=labels1, labels2=labels2)
+    marked = np.zeros_like(valid)
+    marked[10:30, 32:40] = True  # Three of these columns are valid.
+    count, total = score_heads(sample, Estimate(flows=[flow], occluded1=marked), None).ratios[BY_LABELS]
+    assert total / count == pytest.approx(100 * 2 * 3 / (3 + 5))

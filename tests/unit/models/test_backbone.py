@@ -5,12 +5,13 @@ from types import SimpleNamespace
 
 import pytest
 import torch
+from safetensors.torch import save_file
 from torch import nn
 from torch.nn import functional as F
 
 import semraft
 from semraft.models import hub
-from semraft.models.backbone import IMAGENET, Backbone, load_backbone
+from semraft.models.backbone import IMAGENET, TIMM_RESNETS, Backbone, load_backbone
 
 IMAGES = 255 * torch.rand(2, 3, 72, 104, generator=torch.Generator().manual_seed(0))
 PLAIN = {"num_hidden_layers": 3, "hidden_size": 32, "num_attention_heads": 2}
@@ -68,3 +69,21 @@ def test_measured_widths_are_stored_with_the_weights(tmp_path):
     with torch.no_grad():
         loaded = semraft.load(tmp_path / "weights.pt", device="cpu")
         torch.testing.assert_close(loaded.segment(IMAGES), model.segment(IMAGES), atol=1e-3, rtol=0)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("name", TIMM_RESNETS)
+@torch.no_grad()
+def test_a_resnet_of_timm_gives_its_own_features(name, tmp_path):
+    """torchvision's ResNets have the layers and the weight names of timm's."""
+    from benchmarks.tools.torchvision_here import torchvision
+
+    torch.manual_seed(0)
+    resnet = torchvision.models.get_model(name)
+    images = IMAGES / 255
+    resnet(images)  # This gives each batch norm other statistics.
+    save_file(resnet.state_dict(), tmp_path / "model.safetensors", {"format": "pt"})
+    (tmp_path / "config.json").write_text(json.dumps({"architecture": name}), encoding="utf-8")
+    expected = nn.Sequential(*resnet.eval().children())[:-2](images)
+    found = load_backbone(str(tmp_path)).network(images).feature_maps[-1]
+    assert (found - expected).norm() < 1e-4 * expected.norm()
