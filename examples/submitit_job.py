@@ -38,6 +38,6 @@ class Training:
 executor = submitit.AutoExecutor(folder="jobs")
 executor.update_parameters(timeout_min=24 * 60, gpus_per_node=1, cpus_per_task=8)
 job = executor.submit(
-    Training("runs/a", "viper-baseline", "--data.root", "/data", "--model.weights", "raft-things")
+    Training("runs/a", "viper-baseline", "--data.root", "/data", "--weights", "raft-things")
 )
 print(job.job_id)
