@@ -210,7 +210,7 @@ def test_equal_weights_get_equal_scores_whatever_settings_they_store(finish, use
     assert found["included"].metrics["epe"] == found["run"].metrics["epe"]
     assert {(one.num_updates, one.start, one.finish) for one in found.values()} == {(2, "zero", used)}
     assert found["run"].common_settings in table(found)
-    assert ("finish" in found["run"].common_settings) == (used == "none")
+    assert ("finish='none'" in found["run"].common_settings) == (used == "none")
 
 
 def test_predict_refine_flow_evaluate_and_submit_give_one_flow(tmp_path):

@@ -11,7 +11,7 @@ from scipy.ndimage import label as connected
 from semraft import losses
 from semraft.config import LossConfig, TermConfig, parse_term
 from semraft.data.labels.taxonomy import CLASSES
-from semraft.losses.auxiliary_term import COMMON_OPTIONS, DECODED, PASSES, own_options
+from semraft.losses.auxiliary_term import COMMON_OPTIONS, DECODED, PASSES, option_values, own_options
 from semraft.losses.masks import occluded_pixels, region
 from semraft.losses.objective import objective, term_inputs
 from semraft.losses.terms import TERMS, check_terms, needed_passes
@@ -285,3 +285,10 @@ def test_a_head_counts_as_trained_only_if_it_gets_a_gradient() -> None:
     ):
         chosen = parse_term(text)
         assert TERMS[chosen.name].taught_heads(chosen) == heads
+
+
+@pytest.mark.parametrize("name", TERMS)
+def test_the_default_of_each_option_can_be_stated(name):
+    defaults = option_values(TERMS[name], TermConfig(name=name))
+    stated = "".join(f",{key}={value}".lower() for key, value in defaults.items() if value is not None)
+    assert option_values(TERMS[name], parse_term(f"{name}:1{stated}")) == defaults

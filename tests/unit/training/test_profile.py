@@ -109,6 +109,7 @@ def test_the_printed_profile() -> None:
     seconds = {"network forward": 3.0, "flow loss": 1.0, "network backward": 5.0, "optimiser": 1.0}
     found = Profile(clock="wall time", parts=seconds | {"heads": 2.0, "smoothness": 4.0, "matching": 1.0})
     values = found.to_json()
+    assert (values["clock"], values["steps"]) == ("wall time", profile.STEPS)
     assert (values["step_s"], values["base_s"]) == (17, 10)
     assert values["terms_of_base_pct"] == pytest.approx(50)
     assert values["added_of_base_pct"] == pytest.approx(70)
