@@ -23,6 +23,9 @@ class YieldingMember:
     def __get__(self, network: Any, kind: type | None = None) -> Any:
         if network is not None and self.name in network._modules:
             return network._modules[self.name]
+        # torch.compile cannot trace `property.__get__`.
+        if network is not None and isinstance(self.member, property) and self.member.fget is not None:
+            return self.member.fget(network)
         return self.member.__get__(network, kind)
 
 
