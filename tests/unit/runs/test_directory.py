@@ -1,6 +1,7 @@
 """The run directory: atomic files, truncated lines, and the names of scalars."""
 
 import json
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -54,8 +55,10 @@ def test_curves_that_a_full_disk_refuses_hide_no_reason(
 
     def draw() -> None:
         with directory.Tracker(tmp_path, 1) as tracker:
-            for step in range(numbers):
-                tracker.draw(step, "group", {"name": 1.0})
+            # TensorBoard writes in a thread, which may meet the limit before the reason is raised.
+            with suppress(OSError) if reason else nullcontext():
+                for step in range(numbers):
+                    tracker.draw(step, "group", {"name": 1.0})
             if reason:
                 raise reason
 
