@@ -28,7 +28,7 @@ def planned_commands(target, venv):
     return subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout
 
 
-@pytest.mark.skipif(shutil.which("make") is None, reason="make is not installed")
+@pytest.mark.skipif(shutil.which("make") is None, reason="needs Linux's make")
 def test_the_demo_installs_no_development_tools_and_the_tests_add_them(tmp_path):
     demo = planned_commands("demo", tmp_path)
     assert "[dev]" not in demo

@@ -50,7 +50,7 @@ def test_shared_memory_that_fills_up_later_is_an_error(monkeypatch: pytest.Monke
         raise RuntimeError("unable to allocate shared memory(shm): No space left on device (28)")
 
     if sys.platform != "linux":
-        pytest.skip("the worker must inherit the patch")
+        pytest.skip("needs Linux's forked workers, which inherit the patch")
     monkeypatch.setattr(torch.Tensor, "share_memory_", full)
     world = open_dataset("world", None, "train", WorldConfig(size=(64, 72), scenes=1))
     batches = training_batches([world], [1.0], DataConfig(crop=(64, 64), workers=1), 0, OptimConfig(batch=1))

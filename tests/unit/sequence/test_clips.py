@@ -87,7 +87,7 @@ def test_images_and_texts_with_other_extensions_are_not_videos(tmp_path):
         frame_pairs([tmp_path / "notes.txt"])
 
 
-@pytest.mark.skipif(not hasattr(os, "mkfifo"), reason="needs named pipes")
+@pytest.mark.skipif(not hasattr(os, "mkfifo"), reason="needs POSIX named pipes")
 def test_a_pipe_is_never_opened(tmp_path):
     video = write_clip(tmp_path / "a.mp4", FRAMES[:2])
     for name in ("live.ts", "live", "1.png", "2.png"):
