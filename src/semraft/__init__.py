@@ -52,7 +52,7 @@ if TYPE_CHECKING:
 
 install_finder()
 
-__version__ = "0.8.0"
+__version__ = "0.9.0"
 
 _HOMES = {
     "Augment": "semraft.data.torch_data",
