@@ -4,6 +4,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from semraft.compat.modules import install_finder
+from semraft.compat.table import MOVED_MODULES as _MOVED_MODULES
 
 if TYPE_CHECKING:
     from semraft import losses as losses
@@ -105,7 +106,7 @@ if not TYPE_CHECKING:
     __all__ = ["__version__", *_HOMES]
 
     def __getattr__(name: str) -> Any:
-        if name in ("losses", "metrics"):
+        if name in ("losses", "metrics") or f"semraft.{name}" in _MOVED_MODULES:
             return import_module(f"semraft.{name}")
         if name not in _HOMES:
             raise AttributeError(f"module 'semraft' has no attribute {name!r}")

@@ -21,6 +21,7 @@ from jaxtyping import Float
 from torch import Tensor
 
 from semraft.notices import option
+from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.connections import probing_new_connections
 from semraft.system.quoting import shell_command
 
@@ -34,6 +35,7 @@ detected immediately."""
 LAUNCH = "srun --ntasks-per-node=1 torchrun ..., as shown in docs/how-to/slurm.md"
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, slots=True)
 class Processes:
     """The rank of this process and the number of processes that train together."""
@@ -47,6 +49,8 @@ class Processes:
     def is_main(self) -> bool:
         """Whether this process writes the run's files."""
         return self.rank == 0
+
+    leads = is_main  # Release 0.1.0 has this name.
 
 
 def join_processes(device: torch.device) -> Processes:

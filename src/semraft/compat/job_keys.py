@@ -170,9 +170,12 @@ def _network_digests(version: str, identity: NetworkIdentity) -> Iterator[str]:
     for file, package in sorted(identity.sources.items()):
         then = SOURCES[version].get(file.name) if package == "semraft" else None
         packages.setdefault(package, []).append(hash_file(file) if then is None else bytes.fromhex(then))
+    # The ReLUs of the built-in networks worked in place, but those of a user's network may not have.
+    in_place = [text.replace("'inplace': False", "'inplace': True") for text in identity.attributes]
     for order in permutations(packages.values()):
         total = hashlib.sha256(b"".join(one + b"/" for hashes in order for one in hashes))
-        yield digest(identity.weights, identity.attributes, total.hexdigest()[:16])
+        for attributes in (in_place, identity.attributes):
+            yield digest(identity.weights, attributes, total.hexdigest()[:16])
 
 
 def _object_options(version: str, options: JobOptions) -> Iterator[Any]:

@@ -315,19 +315,3 @@ YIELDING_MEMBERS: dict[str, tuple[str, ...]] = {
 }
 """The members of each module's classes whose names a program of release 0.6.0 may have given to its own
 layers and attributes. See `compat.members`."""
-
-INSERTED_FIELDS: dict[tuple[str, int], tuple[str, ...]] = {
-    ("DataConfig", 20): ("train_split", "validate_on_train", "augment_by_dataset"),
-    ("DataConfig", 22): ("augment_by_dataset",),
-    ("Evaluation", 10): ("training_overlap", "zero_flow_epe", "photometric_errors", "objects", "fast"),
-    ("Evaluation", 16): ("start", "common_settings"),
-    ("FlowBatch", 16): ("occluded_by_flow",),
-    ("ModelConfig", 7): ("freeze",),
-    ("OptimConfig", 9): ("micro_batch",),
-    ("RunConfig", 20): ("clearml_project", "kernels", "deterministic"),
-    ("WorldConfig", 5): ("clear_interval_s",),
-}
-"""Maps a dataclass and its number of fields in an old pickle to the fields that were inserted since.
-
-Fields that were appended need no entry.
-"""

@@ -176,6 +176,25 @@ class FlowNetwork(nn.Module):
         return self
 
 
+def get_architecture(network: FlowNetwork) -> Architecture:
+    """Return a network's `architecture`, even if a program uses that name for something else."""
+    stated: object = network.architecture
+    return stated if isinstance(stated, Architecture) else network._architecture
+
+
+def get_class_list(network: FlowNetwork) -> ClassList:
+    """Return a network's `class_list`, even if a program uses that name for something else."""
+    stated: object = network.class_list
+    if isinstance(stated, tuple) and all(isinstance(entry, NamedClass) for entry in stated):
+        return stated
+    return network._decoder_classes
+
+
+def get_flow_loss(network: FlowNetwork) -> FlowLoss:
+    """Return the supervised loss that suits a network's outputs."""
+    return "laplace-mixture" if network.has_uncertainty else "l1"
+
+
 def reference_tensor(model: nn.Module) -> Tensor:
     """Return a tensor with the device and floating-point type of a network, which may have no parameters."""
     tensors = chain(model.parameters(), model.buffers())
