@@ -62,7 +62,7 @@ def _miniature(config: RunConfig) -> RunConfig:
     )
 
 
-def _with_v1_and_control(base: RunConfig) -> dict[str, RunConfig]:
+def with_v1_and_control(base: RunConfig) -> dict[str, RunConfig]:
     """Return a base, the base with V1 at its original strength, and V1's control without labels."""
     return {
         "base": base,
@@ -71,7 +71,7 @@ def _with_v1_and_control(base: RunConfig) -> dict[str, RunConfig]:
     }
 
 
-_ON_VIPER = _with_v1_and_control(_BASE) | {"v1": _V1}  # These runs record the recipe viper-v1.
+_ON_VIPER = with_v1_and_control(_BASE) | {"v1": _V1}  # These runs record the recipe viper-v1.
 _ON_OBJECTS = objects_and_control(_BASE) | {"objects": RECIPES["viper-objects"].config}
 
 VIPER = Study(
@@ -188,7 +188,7 @@ def _on_other_data(name: str, data: str, base: RunConfig, start: Study | None = 
         name=name,
         about=f"base, V1 and V1 without labels on {data}",
         question=f"Does the semantic loss V1 improve RAFT's flow on {data}, and do its labels help?",
-        variants=_with_v1_and_control(changed(base, model={"weights": START}) if start else base),
+        variants=with_v1_and_control(changed(base, model={"weights": START}) if start else base),
         base="base",
         seeds=SEEDS,
         start=start,

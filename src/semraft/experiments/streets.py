@@ -6,7 +6,7 @@ docs/answer.md has its results.
 from semraft.config import LossConfig, changed
 from semraft.config.recipes import RECIPES
 from semraft.experiments.objects import objects_and_control
-from semraft.experiments.original import _with_v1_and_control
+from semraft.experiments.original import with_v1_and_control
 from semraft.studies.study import Study
 
 _BASE = changed(
@@ -36,7 +36,7 @@ STREETS = Study(
     "KITTI 2012; six minutes per run on one core",
     question="Do labels in synthetic training scenes improve the flow of real streets?",
     metric="fl",
-    variants={**_with_v1_and_control(_BASE), **objects_and_control(_BASE)},
+    variants={**with_v1_and_control(_BASE), **objects_and_control(_BASE)},
     base="base",
     seeds=(0, 1, 2),
 )
