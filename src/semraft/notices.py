@@ -48,6 +48,11 @@ def limit_lines(lines: Sequence[str], most: int) -> list[str]:
     return [*lines[:most], f"and {len(lines) - most} more"] if len(lines) > most else list(lines)
 
 
+def flag_of(name: str) -> str:
+    """Return the command-line flag of an argument or a configuration field."""
+    return _FLAGS.get(name, f"--{name.replace('_', '-')}")
+
+
 def option(name: str, value: object = None) -> str:
     """Spell an argument or a configuration field, and optionally its value, as the caller knows it.
 
@@ -55,7 +60,7 @@ def option(name: str, value: object = None) -> str:
     `--num-updates` or `--data.small-frames enlarge`.
     """
     if is_command_line:
-        flag = _FLAGS.get(name, f"--{name.replace('_', '-')}")
+        flag = flag_of(name)
         return flag if value is None else f"{flag} {value}"
     name = name.replace("-", "_")
     return name if value is None else f"{name}={(str(value) if isinstance(value, Path) else value)!r}"

@@ -257,4 +257,5 @@ def _prepared_for_init(cache: Path | None) -> Iterator[None]:
         if previous is not None:
             os.environ[name] = previous
         for number, handler in handlers.items():
-            signal.signal(number, handler)
+            if signal.getsignal(number) != handler:  # Outside the main thread, none can have changed.
+                signal.signal(number, handler)
