@@ -2,6 +2,7 @@
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
+CONSTRAINTS := $(VENV)/constraints.txt
 DEMO ?= demo
 # The demo's tiny network needs no GPU, and `auto` would stop at a GPU that torch cannot use.
 DEVICE ?= cpu
@@ -27,11 +28,12 @@ setup: $(VENV)/.ready $(VENV)/.compiled
 install: $(VENV)/.compiled
 
 # An environment that uv has created has no pip.
-$(VENV)/.installed: pyproject.toml constraints.txt
+$(VENV)/.installed: pyproject.toml
 	@$(PYTHON) -c 'import sys; assert (3, 11) <= sys.version_info < (3, 15), "semraft needs Python 3.11 to 3.14, this is " + sys.version'
 	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@$(BIN)/python -m pip --version > /dev/null 2>&1 || $(BIN)/python -m ensurepip --default-pip
-	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable .
+	$(BIN)/python benchmarks/tools/constraints.py $(CONSTRAINTS)
+	$(BIN)/python -m pip install --quiet --constraint $(CONSTRAINTS) --editable .
 	@touch $@
 
 # The training step compiles the Numba kernels once, so that parallel runs do not each compile them.
@@ -49,10 +51,10 @@ $(VENV)/.compiled: $(VENV)/.installed
 	@touch $@
 
 $(VENV)/.ready: $(VENV)/.installed
-	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[dev]'
+	$(BIN)/python -m pip install --quiet --constraint $(CONSTRAINTS) --editable '.[dev]'
 	@touch $@
 
-# Run the original study in miniature, on synthetic files in VIPER's layout.
+# Predict a synthetic drive, and run a small study on synthetic files.
 demo: install
 	$(BIN)/semraft demo --out "$(DEMO)" --device $(DEVICE)
 
@@ -72,7 +74,7 @@ test-extended: setup
 	$(PYTEST) -m 'extended and not slow'
 
 test-all: setup
-	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[dev,ray]'
+	$(BIN)/python -m pip install --quiet --constraint $(CONSTRAINTS) --editable '.[dev,ray]'
 	$(PYTEST) --check-every-call -m 'slow or not slow' --hypothesis-profile default
 
 # The scripts of docs/how-to/slurm.md on a real SLURM of one node. Needs root and `apt-get install slurm-wlm iproute2`.
@@ -133,7 +135,7 @@ gpu-check:
 
 # Build the documentation into site/. A broken link is an error.
 docs: setup
-	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[docs]'
+	$(BIN)/python -m pip install --quiet --constraint $(CONSTRAINTS) --editable '.[docs]'
 	$(BIN)/zensical build --clean --strict
 
 golden: setup

@@ -2,17 +2,21 @@
 
 import csv
 import json
+import os
 import re
 import shutil
 import tomllib
 import warnings
 from contextlib import chdir
+from itertools import chain
 from pathlib import Path
 
 import av
 import numpy as np
 import pytest
+from benchmarks.tools.constraints import write_constraints
 from benchmarks.tools.wheel_check import ROOT, readme_block, readme_commands
+from packaging.requirements import Requirement
 
 import semraft
 from semraft.cli import main
@@ -126,11 +130,20 @@ def test_no_page_replaces_the_editable_installation() -> None:
     assert [command for command in of_the_clone if " -e " not in command] == []
 
 
-def test_uv_installs_the_tested_versions() -> None:
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
-    (group,) = project["tool"]["uv"]["default-groups"]
-    tested = (ROOT / "constraints.txt").read_text(encoding="utf-8").splitlines()
-    assert set(project["dependency-groups"][group]) <= set(tested)
+def test_every_requirement_has_a_tested_version(tmp_path: Path) -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    write_constraints(tmp_path / "pins.txt")
+    tested = dict(re.findall(r"(?m)^([\w-]+)==([\w.]+)", (tmp_path / "pins.txt").read_text("utf-8")))
+    for text in chain(project["dependencies"], *project["optional-dependencies"].values()):
+        requirement = Requirement(text)
+        assert tested[requirement.name] in requirement.specifier, text
+
+
+def test_uv_needs_no_other_index_until_the_user_selects_one() -> None:
+    settings = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["uv"]
+    assert all(index["explicit"] for index in settings["index"])
+    if os.environ.get("CI"):  # A user's clone may hold a choice, but no commit may.
+        assert "sources" not in settings
 
 
 def test_the_package_describes_itself_as_the_readme_does() -> None:

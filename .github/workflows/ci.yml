@@ -39,7 +39,7 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
           cache: pip
-          cache-dependency-path: constraints.txt
+          cache-dependency-path: pyproject.toml
       - run: ${{ matrix.command }}
 
   systems:
@@ -74,5 +74,5 @@ jobs:
         with:
           python-version: "3.11"
           cache: pip
-          cache-dependency-path: constraints.txt
+          cache-dependency-path: pyproject.toml
       - run: make test-all

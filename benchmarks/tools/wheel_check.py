@@ -15,6 +15,8 @@ import textwrap
 from pathlib import Path
 from zipfile import ZipFile
 
+from benchmarks.tools.constraints import write_constraints
+
 ROOT = Path(__file__).parents[2]
 EXTRAS = "clearml,ray,spring,export,labels"
 TRAIN = (
@@ -77,8 +79,14 @@ def check(python: str, url: str, wheel: Path) -> str:
 
         run(python, "-m", "venv", "env")
         programs = Path(place, "env", "bin")
-        constraints = f"--constraint={ROOT / 'constraints.txt'}"
-        install = [str(programs / "pip"), "install", "-q", "--only-binary=:all:", constraints]
+        write_constraints(Path(place, "constraints.txt"))
+        install = [
+            str(programs / "pip"),
+            "install",
+            "-q",
+            "--only-binary=:all:",
+            "--constraint=constraints.txt",
+        ]
         run(*install, "--no-compile", url)
         versions = run(str(programs / "python"), "-c", VERSIONS)
         for arguments in [TRAIN.split(), *readme_commands("data synthesize")]:

@@ -24,7 +24,7 @@ from semraft.config import ModelConfig, Precision
 from semraft.config.data import CORES
 from semraft.distributed import Processes
 from semraft.kernels.conv2d import exact_float32
-from semraft.kernels.gpu.hardware import unusable_gpu
+from semraft.kernels.gpu.hardware import advise_older_build, unusable_gpu
 from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
 from semraft.notices import inform, option, warn
@@ -127,7 +127,7 @@ def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
     except RuntimeError as error:  # For example, another process has the GPU in exclusive mode.
         return cpu, f"{device} cannot be used: {describe_error(error)}"
     if trial and (problem := misfit(device)):
-        return cpu, f"{device} cannot be used: {problem}"
+        return cpu, f"{device} cannot be used: {advise_older_build(problem)}"
     return device, ""
 
 

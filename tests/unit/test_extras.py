@@ -1,10 +1,16 @@
 """The install commands in messages and documents."""
 
 import re
+import shlex
+import sys
 import tomllib
 from pathlib import Path
 
+import pytest
+
+from semraft import extras
 from semraft.extras import EXTRAS, install_command
+from semraft.system.quoting import split_command
 
 ROOT = Path(__file__).parents[2]
 
@@ -18,7 +24,7 @@ def test_the_manual_lists_every_requirement():
     page = (ROOT / "docs/how-to/install.md").read_text("utf-8")
     required = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["dependencies"]
     assert [name for name in required if f"'{name}'" not in page and "opencv" not in name] == []
-    assert [extra for extra in EXTRAS if install_command(extra).replace('"', "'") not in page] == []
+    assert [extra for extra in EXTRAS if shlex.join(["pip", "install", *EXTRAS[extra]]) not in page] == []
 
 
 def test_nothing_asks_pypi_for_semraft():
@@ -31,3 +37,28 @@ def test_nothing_asks_pypi_for_semraft():
     assert [
         file.name for file in files if re.search(r"[Ii]nstall ['`]?semraft\[", file.read_text("utf-8"))
     ] == []
+
+
+@pytest.fixture
+def environment(tmp_path, monkeypatch):
+    """An environment in a clone, which the shell has not activated."""
+    (tmp_path / ".venv").mkdir()
+    monkeypatch.setattr(sys, "prefix", str(tmp_path / ".venv"))
+    monkeypatch.setattr(extras, "CLONE", tmp_path)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    return tmp_path / ".venv"
+
+
+def test_an_extra_is_installed_into_the_running_environment(environment):
+    assert split_command(install_command("ray")) == [sys.executable, "-m", "pip", "install", *EXTRAS["ray"]]
+    (environment / "pyvenv.cfg").write_text("home = /usr/bin\nuv = 0.13.15\n", "utf-8")
+    expected = ["uv", "pip", "install", *EXTRAS["ray"], "--python", sys.executable]
+    assert split_command(install_command("ray")) == expected
+
+
+@pytest.mark.parametrize(("build", "page"), [("cu130", "README.md"), ("cpu", "docs/how-to/install.md")])
+def test_the_advice_on_torch_is_the_documented_command_under_uv(build, page, environment):
+    assert re.search(rf"pip install .* torch==[\w.]+\+{build}", extras.torch_advice(build))
+    environment.with_name("uv.lock").touch()
+    command = extras.torch_advice(build).split("`")[1]
+    assert command in (ROOT / page).read_text("utf-8").splitlines()

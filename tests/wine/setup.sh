@@ -29,6 +29,7 @@ fi
 if [ ! -x "$folder/uv/bin/uv" ]; then
   micromamba create --yes --quiet --prefix "$folder/uv" --channel conda-forge uv
 fi
-"$folder/uv/bin/uv" pip install --quiet --target "$folder/python/Lib/site-packages" \
+python3 "$checkout/benchmarks/tools/constraints.py" "$folder/constraints.txt"
+"$folder/uv/bin/uv" pip install --quiet --no-config --no-sources --target "$folder/python/Lib/site-packages" \
   --python-platform x86_64-pc-windows-msvc --python-version "$version" --only-binary :all: \
-  --requirements "$checkout/pyproject.toml" --extra dev --constraints "$checkout/constraints.txt"
+  --requirements "$checkout/pyproject.toml" --extra dev --constraints "$folder/constraints.txt"

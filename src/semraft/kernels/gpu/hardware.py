@@ -7,6 +7,8 @@ from pathlib import Path
 
 import torch
 
+from semraft.extras import torch_advice
+
 DEVICE_FILES = Path("/dev")
 PCI_DEVICES = Path("/sys/bus/pci/devices")
 NVIDIA_VENDOR, DISPLAY_CLASS = "0x10de", "0x03"
@@ -31,9 +33,10 @@ def unusable_gpu(torch_warning: str = "") -> str:
         return ""
     gpu = listed or "an NVIDIA GPU"
     if torch_warning:
-        return f"{gpu} is present, but torch {torch.__version__} reports: {torch_warning}"
+        return f"{gpu} is present, but torch {torch.__version__} reports: {advise_older_build(torch_warning)}"
     if torch.version.cuda is None:
-        return f"{gpu} is present, but torch {torch.__version__} was built without CUDA: install a CUDA build"
+        advice = torch_advice("cu130")
+        return f"{gpu} is present, but torch {torch.__version__} was built without CUDA: {advice}"
     if not has_driver:
         detail = f" ({complaint})" if complaint else ""
         return f"{gpu} is present, but its driver is not{detail}: install it, or in Docker pass --gpus all"
@@ -43,6 +46,14 @@ def unusable_gpu(torch_warning: str = "") -> str:
         f"{gpu} is present, but torch {torch.__version__} cannot initialize it{detail}: check that the "
         f"driver supports CUDA {torch.version.cuda}"
     )
+
+
+def advise_older_build(problem: str) -> str:
+    """Add the remedy to torch's message if it reports that the driver or the GPU is too old for CUDA 13."""
+    is_too_old = any(words in problem for words in ("too old", "no kernel image"))
+    if is_too_old and (torch.version.cuda or "").startswith("13."):
+        return f"{problem}; for the build for CUDA 12.6, {torch_advice('cu126')}"
+    return problem
 
 
 def _ask_nvidia_smi() -> tuple[str, str]:

@@ -61,6 +61,7 @@ def test_each_cause_is_named(machine: Path, monkeypatch: pytest.MonkeyPatch) -> 
     assert "CUDA 13.0" in hardware.unusable_gpu()
     monkeypatch.setattr(torch.version, "cuda", None)
     assert "without CUDA" in hardware.unusable_gpu()
+    assert "whl/cu130" in hardware.unusable_gpu()
 
 
 @pytest.mark.parametrize(("name", "value"), [("CUDA_VISIBLE_DEVICES", ""), ("SLURM_JOB_ID", "7")])
@@ -86,6 +87,7 @@ def test_an_old_driver_stops_training_but_not_prediction(
     assert main.run(["train", "world-base", "--device", device, "--output", str(machine / "run")]) == 2
     (line,) = capsys.readouterr().err.splitlines()
     assert "too old" in line
+    assert "whl/cu126" in line
     assert "--device cpu" in line
     assert not (machine / "run").exists()
     with pytest.warns(UserWarning, match="too old"):
