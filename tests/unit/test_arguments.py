@@ -11,8 +11,6 @@ from semraft.cli.main import COMMANDS
 def unread_parameters(function):
     (definition,) = ast.parse(textwrap.dedent(inspect.getsource(function))).body
     read = {node.id for node in ast.walk(definition) if isinstance(node, ast.Name)}
-    if "locals" in read:  # The function passes all of its parameters to `collect_options`.
-        return []
     return [name for name in inspect.signature(function).parameters if name not in read]
 
 

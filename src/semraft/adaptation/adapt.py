@@ -36,7 +36,7 @@ from semraft.config.recipes import ADAPT_LABELS, RECIPES, retaining_start
 from semraft.data.frames import WHOLE, Cut
 from semraft.geometry.camera import Camera
 from semraft.inference.loading import load
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, get_architecture
 from semraft.notices import inform, option, warn
 from semraft.runs.find import resolve_checkpoint
 from semraft.runs.lock import LOCK, lock_run
@@ -44,7 +44,7 @@ from semraft.runs.scores import read_scores
 from semraft.sample import spread
 from semraft.sequence.jobs.clips import Clip, find_videos
 from semraft.sequence.jobs.job_options import JobOptions
-from semraft.sequence.options import Intrinsics, PathName, collect_options
+from semraft.sequence.options import Intrinsics, PathName, read_fixed_mask, to_camera, to_matrix
 from semraft.system.files import replace_file
 
 TARGETS = "targets"
@@ -128,7 +128,20 @@ def adapt(
         if value is not None and value < least:
             raise ValueError(f"{option(name)} is {value}: expected {least} or more")
     run = Path(out).expanduser()
-    options = collect_options(JobOptions, locals(), objects="", out=run)
+    options = JobOptions(
+        mask=read_fixed_mask(mask),
+        intrinsics=to_matrix(intrinsics),
+        camera=to_camera(camera),
+        field_of_view=field_of_view,
+        fisheye=fisheye,
+        camera_height=camera_height,
+        frames_per_s=frames_per_s,
+        cut=cut,
+        track=track,
+        device=device,
+        object_options=object_options or ObjectOptions(),
+        out=run,
+    )
     where = runtime.choose_training_device(device)
     weights = os.fspath(weights) or shipped.DEFAULT
     clips = _open_clips(_as_list(drives), _as_list(objects), options)
@@ -236,7 +249,7 @@ def _configure(network: FlowNetwork, root: Path, device: torch.device, steps: in
         config = changed(
             config, optim={"steps": 3000, "batch": 4}, model={"recompute": "auto"}, num_updates=12
         )
-    elif not network._architecture.is_light:
+    elif not get_architecture(network).is_light:
         config = changed(config, optim={"steps": config.optim.steps // 2})
     size = np.median([dataset[at].valid.shape for at in spread(range(len(dataset)), 9)], axis=0)
     crop = np.minimum(config.data.crop, np.maximum(size // 8 * 8, 64)).astype(int).tolist()

@@ -19,7 +19,7 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_ids, write_mask
 from semraft.data.frames import WHOLE
 from semraft.data.labels.class_table import write_classes
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, get_architecture
 from semraft.notices import inform
 from semraft.ops.classes import BACKGROUND, CLASSES, THINGS
 from semraft.sample import IGNORE_LABEL, SourceClass, spread
@@ -66,7 +66,7 @@ def refine_frames(network: FlowNetwork, drive: Drive, folder: Path, options: Job
         formats=_FORMATS,
         finish="rigid",
         # DIS refines to as good a flow as a small network does. Larger networks must teach themselves.
-        fast=network._architecture.is_light,
+        fast=get_architecture(network).is_light,
         objects=str(labels) if labels.is_dir() else "",
         mask=options.mask_for(first.image1.shape),
         # Only the input has its calibration files, its pixels' aspect and all of its turns.

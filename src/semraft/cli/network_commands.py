@@ -22,13 +22,12 @@ from semraft.cli.options import (
     print_table,
     require_writable,
 )
-from semraft.config.arguments import arguments_for
 from semraft.config.data import ScoredClasses, Split
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 
 
 def evaluate(
-    checkpoints: Positional[tuple[str, ...]],
+    checkpoints: Positional[Annotated[tuple[str, ...], tyro.conf.arg(metavar="WEIGHTS ...")]],
     /,
     dataset: DatasetName,
     root: str = "",
@@ -43,11 +42,11 @@ def evaluate(
     per_sample: Annotated[str, tyro.conf.arg(metavar="FILE")] = "",
     damaged: Literal["refuse", "skip"] = "refuse",
     missing: Literal["skip", "refuse"] = "skip",
-    held_out: str = "",
+    held_out: Annotated[str, tyro.conf.arg(metavar="SPLIT")] = "",
     label_table: LabelTable = None,
-    size: tuple[int, int] | None = None,
+    size: Annotated[tuple[int, int] | None, tyro.conf.arg(metavar="HEIGHT WIDTH")] = None,
     photographs: bool = False,
-    flow: Path | None = None,
+    flow: Annotated[Path | None, tyro.conf.arg(metavar="DIR")] = None,
     *,
     objects: Annotated[str, tyro.conf.arg(metavar="PATH|dataset|detect|decoder")] = "",
     fast: Fast = False,
@@ -103,11 +102,33 @@ def evaluate(
         raise ValueError(f"--json and --per-sample both write to {json}: use different files")
     world, shapes = evaluate_command.synthetic_configs(size, photographs)
     runtime.keep_freed_memory()
-    arguments = arguments_for(
-        evaluate_command.score, locals(), root=Path(root) if root else None, object_options=options
-    )
     with use_kernels(kernels):
-        evaluations = evaluate_command.score(dataset_name=dataset, **arguments)
+        evaluations = evaluate_command.score(
+            checkpoints,
+            dataset,
+            root=Path(root) if root else None,
+            split=split,
+            pairs=pairs,
+            num_updates=num_updates,
+            device=device,
+            precision=precision,
+            damaged=damaged,
+            missing=missing,
+            held_out=held_out,
+            label_table=label_table,
+            flow=flow,
+            start=start,
+            finish=finish,
+            world=world,
+            shapes=shapes,
+            objects=objects,
+            fast=fast,
+            mask_model=mask_model,
+            object_options=options,
+            arch=arch,
+            max_side=max_side,
+            classes=classes,
+        )
     if json != "-":
         print(evaluate_command.table(evaluations))
     evaluate_command.write_files(evaluations, json, per_sample)

@@ -154,19 +154,43 @@ def predict(
             from semraft.inference.loading import choose_network, describe_network
             from semraft.models.kernel_choice import use_kernels
             from semraft.sequence.jobs.job_options import JobOptions
-            from semraft.sequence.options import collect_options
+            from semraft.sequence.options import read_fixed_mask, to_camera, to_matrix
             from semraft.sequence.predict_files import run_jobs
 
         if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):
             if weights:
                 raise ValueError(f"both {inputs[0]} and --weights {weights} name weights: remove one of them")
             weights, inputs = str(inputs[0]), inputs[1:]
-        options = collect_options(
-            JobOptions,
-            locals(),
+        options = JobOptions(
+            num_updates=num_updates,
+            precision=precision,
+            start=start,
+            finish=finish,
+            fast=fast,
+            max_side=max_side,
+            independent=independent,
+            average_classes=average_classes,
+            mask=read_fixed_mask(mask),
+            intrinsics=to_matrix(intrinsics),
+            camera=to_camera(camera),
+            field_of_view=field_of_view,
+            fisheye=fisheye,
+            camera_height=camera_height,
+            frames_per_s=frames_per_s,
             object_options=object_options(objects, reading, label_table, model, mask_model),
+            objects=objects,
+            out=out,
+            formats=formats or (),
+            overlay=overlay,
+            overlay_scale=overlay_scale,
             cut=video_cut(frames, every),
+            track=track,
+            chapters=chapters,
+            workers=workers,
+            restart=restart,
             jobs="auto" if jobs is None and not ray else jobs,
+            ray=ray,
+            device=device,
             compares=bool(against),
         )
         # The overlay may lie in the output folder, which the job creates.

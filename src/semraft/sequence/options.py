@@ -4,14 +4,13 @@ An option is defined by its field here. `Stream`, `predict_files` and the comman
 """
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, fields
 from pathlib import Path
-from typing import Any, Literal, TypeVar
+from typing import Literal
 
 import numpy as np
 
-from semraft.config.arguments import arguments_for
 from semraft.data.files.pictures import read_full_depth
 from semraft.drive.calibration.camera_file import read_camera
 from semraft.geometry.camera import Camera
@@ -163,25 +162,6 @@ def to_camera(camera: object) -> Camera | None:
             "camera: expected a camera file or the result of calibrate. Pass a matrix as intrinsics"
         )
     return read_camera(Path(camera))
-
-
-Options = TypeVar("Options", bound=StreamOptions)
-_CONVERSIONS: dict[str, Callable[[Any], Any]] = {
-    "mask": read_fixed_mask,
-    "intrinsics": to_matrix,
-    "camera": to_camera,
-    "objects": lambda path: os.fspath(path or ""),
-    "out": Path,
-    "formats": tuple,
-    "overlay": Path,
-}
-
-
-def collect_options(kind: type[Options], scope: Mapping[str, Any], /, **changes: Any) -> Options:
-    """Take the options from a caller's `locals()`, where they may have any form that users can pass."""
-    values = {name: one for name, one in arguments_for(kind, scope, **changes).items() if one is not None}
-    values |= {name: convert(values[name]) for name, convert in _CONVERSIONS.items() if name in values}
-    return kind(**values)
 
 
 def require_positive(name: str, value: float | None) -> None:

@@ -24,7 +24,7 @@ from semraft.sequence.jobs.identity import identify_network
 from semraft.sequence.jobs.job_options import JobOptions
 from semraft.sequence.jobs.resume import remove_ended_journals, remove_workspace
 from semraft.sequence.jobs.summary import JobResult
-from semraft.sequence.options import Intrinsics, PathName, collect_options
+from semraft.sequence.options import Intrinsics, PathName, read_fixed_mask, to_camera, to_matrix
 from semraft.sequence.scheduling.dispatch import predict_all
 from semraft.sequence.scheduling.meter import PairBar
 from semraft.sequence.scheduling.recordings import (
@@ -153,7 +153,37 @@ def predict_files(
     """
     if object_options is None:
         object_options = ObjectOptions(label_table=label_table, model=label_model, mask_model=mask_model)
-    options = collect_options(JobOptions, locals(), compares=against is not None)
+    options = JobOptions(
+        num_updates=num_updates,
+        precision=precision,
+        start=start,
+        finish=finish,
+        fast=fast,
+        max_side=max_side,
+        independent=independent,
+        average_classes=average_classes,
+        mask=read_fixed_mask(mask),
+        intrinsics=to_matrix(intrinsics),
+        camera=to_camera(camera),
+        field_of_view=field_of_view,
+        fisheye=fisheye,
+        camera_height=camera_height,
+        frames_per_s=frames_per_s,
+        object_options=object_options,
+        objects=os.fspath(objects or ""),
+        out=None if out is None else Path(out),
+        formats=() if formats is None else tuple(formats),
+        overlay=None if overlay is None else Path(overlay),
+        overlay_scale=overlay_scale,
+        cut=cut,
+        track=track,
+        chapters=chapters,
+        workers=workers,
+        restart=restart,
+        jobs=jobs,
+        ray=ray,
+        compares=against is not None,
+    )
     paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
     results = run_jobs(as_network(model), paths, options, None if against is None else as_network(against))
     first, *others = sorted(results, key=lambda result: result.number)

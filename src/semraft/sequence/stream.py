@@ -21,13 +21,22 @@ from semraft.models.custom import as_network
 from semraft.notices import warn
 from semraft.objects import AnyObjects, Instances, ObjectOptions, to_instances
 from semraft.sample import Image
-from semraft.sequence.options import Intrinsics, PathName, StreamOptions, collect_options
+from semraft.sequence.options import (
+    Intrinsics,
+    PathName,
+    StreamOptions,
+    read_fixed_mask,
+    to_camera,
+    to_matrix,
+)
 from semraft.sequence.pairs.clock import Clock, to_stamp
 from semraft.sequence.pairs.steps import Steps, discover
 from semraft.sequence.pairs.tasks import Task
 from semraft.sequence.writers.tables import REPEATED, measured_travel
+from semraft.storage.pickles import accepts_old_pickles
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, eq=False)
 class StreamResult:
     """The result for the two latest frames. Arrays and boxes are on the grid of the earlier frame.
@@ -150,7 +159,24 @@ class Stream:
             )
         if frames_per_s in (0, -1):
             frames_per_s = None
-        options = collect_options(StreamOptions, locals(), objects="")
+        options = StreamOptions(
+            num_updates=num_updates,
+            precision=precision,
+            start=start,
+            finish=finish,
+            fast=fast,
+            max_side=max_side,
+            independent=independent,
+            average_classes=average_classes,
+            mask=read_fixed_mask(mask),
+            intrinsics=to_matrix(intrinsics),
+            camera=to_camera(camera),
+            field_of_view=field_of_view,
+            fisheye=fisheye,
+            camera_height=camera_height,
+            frames_per_s=frames_per_s,
+            object_options=object_options,
+        )
         network = as_network(model)
         settings = options.resolve(network, "" if objects is None else "objects")
         source = None

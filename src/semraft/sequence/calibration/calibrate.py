@@ -23,7 +23,7 @@ from semraft.sequence.calibration.scale import fit_known_speed, measure_cars, me
 from semraft.sequence.calibration.stated import state_camera
 from semraft.sequence.jobs.clips import Clip, find_recordings
 from semraft.sequence.jobs.job_options import JobOptions
-from semraft.sequence.options import Intrinsics, PathName, collect_options
+from semraft.sequence.options import Intrinsics, PathName, read_fixed_mask, to_camera, to_matrix
 
 EFFORT = Effort(scanned=20_000, turns=12)
 DETECTED_FRAMES = 40
@@ -98,7 +98,20 @@ def calibrate(
         >>> camera.describe()[0]
         'focal length: 96 px, or 90 degrees horizontally (stated)'
     """
-    options = collect_options(JobOptions, locals(), out=Path(), device=None)
+    options = JobOptions(
+        mask=read_fixed_mask(mask),
+        intrinsics=to_matrix(intrinsics),
+        camera=to_camera(camera),
+        field_of_view=field_of_view,
+        fisheye=fisheye,
+        camera_height=camera_height,
+        frames_per_s=frames_per_s,
+        cut=cut,
+        track=track,
+        object_options=object_options,
+        objects=os.fspath(objects or ""),
+        out=Path(),
+    )
     paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
     if out is not None:
         _check_output(Path(out))

@@ -9,7 +9,7 @@ from semraft import shipped
 from semraft.inference.network import HeadOutput
 from semraft.inference.segmentation import has_decoder, require_decoder
 from semraft.inference.settings import Settings
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, get_class_list
 from semraft.notices import inform, option, warn
 from semraft.ops.class_lists import COMMON_LIST, missing_from, quote_names
 from semraft.sample import Estimate
@@ -67,7 +67,7 @@ def _choose_outputs(network: FlowNetwork, other: FlowNetwork, options: JobOption
         inform("the classes are not compared, because only one of the networks has a decoder")
     if not (has_decoder(network) and has_decoder(other)):
         return ()
-    first, second = network._class_list or COMMON_LIST, other._class_list or COMMON_LIST
+    first, second = get_class_list(network) or COMMON_LIST, get_class_list(other) or COMMON_LIST
     for place, own in (("first", missing_from(second, first)), ("second", missing_from(first, second))):
         if own:
             warn(f"only the {place} decoder has {quote_names(own)}: pixels of these classes are not compared")

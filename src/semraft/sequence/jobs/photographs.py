@@ -17,7 +17,7 @@ from semraft.data.frames.scene_change import MIN_CONSECUTIVE_FRAC, is_scene_chan
 from semraft.inference.segmentation import has_decoder, segment_frame
 from semraft.inference.settings import Settings
 from semraft.models.inputs import MIN_SIZE_PX
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, get_class_list
 from semraft.notices import inform, logger, option
 from semraft.sample import DamagedFile, required, spread
 from semraft.sequence.jobs.job_options import JobOptions
@@ -161,7 +161,7 @@ def _segment(
                 found.left_out.append(f"{path}: each side needs at least {MIN_SIZE_PX} px: enlarge the image")
                 continue
             labels = segment_frame(network, image, settings)
-            write_classes(name, image, labels, network._class_list, formats, folder.claim)
+            write_classes(name, image, labels, get_class_list(network), formats, folder.claim)
             count += 1
     found.damaged += frames.damaged
     found.notices += frames.notices

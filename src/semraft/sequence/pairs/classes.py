@@ -11,7 +11,7 @@ from semraft.data.frames import FramePair
 from semraft.geometry.sizes import reduced_size, resize, resize_flow, shrink
 from semraft.inference.segmentation import ClassScores, class_probabilities, to_labels
 from semraft.inference.settings import Settings
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, get_class_list
 from semraft.ops.warp import match_positions
 from semraft.sample import Estimate, Flow, Image
 
@@ -100,7 +100,7 @@ class ClassFollower:
             found,
             labels1=first.labels.copy(),
             labels2=second.labels.copy(),
-            classes=self._network._class_list,
+            classes=get_class_list(self._network),
         )
 
     def _segment(self, image: Image, known: ClassScores | None = None) -> ClassScores:
