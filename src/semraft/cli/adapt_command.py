@@ -65,6 +65,7 @@ def adapt(
             has, or else 600 on a CPU and 4000 on a GPU.
         seed: The seed of the training run.
         max_minutes: Save a checkpoint after this many minutes of training, and exit with code 75.
+            Default: no limit.
         objects: The objects of all drives or of each, as for `semraft predict`. They are used in the targets
             and in the loss.
     """

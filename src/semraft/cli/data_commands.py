@@ -25,7 +25,7 @@ def synthesize(
     layout: Literal["viper", "virtual-kitti", "kitti", "video"],
     train: int = 100,
     val: int = 20,
-    size: tuple[int, int] = (288, 960),
+    size: Annotated[tuple[int, int], tyro.conf.arg(metavar="HEIGHT WIDTH")] = (288, 960),
     seed: int = 0,
     frames: int = 50,
 ) -> None:

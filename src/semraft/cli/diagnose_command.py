@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 def diagnose(
     run: Positional[Path],
     /,
-    against: Path | None = None,
+    against: Annotated[Path | None, tyro.conf.arg(metavar="RUN")] = None,
     out: Annotated[Path | None, tyro.conf.arg(metavar="FILE.html")] = None,
     json: Json = False,
     checks: bool = False,

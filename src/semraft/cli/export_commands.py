@@ -22,11 +22,11 @@ from semraft.notices import inform, warn
 
 
 def convert(
-    source: Positional[str],
+    source: Positional[Annotated[str, arg(metavar="WEIGHTS")]],
     out: Positional[Path],
     /,
     layout: Literal["semraft", "princeton", "torchvision"] = "semraft",
-    mix_with: str = "",
+    mix_with: Annotated[str, arg(metavar="WEIGHTS")] = "",
     mix_frac: float = 0.7,
     drop_heads: FlagCreatePairsOff[bool] = False,
 ) -> None:

@@ -18,6 +18,7 @@ import semraft
 from semraft.cli import data_commands, export_commands, network_commands, stop, study_commands
 from semraft.cli.adapt_command import adapt
 from semraft.cli.calibrate_command import calibrate
+from semraft.cli.command_help import HELP_FLAGS, command_help
 from semraft.cli.demo_command import demo
 from semraft.cli.diagnose_command import diagnose
 from semraft.cli.label_command import label
@@ -25,9 +26,10 @@ from semraft.cli.listings import recipes
 from semraft.cli.messages import command_messages
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, require_writable
+from semraft.cli.overview import GROUP_PURPOSES, format_overview
 from semraft.cli.plugin_option import command_plugins, split_plugins
 from semraft.cli.predict_command import predict
-from semraft.cli.predict_help import exit_with_help
+from semraft.cli.predict_help import predict_help
 from semraft.cli.spellings import translate_spellings
 from semraft.cli.streams import accept_any_text, is_output_closed
 from semraft.cli.train_command import train
@@ -138,7 +140,7 @@ COMMANDS: dict[str, Callable[..., int | None]] = {
     "completion": completion,
 }
 """The function of each command. If it returns a number, that is the exit code."""
-GROUPS = ("data", "study")
+GROUPS = tuple(GROUP_PURPOSES)
 """The first words of the two-word commands."""
 
 
@@ -172,22 +174,23 @@ def run(arguments: Sequence[str]) -> int:
     group = arguments[0] if arguments and arguments[0] in GROUPS else ""
     words = 2 if group else 1
     command = " ".join(arguments[:words])
-    if command.removeprefix(group).strip() in ("", "-h", "--help"):
-        print(_help(f"{group} " if group else ""))
+    if command.removeprefix(group).strip() in ("", *HELP_FLAGS):
+        print(format_overview(COMMANDS, group))
         return 0
     if command in ("--version", "version"):
         print(f"semraft {semraft.__version__}")
         return 0
     if command not in COMMANDS:
-        print(f"semraft: unknown command {command!r}\n\n{_help()}", file=sys.stderr)
+        print(f"semraft: unknown command {command!r}\n\n{format_overview(COMMANDS, group)}", file=sys.stderr)
         return 2
     try:
         plugins, options = split_plugins(arguments[words:])
         with command_messages(), command_plugins(command, plugins, options):
             function = COMMANDS[command]
             options = translate_spellings(command, function, options)
-            if command == "predict":
-                exit_with_help(options)
+            if HELP_FLAGS & set(options) and command != "train":  # Its help depends on the recipe.
+                print(_format_help(command, everything="--help-all" in options))
+                raise SystemExit(0)
             if command in ("train", "study run"):  # These options depend on the recipe or study.
                 return function(options) or 0
             return tyro.cli(function, args=options, prog=f"semraft {command}", registry=plain_metavars()) or 0
@@ -216,17 +219,10 @@ def _exit_code(error: Exception) -> int | None:
     return 1 if isinstance(error, OSError) else None
 
 
-def _help(prefix: str = "") -> str:
-    """Format the list of commands, each with the first line of its docstring."""
-    rows = [
-        f"  {name:16} {(function.__doc__ or '').splitlines()[0]}\n"
-        for name, function in COMMANDS.items()
-        if name.startswith(prefix)
-    ]
-    return (
-        f"usage: semraft COMMAND ...\n\n{semraft.__doc__}\n\n"
-        f"{''.join(rows)}\n`semraft COMMAND --help` lists the options of a command."
-    )
+def _format_help(command: str, everything: bool) -> str:
+    if command == "predict":
+        return predict_help(everything)
+    return command_help(command, study_commands.RunOptions if command == "study run" else COMMANDS[command])
 
 
 make_callable(__name__)

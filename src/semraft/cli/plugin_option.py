@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 
 from semraft.cli import fast_imports
+from semraft.cli.command_help import HELP_FLAGS
 from semraft.plugins.registry import use_plugins
 
 PLUGIN_HELP = (
@@ -36,7 +37,7 @@ def split_plugins(arguments: Sequence[str]) -> tuple[list[str], list[str]]:
 @contextmanager
 def command_plugins(command: str, plugins: Sequence[str], options: Sequence[str]) -> Iterator[None]:
     """Activate the plugins of a command. If the command prints its help, describe `--plugin` after it."""
-    if {"-h", "--help", "--help-all"} & set(options):
+    if HELP_FLAGS & set(options):
         try:
             yield
         finally:

@@ -87,7 +87,7 @@ def options_of(config: Any, prefix: str = "") -> Iterator[Option]:
             about += f" Choices: {', '.join(choices)}."
         elif hint is bool:
             about += f" Disable it with --{prefix}no-{field.name.replace('_', '-')}."
-        yield Option(name, _typed(value), about)
+        yield Option(name, format_value(value), about)
 
 
 def docstrings(kind: type) -> dict[str, str]:
@@ -104,10 +104,10 @@ def docstrings(kind: type) -> dict[str, str]:
     }
 
 
-def _typed(value: Any) -> str:
+def format_value(value: Any) -> str:
     """Format a value for the command line. Flags and None give an empty string."""
     if isinstance(value, tuple):
-        return " ".join(map(_typed, value))
+        return " ".join(map(format_value, value))
     if isinstance(value, TermConfig):
         return term_text(value)
     return "" if value is None or value is True or value is False else str(value)

@@ -1,19 +1,8 @@
-"""Optional values have a plain placeholder in the help, and still accept `None`."""
+"""Optional values with a plain placeholder still accept `None`."""
 
-import pytest
 import tyro
 
-from semraft.cli import main
 from semraft.cli.metavars import plain_metavars
-
-
-@pytest.mark.parametrize("command", ["evaluate", "predict", "diagnose", "study run", "data check"])
-def test_no_placeholder_shows_none(command, capsys):
-    with pytest.raises(SystemExit):
-        main.run([*command.split(), "--help"])
-    help_text = capsys.readouterr().out
-    assert "--help" in help_text
-    assert "{None" not in help_text
 
 
 def test_none_is_still_a_value():
