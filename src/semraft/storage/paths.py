@@ -22,9 +22,16 @@ def with_slashes(path: str) -> str:
 def relative_path(path: Path | str, start: Path) -> str:
     """Return the path that leads from the folder `start` to `path`. It is absolute for another drive."""
     try:
-        return with_slashes(os.path.relpath(path, start))
+        relative = os.path.relpath(path, start)
+        # The system follows a symbolic link before it applies `..`, whereas relpath only compares names.
+        goes_up = any(os.pardir in os.fspath(text) for text in (relative, path, start))
+        if goes_up and os.path.realpath(os.path.join(start, relative)) != os.path.realpath(path):
+            # A file that is itself a link keeps its name, which states its format and its frame number.
+            folder, name = os.path.split(path)
+            relative = os.path.relpath(os.path.join(os.path.realpath(folder), name), os.path.realpath(start))
     except ValueError:
         return with_slashes(os.path.abspath(path))
+    return with_slashes(relative)
 
 
 def below_common_folder(paths: Sequence[PurePath], folders: Iterable[PurePath]) -> list[Path]:

@@ -13,7 +13,7 @@ import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from itertools import count
+from itertools import chain, count
 from pathlib import Path
 from time import sleep
 from typing import BinaryIO, TypeVar
@@ -32,9 +32,9 @@ QUIET_ATTEMPTS = 20
 def is_open_elsewhere(path: Path) -> bool:
     """Return whether a file cannot be replaced because it is open. This happens only on Windows."""
     if sys.platform == "win32":
-        from semraft.system.windows import is_open
+        from semraft.system.windows import is_folder_open, is_open
 
-        return is_open(path)
+        return is_folder_open(path) if path.is_dir() else is_open(path)
     return False
 
 
@@ -62,13 +62,19 @@ def when_closed(operation: Callable[[], Result], *paths: Path) -> Result:
         except PermissionError as error:
             if attempt >= QUIET_ATTEMPTS:
                 named = [Path(os.fsdecode(name)) for name in (error.filename2, error.filename) if name]
-                held = next(filter(is_open_elsewhere, (*paths, *named)), None)
+                held = _find_open([*paths, *named])
                 if held is None:
                     break
                 if attempt == QUIET_ATTEMPTS:
                     warn(f"{held} is open in another program: waiting until you close it there")
         sleep(PAUSE_S)
     return operation()  # The file may have been closed a moment ago.
+
+
+def _find_open(paths: list[Path]) -> Path | None:
+    """Return a path that is open elsewhere. Any open file in a folder keeps it from being renamed."""
+    contents = (inner for path in paths if os.path.isdir(path) for inner in path.rglob("*"))
+    return next(filter(is_open_elsewhere, chain(paths, contents)), None)
 
 
 def replace_file(source: Path, target: Path) -> None:

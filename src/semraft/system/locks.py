@@ -10,7 +10,7 @@ from typing import IO, Any
 NO_LOCKS = (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP)
 """Error codes that indicate a lack of lock support (NFS without lockd, Lustre without -o flock)."""
 POLL_S = 0.005
-"""The time between two attempts to take a lock. Most locks that are waited for guard a single write."""
+"""The time between two attempts to take a lock on Windows. Most waits are for a single write."""
 
 
 def lock_file(file: IO[Any], *, wait: bool, per_process: bool = False) -> None:
@@ -24,19 +24,26 @@ def lock_file(file: IO[Any], *, wait: bool, per_process: bool = False) -> None:
     Raises:
         OSError: The lock is held by someone else (BlockingIOError), or locks are not available (`NO_LOCKS`).
     """
-    from filelock import lock_descriptor  # The import would slow down `semraft --help`.
-
     try:
-        if sys.platform != "win32" and per_process:
-            import fcntl  # filelock has no record locks.
-
-            fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        elif not lock_descriptor(file.fileno(), blocking=wait, poll_interval=POLL_S):
-            raise OSError(errno.EAGAIN, "the lock is held")
+        _lock(file, wait, per_process)
     except OSError as error:
         # File systems refuse locks with many codes, such as Cray's 524, but only two mean that one is held.
-        code = errno.EAGAIN if error.errno in (errno.EACCES, errno.EAGAIN) else errno.ENOLCK
-        raise OSError(code, error.strerror) from error
+        is_busy = not wait and error.errno in (errno.EACCES, errno.EAGAIN)
+        raise OSError(errno.EAGAIN if is_busy else errno.ENOLCK, error.strerror) from error
+
+
+def _lock(file: IO[Any], wait: bool, per_process: bool) -> None:
+    if sys.platform == "win32":
+        from filelock import lock_descriptor  # The import would slow down `semraft --help`.
+
+        if not lock_descriptor(file.fileno(), blocking=wait, poll_interval=POLL_S):
+            raise OSError(errno.EAGAIN, "the lock is held")
+    else:
+        import fcntl
+
+        # The system does the waiting, because polling cannot distinguish a held lock from a refused one.
+        take = fcntl.lockf if per_process else fcntl.flock
+        take(file, fcntl.LOCK_EX if wait else fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
 def is_held(path: Path) -> bool | None:

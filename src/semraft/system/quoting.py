@@ -33,7 +33,12 @@ def shell_command(*words: str | int | float | os.PathLike[str]) -> str:
 
 def copy_command(source: os.PathLike[str], target: os.PathLike[str]) -> str:
     """Return the command that copies a file in the user's shell."""
-    return shell_command("cp" if user_shell() == "posix" else "copy", source, target)
+    if user_shell() == "cmd":
+        # Outside of quotes, `copy` joins files at `+` and splits its arguments at `=`.
+        return f"copy {_always_quote_cmd(os.fspath(source))} {_always_quote_cmd(os.fspath(target))}"
+    if user_shell() == "powershell":  # It would take the brackets in a path for a wildcard.
+        return shell_command("copy", "-LiteralPath", source, "-Destination", target)
+    return shell_command("cp", source, target)
 
 
 def split_command(line: str) -> list[str]:
@@ -71,8 +76,10 @@ def _quote_posix(word: str) -> str:
 
 
 def _quote_cmd(word: str) -> str:
-    if PLAIN_ON_WINDOWS.fullmatch(word):
-        return word
+    return word if PLAIN_ON_WINDOWS.fullmatch(word) else _always_quote_cmd(word)
+
+
+def _always_quote_cmd(word: str) -> str:
     # cmd.exe expands %NAME% inside of quotes too, and a caret escapes only outside of them.
     return "^%".join(_in_double_quotes(part) if part else "" for part in word.split("%")) or '""'
 

@@ -12,8 +12,10 @@ assert sys.platform == "win32"
 import msvcrt  # noqa: E402 - only Windows has it, so it follows the check above.
 
 ERROR_SHARING_VIOLATION = 32
+GENERIC_READ = 0x80000000
 GENERIC_READ_AND_WRITE = 0xC0000000
 FILE_SHARE_READ = 1
+OPEN_EXISTING = 3
 OPEN_ALWAYS = 4
 INVALID_HANDLE_VALUE = wintypes.HANDLE(-1).value
 INFINITE = 0xFFFFFFFF
@@ -72,7 +74,17 @@ def open_as_only_writer(path: Path) -> IO[bytes] | None:
 
 
 def is_open(path: Path) -> bool:
-    """Return whether a program has a file open in a way that keeps it from being renamed or removed."""
+    """Return whether a program has a file open, which keeps it from being replaced."""
+    # Only a request without any sharing conflicts with a reader that permits writing and deletion too.
+    handle = _kernel.CreateFileW(str(path), wintypes.DWORD(GENERIC_READ), 0, None, OPEN_EXISTING, 0, None)
+    if handle == INVALID_HANDLE_VALUE:
+        return ctypes.get_last_error() == ERROR_SHARING_VIOLATION
+    _kernel.CloseHandle(wintypes.HANDLE(handle))
+    return False
+
+
+def is_folder_open(path: Path) -> bool:
+    """Return whether a program holds a folder itself, for example as its working directory."""
     try:
         os.rename(path, path)
     except OSError as error:

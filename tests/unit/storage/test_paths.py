@@ -11,11 +11,12 @@ from hypothesis import strategies as st
 
 from semraft.storage import paths
 from semraft.storage.paths import portable_name
+from tests.systems import needs_symlinks
 
 
 @pytest.fixture
 def on_windows(monkeypatch):
-    monkeypatch.setattr(paths, "os", SimpleNamespace(path=ntpath, sep="\\"))
+    monkeypatch.setattr(paths, "os", SimpleNamespace(path=ntpath, sep="\\", pardir="..", fspath=str))
 
 
 @pytest.mark.usefixtures("on_windows")
@@ -63,3 +64,22 @@ def test_only_names_that_a_system_rejects_are_escaped(name, expected):
 @given(st.text('a%3A:"*. \n', min_size=1))
 def test_two_names_never_get_the_same_portable_name(name):
     assert unquote(portable_name(name)) == name
+
+
+@needs_symlinks
+@pytest.mark.parametrize(
+    ("path", "start", "expected"),
+    [
+        ("own/1.png", "scratch/tables", "../../../own/1.png"),
+        ("scratch/../1.png", "own", "../disk/1.png"),
+        ("scratch/1.png", "scratch/tables", "../1.png"),
+        ("scratch/1.png", "own", "../scratch/1.png"),
+        ("scratch/1.png", ".", "scratch/1.png"),
+    ],
+)
+def test_a_symbolic_link_is_resolved_only_if_the_path_would_break(path, start, expected, tmp_path):
+    (tmp_path / "disk" / "deep").mkdir(parents=True)
+    (tmp_path / "scratch").symlink_to(tmp_path / "disk" / "deep")
+    (tmp_path / "own").mkdir()
+    (tmp_path / "own" / "1.png").symlink_to(tmp_path / "blob")
+    assert paths.relative_path(tmp_path / path, tmp_path / start) == expected

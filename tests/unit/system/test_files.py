@@ -127,3 +127,32 @@ def test_the_rules_of_this_system(held, monkeypatch):
         atomic.write_bytes(held, b"new")
     assert held.read_bytes() == b"new"
     assert not files.is_open_elsewhere(held)
+
+
+@pytest.mark.parametrize("share_mode", [3, 7])
+def test_a_reader_on_windows_is_waited_for_even_if_it_permits_deletion(share_mode, held, monkeypatch):
+    api = pytest.importorskip("_winapi", reason="needs the share modes of Windows")
+    handle = api.CreateFile(str(held), api.GENERIC_READ, share_mode, 0, api.OPEN_EXISTING, 0, 0)
+    monkeypatch.setattr(files, "sleep", lambda _: None)
+    monkeypatch.setattr(files, "warn", lambda _: api.CloseHandle(handle))
+    atomic.write_text(held, "text")
+    assert held.read_bytes() == b"text"
+    assert files.stays_open(held)
+    atomic.write_bytes(held, b"new")
+    assert held.read_bytes() == b"new"
+
+
+def test_a_folder_is_renamed_when_the_file_in_it_is_closed(tmp_path, viewer, monkeypatch):
+    def replace(source, target):
+        if viewer.pauses:
+            raise PermissionError(13, "access denied", str(source))
+        os.rename(source, target)
+
+    inner = tmp_path / "old" / "deep" / "held"
+    inner.parent.mkdir(parents=True)
+    inner.touch()
+    viewer.hold(inner, LONG)
+    monkeypatch.setattr(os, "replace", replace)
+    with pytest.warns(SemraftWarning, match="held is open"):
+        files.replace_file(tmp_path / "old", tmp_path / "new")
+    assert (tmp_path / "new" / "deep" / "held").exists()

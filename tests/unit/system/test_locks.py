@@ -3,6 +3,7 @@
 import errno
 import subprocess
 import sys
+from unittest.mock import Mock
 
 import pytest
 
@@ -22,6 +23,7 @@ def refuse_locks(monkeypatch, code):
     monkeypatch.setattr("filelock.lock_descriptor", refuse)
     if not IS_WINDOWS:
         monkeypatch.setattr("fcntl.lockf", refuse)
+        monkeypatch.setattr("fcntl.flock", refuse)
 
 
 @pytest.mark.parametrize("code", [524, errno.EINVAL, errno.ENOLCK])
@@ -82,3 +84,13 @@ def test_the_locks_of_release_0_7_count(tmp_path):
         with pytest.raises(ValueError, match="by process 7 on old"):
             lock_run(tmp_path)
     assert not is_running(job)
+
+
+@pytest.mark.skipif(IS_WINDOWS, reason="needs the POSIX function flock")
+@pytest.mark.parametrize("code", [errno.EACCES, errno.EAGAIN])
+def test_a_write_does_not_wait_for_a_lock_that_is_always_refused(code, tmp_path, monkeypatch):
+    monkeypatch.setattr(
+        "fcntl.flock", Mock(side_effect=[OSError(code, "refused"), AssertionError("it waits")])
+    )
+    atomic.write_bytes(tmp_path / "a", b"new")
+    assert (tmp_path / "a").read_bytes() == b"new"

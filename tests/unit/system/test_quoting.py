@@ -48,7 +48,19 @@ def test_only_words_that_need_it_are_quoted(shell, expected, monkeypatch):
 
 def test_powershell_gets_doubled_apostrophes_and_its_own_copy(monkeypatch):
     use_shell(monkeypatch, "powershell")
-    assert copy_command(Path("it's $5"), Path("b")) == "copy 'it''s $5' b"
+    assert copy_command(Path("it's $5"), Path("b")) == "copy -LiteralPath 'it''s $5' -Destination b"
+
+
+@pytest.mark.parametrize("folder", ["viper+virtual-kitti", "lr=0.1", "a,b;c", "my runs", "a&b", "[1]"])
+def test_the_copy_command_works_in_the_shell_of_this_system(folder, tmp_path, monkeypatch):
+    use_shell(monkeypatch, "cmd" if system.IS_WINDOWS else "posix")
+    monkeypatch.chdir(tmp_path)
+    Path(folder).mkdir()
+    Path(folder, "step.pt").write_bytes(b"intact")
+    Path(folder, "last.pt").write_bytes(b"corrupt")
+    monkeypatch.setenv("COPYCMD", "/Y")  # cmd.exe would ask before it overwrites the file.
+    subprocess.run(copy_command(Path(folder, "step.pt"), Path(folder, "last.pt")), shell=True, check=True)
+    assert Path(folder, "last.pt").read_bytes() == b"intact"
 
 
 @pytest.mark.parametrize(
