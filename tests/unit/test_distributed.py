@@ -1,11 +1,13 @@
 """Agreement between processes, with simulated replies. tests/e2e/test_endings.py uses real processes."""
 
+import os
 import socket
 import sys
-from contextlib import ExitStack
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from pathlib import Path
 
+import psutil
 import pytest
 import torch
 
@@ -69,14 +71,29 @@ def test_a_process_that_never_joins_gives_a_one_line_error(
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux lists a process's sockets")
-def test_only_new_connections_are_probed() -> None:
+def test_the_connections_of_gloo_are_probed_and_no_others() -> None:
     """tests/cluster cuts a real link."""
-    with socket.socket() as earlier, ExitStack() as opened:
-        with distributed.probing_new_connections():
-            new = opened.enter_context(socket.socket())
-            opened.enter_context(socket.socket(socket.AF_UNIX))
-        assert [each.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE) for each in (earlier, new)] == [0, 1]
-        assert new.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 1000 * SILENCE_S
+    store = torch.distributed.HashStore()
+
+    def join(rank: int) -> object:
+        options = torch.distributed.ProcessGroupGloo._Options()
+        options._devices = [torch.distributed.ProcessGroupGloo.create_device(hostname="127.0.0.1")]
+        return torch.distributed.ProcessGroupGloo(store, rank, 2, options)
+
+    def connected() -> set[int]:
+        return {found.fd for found in psutil.Process().net_connections("tcp") if found.raddr}
+
+    before = connected()
+    with distributed.probing_new_connections(), ThreadPoolExecutor(2) as pool:
+        groups = list(pool.map(join, range(2)))
+        other = socket.socket()
+    with other:
+        assert not other.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+    ends = connected() - before
+    assert len(ends) == len(groups)
+    for descriptor in ends:
+        with socket.socket(fileno=os.dup(descriptor)) as end:
+            assert end.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 1000 * SILENCE_S
 
 
 def test_work_has_failed_for_all_when_it_has_in_one(other: list[float]) -> None:

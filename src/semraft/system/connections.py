@@ -17,16 +17,16 @@ MAY_REUSE_ADDRESS = sys.platform != "win32"
 
 @contextmanager
 def probing_new_connections() -> Iterator[None]:
-    """Make the TCP connections that a `with` block opens fail after SILENCE_S without an answer, on Linux.
+    """Make the connections that gloo opens in a `with` block fail after SILENCE_S of silence, on Linux.
 
     gloo has no option for this. After a cut link or a power failure, it would wait for its whole timeout.
     """
     if sys.platform != "linux":
         yield
         return
-    before = _open_sockets()
+    before = _inheritable_sockets()
     yield
-    for inode, descriptor in _open_sockets().items():
+    for inode, descriptor in _inheritable_sockets().items():
         if inode in before:
             continue
         # Another thread may have closed the socket, and not every socket uses TCP.
@@ -37,11 +37,15 @@ def probing_new_connections() -> Iterator[None]:
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
 
-def _open_sockets() -> dict[str, int]:
-    """Return the file descriptor of each socket of this process by its inode."""
+def _inheritable_sockets() -> dict[str, int]:
+    """Return the file descriptor of each inheritable socket of this process by its inode.
+
+    gloo's sockets are inheritable and Python's are not (PEP 446), so this leaves out the connections that
+    other threads open meanwhile, such as a tracker's.
+    """
     found = {}
     for link in Path("/proc/self/fd").glob("*"):
         with suppress(OSError):  # The descriptor has been closed since it was listed.
-            if (target := os.readlink(link)).startswith("socket:"):
+            if (target := os.readlink(link)).startswith("socket:") and os.get_inheritable(int(link.name)):
                 found[target] = int(link.name)
     return found

@@ -8,15 +8,17 @@ would not be found. These workers get the user's functions by value instead.
 import multiprocessing
 import pickle
 import sys
+import threading
 from collections.abc import Callable
+from importlib.machinery import ModuleSpec
 from multiprocessing.context import BaseContext, SpawnContext, SpawnProcess
-from types import ModuleType
 from typing import Any, Generic, TypeVar
 
 from semraft import notices
 from semraft.system.signals import ignore_stop_signals
 
 Result = TypeVar("Result")
+_STARTING = threading.Lock()
 
 
 def are_forked() -> bool:
@@ -70,17 +72,32 @@ class PackedFunction(Generic[Result]):
         return self(*arguments)
 
 
+class _SkippedSpec:
+    """A script's `__spec__` that keeps the processes of only the creating thread from importing it."""
+
+    def __init__(self, spec: ModuleSpec | None) -> None:
+        self._spec = spec
+        self._thread = threading.get_ident()
+
+    def __getattr__(self, attribute: str) -> Any:
+        if attribute == "name" and threading.get_ident() == self._thread:
+            return "__main__"  # multiprocessing never imports a module of this name.
+        return getattr(self._spec, attribute, None)
+
+
 class _Process(SpawnProcess):
     """A new interpreter that does not import the main script, and leaves stop signals to its parent."""
 
     def start(self) -> None:
-        # multiprocessing has no option for this. It looks up the script in `sys.modules`.
-        main = sys.modules["__main__"]
-        sys.modules["__main__"] = ModuleType("__main__")
-        try:
-            super().start()
-        finally:
-            sys.modules["__main__"] = main
+        # multiprocessing has no option for this. It reads the name of the script from `__spec__`.
+        script = vars(sys.modules["__main__"])
+        with _STARTING:
+            spec = script.get("__spec__")
+            script["__spec__"] = _SkippedSpec(spec)
+            try:
+                super().start()
+            finally:
+                script["__spec__"] = spec
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _arrive, (), vars(self)
