@@ -1,19 +1,26 @@
-"""Flow metrics: their definitions, the strata that they are computed on, and their pooling over pairs.
+"""The scores of a flow, and their pooling over pairs.
 
-The inputs are arrays, and all sums are computed in float64. One pair gives a record, `{stratum: Sums}`.
-Records are pooled exactly, so the result does not depend on their order or grouping. Masks and labels are
-passed in as arguments, and `semraft.evaluation.evaluate` derives them from samples. The training losses are
-in `semraft.losses`.
+One pair gives a record, `{stratum: Sums}`. Records are pooled exactly, so the result does not depend on their
+order or grouping.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from functools import cache
 from math import fsum, nan, prod
-from typing import Any, Literal, NamedTuple, Protocol, runtime_checkable
+from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 import numpy as np
 from jaxtyping import Bool, Float, Float64, Int, UInt8
 
+from semraft.metrics.names import (
+    ALL,
+    CLASS_GROUPS,
+    COMPLEMENTS,
+    METRICS,
+    SPEED_EDGES_PX,
+    SPEEDS,
+    STRATA,
+    metric_name,
+)
 from semraft.ops.bounds import in_frame
 
 Flow = Float[np.ndarray, "H W 2"]
@@ -27,120 +34,6 @@ class TensorLike(Protocol):
 
     def detach(self) -> Any: ...
 
-
-class Metric(NamedTuple):
-    """The definition of a metric. In the formula, e is the endpoint error |flow - flow_gt| of a pixel."""
-
-    formula: str
-    unit: str
-    better: Literal["lower", "higher", "neither"]
-
-
-METRICS: dict[str, Metric] = {
-    "epe": Metric("mean of e over the valid pixels of all pairs together", "px", "lower"),
-    "epe_image_mean": Metric("mean over pairs of the pair's mean e (RAFT's KITTI EPE)", "px", "lower"),
-    "1px": Metric("valid pixels with e < 1 px / valid pixels", "fraction", "higher"),
-    "3px": Metric("valid pixels with e < 3 px / valid pixels", "fraction", "higher"),
-    "5px": Metric("valid pixels with e < 5 px / valid pixels", "fraction", "higher"),
-    "fl": Metric("valid pixels with e > 3 px and e > 0.05 |flow_gt| (KITTI 2015)", "per cent", "lower"),
-    "outliers_1px_pct": Metric("valid pixels with e > 1 px (Spring's 1px)", "per cent", "lower"),
-    "outliers_3px_pct": Metric("valid pixels with e > 3 px, of all pairs together", "per cent", "lower"),
-    "outliers_3px_pct_image_mean": Metric(
-        "mean over pairs of the pair's outliers_3px_pct (KITTI 2012 Out)", "per cent", "lower"
-    ),
-    "wauc": Metric("100 sum_i w_i mean(e <= i/20 px) / sum_i w_i, w_i = (101 - i)/100", "0..100", "higher"),
-    "wauc_image_mean": Metric("mean over pairs of the pair's wauc", "0..100", "higher"),
-    "flow_px": Metric("mean length of the predicted flow, where there is no ground truth", "px", "neither"),
-    "miou_pct": Metric("mean of iou_pct over the classes in the ground truth", "per cent", "higher"),
-    "iou_pct": Metric(
-        "intersection over union of the predicted and the labeled class, in all labeled frames",
-        "per cent",
-        "higher",
-    ),
-    "temporal_consistency_pct": Metric(
-        "visible pixels with the same predicted class at their match / visible pixels; the match follows "
-        "the ground-truth flow, or the predicted flow in a pair without ground truth",
-        "per cent",
-        "higher",
-    ),
-    "covered_precision_pct": Metric(
-        "mean over pairs of TP / (TP + FP) of covered pixels, on valid pixels that stay inside the frame",
-        "per cent",
-        "higher",
-    ),
-    "covered_recall_pct": Metric(
-        "mean over pairs of TP / (TP + FN) of covered pixels, on valid pixels that stay inside the frame",
-        "per cent",
-        "higher",
-    ),
-    "covered_f1_pct": Metric(
-        "mean over pairs of the F1 of covered pixels, on valid pixels that stay inside the frame",
-        "per cent",
-        "higher",
-    ),
-    "occlusion_f1_pct": Metric(
-        "2 TP / (2 TP + FP + FN) of predicted occlusion, including pixels that leave the frame; for one "
-        "kind, over that kind and visible pixels",
-        "per cent",
-        "higher",
-    ),
-    "valid": Metric("number of valid pixels", "pixels", "neither"),
-    "non_finite": Metric("valid pixels with NaN or Inf predicted: counted as e = Inf", "pixels", "lower"),
-}
-"""The definition of each metric by its name without a stratum, in the order of the printed tables."""
-
-IOU_PREFIX = "iou_pct_"
-MIOU = "miou_pct"
-CONSISTENCY = "temporal_consistency_pct"
-COVERED_F1 = "covered_f1_pct"
-COVERED = ("covered_precision_pct", "covered_recall_pct", COVERED_F1)
-"""The main scores of an occlusion head. They exclude the pixels that leave the frame, which are easy."""
-OF_HEADS = (MIOU, CONSISTENCY, *COVERED, "occlusion_f1_pct")
-"""The metrics that score a network's heads."""
-
-BY_LABELS = "occlusion_f1_pct_by_labels"
-"""The score of an occlusion head on a dataset that has labels but no occlusion, such as VIPER."""
-
-ALL = "all"
-"""The stratum of all valid pixels. The names of its metrics have no suffix."""
-
-OBJECTS = "objects"
-"""The stratum of people and vehicles, which all labeled data has."""
-
-STRATA: dict[str, str] = {
-    "ground": "sidewalk or terrain, which some datasets do not distinguish",
-    "boundary": "at most 5 px from a boundary between labels",
-    "interior": "more than 5 px from any boundary between labels",
-    "moving": "on an independently moving object",
-    "static": "not on an independently moving object",
-    "occluded": "not visible in frame 2: covered, or out of frame",
-    "visible": "visible in frame 2",
-    "out_of_frame": "the ground truth leads out of the image",
-    "covered": "inside frame 2, but covered by a nearer surface",
-    "noc": "non-occluded, as KITTI's ground truth marks it",
-    "by_labels": "occlusion F1 only: a pixel is occluded if it leaves the frame or lands on another class",
-    "foreground": "KITTI's object map (Fl-fg)",
-    "background": "outside KITTI's object map (Fl-bg)",
-    "invalid_as_zero": "VIPER only: all pixels, with zero flow as the ground truth of invalid pixels",
-    "speed_0_10": "|flow_gt| below 10 px",
-    "speed_10_40": "|flow_gt| from 10 to below 40 px",
-    "speed_40": "|flow_gt| of 40 px and more",
-    OBJECTS: "labeled as a person or a vehicle, whether it moves or not",
-}
-"""The pixels of each stratum. Each class of the taxonomy is also a stratum, under its class name."""
-
-CLASS_GROUPS = {
-    "ground": ("sidewalk", "terrain"),
-    OBJECTS: ("person", "two_wheeler", "car", "large_vehicle"),
-}
-"""The strata that join several classes. OBJECTS names `ops.classes.THINGS`, whose module imports torch."""
-
-SPEEDS = ("speed_0_10", "speed_10_40", "speed_40")
-SPEED_EDGES_PX = (10, 40)
-"""The boundaries between the strata in SPEEDS."""
-
-COMPLEMENTS = {"boundary": "interior", "moving": "static", "occluded": "visible", "foreground": "background"}
-"""Pairs of strata that together cover all valid pixels."""
 
 _WAUC_POINTS_MAX = 5050  # The weights times 100 are the integers 100..1, so their sums are exact.
 _WAUC_LEVELS = np.arange(121)
@@ -254,11 +147,14 @@ def measure(
     masks: Mapping[str, Mask] | None = None,
     labels: Labels | None = None,
     class_names: Sequence[str] = (),
+    class_ids: Labels | None = None,
+    native_strata: Sequence[str | None] = (),
 ) -> Record:
     """Compute a pair's error sums overall, per speed range, per mask and its complement, and per class.
 
     The stratum `out_of_frame` is always added. `masks` are named as in STRATA. `labels` are indices into
-    `class_names`, and a larger label belongs to no class.
+    `class_names`, and a larger label belongs to no class. Likewise, `class_ids` are indices into
+    `native_strata`, in which None stands for a class that needs no stratum.
     """
     error = endpoint_error(flow, flow_gt, valid)
     truth = _at(flow_gt, valid)
@@ -290,8 +186,7 @@ def measure(
         "fl_outliers": (error > 3) & (error > 0.05 * length),  # Multiplied out, so |gt| = 0 is an outlier.
         "wauc_points": _wauc_points(error),
     }
-    sums = [np.bincount(cell, quantities[name], prod(shape)).reshape(shape) for name in Sums._fields]
-    table = np.stack(sums, axis=-1, dtype=np.float64)
+    table = _sum_by_cell(quantities, cell, prod(shape)).reshape(*shape, -1)
     axes = range(len(shape))
     record = {ALL: _sums(table.sum(axis=tuple(axes)))}
     for axis, (_, names) in enumerate(divisions):
@@ -300,78 +195,18 @@ def measure(
     for stratum, members in CLASS_GROUPS.items():
         if record.keys() >= set(members):
             record[stratum] = _add(record[name] for name in members)
+    if class_ids is not None and any(native_strata):
+        rows = _sum_by_cell(quantities, class_ids.take(index), len(native_strata))
+        for native, row in zip(native_strata, rows, strict=False):
+            if native is not None:
+                record[native] = _sums(row)
     return record
 
 
-Ratio = tuple[float, float]
-"""The denominator and numerator of a ratio for one pair. Pooling sums each of them over the pairs."""
-
-
-def label_overlap(predicted: Labels, labels: Labels, class_names: Sequence[str]) -> dict[str, Ratio]:
-    """Compute `iou_pct` of each class as a ratio.
-
-    A pixel whose label is beyond `class_names` is ignored. A prediction beyond them counts as wrong.
-    """
-    size = len(class_names)
-    known = labels < size
-    cells = labels[known].astype(np.intp) * (size + 1) + np.minimum(predicted[known], size)
-    table = np.bincount(cells, minlength=size * (size + 1)).reshape(size, size + 1)
-    both = table.diagonal()
-    either = table.sum(axis=0)[:size] + table.sum(axis=1) - both
-    return {
-        f"{IOU_PREFIX}{name}": (float(below), 100 * float(above))
-        for name, below, above in zip(class_names, either, both, strict=True)
-    }
-
-
-def mean_over_classes(scores: Mapping[str, float]) -> dict[str, float]:
-    """Average the `iou_pct_CLASS` scores to `miou_pct`. The result is empty if there are no such scores."""
-    classes = [value for name, value in scores.items() if name.startswith(IOU_PREFIX)]
-    return {"miou_pct": fsum(classes) / len(classes)} if classes else {}
-
-
-def label_consistency(predicted1: Labels, predicted2: Labels, flow_gt: Flow, visible: Mask) -> Ratio:
-    """Compute `temporal_consistency_pct` as a ratio, using the pixel nearest to each ground-truth target."""
-    y, x = np.nonzero(visible & ~leaves_frame(flow_gt))
-    target_x, target_y = np.rint(flow_gt[y, x] + np.stack([x, y], axis=-1)).astype(np.intp).T
-    same = predicted1[y, x] == predicted2[target_y, target_x]
-    return float(len(same)), 100 * float(same.sum())
-
-
-def occlusion_by_labels(labels1: Labels, labels2: Labels, flow_gt: Flow) -> Mask:
-    """Mark the pixels that leave the frame or land on another class. Occlusion within a class is missed."""
-    occluded = leaves_frame(flow_gt)
-    y, x = np.nonzero(~occluded)
-    target_x, target_y = np.rint(flow_gt[y, x] + np.stack([x, y], axis=-1)).astype(np.intp).T
-    occluded[y, x] = labels1[y, x] != labels2[target_y, target_x]
-    return occluded
-
-
-def occlusion_overlap(predicted: Mask, occluded: Mask, flow_gt: Flow, valid: Mask) -> dict[str, Ratio]:
-    """Compute `occlusion_f1_pct` as ratios, overall and by kind of occlusion. The kind needs valid flow."""
-    outside, found = leaves_frame(flow_gt), {}
-    for kind, pixels in {
-        ALL: occluded,
-        "out_of_frame": occluded & valid & outside,
-        "covered": occluded & valid & ~outside,
-    }.items():
-        hits = 2 * float((predicted & pixels).sum())
-        wrong = float((predicted & ~occluded).sum() + (pixels & ~predicted).sum())
-        found[metric_name("occlusion_f1_pct", kind)] = hits + wrong, 100 * hits
-    return found
-
-
-def covered_scores(predicted: Mask, occluded: Mask, flow_gt: Flow, valid: Mask) -> dict[str, Ratio]:
-    """Compute the scores in COVERED for one pair, as ratios that pool to the mean over pairs.
-
-    A score of 0 / 0 is left out, such as the recall of a pair without covered pixels.
-    """
-    inside = valid & ~leaves_frame(flow_gt)
-    marked = int((predicted & inside).sum())
-    covered = int((occluded & inside).sum())
-    hits = int((predicted & occluded & inside).sum())
-    totals = marked, covered, (marked + covered) / 2
-    return {name: (1.0, 100 * hits / total) for name, total in zip(COVERED, totals, strict=True) if total}
+def _sum_by_cell(quantities: Mapping[str, np.ndarray], cell: np.ndarray, cells: int) -> np.ndarray:
+    """Return a table with at least `cells` rows, and one column for each field of `Sums`."""
+    columns = [np.bincount(cell, quantities[name], cells) for name in Sums._fields]
+    return np.stack(columns, axis=-1, dtype=np.float64)
 
 
 def leaves_frame(flow: Flow) -> Mask:
@@ -413,36 +248,6 @@ def pool(records: Sequence[Record]) -> dict[str, float]:
             scores[f"{metric}_image_mean"] = fsum(means) / len(means) if means else nan
         flat |= {metric_name(metric, stratum): scores[metric] for metric in METRICS if metric in scores}
     return flat
-
-
-def metric_name(metric: str, stratum: str) -> str:
-    """Return a metric's name in files and trackers, with the stratum as a suffix unless it is ALL."""
-    return metric if stratum == ALL else f"{metric}_{stratum}"
-
-
-def display_name(class_name: str) -> str:
-    """Return the name of a class for a page or a legend. A name that the user chose is not changed."""
-    is_common = class_name in ("street_object", "two_wheeler", "large_vehicle")
-    return class_name.replace("_", " ") if is_common else class_name
-
-
-def pixels_name(name: str) -> str:
-    """Return the column of per_sample.csv that holds the denominator for pooling a head's score."""
-    return f"pixels_{name}"
-
-
-@cache
-def split_metric_name(name: str) -> tuple[str, str]:
-    """Split a name into metric and stratum: `1px_speed_10_40` gives (`1px`, `speed_10_40`).
-
-    A name without a suffix has the stratum `all`.
-    """
-    for metric in sorted(METRICS, key=len, reverse=True):
-        if f"{name}_".startswith(f"{metric}_"):
-            return metric, name[len(metric) + 1 :] or ALL
-    raise ValueError(
-        f"{name!r} is not a metric: expected NAME or NAME_STRATUM, with NAME one of {', '.join(METRICS)}"
-    )
 
 
 def _at(flow: Flow, valid: Mask) -> Float64[np.ndarray, "N 2"]:
