@@ -6,6 +6,7 @@ from typing import Literal
 import cv2
 import numpy as np
 
+from semraft.data.files import png
 from semraft.data.files.channels import read_samples
 from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
 from semraft.objects.instances import Instances, number_values, split_into_parts
@@ -35,9 +36,8 @@ def read_pixels(path: Path) -> np.ndarray:
     """Read a mask file as an array (H, W) or (H, W, C)."""
     if path.suffix.lower() == ".npy":
         return np.asarray(read_npy(path, ("", ANY_SHAPE)))
-    with path.open("rb") as file:
-        if file.read(4) != b"\x89PNG":
-            return read_full_depth(path)
+    if png.read_header(path) is None:
+        return read_full_depth(path)
     samples = read_samples(path)
     if samples.shape[2] == 3 and holds_ids(path):
         # The indices of a palette are ids, unless an optimizer has made them from colors.

@@ -12,6 +12,7 @@ import numpy as np
 
 from semraft.sample.classes import ClassList
 from semraft.sample.samples import FlowSample, Window
+from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import DamagedFile
 
 LabelTable = Literal[
@@ -104,6 +105,7 @@ class Problem(NamedTuple):
     detail: str
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Pair:
     """An entry of a dataset's index: the id, the scene, and the files by role (`image1`, `flow`, ...).
@@ -177,8 +179,11 @@ class Origin(NamedTuple):
     sizes: dict[str, int]
     """The size in bytes of the file of each role."""
     image1_sha256: str
+    checksums: dict[str, str] | None = None
+    """The checksum of each file of ground truth by its role. Packs before release 0.9.0 have none."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FlowDataset:
     """One split of a dataset: its usable pairs, the function that reads a pair, and the unusable pairs."""
@@ -215,6 +220,8 @@ class FlowDataset:
     mirrored_ids: tuple[int, ...] | None = ()
     """The id that the training loader gives each of `classes` in a mirrored crop. It is empty if the ids stay
     as they are, and None if the crops must not be mirrored."""
+    has_native_strata: bool = True
+    """Whether `classes` count in the scores of the flow, with their boundaries and as strata."""
 
     def __len__(self) -> int:
         return len(self.pairs)

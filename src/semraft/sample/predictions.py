@@ -12,8 +12,10 @@ from jaxtyping import Float, Float32
 from semraft.geometry.types import Scene
 from semraft.sample.classes import ClassList
 from semraft.sample.samples import Flow, Labels, Mask, map_fields, required
+from semraft.storage.pickles import accepts_old_pickles
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class View:
     """A scaled and optionally flipped crop of a frame (`ops.crops`). Offsets are in pixels of the frame.
@@ -31,6 +33,7 @@ class View:
     left_to_right: bool = False
 
 
+@accepts_old_pickles
 @dataclass(kw_only=True, slots=True)
 class Prediction:
     """The output of a network for a batch of image pairs. All fields except `flows` are optional.
@@ -117,6 +120,7 @@ class Viewed(NamedTuple):
     flows: list[Float[torch.Tensor, "B 2 h w"]]
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Estimate:
     """A prediction for one pair as NumPy arrays, with class ids and a binary mask in place of logits.

@@ -10,6 +10,7 @@ import torch
 from jaxtyping import Bool, Float, Float32, Int32, Int64, UInt8
 
 from semraft.sample.classes import ClassList
+from semraft.storage.pickles import accepts_old_pickles
 
 Image = UInt8[np.ndarray, "H W 3"]
 """An RGB image as a uint8 array (H, W, 3)."""
@@ -61,6 +62,7 @@ class Window(NamedTuple):
         return array[self.top : self.top + self.height, self.left : self.left + self.width]
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FlowSample:
     """An image pair and its annotations, as NumPy arrays of one height and width.
@@ -121,6 +123,7 @@ OPTIONAL_FIELDS = tuple(
 """The annotations that a dataset may lack. Its `provides` lists the ones that it has."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FlowBatch:
     """Samples stacked as tensors. Images are float RGB in 0..255. A field is None if any sample lacks it."""
@@ -145,10 +148,10 @@ class FlowBatch:
         default_factory=dict, init=False, repr=False, compare=False
     )
     class_ids1: Int64[torch.Tensor, "B H W"] | None = None
-    """The labels of frame 1 as ids of the decoder's classes. It is None if these are the common classes."""
+    """The labels of frame 1 as ids of `classes`, or of the dataset's classes in a batch from `collate`."""
     class_ids2: Int64[torch.Tensor, "B H W"] | None = None
     classes: ClassList = ()
-    """The classes that `class_ids1` and `class_ids2` refer to."""
+    """The classes that `class_ids1` and `class_ids2` refer to in a run, unless these are the common ones."""
 
     def trusted(self, max_flow_px: float = MAX_FLOW_PX) -> Bool[torch.Tensor, "B H W"]:
         """Return the batch's `trusted_pixels`. The mask is cached, because losses and monitoring share it."""

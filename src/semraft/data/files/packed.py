@@ -40,6 +40,7 @@ from semraft.sample import (
 from semraft.sample.classes import StoredClasses
 from semraft.sample.samples import CLASS_FIELDS
 from semraft.storage.atomic import write_bytes, write_text
+from semraft.storage.checksums import FRAME_ROLES, file_checksum
 from semraft.storage.paths import portable_name, relative_path
 from semraft.storage.records import Count, DamagedFile, read_json, validate_schema
 from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
@@ -70,6 +71,7 @@ class PackedPair(TypedDict):
     image1_sha256: str
     sparse: NotRequired[bool]
     """Whether the ground truth is sparse. Default: the value of the split."""
+    checksums: NotRequired[dict[str, str]]
 
 
 class PackedSplit(TypedDict):
@@ -201,7 +203,7 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
                 problems.append(Problem(row["id"], path, "damaged", what))
         if len(problems) == known:
             pairs.append(Pair(id=row["id"], scene=row["scene"], files=files))
-            origins[row["id"]] = Origin(row["sizes"], row["image1_sha256"])
+            origins[row["id"]] = Origin(row["sizes"], row["image1_sha256"], row.get("checksums"))
     sparse = frozenset(row["id"] for row in entry["pairs"] if row.get("sparse", entry["sparse"]))
     reads = partial(read_packed_part, name, sparse, frozenset(entry["provides"]))
     return FlowDataset(
@@ -337,6 +339,9 @@ def _pack_pair(
         "sizes": pair.sizes(),
         "image1_sha256": hashlib.sha256(image1).hexdigest(),
         "sparse": is_sparse,
+        "checksums": {
+            role: file_checksum(path) for role, path in pair.files.items() if role not in FRAME_ROLES
+        },
     }
 
 

@@ -2,8 +2,8 @@
 
 Every reader raises FileNotFoundError for a missing file and DamagedFile for a file with unexpected content.
 Invalid arguments raise ValueError. The size of an image is read from its header before it is decoded: for PNG
-by `png`, for PPM and PGM as in netpbm's ppm(5) and pgm(5), and for JPEG, BMP and WebP by Pillow. Other
-formats are rejected, even if OpenCV supports them.
+by `png`, for JPEG by `jpeg`, for PPM and PGM as in netpbm's ppm(5) and pgm(5), and for BMP and WebP by
+Pillow. Other formats are rejected, even if OpenCV supports them.
 """
 
 import io
@@ -20,10 +20,9 @@ from jaxtyping import Bool, Int32, Integer, Shaped, UInt8, UInt16
 from PIL.BmpImagePlugin import BmpImageFile
 from PIL.Image import DecompressionBombError
 from PIL.ImageFile import ImageFile
-from PIL.JpegImagePlugin import JpegImageFile
 from PIL.WebPImagePlugin import WebPImageFile
 
-from semraft.data.files import png
+from semraft.data.files import jpeg, png
 from semraft.data.files.orientation import UPRIGHT, orientation_in, turn_upright, upright_size
 from semraft.sample import Choose, DamagedFile, FramePart, Window
 from semraft.storage.atomic import write_bytes
@@ -100,8 +99,8 @@ def decode_image(
 
 def has_16_bits(data: bytes) -> bool:
     """Return whether the bytes of a PNG, PPM or PGM file hold 16 bits per channel."""
-    if data.startswith(png.SIGNATURE):
-        return data[24:25] == b"\x10"
+    if of_png := png.peek_header(data):
+        return of_png.depth == 16
     header = _PNM.match(data)
     largest = header and re.match(rb"(?:\s|#[^\n]*)*(\d{1,9})", data[header.end() : header.end() + 1024])
     return bool(largest and int(largest[1]) > 255)
@@ -131,8 +130,9 @@ def grid_of(path: Path, data: bytes) -> Grid:
     if found := _PNM.match(data):
         grid = Grid((int(found[3]), int(found[2])), UPRIGHT)
         most = 8 * len(data)
-    elif data.startswith(b"\xff\xd8"):
-        grid = _parse_header(path, data, JpegImageFile)
+    elif data.startswith(jpeg.SIGNATURE):
+        size, exif = jpeg.parse_header(path, data)
+        grid = Grid(size, orientation_in(exif))
         most = MAX_JPEG_PIXELS * len(data)
     elif data.startswith(b"BM") or data[:4] + data[8:12] == b"RIFFWEBP":
         grid = _parse_header(path, data, BmpImageFile if data.startswith(b"BM") else WebPImageFile)
@@ -221,7 +221,7 @@ def _decode_stored(
         if (header.depth, header.color_type) == (8, png.RGB):
             return stored_pixels(path, chunks, choose)
     # Older versions of OpenCV silently fill the missing part of a truncated file with gray.
-    if data.startswith(b"\xff\xd8") and data.rfind(b"\xff\xd9") < data.rfind(b"\xff\xda"):
+    if data.startswith(jpeg.SIGNATURE) and data.rfind(b"\xff\xd9") < data.rfind(b"\xff\xda"):
         raise DamagedFile(path, "the JPEG data is truncated: there is no end marker after the last scan")
     flags = cv2.IMREAD_COLOR | cv2.IMREAD_ANYDEPTH | cv2.IMREAD_IGNORE_ORIENTATION
     image = decode(path, data, flags)
@@ -240,18 +240,18 @@ def holds_ids(path: Path | str) -> bool:
     """Return whether a PNG file is a grayscale or palette image, which has one number per pixel."""
     path = Path(path)
     with path.open("rb") as file:
-        head = file.read(26)
-    if head.startswith(b"\xff\xd8"):
+        head = file.read(png.HEAD_BYTES)
+    if head.startswith(jpeg.SIGNATURE):
         raise DamagedFile(path, JPEG_MASK)
-    if not head.startswith(png.SIGNATURE) or len(head) < 26:
+    if (header := png.peek_header(head)) is None:
         raise DamagedFile(path, "is not a PNG file" if head else "is empty (0 bytes)")
-    return head[25] in (png.GREY, png.PALETTE)
+    return header.color_type in (png.GREY, png.PALETTE)
 
 
 def is_grayscale(path: Path) -> bool:
     """Return whether the header of a PNG file declares gray values, as opposed to colors or a palette."""
-    with path.open("rb") as file:
-        return file.read(26)[25:] == bytes([png.GREY])
+    header = png.read_header(path)
+    return header is not None and header.color_type == png.GREY
 
 
 def read_ids(

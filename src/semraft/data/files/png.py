@@ -28,6 +28,8 @@ _NONE, _SUB, _UP, _AVERAGE, _PAETH = range(5)
 InflateError = cast("type[Exception]", isal_zlib.IsalError)
 """The exception that isal raises for corrupt data. The cast corrects isal's type annotation."""
 _HEADER = struct.Struct(">IIBBBBB")
+HEAD_BYTES = len(SIGNATURE) + 8 + _HEADER.size
+"""The size of the signature, the first chunk's length and type, and the header."""
 
 Chunks = list[tuple[bytes, bytes]]
 """The type and the body of each chunk, from IHDR to IEND."""
@@ -101,6 +103,25 @@ def join_png(chunks: Chunks) -> bytes:
 def header_of(chunks: Chunks) -> Header:
     """Parse the header from the first chunk."""
     return Header(*_HEADER.unpack(chunks[0][1]))
+
+
+def peek_header(data: bytes) -> Header | None:
+    """Parse the header from the first `HEAD_BYTES` of a file, unverified. Any other format gives None."""
+    if not data.startswith(SIGNATURE) or len(data) < HEAD_BYTES:
+        return None
+    return Header(*_HEADER.unpack(data[HEAD_BYTES - _HEADER.size : HEAD_BYTES]))
+
+
+def read_header(path: Path) -> Header | None:
+    """Read only the header of a file, or return None if it is not a PNG file."""
+    with path.open("rb") as file:
+        return peek_header(file.read(HEAD_BYTES))
+
+
+def is_16_bit_rgb(path: Path) -> bool:
+    """Return whether a file is a PNG image of the kind that can hold flow."""
+    header = read_header(path)
+    return header is not None and (header.depth, header.color_type) == (16, RGB)
 
 
 def is_plain(header: Header) -> bool:
