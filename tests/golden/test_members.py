@@ -10,6 +10,8 @@ from tests.releases.write_interface import members_by_base
 
 RELEASED = json.loads(interface_file(RELEASES[-1]).read_text("utf-8"))["members"]
 NEW_MEMBERS = {
+    "Evaluation.native_classes": "Tables order and explain the strata by it. It is the last field.",
+    "FlowDataset.has_native_strata": "A stored study keeps its scores by it. It is the last field.",
     "FlowBatch.classes": "A term finds a class by its name. It is the last field, and has a default.",
     "FlowDataset.mirrored_ids": "A mirrored crop exchanges classes by it. It is a last field with a default.",
     "FlowNetwork.size_multiple": "A network states the multiple of its sides. A subclass assigns it.",

@@ -14,12 +14,12 @@ from pathlib import Path
 from typing import Any, Literal, NamedTuple, TypeVar
 
 import numpy as np
-import torch
 from tqdm import tqdm
 
 from semraft.data.checks.ignored_pixels import ignored_warning
-from semraft.evaluation.head_scores import CLASS_NAMES, HeadScores, score_heads, with_mean_iou
+from semraft.evaluation.head_scores import HeadScores, score_heads, with_mean_iou
 from semraft.evaluation.photometric import photometric_error
+from semraft.evaluation.strata import measure_sample, native_strata, scored_classes
 from semraft.metrics import (
     ALL,
     COVERED,
@@ -28,16 +28,12 @@ from semraft.metrics import (
     Ratio,
     Record,
     endpoint_error,
-    measure,
     metric_name,
     pair_metrics,
     pixels_name,
     pool,
 )
 from semraft.ops.classes import SKY
-from semraft.ops.distance import boundary_distance
-from semraft.ops.occlusion import forward_backward, out_of_frame
-from semraft.ops.warp import warp
 from semraft.runtime import own_cores
 from semraft.sample import (
     ClassList,
@@ -47,26 +43,23 @@ from semraft.sample import (
     FlowDataset,
     FlowSample,
     Item,
-    Labels,
-    Mask,
     Problem,
     WrongSize,
 )
 from semraft.sample.datasets import is_still
 from semraft.storage.atomic import json_ready, write_text
+from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.spreadsheet import format_csv
 
 Predict = Callable[[FlowSample], Sequence[Flow] | Estimate]
 """A function from a sample to its flows. The last flow is the prediction, and earlier iterations are
 optional. It returns an `Estimate` if the outputs of heads are to be scored too."""
 
-BOUNDARY_PX = 5
-"""The largest distance from a label boundary that belongs to the stratum `boundary`, in pixels."""
-
 MAX_THREADS = 8
 """The limit on reader threads and on scorer threads. A 1080p pair with all maps takes about 100 MB."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Evaluation:
     """The scores of a predictor on a dataset. The metric names are defined in `semraft.metrics`."""
@@ -119,6 +112,8 @@ class Evaluation:
     """How the decoder's classes were matched with those of the dataset, if they differ."""
     mostly_ignored: str = ""
     """A warning if the IoU leaves out most pixels because their labels are ignored, or else empty."""
+    native_classes: ClassList = ()
+    """The dataset's classes on which the flow was scored, in addition to the common classes."""
 
     def to_json(self) -> dict[str, Any]:
         """Convert everything except the rows to JSON values. NaN and Inf become null; see `non_finite`."""
@@ -161,10 +156,20 @@ def write_per_sample(path: Path, evaluations: Mapping[str, Evaluation]) -> None:
     columns = ["split", "id", "scene", *(name for name in ordered if name in found)]
     columns += sorted(found.difference(columns))
     # The columns of earlier releases keep their place.
-    of_objects = {metric_name(metric, OBJECTS) for metric in METRICS if metric != "iou_pct"}
-    columns.sort(key=lambda name: (name in of_objects, name.endswith(COVERED)))
+    of_objects = _flow_metrics([OBJECTS])
+    of_native = _flow_metrics(
+        stratum
+        for scored in evaluations.values()
+        for stratum in native_strata(scored.native_classes)
+        if stratum
+    )
+    columns.sort(key=lambda name: (name in of_native, name in of_objects, name.endswith(COVERED)))
     cells = ([row.get(name, "") for name in columns] for row in rows)
     write_text(path, format_csv([columns, *cells], line_end="\r\n"))
+
+
+def _flow_metrics(strata: Iterable[str]) -> set[str]:
+    return {metric_name(metric, stratum) for stratum in strata for metric in METRICS if metric != "iou_pct"}
 
 
 class Scores(NamedTuple):
@@ -219,7 +224,7 @@ def score_pairs(
                 yield sample, found if isinstance(found, Estimate) else Estimate(flows=found)
                 bar.update()
 
-        score = partial(_score, classes=dataset.classes)
+        score = partial(_score, dataset=dataset)
         return Scores(list(_in_background(score, predictions(), ahead=scorers())), skipped)
 
 
@@ -265,46 +270,8 @@ def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
         class_names=matching.names if matching else (),
         class_notes=matching.notes if matching else (),
         mostly_ignored=ignored_warning([score.heads.label_pixels for score in scores]),
+        native_classes=scored_classes(dataset),
     )
-
-
-def sample_masks(sample: FlowSample) -> dict[str, Mask]:
-    """Return the masks of the strata that a sample supports, named as in `semraft.metrics.STRATA`."""
-    masks = place_masks(sample.labels1, sample.moving1)
-    occluded = derive_occlusion(sample) if sample.occluded1 is None else sample.occluded1
-    if occluded is not None:
-        masks["occluded"] = occluded
-    if sample.valid_noc is not None:
-        masks["noc"] = sample.valid_noc
-    return masks
-
-
-def place_masks(labels1: Labels | None, moving1: Mask | None) -> dict[str, Mask]:
-    """Return the masks of the strata `boundary` and `moving`, if the fields that they need are given."""
-    masks: dict[str, Mask] = {}
-    if labels1 is not None:
-        distance_px = boundary_distance(torch.from_numpy(labels1.astype(np.int64))[None], BOUNDARY_PX + 1)
-        masks["boundary"] = (distance_px[0] <= BOUNDARY_PX).numpy()
-    if moving1 is not None:
-        masks["moving"] = moving1
-    return masks
-
-
-def derive_occlusion(sample: FlowSample) -> Mask | None:
-    """Mark the pixels that leave the image or fail the forward-backward check of the ground truth.
-
-    Returns None if the sample has no backward flow. A pixel whose backward flow is invalid cannot be checked
-    and counts as visible.
-    """
-    if sample.backward_flow is None or sample.backward_valid is None:
-        return None
-    flow, backward = (
-        torch.from_numpy(array).permute(2, 0, 1).unsqueeze(0) for array in (sample.flow, sample.backward_flow)
-    )
-    known, _ = warp(torch.from_numpy(sample.backward_valid)[None, None].float(), flow)
-    covered = forward_backward(flow, backward) & (known[:, 0] > 0.999)
-    occluded: Mask = (covered | out_of_frame(flow))[0].numpy()
-    return occluded
 
 
 class _Score(NamedTuple):
@@ -320,22 +287,15 @@ class _Score(NamedTuple):
     is_still: bool
 
 
-def _score(predicted: tuple[FlowSample, Estimate], classes: ClassList = ()) -> _Score:
+def _score(predicted: tuple[FlowSample, Estimate], dataset: FlowDataset) -> _Score:
     sample, found = predicted
     flows = found.flows
     if (shapes := {flow.shape for flow in flows}) != {sample.flow.shape}:
         raise ValueError(
             f"{sample.id}: predicted flow has shape {sorted(shapes)}, expected {sample.flow.shape}"
         )
-    masks = sample_masks(sample) if sample.valid.any() else {}
-    record = measure(
-        flows[-1], sample.flow, sample.valid, masks=masks, labels=sample.labels1, class_names=CLASS_NAMES
-    )
-    if sample.dataset == "kitti" and "moving" in record:  # The KITTI devkit's names for these strata.
-        record |= {"foreground": record["moving"], "background": record["static"]}
-    if sample.dataset == "viper":  # The original study scored invalid pixels too, against zero flow.
-        record["invalid_as_zero"] = measure(flows[-1], sample.flow, np.ones_like(sample.valid))[ALL]
-    heads = score_heads(sample, found, masks.get("occluded"), classes)
+    record, masks = measure_sample(flows[-1], sample, scored_classes(dataset))
+    heads = score_heads(sample, found, masks.get("occluded"), dataset.classes)
     means = {**heads.ratios}
     if sample.labels1 is not None and not is_still(sample):
         length = endpoint_error(flows[-1], np.zeros_like(sample.flow), np.isin(sample.labels1, SKY))

@@ -6,6 +6,7 @@ from pathlib import Path
 import numpy as np
 from jaxtyping import Float32
 
+from semraft.config.formats import FORMATS
 from semraft.data.file_names import FrameNames, files_in
 from semraft.data.files import png
 from semraft.data.files.formats import read_flow
@@ -17,6 +18,9 @@ from semraft.storage.paths import below_common_folder
 
 SUFFIXES = (*FLOW_SUFFIXES, ".png")
 """If a folder holds several kinds of flow files, as `semraft predict` writes them, the first kind is read."""
+_ENDINGS = [Path(entry.ending) for entry in FORMATS.values()]
+_OTHER_ARRAYS = tuple(ending.stem for ending in _ENDINGS if ending.suffix in FLOW_SUFFIXES)
+"""What `semraft predict` adds to the names of arrays other than the forward flow, such as `_depth`."""
 
 
 def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Predict:
@@ -61,19 +65,12 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
 
 
 def _usable(folder: Path) -> list[Path]:
-    """List a folder's flow files of one kind, without the backward flows that `semraft predict` writes."""
-    paths = [path for path in files_in(folder) if not path.stem.endswith("_backward")]
+    """List a folder's flow files of one kind, without the other arrays that `semraft predict` writes."""
+    paths = [path for path in files_in(folder) if not path.stem.endswith(_OTHER_ARRAYS)]
     for suffix in SUFFIXES:
         fitting = [path for path in paths if path.suffix.lower() == suffix]
         if suffix == ".png":
-            fitting = [path for path in fitting if _bits(folder / path) == 16]
+            fitting = [path for path in fitting if png.is_16_bit_rgb(folder / path)]
         if fitting:
             return fitting
     return []
-
-
-def _bits(path: Path) -> int:
-    """Return the bit depth of a PNG file, or 0 for any other file."""
-    with path.open("rb") as file:
-        head = file.read(25)
-    return head[24] if len(head) == 25 and head.startswith(png.SIGNATURE) else 0

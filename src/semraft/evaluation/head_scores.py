@@ -25,10 +25,12 @@ from semraft.ops.classes import CLASSES
 from semraft.runs.scores import ALONG_PREDICTION, FROM_FLOW
 from semraft.sample import IGNORE_LABEL, ClassList, Estimate, FlowSample, Mask
 from semraft.sample.datasets import is_still
+from semraft.storage.pickles import accepts_old_pickles
 
 CLASS_NAMES = tuple(entry.name for entry in CLASSES)
 
 
+@accepts_old_pickles
 @dataclass(slots=True)
 class HeadScores:
     """The scores of the heads on one pair."""

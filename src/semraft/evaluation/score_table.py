@@ -2,6 +2,7 @@
 
 from semraft.evaluation.evaluate import Evaluation
 from semraft.metrics import CONSISTENCY, COVERED_F1, IOU_PREFIX, METRICS, MIOU, OBJECTS
+from semraft.ops.class_lists import advise_common_classes
 from semraft.runs.scores import head_texts
 from semraft.sample.datasets import count_text
 
@@ -68,7 +69,11 @@ def _object_lines(evaluations: dict[str, Evaluation]) -> list[str]:
         for name, of in evaluations.items()
         if "epe_objects" in of.metrics
     ]
-    return lines or [f"{title}: not measured, because no pixel with ground truth is labeled as one"]
+    if lines:
+        return lines
+    reason = f"{title}: not measured, because no pixel with ground truth is labeled as one"
+    advice = advise_common_classes(next(iter(evaluations.values())).native_classes)
+    return [f"{reason}: {advice}" if advice else reason]
 
 
 def _warnings(evaluations: dict[str, Evaluation]) -> list[str]:
@@ -137,10 +142,12 @@ def _class_lines(evaluation: Evaluation) -> list[str]:
 def _strata_lines(evaluation: Evaluation) -> list[str]:
     """Format the errors by stratum and by iteration."""
     metrics = evaluation.metrics
-    lines = ["", "by stratum" + " " * 14 + f"{'epe':>10}{'fl':>10}{'1px':>10}{'pixels':>12}"]
-    for stratum in [name.removeprefix("valid_") for name in metrics if name.startswith("valid_")]:
+    strata = [name.removeprefix("valid_") for name in metrics if name.startswith("valid_")]
+    width = max([22, *map(len, strata)])
+    lines = ["", f"{'by stratum':{width}}  {'epe':>10}{'fl':>10}{'1px':>10}{'pixels':>12}"]
+    for stratum in strata:
         row = "".join(f"{metrics[f'{metric}_{stratum}']:10.4f}" for metric in ("epe", "fl", "1px"))
-        lines.append(f"  {stratum:22}{row}{metrics[f'valid_{stratum}']:12.0f}")
+        lines.append(f"  {stratum:{width}}{row}{metrics[f'valid_{stratum}']:12.0f}")
     if steps := [value for name, value in metrics.items() if name.startswith("epe_iter_")]:
         finish = {"fused": "fused", "rigid": "refined"}.get(evaluation.finish or "")
         last = f", the last one {finish}" if finish else ""

@@ -18,7 +18,7 @@ from semraft.inference.finishing import estimate_pair
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, run_model, to_estimate
 from semraft.inference.segmentation import has_decoder, is_segmented_unchanged, segment_frame
 from semraft.inference.settings import Finish, Settings, Start, TopPadding, resolve_settings
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, get_class_list
 from semraft.notices import option
 from semraft.ops.class_lists import has_other_ids
 from semraft.ops.endpoint import endpoint_error_sums
@@ -67,13 +67,13 @@ def predictor_with(
             return predict_pair(sample, HEAD_OUTPUTS)
         if is_still(sample):
             zero = np.zeros_like(sample.flow)
-            return Estimate(flows=[zero], labels1=segment(sample.image1), classes=model._class_list)
+            return Estimate(flows=[zero], labels1=segment(sample.image1), classes=get_class_list(model))
         images = sample.image1, sample.image2
         if sample.valid.any() and all(is_segmented_unchanged(model, image, settings) for image in images):
             return predict_pair(sample, HEAD_OUTPUTS)
         found = predict_pair(sample, ["occlusion"])
         labels1, labels2 = map(segment, images)
-        return replace(found, labels1=labels1, labels2=labels2, classes=model._class_list)
+        return replace(found, labels1=labels1, labels2=labels2, classes=get_class_list(model))
 
     def predict_pair(sample: FlowSample, outputs: Collection[HeadOutput]) -> Estimate:
         padding: TopPadding = "none" if sample.dataset in PADDED_BELOW else "half"

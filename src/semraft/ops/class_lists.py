@@ -1,7 +1,6 @@
 """Lists of classes: their colors, and the conversion of labels from one list to another."""
 
 import colorsys
-import re
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from itertools import count
@@ -10,8 +9,9 @@ from typing import Any
 import numpy as np
 from jaxtyping import UInt8
 
+from semraft.config.class_names import find_name
 from semraft.notices import join_some
-from semraft.ops.classes import CLASSES, Color
+from semraft.ops.classes import CLASSES, THINGS, Color
 from semraft.sample import IGNORE_LABEL, ClassList, NamedClass
 from semraft.sample.classes import MAX_CLASSES
 
@@ -56,10 +56,7 @@ def has_own_classes(classes: ClassList) -> bool:
 
 def find_class(classes: ClassList, name: str) -> int | None:
     """Return the id of a named class, or None. If no name is identical, case and separators do not count."""
-    names = [entry.name for entry in classes]
-    if name in names:
-        return names.index(name)
-    return next((number for number, other in enumerate(names) if _plain(other) == _plain(name)), None)
+    return find_name([entry.name for entry in classes], name)
 
 
 @lru_cache(maxsize=8)
@@ -71,11 +68,6 @@ def missing_from(classes: ClassList, others: ClassList) -> ClassList:
 def background_of(classes: ClassList) -> int | None:
     """Return the id of the class that stands for everything that the other classes leave out, or None."""
     return find_class(classes, "background")
-
-
-@lru_cache(maxsize=4096)
-def _plain(name: str) -> str:
-    return re.sub(r"[\s_-]", "", name.casefold())
 
 
 def quote_names(classes: Iterable[NamedClass]) -> str:
@@ -155,3 +147,14 @@ def _find_target(entry: NamedClass, source: ClassList, target: ClassList) -> int
     if len(related) > 1 or find_class(source, related[0].name) is not None:
         return None
     return target.index(related[0])
+
+
+def advise_common_classes(classes: ClassList) -> str:
+    """Explain why some classes do not count as people or vehicles, or return "" if all are mapped."""
+    own = [entry for entry in classes if entry.common is None]
+    if not own:
+        return ""
+    return (
+        f"the column `common` of classes.csv is empty for {quote_names(own)}, and a class counts only if it "
+        f"has one of {', '.join(CLASSES[number].name for number in THINGS)} there"
+    )

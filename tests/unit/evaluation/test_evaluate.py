@@ -17,8 +17,9 @@ from semraft.data.datasets.pairs import WrongSize
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
 from semraft.evaluation.baselines import BASELINES, baseline, best_constant
-from semraft.evaluation.evaluate import derive_occlusion, evaluate, sample_masks, write_per_sample
+from semraft.evaluation.evaluate import evaluate, write_per_sample
 from semraft.evaluation.score_table import table
+from semraft.evaluation.strata import derive_occlusion, sample_masks
 from semraft.metrics import STRATA, evaluate_flow, split_metric_name
 from semraft.ops.classes import CLASSES, THINGS
 from semraft.sample import DamagedFile, FlowDataset, FlowSample, Pair

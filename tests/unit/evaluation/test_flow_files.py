@@ -8,8 +8,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+import semraft
 from semraft.cli import main
 from semraft.config import WorldConfig
+from semraft.config.formats import FORMATS
 from semraft.data import open_dataset
 from semraft.data.files.formats import write_flow
 from semraft.data.synthetic.world.export import synthesize
@@ -18,6 +20,7 @@ from semraft.evaluation.evaluate_command import table
 from semraft.evaluation.flow_files import flow_files
 from semraft.sample import FlowDataset, WrongSize
 from tests.unit.data.fake_trees import write_sintel
+from tests.unit.data.yard import open_yard
 
 
 @pytest.fixture
@@ -99,3 +102,17 @@ def test_some_pairs_get_no_flow_of_other_scenes(tmp_path: Path) -> None:
     for number in range(len(sintel)):
         found = evaluate(flow_files(tmp_path / "flow", sintel, [number]), sintel, [number])
         assert found.metrics["epe"] == pytest.approx(number * 2**0.5, abs=0.01)
+
+
+@pytest.mark.parametrize("ending", [".flo", ".npy", "_kitti.png", "_flow.png"])
+def test_the_other_outputs_of_predict_are_not_taken_for_flow(tmp_path, ending):
+    dataset = open_yard(tmp_path / "data", split="val")
+    out = tmp_path / "out"
+    out.mkdir()
+    for name in FORMATS.keys() - {"flo", "npy"}:
+        (out / f"2_0{FORMATS[name].endings[0]}").write_bytes(b"other")
+    if ending == ".npy":
+        np.save(out / "2_0.npy", dataset[0].flow)
+    else:
+        semraft.write_flow(out / f"2_0{ending}", dataset[0].flow, encoding="kitti")
+    np.testing.assert_array_equal(flow_files(out, dataset, [0])(dataset[0])[0], dataset[0].flow)

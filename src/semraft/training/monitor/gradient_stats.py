@@ -20,7 +20,7 @@ from torch.utils.hooks import RemovableHandle
 
 from semraft.config import LossConfig, RunConfig, TermConfig
 from semraft.distributed import mean_over_processes
-from semraft.evaluation.evaluate import place_masks
+from semraft.evaluation.strata import place_masks
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import term_values
 from semraft.losses.terms import TERMS
@@ -290,6 +290,7 @@ def read_statistics(
         "trusted": batch.trusted(config.max_flow_px),
         "labels": batch.labels1,
         "moving": batch.moving1,
+        "class_ids": batch.class_ids1,
     }
     maps = {name: value for name, value in known.items() if value is not None}
     stacked, *arrays = copy_to_cpu([torch.stack([n.float() for n in numbers.values()]), *maps.values()])
@@ -301,7 +302,8 @@ def read_statistics(
         own = dict(zip(maps, pair, strict=True))
         labels = own["labels"].astype(np.uint8) if "labels" in own else None
         flow, truth = (own[name].transpose(1, 2, 0) for name in ("flow", "truth"))
-        masks = place_masks(labels, own.get("moving"))
+        class_ids = own["class_ids"].astype(np.uint8) if "class_ids" in own else None
+        masks = place_masks(labels, own.get("moving"), class_ids)
         records.append(measure(flow, truth, own["trusted"], masks=masks, labels=labels, class_names=names))
     wanted = {metric_name("epe", stratum) for stratum in (*PLACES, *names)}
     return values | {name: value for name, value in pool(records).items() if name in wanted}

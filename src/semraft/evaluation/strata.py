@@ -1,0 +1,110 @@
+"""The strata of a sample: the regions and classes on which its flow is scored."""
+
+from functools import lru_cache
+
+import numpy as np
+import torch
+
+from semraft.evaluation.head_scores import CLASS_NAMES
+from semraft.metrics import ALL, NATIVE_PREFIX, Record, is_reserved, measure
+from semraft.ops.class_lists import COMMON_LIST, find_class
+from semraft.ops.distance import boundary_distance
+from semraft.ops.labels import separate_own_classes
+from semraft.ops.occlusion import forward_backward, out_of_frame
+from semraft.ops.warp import warp
+from semraft.sample import ClassList, Flow, FlowDataset, FlowSample, Labels, Mask, NamedClass
+
+BOUNDARY_PX = 5
+"""The largest distance from a label boundary that belongs to the stratum `boundary`, in pixels."""
+
+
+def scored_classes(dataset: FlowDataset) -> ClassList:
+    """Return the native classes that count in the scores of a dataset's flow."""
+    return dataset.classes if dataset.has_native_strata else ()
+
+
+def measure_sample(flow: Flow, sample: FlowSample, classes: ClassList) -> tuple[Record, dict[str, Mask]]:
+    """Measure a flow on all strata of a sample, given its `scored_classes`. Also return their masks."""
+    if not classes:
+        sample = sample.without_class_ids()
+    masks = sample_masks(sample) if sample.valid.any() else {}
+    record = measure(
+        flow,
+        sample.flow,
+        sample.valid,
+        masks=masks,
+        labels=sample.labels1,
+        class_names=CLASS_NAMES,
+        class_ids=sample.class_ids1,
+        native_strata=native_strata(classes),
+    )
+    if sample.dataset == "kitti" and "moving" in record:  # The KITTI devkit's names for these strata.
+        record |= {"foreground": record["moving"], "background": record["static"]}
+    if sample.dataset == "viper":  # The original study scored invalid pixels too, against zero flow.
+        record["invalid_as_zero"] = measure(flow, sample.flow, np.ones_like(sample.valid))[ALL]
+    return record, masks
+
+
+@lru_cache(maxsize=16)
+def native_strata(classes: ClassList) -> tuple[str | None, ...]:
+    """Name the stratum of each native class, or give None if the common class of that name stands for it."""
+    return tuple(_name_stratum(entry, classes) for entry in classes)
+
+
+def _name_stratum(entry: NamedClass, classes: ClassList) -> str | None:
+    namesake = find_class(COMMON_LIST, entry.name)
+    members = [] if namesake is None else [other for other in classes if other.common == namesake]
+    if members == [entry]:
+        return None
+    return NATIVE_PREFIX + entry.name if members or is_reserved(entry.name) else entry.name
+
+
+def sample_masks(sample: FlowSample) -> dict[str, Mask]:
+    """Return the masks of the strata that a sample supports, named as in `semraft.metrics.STRATA`."""
+    masks = place_masks(sample.labels1, sample.moving1, sample.class_ids1)
+    occluded = derive_occlusion(sample) if sample.occluded1 is None else sample.occluded1
+    if occluded is not None:
+        masks["occluded"] = occluded
+    if sample.valid_noc is not None:
+        masks["noc"] = sample.valid_noc
+    return masks
+
+
+def place_masks(
+    labels1: Labels | None, moving1: Mask | None, class_ids1: Labels | None = None
+) -> dict[str, Mask]:
+    """Return the masks of the strata `boundary` and `moving`, if the fields that they need are given.
+
+    The boundaries are those that the losses see: between common classes, and around each class without one.
+    """
+    masks: dict[str, Mask] = {}
+    if labels1 is not None:
+        segments = separate_own_classes(
+            _to_batch(labels1), None if class_ids1 is None else _to_batch(class_ids1)
+        )
+        distance_px = boundary_distance(segments, BOUNDARY_PX + 1)
+        masks["boundary"] = (distance_px[0] <= BOUNDARY_PX).numpy()
+    if moving1 is not None:
+        masks["moving"] = moving1
+    return masks
+
+
+def derive_occlusion(sample: FlowSample) -> Mask | None:
+    """Mark the pixels that leave the image or fail the forward-backward check of the ground truth.
+
+    Returns None if the sample has no backward flow. A pixel whose backward flow is invalid cannot be checked
+    and counts as visible.
+    """
+    if sample.backward_flow is None or sample.backward_valid is None:
+        return None
+    flow, backward = (
+        torch.from_numpy(array).permute(2, 0, 1).unsqueeze(0) for array in (sample.flow, sample.backward_flow)
+    )
+    known, _ = warp(torch.from_numpy(sample.backward_valid)[None, None].float(), flow)
+    covered = forward_backward(flow, backward) & (known[:, 0] > 0.999)
+    occluded: Mask = (covered | out_of_frame(flow))[0].numpy()
+    return occluded
+
+
+def _to_batch(labels: Labels) -> torch.Tensor:
+    return torch.from_numpy(labels.astype(np.int64))[None]
