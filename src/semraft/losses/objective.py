@@ -1,17 +1,15 @@
-"""The training objective: the sequence loss plus weighted auxiliary terms, and their weight schedules."""
+"""The training objective: the sequence loss plus weighted auxiliary terms."""
 
-import math
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Literal
 
 import torch
 from jaxtyping import Bool, Float
-from torch import Tensor, nn
+from torch import Tensor
 from torch.profiler import record_function
 
-from semraft.config import LossConfig, RunConfig, TermConfig
-from semraft.distributed import mean_over_processes
+from semraft.config import LossConfig, TermConfig
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import TermInputs, option_values
 from semraft.losses.flow_loss import supervised_pixels, uses_mixture
@@ -30,10 +28,6 @@ from semraft.ops.class_lists import common_lookup, has_other_ids
 from semraft.sample import MAX_FLOW_PX, FlowBatch, Prediction, required, trusted_pixels
 
 Normalize = Literal["valid", "all"]
-MEASURED_STEPS = 8
-"""The number of batches over which a gradient-norm ratio (`share`) and the initial flow loss are measured."""
-FOLLOWED_STEPS = 50
-"""The time constant of the running mean of the flow loss, in batches."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -192,114 +186,3 @@ def term_inputs(
         flows=stack_unless_cpu(prediction.flows) if flows is None else flows,
         loss=loss or LossConfig(),
     )
-
-
-@dataclass(kw_only=True, slots=True)
-class TermWeights:
-    """The weights of a run's terms, and the state that they depend on. All tensors are on the CPU.
-
-    A schedule depends only on the step, except for the schedule that follows the flow loss. The weight for a
-    `share` is measured over several batches and then fixed (`losses.shares`). A log variance is learned.
-
-    The log variances follow Kendall, Gal and Cipolla, "Multi-Task Learning Using Uncertainty to Weigh
-    Losses", CVPR 2018. With s = log sigma^2, a term L of weight w contributes w (exp(-s) L + s/2), which is
-    minimal at exp(-s) = 1 / (2 L). The effective weight therefore approaches w / (2 L), and w = 0 leaves s
-    unchanged. Unlike in the paper, only auxiliary terms have an s, so the flow loss cannot be weighted down.
-    A term that is nearly 0 eventually gets a large weight, whose effect `--loss.share-cap` limits.
-    """
-
-    shares: dict[str, Float[Tensor, "4"]] = field(default_factory=dict)
-    """Four numbers per term: the summed gradient norms of the flow loss and of the term, the number of
-    batches in the current window, and the weight from the last complete window (0 before the first)."""
-    flow_level: Float[Tensor, "3"] = field(default_factory=lambda: torch.zeros(3, dtype=torch.float64))
-    """The mean flow loss of the first n batches, its running mean since then, and n."""
-    log_variances: dict[str, nn.Parameter] = field(default_factory=dict)
-    """The log variance s of each term with `modulation=uncertainty`."""
-
-    @classmethod
-    def initial(cls, config: LossConfig) -> "TermWeights":
-        """Create the initial state. Every s is 0, so a learned weight starts at the configured weight."""
-        learnt = [chosen.name for chosen in config.terms if chosen.modulation == "uncertainty"]
-        return cls(log_variances={name: nn.Parameter(torch.zeros(())) for name in learnt})
-
-    def at(self, step: int, config: RunConfig) -> dict[str, float]:
-        """Return each term's weight at optimizer step `step` (from 1). An unmeasured share has weight 0."""
-        begin, end, peak = config.optim.cycle_at(step - 1)
-        rate_frac, left_frac = config.optim.rate_at(step - 1) / peak, (end - step) / (end - begin)
-        start, now, _ = self.flow_level.tolist()
-        flow_loss_frac = min(now / start, 1.0) if start > 0 else 1.0
-        weights = {}
-        for chosen in config.loss.terms:
-            full = chosen.weight
-            if chosen.share is not None:
-                full = float(self.shares[chosen.name][3]) if chosen.name in self.shares else 0.0
-            weight = full * scheduled_frac(chosen, step, left_frac, rate_frac, flow_loss_frac)
-            if chosen.name in self.log_variances:
-                weight *= math.exp(-self.log_variances[chosen.name].item())
-            weights[chosen.name] = weight
-        return weights
-
-    def known_log_variances(self) -> dict[str, float]:
-        """Return the current log variance of each term that has one."""
-        return {name: value.item() for name, value in self.log_variances.items()}
-
-    def learn(self, losses: Objective, weights: Mapping[str, float], config: LossConfig) -> None:
-        """Set the gradient of each log variance, and update the running mean of the flow loss if it is used.
-
-        The gradient of s is w (1/2 - exp(-s) L). L and the flow loss are averaged over all processes. During
-        the first MEASURED_STEPS batches, both the initial and the running flow loss are the mean so far.
-        Afterwards the initial value is fixed, and the running mean moves by 1 / FOLLOWED_STEPS toward each
-        batch.
-
-        Args:
-            weights: The effective weights w exp(-s) of this step.
-        """
-        for name, log_variance in self.log_variances.items():
-            if weights[name] != 0:
-                loss = mean_over_processes(refinement_sum(losses.values[TERMS[name].scalar], config.gamma))
-                slope = weights[name] * (math.exp(log_variance.item()) / 2 - float(loss))
-                log_variance.grad = torch.full_like(log_variance, slope)
-        if any(chosen.schedule == "flow-loss" for chosen in config.terms):
-            value = float(mean_over_processes(refinement_sum(losses.values["flow_loss"], config.gamma)))
-            start, now, batches = self.flow_level.tolist()
-            if batches < MEASURED_STEPS:
-                batches += 1
-                start = now = start + (value - start) / batches
-            else:
-                now += (value - now) / FOLLOWED_STEPS
-            self.flow_level = torch.tensor([start, now, batches], dtype=torch.float64)
-
-
-def scheduled_frac(
-    chosen: TermConfig, step: int, left_frac: float, learning_rate_frac: float, flow_loss_frac: float
-) -> float:
-    """Return the fraction of its full weight that a term has at optimizer step `step` (from 1).
-
-    Args:
-        left_frac: The fraction of the learning rate cycle that remains after the step.
-        learning_rate_frac: The learning rate of the step divided by the peak learning rate.
-        flow_loss_frac: The current flow loss divided by the initial flow loss, at most 1.
-    """
-    start = chosen.measure_after + MEASURED_STEPS if chosen.share is not None else 0
-    ramp = 1.0 if chosen.ramp == 0 else min(max(step - start, 0) / chosen.ramp, 1.0)
-    schedules = {"learning-rate": learning_rate_frac, "decay": left_frac, "flow-loss": flow_loss_frac}
-    return ramp * schedules.get(chosen.schedule, 1.0)
-
-
-def changing_weights(config: LossConfig, weights: Mapping[str, float]) -> dict[str, float]:
-    """Return the weights that can change during training, by their names in the metrics."""
-    return {
-        f"{TERMS[chosen.name].scalar}_weight": weights[chosen.name]
-        for chosen in config.terms
-        if chosen.share is not None
-        or chosen.ramp
-        or chosen.schedule != "constant"
-        or chosen.modulation != "none"
-    }
-
-
-def is_measured(chosen: TermConfig, step: int) -> bool:
-    """Return whether the gradient-norm ratio of a term is measured in this step."""
-    again = chosen.measure_again or chosen.measure_after
-    starts = (chosen.measure_after, again)
-    return chosen.share is not None and any(start < step <= start + MEASURED_STEPS for start in starts)

@@ -8,8 +8,16 @@ from torch import Tensor, nn
 
 from semraft.config import LossConfig, TermConfig
 from semraft.distributed import mean_over_processes
-from semraft.losses.objective import MEASURED_STEPS, Objective, TermWeights, is_measured
+from semraft.losses.objective import Objective
 from semraft.losses.reduction import refinement_sum
+from semraft.losses.schedules import (
+    MEASURED_STEPS,
+    ShareMeasurement,
+    TermWeights,
+    is_measured,
+    measurement_of,
+    to_stored,
+)
 from semraft.losses.terms import TERMS
 
 Gradients = Sequence[Tensor | None]
@@ -61,14 +69,19 @@ def update_shares(
         if not is_measured(chosen, step):
             continue
         name = chosen.name
-        known = weights.shares.get(name, torch.zeros(4, dtype=torch.float64))
+        known = measurement_of(weights, name)
         norms = _gradient_norms(gradients[FLOW], gradients[TERMS[name].scalar]).cpu().double()
         if norms.isfinite().all():
-            known = known + torch.cat([norms, torch.tensor([1.0, 0.0], dtype=torch.float64)])
+            flow_norm, term_norm = norms.tolist()
+            known = known._replace(
+                flow_norm=known.flow_norm + flow_norm,
+                term_norm=known.term_norm + term_norm,
+                batches=known.batches + 1,
+            )
         if not is_measured(chosen, step + 1):
             known = _completed(chosen, step, known)
-            known_now[name] = float(known[3])
-        weights.shares[name] = known
+            known_now[name] = known.weight
+        weights.shares[name] = to_stored(known)
     return known_now
 
 
@@ -78,9 +91,10 @@ def never_acting(config: LossConfig, steps: int) -> list[str]:
     return [chosen.name for chosen in shares if steps <= chosen.measure_after + MEASURED_STEPS]
 
 
-def _completed(chosen: TermConfig, step: int, known: Float[Tensor, "4"]) -> Float[Tensor, "4"]:
+def _completed(chosen: TermConfig, step: int, known: ShareMeasurement) -> ShareMeasurement:
     """Return the state after a complete measurement: zeroed sums and the resulting weight."""
-    flow_norm, term_norm, batches, _ = known.tolist()
+    flow_norm, term_norm = known.flow_norm, known.term_norm
+    batches = known.batches
     if batches and not flow_norm:
         raise NoGradient(
             f"loss term {chosen.name!r} cannot be weighted by share: a share is relative to the flow loss, "
@@ -95,7 +109,7 @@ def _completed(chosen: TermConfig, step: int, known: Float[Tensor, "4"]) -> Floa
             f"fixed weight, or measure later (measure-after=N)"
         )
     assert chosen.share is not None
-    return torch.tensor([0, 0, 0, chosen.share * flow_norm / term_norm], dtype=torch.float64)
+    return ShareMeasurement(weight=chosen.share * flow_norm / term_norm)
 
 
 def _gradient_norms(of_flow: Gradients, of_term: Gradients) -> Float[Tensor, "2"]:

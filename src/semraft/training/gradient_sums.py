@@ -19,8 +19,9 @@ from semraft.losses.gradient_surgery import (
     flow_gradient,
     term_gradients,
 )
-from semraft.losses.objective import Objective, is_measured
+from semraft.losses.objective import Objective
 from semraft.losses.reduction import refinement_sum
+from semraft.losses.schedules import is_measured
 from semraft.losses.shares import Gradients, NoGradient, share_gradients, update_shares
 from semraft.models.network import FlowNetwork
 from semraft.training.state import TrainingState

@@ -9,8 +9,9 @@ from semraft.config import LossConfig, RunConfig
 from semraft.distributed import all_gather_objects, mean_over_processes
 from semraft.losses.auxiliary_term import option_values
 from semraft.losses.motion import MOTION_MODEL, motion_model_by_class
-from semraft.losses.objective import changing_weights, term_inputs
+from semraft.losses.objective import term_inputs
 from semraft.losses.reduction import refinement_sum
+from semraft.losses.schedules import changing_weights
 from semraft.losses.terms import TERMS
 from semraft.metrics import measure, metric_name, pool
 from semraft.models.iterative import IterativeNetwork

@@ -7,9 +7,9 @@ import torch
 from torch import nn
 
 from semraft.config import LossConfig, OptimConfig, RunConfig, TermConfig, parse_term
-from semraft.losses.objective import (
+from semraft.losses.objective import Objective
+from semraft.losses.schedules import (
     MEASURED_STEPS,
-    Objective,
     TermWeights,
     changing_weights,
     is_measured,
