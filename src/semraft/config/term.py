@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from semraft.config.data import require, require_range
+from semraft.storage.pickles import accepts_old_pickles
 
 LABEL_TERMS = (
     *("semantic-v1", "smoothness", "gradient-matching", "motion-model", "boundary-weight", "class-weight"),
@@ -18,8 +19,11 @@ ONLY_LABEL_TERMS = ("label-warp", "label-distance", "signed-distance", "segmenta
 """The terms that have nothing to teach if all pixels have one class. The others then still shape the flow."""
 WITHOUT_CLASSES = ("all", "unsupervised")
 """The values of the option `where` that need no labels."""
+_CLASS_OPTIONS = ("where", "classes")
+"""The options whose value is a list of classes."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TermConfig:
     """One auxiliary loss term, written as NAME:WEIGHT,OPTION=VALUE,... on the command line.
@@ -101,10 +105,17 @@ def parse_term(text: str) -> TermConfig:
     hints = typing.get_type_hints(TermConfig)
     fields: dict[str, Any] = {}
     own: dict[str, str | int | float] = {}
-    for number, part in enumerate(rest.split(",")):
+    parts = rest.split(",")
+    field = ""
+    for number, part in enumerate(parts):
         option, equals, value = part.partition("=")
         if not equals and number == 0:
             option, value = "weight", part
+        elif part and not equals and field in _CLASS_OPTIONS:
+            raise ValueError(
+                f"loss term {text!r}: {part!r} is not OPTION=VALUE; join classes with a plus sign, as in "
+                f"{parts[number - 1]}+{part.strip()}"
+            )
         field = option.replace("-", "_")
         if not (field and value) or field in ("name", "options") or field in fields or field in own:
             raise ValueError(f"loss term {text!r}: {part!r} is not OPTION=VALUE, or given twice")

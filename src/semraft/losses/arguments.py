@@ -7,7 +7,7 @@ The checks read only shapes and data types, and therefore never wait for a GPU.
 import functools
 import inspect
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Literal, ParamSpec, TypeVar
 
 import torch
@@ -59,7 +59,7 @@ def checked_loss(loss: Callable[P, R]) -> Callable[P, R]:
                 bound.arguments[name] = _to_tensor(name, value, sizes)
             elif name in choices and value not in choices[name]:
                 raise ValueError(f"{name} is {value!r}: expected one of {', '.join(map(str, choices[name]))}")
-            elif isinstance(value, Tensor) and value.ndim:
+            elif isinstance(value, Tensor) and value.ndim and name != "classes":
                 raise ValueError(f"{name}: expected a number, got a tensor of shape {tuple(value.shape)}")
         return loss(*bound.args, **bound.kwargs)
 
@@ -75,11 +75,13 @@ class _Sizes:
 
     def require(self, name: str, tensor: Tensor, axes: list[str]) -> None:
         """Raise a ValueError if a tensor does not have these axes or is on another device."""
+        is_first = self.first is None
         first, device = self.first = self.first or (name, tensor.device)
         expected = [self.axes.get(axis, axis) for axis in axes]
         sizes = zip(axes, tensor.shape, strict=False)
         if tensor.ndim != len(axes) or any(self.axes.setdefault(axis, size) != size for axis, size in sizes):
-            known = "" if name == first else f" = ({', '.join(map(str, expected))}) to match {first}"
+            source = f"{name}[0]" if name == first else first
+            known = "" if is_first else f" = ({', '.join(map(str, expected))}) to match {source}"
             raise ValueError(f"{name}: expected shape ({', '.join(axes)}){known}, got {tuple(tensor.shape)}")
         if tensor.device != device:
             raise ValueError(f"{name} is on {tensor.device}, but {first} is on {device}")
@@ -97,7 +99,19 @@ def _to_iterations(name: str, values: object, sizes: _Sizes) -> Tensor | list[Te
         values = [values]
     if not values:
         raise ValueError(f"{name} is empty: expected at least one tensor of shape ({', '.join(axes)})")
+    _require_one_size(name, values)
     return [_to_tensor(name, value, sizes) for value in values]
+
+
+def _require_one_size(name: str, values: Sequence[object]) -> None:
+    """Raise a ValueError for a pyramid, as coarse-to-fine networks return it."""
+    tensors = [value for value in values if isinstance(value, Tensor) and value.ndim == 4]
+    sizes = list(dict.fromkeys(tuple(tensor.shape[2:]) for tensor in tensors))
+    if len(sizes) > 1:
+        raise ValueError(
+            f"{name} has the sizes {' and '.join(map(str, sizes))}: resize each to the size of the ground "
+            "truth and the images, and scale the flow vectors by the same factor"
+        )
 
 
 def _to_tensor(name: str, value: object, sizes: _Sizes) -> Tensor:

@@ -13,8 +13,10 @@ from torch import Tensor
 from semraft.config import LossConfig, TermConfig
 from semraft.losses.masks import occluded_pixels, region
 from semraft.losses.reduction import Flows
+from semraft.ops.class_lists import COMMON_LIST, has_other_ids
 from semraft.ops.labels import segment_ids, separate_own_classes
 from semraft.sample import FlowBatch, Prediction, required
+from semraft.storage.pickles import accepts_old_pickles
 
 DECODED = ("segmentation1", "segmentation2")
 """The fields of a prediction that the segmentation decoder fills."""
@@ -26,6 +28,7 @@ SEGMENTS = (*PLACE, "boundary")
 """The options shared by all terms that act inside segments."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TermInputs:
     """The inputs of a term in one step. The optional fields that the term declares are present."""
@@ -69,7 +72,13 @@ class TermInputs:
 
     def _choose_ids(self, common: Tensor | None, of_decoder: Tensor | None) -> Tensor:
         reads_logits = not set(DECODED).isdisjoint(self.term.heads)
-        return of_decoder if reads_logits and of_decoder is not None else required(common)
+        if not reads_logits or of_decoder is None:
+            return required(common)
+        # A batch from `collate` has the dataset's ids, which a decoder of the common classes does not know.
+        logits = self.prediction.segmentation1
+        is_common = logits is not None and logits.shape[1] == len(COMMON_LIST)
+        is_named = bool(self.batch.classes) or has_other_ids(self.prediction.classes)
+        return required(common) if is_common and not is_named else of_decoder
 
     @property
     def segments1(self) -> Int64[Tensor, "B H W"]:
@@ -86,6 +95,7 @@ class TermInputs:
         return segment_ids(classes, required(instances) if self.config.boundary == "instance" else None)
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Term:
     """An auxiliary loss term that `--loss.terms` can add to the flow loss."""

@@ -1,42 +1,15 @@
 """The option `classes` of the term `class-weight`, which names classes and their weights."""
 
 import math
-import re
 from functools import lru_cache
 
-from semraft.ops.class_lists import COMMON_LIST, find_class, quote_names
+from semraft.config.class_names import ALL_THINGS, find_written_name, parse_class_weights
+from semraft.ops.class_lists import COMMON_LIST, quote_names
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, ClassList
 
-ALL_THINGS = "things"
-"""The name that stands for all people and vehicles, as in the option `where`."""
-_SEPARATORS = re.compile("[,+:]")
-"""The characters that separate the parts of a term. They may be left out of a class name."""
-
 Weights = tuple[float, ...]
 """The weight of each id from 0 to 255, or NaN for an id whose class is not named."""
-
-
-def parse_class_weights(text: str) -> dict[str, float]:
-    """Parse a list such as `person:3+car` into the weight of each name, which is 1 by default.
-
-    Raises:
-        ValueError: A name is empty or repeated, or a weight is not a number of 0 or more.
-    """
-    weights: dict[str, float] = {}
-    for part in text.split("+"):
-        name, colon, number = (piece.strip() for piece in part.partition(":"))
-        try:
-            weight = float(number) if colon else 1.0
-        except ValueError:
-            weight = math.nan
-        if not name or name in weights or not 0 <= weight < math.inf:
-            raise ValueError(
-                f"loss term 'class-weight': classes has {part!r}: expected each class once, as NAME or "
-                "NAME:WEIGHT, such as classes=person:3+car"
-            )
-        weights[name] = weight
-    return weights
 
 
 @lru_cache(maxsize=16)
@@ -71,5 +44,4 @@ def describe_choices(native: ClassList) -> str:
 
 
 def _find(classes: ClassList, name: str) -> int | None:
-    writable = tuple(entry._replace(name=_SEPARATORS.sub("", entry.name)) for entry in classes)
-    return find_class(writable, name)
+    return find_written_name([entry.name for entry in classes], name)

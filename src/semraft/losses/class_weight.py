@@ -1,17 +1,20 @@
 """The flow loss once more on the pixels of chosen classes, which are people and vehicles by default."""
 
 import math
-from collections.abc import Mapping, Sequence
+import reprlib
+from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
-from typing import Literal
+from numbers import Integral, Real
+from typing import Any, Literal
 
 import torch
 from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
+from semraft.config.class_names import ALL_THINGS
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import Term, TermInputs
-from semraft.losses.chosen_classes import ALL_THINGS, Weights, class_weight_tables
+from semraft.losses.chosen_classes import Weights, class_weight_tables
 from semraft.losses.flow_loss import pixel_losses, supervised_pixels, uses_mixture
 from semraft.losses.reduction import Flows, Loss, at_least_float32, over_counts, refinement_sum
 from semraft.ops.classes import THINGS
@@ -44,8 +47,9 @@ def class_weight(
         flow_gt: The ground-truth flow (B, 2, H, W).
         labels1: The class ids of frame 1.
         valid: The pixels that have ground truth.
-        classes: The ids of the chosen classes, or a factor for the loss of each. Default: people and
-            vehicles among the common classes.
+        classes: A list of the distinct ids of the chosen classes, or `{id: weight}`. It is not a list with
+            one weight per class. Default: 8 to 11, the people and vehicles among semraft's common classes.
+            Labels with other ids, such as Cityscapes' train ids or `batch.class_ids1`, need this argument.
         mixtures: The mixtures as for `laplace_mixture`, whose loss then replaces the L1 error.
         min_frac: The smallest divisor, as a fraction of the valid pixels.
         gamma: The decay of the iteration weights. With None, one value per iteration is returned.
@@ -57,15 +61,37 @@ def class_weight(
         >>> semraft.losses.class_weight(flow, flow_gt, labels, torch.ones(1, 2, 2)).item()
         2.0
     """
-    factors = classes if isinstance(classes, Mapping) else dict.fromkeys(classes, 1.0)
     weights = torch.zeros_like(at_least_float32(flow_gt[:, 0]))
-    for class_id, factor in factors.items():
-        if not str(class_id).isdecimal() or not 0 <= factor < math.inf:
-            raise ValueError(f"classes has {class_id!r}: {factor}: expected an id and a weight of 0 or more")
+    for class_id, factor in _weights_by_id(classes).items():
         weights = weights.masked_fill(labels1 == class_id, factor)
     trusted = trusted_pixels(flow_gt, valid, max_flow_px)
     values = _weighted_means(flows, mixtures, flow_gt, weights * trusted, trusted, min_frac)
     return values if gamma is None else refinement_sum(values, gamma)
+
+
+def _weights_by_id(classes: object) -> dict[int, Any]:
+    """Convert the argument `classes`. Anything that may be a list of weights raises a ValueError."""
+    if isinstance(classes, Mapping):
+        entries = list(classes.items())
+    elif isinstance(classes, Iterable) and not isinstance(classes, Tensor):
+        entries = [(class_id, 1.0) for class_id in classes]
+    else:
+        raise _wrong_classes(classes)
+    weights: dict[int, Any] = {}
+    for class_id, weight in entries:
+        is_id = isinstance(class_id, Integral) and not isinstance(class_id, bool) and int(class_id) >= 0
+        is_number = isinstance(weight, Real) or (isinstance(weight, Tensor) and not weight.ndim)
+        if not (is_id and is_number and 0 <= weight < math.inf) or class_id in weights:
+            raise _wrong_classes(classes)
+        weights[int(class_id)] = weight
+    return weights
+
+
+def _wrong_classes(classes: object) -> ValueError:
+    return ValueError(
+        f"classes is {reprlib.repr(classes)}: expected a list of distinct integer ids, or {{id: weight}} "
+        "with integer ids and weights of 0 or more; for one weight per class, pass dict(enumerate(weights))"
+    )
 
 
 def _weighted_means(

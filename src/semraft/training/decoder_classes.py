@@ -13,7 +13,7 @@ from semraft.data.labels.sides import describe_unpaired, mirrored_ids, without_p
 from semraft.losses.auxiliary_term import DECODED
 from semraft.losses.terms import TERMS
 from semraft.models.class_outputs import Decoder
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, get_class_list
 from semraft.notices import inform, option, warn
 from semraft.ops.class_lists import (
     COMMON_LIST,
@@ -27,7 +27,7 @@ from semraft.ops.class_lists import (
 from semraft.sample import IGNORE_LABEL, ClassList, DamagedFile, FlowDataset, OwnTable, spread
 from semraft.training.head_training import supervised_heads
 from semraft.training.state import TrainingState
-from semraft.training.weighted_classes import named_classes, require_kept_classes
+from semraft.training.weighted_classes import describe_weighted_classes, named_classes, require_kept_classes
 
 MEASURED_LABELS = 20
 """Number of samples per dataset whose ignored pixels are counted."""
@@ -43,7 +43,10 @@ def settle_classes(
     Raises:
         ValueError: Native classes are requested, but there are none, or too many, or no decoder learns them.
     """
-    before = state.model._class_list
+    if reports and not resume:
+        for line in describe_weighted_classes(config.loss, datasets):
+            inform(line)
+    before = get_class_list(state.model)
     if not _trains_decoder(config):
         if config.data.classes == "native":
             raise ValueError(
@@ -124,7 +127,7 @@ def _extend_moments(optimizer: torch.optim.Optimizer) -> None:
 
 
 def _report(model: FlowNetwork, before: ClassList, datasets: Sequence[FlowDataset]) -> None:
-    classes = model._class_list
+    classes = get_class_list(model)
     if classes != COMMON_LIST:
         inform(f"the decoder learns {len(classes)} classes: {quote_names(classes)}")
     elif any(

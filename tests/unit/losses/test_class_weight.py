@@ -7,7 +7,7 @@ import torch
 
 from semraft import losses
 from semraft.config import LossConfig, parse_term
-from semraft.losses.chosen_classes import parse_class_weights
+from semraft.config.class_names import parse_class_weights
 from semraft.losses.class_weight import MIN_FRAC
 from semraft.losses.objective import objective
 from semraft.sample import FlowBatch, NamedClass, Prediction

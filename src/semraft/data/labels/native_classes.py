@@ -6,6 +6,7 @@ from typing import Any
 
 import cv2
 import numpy as np
+from jaxtyping import Int
 
 from semraft.data.labels.taxonomy import (
     CITYSCAPES_CLASSES,
@@ -21,6 +22,7 @@ from semraft.sample import (
     ClassList,
     FlowSample,
     Labels,
+    Mask,
     NamedClass,
     SourceClass,
 )
@@ -80,3 +82,13 @@ def convert_labels(sample: FlowSample, source: ClassList, target: ClassList) -> 
         elif (labels := getattr(sample, role)) is not None:
             changes[field] = cv2.LUT(labels, training_lookup(COMMON_LIST, target))
     return replace(sample, **changes)
+
+
+def count_id_pairs(
+    labels: Labels | None, class_ids: Labels | None, among: Mask
+) -> Int[np.ndarray, "256 256"]:
+    """Count some pixels by their common label (rows) and their class id (columns). None means all ignored."""
+    cells = np.zeros(np.count_nonzero(among), np.uint16)
+    for ids in (labels, class_ids):
+        cells = cells * 256 + (IGNORE_LABEL if ids is None else ids[among])
+    return np.bincount(cells, minlength=256 * 256).reshape(256, 256)
