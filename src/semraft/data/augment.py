@@ -120,6 +120,9 @@ def draw_window(
 def resize(sample: FlowSample, crop: tuple[int, int]) -> FlowSample:
     """Resize every array to `crop` and scale the flow accordingly. The occlusion masks are not updated."""
     height, width = sample.valid.shape
+    if sample.backward_flow is not None and sample.backward_valid is None:  # A plugin may omit the mask.
+        is_finite = np.asarray(np.isfinite(sample.backward_flow).all(axis=2))
+        sample = dataclasses.replace(sample, backward_valid=is_finite)
     changes: dict[str, Any] = {
         name: _resize(getattr(sample, name), crop, cv2.INTER_LINEAR) for name in ("image1", "image2")
     }

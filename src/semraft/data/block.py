@@ -24,6 +24,7 @@ ALIGNED_BYTES = 64
 BYTES_PER_PIXEL = {name: np.dtype(kind).itemsize * prod(shape) for name, (kind, *shape) in LAYOUTS.items()}
 """The size of each field of a sample."""
 BYTES_PER_PIXEL |= dict.fromkeys((*DERIVED_FIELDS, *CLASS_FIELDS.values()), 1)
+_ALL_OPTIONAL = (*OPTIONAL_FIELDS, *DERIVED_FIELDS, *CLASS_FIELDS.values())
 
 
 class Place(NamedTuple):
@@ -76,9 +77,7 @@ def block_bytes(samples: int, size: tuple[int, int], optional: Collection[str]) 
     return sum(samples * prod(size) * BYTES_PER_PIXEL[name] + ALIGNED_BYTES for name in fields)
 
 
-def block_of(
-    samples: Sequence[FlowSample], optional: Collection[str] = OPTIONAL_FIELDS + DERIVED_FIELDS
-) -> Block:
+def block_of(samples: Sequence[FlowSample], optional: Collection[str] = _ALL_OPTIONAL) -> Block:
     """Stack samples of one size into a block, including only the `optional` fields that are named."""
     places, end = dict[str, Place](), 0
     for name in ("image1", "image2", "flow", "valid", *optional):

@@ -13,9 +13,11 @@ from semraft.data.augment import augment, draw_window, is_mirrored, resize
 from semraft.data.block import block_of
 from semraft.data.checks.sample_checks import find_sample_fault
 from semraft.data.labels.sides import describe_unpaired, mirrored_ids, without_partner
+from semraft.data.labels.stale_ids import has_stale_ids
 from semraft.notices import warn
 from semraft.ops.class_lists import has_own_classes
 from semraft.sample import FlowBatch, FlowDataset, FlowSample, Pair
+from semraft.storage.pickles import accepts_old_pickles
 
 Transform = Callable[[FlowSample], FlowSample]
 
@@ -26,6 +28,9 @@ def collate(samples: Sequence[FlowSample]) -> FlowBatch:
     Images become float32 (B, 3, H, W) in 0..255, flows float32 (B, 2, H, W), masks bool (B, H, W) and labels
     int64 (B, H, W). An optional field is None if any sample lacks it. A DataLoader without a `collate_fn`
     uses this function too.
+
+    `class_ids1` and `class_ids2` are positions in the dataset's `classes`. They are None if a sample's other
+    fields were cropped or mirrored without them.
 
     Raises:
         ValueError: There is no sample, a sample is invalid, or the samples differ in size.
@@ -46,19 +51,27 @@ def collate(samples: Sequence[FlowSample]) -> FlowBatch:
                 f"{sample.valid.shape}; open the dataset with transform=semraft.Augment(crop), or use a "
                 "batch size of 1"
             )
-    return block_of(samples).on(torch.device("cpu"))
+    return block_of([_with_fitting_ids(sample) for sample in samples]).on(torch.device("cpu"))
+
+
+def _with_fitting_ids(sample: FlowSample) -> FlowSample:
+    return sample.without_class_ids() if has_stale_ids(sample) else sample
 
 
 # This is PyTorch's documented way to extend `default_collate`.
 default_collate_fn_map[FlowSample] = lambda samples, collate_fn_map=None: collate(samples)
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, slots=True)
 class Augment:
     """The augmentation of `semraft train` as a transform: random resize, crop, flips, colors and erasing.
 
     Flow, masks and labels are transformed consistently with the images. As in torchvision, the random numbers
     come from PyTorch's global generator, which a DataLoader seeds for each worker and epoch.
+
+    Classes such as `left lane` and `right lane` are exchanged in a mirrored crop only if this is the
+    `transform` of `open_dataset`, because a sample does not hold the names of its classes.
 
     Examples:
         >>> dataset = semraft.open_dataset("world", size=(96, 128), transform=semraft.Augment((64, 96)))
@@ -76,7 +89,7 @@ class Augment:
             raise ValueError(f"crop is {self.crop}: expected (height, width) in pixels")
 
     def __call__(self, sample: FlowSample) -> FlowSample:
-        return self._augment_all_fields(sample.without_class_ids())
+        return self._augment_all_fields(_with_fitting_ids(sample))
 
     def _augment_all_fields(self, sample: FlowSample, mirrored: tuple[int, ...] | None = ()) -> FlowSample:
         rng = np.random.default_rng(int(torch.randint(2**62, ())))
@@ -88,12 +101,12 @@ class Augment:
 def with_transform(dataset: FlowDataset, transform: Transform) -> FlowDataset:
     """Return a dataset that applies `transform` to every sample that it reads."""
     # Partials rather than closures, because spawned loader workers receive them pickled.
+    if dataset.classes and type(transform) is Augment:
+        if is_mirrored(transform.config) and (unpaired := without_partner(dataset.classes)):
+            warn(f"{dataset.name}: {describe_unpaired(unpaired)}")
+        read = partial(_read_augmented, dataset.read, transform, mirrored=mirrored_ids(dataset.classes))
+        return replace(dataset, read=read, read_window=None)
     if has_own_classes(dataset.classes):
-        if type(transform) is Augment:
-            if is_mirrored(transform.config) and (unpaired := without_partner(dataset.classes)):
-                warn(f"{dataset.name}: {describe_unpaired(unpaired)}")
-            read = partial(_read_augmented, dataset.read, transform, mirrored=mirrored_ids(dataset.classes))
-            return replace(dataset, read=read, read_window=None)
         warn(
             f"{dataset.name}: with this transform the samples have only the common classes; to keep "
             "class_ids1 and class_ids2, use semraft.Augment, or transform the samples after reading them"

@@ -3,18 +3,15 @@
 from contextlib import suppress
 from dataclasses import replace
 
+from semraft.data.labels.stale_ids import has_stale_ids
 from semraft.notices import warn
-from semraft.ops.class_lists import common_lookup, has_other_ids
-from semraft.sample import IGNORE_LABEL, ClassList, DamagedFile, FlowDataset, FlowSample
-from semraft.sample.samples import CLASS_FIELDS
-
-MAX_CONTRADICTING_FRAC = 0.05
-"""Class ids may contradict a few common labels, because a class may join rows of several meanings."""
+from semraft.ops.class_lists import has_other_ids
+from semraft.sample import ClassList, DamagedFile, FlowDataset, FlowSample
 
 
 def without_stale_ids(sample: FlowSample, classes: ClassList, dataset: str) -> FlowSample:
     """Remove a sample's class ids if they do not fit its images or its common labels, as after a crop."""
-    if not any(_is_stale(sample, role, classes) for role in CLASS_FIELDS):
+    if not has_stale_ids(sample, classes):
         return sample
     if has_other_ids(classes):
         warn(
@@ -32,17 +29,3 @@ def without_unused_classes(dataset: FlowDataset) -> FlowDataset:
             if sample.labels1 is not None and sample.class_ids1 is None:
                 return replace(dataset, classes=())
     return dataset
-
-
-def _is_stale(sample: FlowSample, role: str, classes: ClassList) -> bool:
-    ids = getattr(sample, CLASS_FIELDS[role])
-    labels = getattr(sample, role)
-    if ids is None:
-        return False
-    if ids.shape != sample.valid.shape:
-        return True
-    if labels is None:
-        return False
-    implied = common_lookup(classes)[ids]
-    contradicts = (implied != labels) & (implied != IGNORE_LABEL) & (labels != IGNORE_LABEL)
-    return bool(contradicts.mean() > MAX_CONTRADICTING_FRAC)

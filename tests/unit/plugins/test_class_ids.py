@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 
 import semraft
+from tests.unit.data.yard import open_yard
 from tests.unit.plugins.made import plugin_of
 
 KNOWN = ("image1", "image2", "flow", "valid", "labels1")
@@ -46,3 +47,14 @@ def test_class_ids_that_were_left_behind_are_dropped_with_their_list(
     assert dataset.classes == (inner.classes if keeps_classes else ())
     assert (sample.class_ids1 is not None) == keeps_classes
     np.testing.assert_array_equal(sample.labels1, inner[0].labels1[part])
+
+
+def test_class_ids_are_kept_if_a_whole_class_gets_another_label(tmp_path):
+    inner = open_yard(tmp_path)
+
+    def read(pair):
+        sample = inner.read(pair)
+        return replace(sample, labels1=np.where(sample.labels1 == 7, np.uint8(0), sample.labels1))
+
+    plugin = plugin_of(DATASETS={"mine": lambda root, split: replace(inner, read=read, read_window=None)})
+    assert semraft.open_dataset("mine", tmp_path, plugins=[plugin]).classes == inner.classes

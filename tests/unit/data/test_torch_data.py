@@ -1,0 +1,48 @@
+"""Samples keep their annotations in a DataLoader and in `Augment`."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+import torch
+
+import semraft
+from semraft.config import AugmentConfig, TermConfig
+from semraft.losses.objective import term_inputs
+from semraft.ops.class_lists import common_lookup
+from semraft.sample import Prediction
+from tests.unit.data.yard import COMMON, OWN, SIZE, open_yard
+
+
+@pytest.mark.parametrize("classes", [OWN, COMMON])
+@pytest.mark.parametrize("transform", [None, semraft.Augment((48, 80))])
+def test_a_batch_has_the_class_ids(tmp_path, classes, transform):
+    dataset = open_yard(tmp_path, classes, transform=transform)
+    batch = next(iter(torch.utils.data.DataLoader(dataset, batch_size=2)))
+    np.testing.assert_array_equal(common_lookup(dataset.classes)[batch.class_ids1], batch.labels1)
+    np.testing.assert_array_equal(common_lookup(dataset.classes)[batch.class_ids2], batch.labels2)
+    if transform is None:
+        loss = semraft.losses.class_weight(0 * batch.flow, batch.flow, batch.class_ids1, batch.valid, [2])
+        assert loss.item() == pytest.approx(2)
+
+
+def test_augment_keeps_the_ids_of_a_sample_unless_they_were_left_behind(tmp_path):
+    sample = open_yard(tmp_path)[0]
+    assert semraft.Augment((48, 80))(sample).class_ids1.shape == (48, 80)
+    stale = replace(sample, labels1=sample.labels1[::-1].copy())
+    assert semraft.Augment((48, 80))(stale).class_ids1 is None
+    assert semraft.collate([sample, stale]).class_ids1 is None
+
+
+@pytest.mark.parametrize(("outputs", "field"), [(12, "labels1"), (5, "class_ids1")])
+def test_a_decoder_gets_the_labels_that_fit_its_outputs(tmp_path, outputs, field):
+    batch = semraft.collate(list(open_yard(tmp_path)))
+    prediction = Prediction(flows=[batch.flow], segmentation1=torch.zeros(2, outputs, *SIZE))
+    inputs = term_inputs(TermConfig(name="segmentation"), prediction, batch, batch.valid)
+    assert inputs.labels1 is getattr(batch, field)
+
+
+def test_a_backward_flow_needs_no_mask(tmp_path):
+    sample = open_yard(tmp_path)[0]
+    crop = semraft.Augment((48, 80), AugmentConfig(enabled=False))
+    assert crop(replace(sample, backward_flow=-sample.flow)).backward_valid.all()
