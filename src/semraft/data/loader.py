@@ -10,6 +10,7 @@ import gc
 import hashlib
 import pickle
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, TypedDict
@@ -123,8 +124,8 @@ def _augmented(
             raise WrongSize(
                 pair.files.get("image1", Path(pair.id)),
                 f"is {frame[1]}x{frame[0]} (width x height), smaller than the crop of {config.crop[1]}x"
-                f"{config.crop[0]}: use a smaller {option('data.crop')}, or "
-                f"{option('data.small_frames', 'enlarge')}",
+                f"{config.crop[0]}: pass {option('data.small_frames', 'enlarge')}, or start a new run with "
+                f"a smaller {option('data.crop')}",
             )
         drawn.append(draw_window(frame, config.crop, changes, generator))
         return drawn[-1]
@@ -186,27 +187,20 @@ def training_batches(
         training_sample, seed=seed, datasets=datasets, weights=weights, config=config, resized=resized
     )
     share = optim.batch // processes
-    in_all = _common_fields(datasets)
+    steps = _Steps(sample, optim.batch, range(rank * share, (rank + 1) * share), _common_fields(datasets))
     workers = usable_workers(datasets, config, share)
-    read: Callable[[int], TrainingSample] = sample
-    if workers and not are_forked():
-        try:
-            read = PackedFunction(sample)
-        except pickle.PicklingError as error:
-            warn(f"loading without workers, because the datasets cannot be sent to another process ({error})")
-            workers = 0
-    loader = DataLoader(
-        _Steps(read, optim.batch, range(rank * share, (rank + 1) * share), in_all),
-        batch_size=None,
-        sampler=range(first_step, optim.steps),
-        num_workers=workers,
-        multiprocessing_context=worker_context() if workers else None,
-        worker_init_fn=_start_worker,
-        pin_memory=is_pinned_for(device),
-        # Keeps DataLoader from drawing its workers' seed from the global generator.
-        generator=torch.Generator(),
+    numbers = range(first_step, optim.steps)
+    classes = datasets[0].target_classes
+    if not workers or are_forked():
+        return _load_batches(steps, numbers, workers, device, classes)
+    try:
+        packed = dataclasses.replace(steps, sample=PackedFunction(sample))
+    except pickle.PicklingError as error:
+        _warn_of_no_workers(error)
+        return _load_batches(steps, numbers, 0, device, classes)
+    return _load_with_fallback(
+        _load_batches(packed, numbers, workers, device, classes), steps, numbers, device, classes
     )
-    return _on_their_way(loader, device, datasets[0].target_classes)
 
 
 def usable_workers(datasets: Sequence[FlowDataset], config: DataConfig, samples: int) -> int:
@@ -249,10 +243,6 @@ class _Steps(Dataset[_Result]):
     def __getitem__(self, step: int) -> _Result:
         try:
             loaded = [self.sample(step * self.batch + place) for place in self.part]
-        except UnpackingFailed as error:
-            return OSError(
-                f"a loader worker cannot load the datasets ({error}): use {option('data.workers', 0)}"
-            )
         except (DamagedFile, PluginError, OSError) as error:
             return error
         skipped = [entry for _, skipped in loaded for entry in skipped]
@@ -270,9 +260,43 @@ class _Steps(Dataset[_Result]):
         return _Loaded(block, skipped)
 
 
-def _on_their_way(
-    loader: Iterable[_Result], device: torch.device, classes: ClassList = ()
+def _load_with_fallback(
+    of_workers: Generator[TrainingBatch, None, None],
+    steps: _Steps,
+    numbers: range,
+    device: torch.device,
+    classes: ClassList,
 ) -> Generator[TrainingBatch, None, None]:
+    """Yield the batches of spawned workers. If one cannot unpack the datasets, load the rest here."""
+    try:
+        with closing(of_workers):
+            for batch in of_workers:
+                numbers = numbers[1:]
+                yield batch
+    except UnpackingFailed as error:
+        _warn_of_no_workers(error)
+    yield from _load_batches(steps, numbers, 0, device, classes)
+
+
+def _warn_of_no_workers(error: Exception) -> None:
+    warn(f"loading without workers, because the datasets cannot be sent to another process ({error})")
+
+
+def _load_batches(
+    steps: _Steps, numbers: range, workers: int, device: torch.device, classes: ClassList
+) -> Generator[TrainingBatch, None, None]:
+    """Yield the batches of some steps on a device. Closing the generator stops the workers."""
+    loader = DataLoader(
+        steps,
+        batch_size=None,
+        sampler=numbers,
+        num_workers=workers,
+        multiprocessing_context=worker_context() if workers else None,
+        worker_init_fn=_start_worker,
+        pin_memory=is_pinned_for(device),
+        # Keeps DataLoader from drawing its workers' seed from the global generator.
+        generator=torch.Generator(),
+    )
     # DataLoader's handler would raise an exception in the middle of a step when a worker dies.
     with keeping_child_handler():
         batches: Any = _start_loader(loader)

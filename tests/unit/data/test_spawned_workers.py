@@ -121,16 +121,19 @@ def test_a_dataset_that_cannot_be_sent_is_loaded_without_workers(spawned: None) 
 
 
 @pytest.mark.extended
-def test_a_module_that_trains_when_it_is_imported_gets_one_line(tmp_path, spawned, monkeypatch) -> None:
+def test_a_module_that_trains_when_it_is_imported_gets_no_workers(tmp_path, spawned, monkeypatch) -> None:
     code = "from semraft.training.loop import train\ntrain(None, 'run')\n"
     (tmp_path / "trains_at_once.py").write_text(code, encoding="utf-8")
     monkeypatch.syspath_prepend(tmp_path)
     module = ModuleType("trains_at_once")
-    exec("def read(pair): pass", vars(module))
+    vars(module)["world"] = small_world()
+    exec("def read(pair): return world.read(pair)", vars(module))
     monkeypatch.setitem(sys.modules, module.__name__, module)
     dataset = replace(small_world(), read=module.read)
-    with pytest.raises(OSError, match=r"^[^\n]*starts the training when it is imported[^\n]*workers=0$"):
-        next(training_batches([dataset], [1.0], replace(CONFIG, workers=1), 42, OPTIM))
+    with pytest.warns(SemraftWarning, match="without workers.*starts the training when it is imported"):
+        batches = list(training_batches([dataset], [1.0], replace(CONFIG, workers=1), 42, OPTIM))
+    for one, other in zip(batches, training_batches([dataset], [1.0], CONFIG, 42, OPTIM), strict=True):
+        assert_same(one, other)
 
 
 @needs_signals
