@@ -60,6 +60,8 @@ class Annotations:
     """The categories of each file."""
     unmatched: list[str] = field(default_factory=list)
     """The images that a file names, and that are missing or ambiguous."""
+    unfinished: list[str] = field(default_factory=list)
+    """Labelme's shapes that have too few points."""
     unusable: dict[Path, str] = field(default_factory=dict)
     """The reason why each of the remaining annotation files gives no labels."""
     corrupt: list[Path] = field(default_factory=list)
@@ -150,6 +152,7 @@ def annotated_labels(folder: Path, found: Annotations, frames: set[Path]) -> Lab
     ]
     notes += note_on(TWO_LABELS, seconds)
     notes += note_on("annotated images that are missing or ambiguous", found.unmatched)
+    notes += note_on("shapes with too few points, which are left out", found.unfinished)
     notes += note_on("boxes without an outline, whose pixels are ignored", boxes)
     notes += note_on(
         "classes without an outline",
@@ -227,7 +230,10 @@ def _add_file(
     """Add the entries of a file, given the image that each of its names refers to."""
     is_labelme = content.format == "labelme"
     shapes = [shape for some in content.frames.values() for shape in some]
-    if not is_labelme and all(shape.outline is None for shape in shapes):
+    if is_labelme:
+        found.unfinished += [f"{shape.name!r} in {path}" for shape in shapes if shape.outline is None]
+        shapes = [shape for shape in shapes if shape.outline is not None]
+    elif all(shape.outline is None for shape in shapes):
         remedy = "export the labels for segmentation, with polygons or masks"
         found.unusable[path] = f"holds only boxes: {remedy}" if shapes else "holds no annotations"
         return

@@ -1,5 +1,6 @@
 """The description of a folder, as tables for the `files` dataset and as text for the terminal."""
 
+import hashlib
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
@@ -14,7 +15,7 @@ from semraft.data.datasets.pair_table import COLUMNS, FILES, TABLES
 from semraft.data.files.locate import protect_path
 from semraft.data.files.pictures import encode_palette
 from semraft.data.labels.class_table import write_classes
-from semraft.data.labels.converted import record_sources
+from semraft.data.labels.converted import CONVERTED, record_masks, record_sources, release_masks
 from semraft.data.labels.label_images import ClassGuess, Sure
 from semraft.describe.label_set import LabelSet, with_progress
 from semraft.notices import limit_lines
@@ -22,6 +23,7 @@ from semraft.ops.class_lists import palette_of, with_distinct_colors
 from semraft.sample import IGNORE_LABEL, NamedClass
 from semraft.storage.atomic import errors_with_path, write_text
 from semraft.storage.paths import relative_path
+from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.spreadsheet import format_csv
 from semraft.system.quoting import shell_command
 
@@ -38,6 +40,7 @@ class Guess(NamedTuple):
     why: str
 
 
+@accepts_old_pickles
 @dataclass(kw_only=True)
 class Description:
     """A draft of the table of pairs and the class table for a folder."""
@@ -57,14 +60,18 @@ class Description:
     labels: LabelSet | None = None
     has_unusable_labels: bool = False
     """Whether the folder has labels, but only in a form that cannot be read."""
+    has_unread_flow: bool = False
+    """Whether the folder has flow, but only in a format that must be converted."""
 
 
 def refuse_tables(out: Path) -> None:
     """Raise a ValueError if a folder has a table of pairs or classes already, so that none is overwritten."""
     for name in (*TABLES, CLASSES_FILE):
         if (out / name).exists():
+            again = f" ({out / CONVERTED} is then written again)" if (out / CONVERTED).exists() else ""
             raise ValueError(
-                f"{out / name} already exists and will not be overwritten: delete it, or pass --out FOLDER"
+                f"{out / name} already exists and will not be overwritten: delete it{again}, or pass "
+                "--out FOLDER"
             )
 
 
@@ -90,12 +97,14 @@ def write(description: Description, out: Path) -> list[Path]:
 
 
 def _write_converted(folder: Path, labels: LabelSet, out: Path) -> None:
+    release_masks(out)
     record_sources(out, (folder / path for path in sorted(labels.used)))
     rows = (entry for entry in labels.classes.classes if entry.id != IGNORE_LABEL)
     palette = palette_of(
         with_distinct_colors(tuple(NamedClass(one.name, one.color, one.common) for one in rows))
     )
     palette[IGNORE_LABEL] = 255  # The background is black.
+    digests = {}
     for image, convert in with_progress(labels.conversions.items(), "writing masks"):
         path = out / labels.converted_path(image)
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -104,6 +113,8 @@ def _write_converted(folder: Path, labels: LabelSet, out: Path) -> None:
         with errors_with_path(path):
             path.unlink(missing_ok=True)
             path.write_bytes(content)
+        digests[labels.converted_path(image).as_posix()] = hashlib.sha256(content).hexdigest()
+    record_masks(out, digests)
 
 
 def note_coverage(description: Description, out: Path) -> None:
@@ -140,6 +151,10 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
     if description.has_unfit_flow:
         yield "resize the frames to the size of the flow, or resize the flow and scale its vectors likewise;"
         yield f"then delete {out / TABLES[0]} and describe the folder again"
+        return
+    if description.has_unread_flow:
+        tables = " and ".join(str(out / name) for name in (TABLES[0], CLASSES_FILE) if (out / name).exists())
+        yield f"convert the flow as stated above, delete {tables} and describe the folder again"
         return
     if description.has_unusable_labels:
         yield f"to use the labels, export them as stated above, delete {out / TABLES[0]} and describe again;"

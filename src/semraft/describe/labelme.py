@@ -44,7 +44,7 @@ def _draw_shape(pen: ImageDraw.ImageDraw, kind: str, points: list[tuple[float, f
             _draw_disc(pen, point, POINT_RADIUS_PX, value)
     elif kind == "circle":
         _draw_disc(pen, points[0], math.dist(points[0], points[1]), value)
-    elif len(points) == 2:
+    elif kind in ("rectangle", "mask") and len(points) == 2:
         xs, ys = zip(*points, strict=True)
         pen.rectangle((min(xs), min(ys), max(xs), max(ys)), fill=value)
     else:

@@ -8,11 +8,13 @@ import numpy as np
 from jaxtyping import Float, Int32, Integer
 
 from semraft.sample import Mask
+from semraft.storage.pickles import accepts_old_pickles
 
 Size = tuple[int, ...]
 """The height and width of a frame. Further entries, as in the shape of an image, are ignored."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, eq=False)
 class Instances:
     """The objects of one frame. Entry `i` of `classes`, `scores` and `track_ids` belongs to object `i + 1`.

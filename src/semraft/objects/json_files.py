@@ -110,7 +110,7 @@ def read_json_file(path: Path, as_drawn: bool = False) -> DetectionFile:
     images = (document.image or path.name,)
     if not as_drawn:
         return DetectionFile("labelme", {None: _join_groups(_labelme(path, document, _shape))}, images=images)
-    shapes = [shape for shape in _labelme(path, document, _drawn_shape) if shape.outline is not None]
+    shapes = list(_labelme(path, document, _drawn_shape))
     embedded = document.embedded if isinstance(document.embedded, str) else ""
     return DetectionFile("labelme", {None: shapes}, images=images, embedded=embedded)
 
@@ -240,14 +240,22 @@ def _join_groups(shapes: Iterable[Detection]) -> list[Detection]:
     return list(groups.values())
 
 
+def _is_unfinished(shape: _Shape) -> bool:
+    """Return whether a shape has too few points for its type. A shape without a type is a polygon."""
+    if shape.shape_type in ("point", "points"):
+        return not shape.points
+    needs_two = shape.mask or shape.shape_type in ("line", "linestrip", "circle", "rectangle", "mask")
+    return len(shape.points) < (2 if needs_two else 3)
+
+
 def _drawn_shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection | None:
-    """Keep the points of a shape. A shape that has too few of them is unfinished."""
+    """Keep the points of a shape. An unfinished shape has no outline."""
     if shape.mask:
         return _shape(shape, canvas)
     points = np.array(shape.points).reshape(-1, 2)
     kind = shape.shape_type or "polygon"
-    if len(points) < (1 if kind.startswith("point") else 2):
-        return None
+    if _is_unfinished(shape):
+        return Detection(NO_BOX)
     return Detection(box_around(points), outline=[points], canvas=canvas, shape_type=kind)
 
 
@@ -256,7 +264,7 @@ def _shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection | None:
     if shape.shape_type in _STROKES:
         return None
     points = np.array(shape.points).reshape(-1, 2)
-    if len(points) < 2:
+    if _is_unfinished(shape):
         return Detection(NO_BOX)
     left, top, right, bottom = box_around(points)
     if shape.mask:

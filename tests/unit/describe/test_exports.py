@@ -288,6 +288,29 @@ def test_labelmes_shapes_have_the_pixels_of_its_own_masks(tmp_path, kind, points
     assert np.sum(read_names(tmp_path, ["train"])["a"] == "wire") == pixels
 
 
+@pytest.mark.parametrize("kind", ["polygon", None])
+def test_a_polygon_of_two_points_is_left_out_with_a_note(tmp_path, kind, capsys):
+    save(tmp_path / "a.jpg", frame(0))
+    save_labelme(tmp_path / "a.json", [("cone", "point", [[20, 20]]), ("cone", kind, [[5, 5], [80, 50]])])
+    assert run(["data", "describe", str(tmp_path)]) == 0
+    assert np.sum(read_names(tmp_path, ["train"])["a"] == "cone") == 97
+    assert "'cone' in a.json" in capsys.readouterr().out
+
+
+def test_an_edited_mask_is_not_converted_again(tmp_path, capsys):
+    save(tmp_path / "a.jpg", frame(0))
+    for x in (20, 30):
+        save_labelme(tmp_path / "a.json", [("cone", "point", [[x, 20]])])
+        describe(tmp_path)
+        for table in tmp_path.glob("*.csv"):
+            table.unlink()
+    mask = tmp_path / "converted-labels" / "a.jpg.png"
+    save(mask, MASK)
+    edited = mask.read_bytes()
+    assert str(mask) in refusal(tmp_path, capsys)
+    assert mask.read_bytes() == edited
+
+
 @pytest.mark.parametrize("tool", ["coco", "labelme"])
 @pytest.mark.parametrize(("scale", "orientation"), [(2, 1), (1, 6), (2, 8)])
 def test_shapes_follow_the_size_and_the_orientation_of_their_photograph(tmp_path, tool, scale, orientation):

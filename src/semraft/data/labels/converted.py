@@ -4,7 +4,7 @@ Training reads these masks, so no process parses the annotations again or holds 
 """
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -18,6 +18,8 @@ CONVERTED = "converted-labels"
 EMBEDDED = Path(CONVERTED, "embedded-images")
 """The folder of the images that exist only inside annotation files."""
 _RECORD = Path(CONVERTED, "sources.json")
+_WRITTEN = Path(CONVERTED, "masks.json")
+"""The digest of each mask as it was written."""
 
 
 def converted_path(image: Path) -> Path:
@@ -44,6 +46,24 @@ def record_sources(root: Path, sources: Iterable[Path]) -> None:
     claim_folder(root)
     digests = {relative_path(path, root): file_sha256(path) for path in sources}
     write_text(root / _RECORD, json.dumps(digests, indent=1))
+
+
+def release_masks(root: Path) -> None:
+    """Allow the masks of an earlier conversion to be replaced, or raise a ValueError if one was edited."""
+    if not (root / _WRITTEN).is_file():
+        return
+    for name, digest in read_json(root / _WRITTEN, dict).items():
+        if (root / name).is_file() and file_sha256(root / name) != digest:
+            raise ValueError(
+                f"{root / name} was edited and will not be overwritten: move {root / CONVERTED} out of the "
+                "described folder, or delete it"
+            )
+    (root / _WRITTEN).unlink()
+
+
+def record_masks(root: Path, digests: Mapping[str, str]) -> None:
+    """Record the SHA-256 of each mask by its path relative to the tables."""
+    write_text(root / _WRITTEN, json.dumps(digests, indent=1))
 
 
 def warn_if_outdated(root: Path) -> None:

@@ -1,0 +1,84 @@
+"""Properties of frames and flow that are measured on a small sample of the files."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import numpy as np
+
+from semraft.data.files.formats import read_flow
+from semraft.data.files.pictures import narrow_range, read_full_depth
+from semraft.data.frames.scene_change import is_scene_change
+from semraft.describe.description import Guess
+from semraft.describe.pairing import (
+    Family,
+    Fit,
+    Pairs,
+    read_frame,
+)
+from semraft.describe.series import LOOKED_AT
+from semraft.sample import DamagedFile, spread
+
+FRAMES_LOOKED_AT = 8
+"""Number of frames or pairs, spread evenly, that are opened for their size, bit depth and continuity."""
+MIN_DENSE_FRAC = 0.75
+"""Flow is sparse if less than this fraction of the valid pixels has valid right and lower neighbors."""
+MAX_CROP = (288, 960)
+
+
+def choose_crop(folder: Path, frames: Sequence[Path], has_stills: bool, upright: bool) -> tuple[int, int]:
+    """Choose a crop that fits all frames, or half of the still images, since the others are enlarged."""
+    sizes = [image.shape[:2] for image in sample_frames(folder, frames, upright)] or [MAX_CROP]
+    height, width = np.minimum(np.quantile(sizes, 0.5 if has_stills else 0, axis=0), MAX_CROP)
+    return int(height) // 8 * 8, int(width) // 8 * 8
+
+
+def describe_size_mismatch(folder: Path, flows: Family) -> str:
+    """Describe how the first of some flow files differs in size from its frame, or return ""."""
+    path, (frame, *_) = next(iter(flows.files.items()))
+    with suppress(DamagedFile, OSError):
+        arrays = read_flow(folder / path, flows.kind.encoding)[0], read_full_depth(folder / frame)
+        flow_size, frame_size = (f"{array.shape[1]}x{array.shape[0]}" for array in arrays)
+        if flow_size != frame_size:
+            return f"the flow's size is {flow_size}, but the frames are {frame_size}"
+    return ""
+
+
+def sample_frames(folder: Path, frames: Sequence[Path], upright: bool = False) -> Iterator[np.ndarray]:
+    """Yield a sample of the frames in their full depth, without those that can't be read."""
+    for frame in spread(frames, FRAMES_LOOKED_AT):
+        with suppress(DamagedFile, OSError):
+            yield read_full_depth(folder / frame, upright)
+
+
+def find_low_contrast(folder: Path, frames: Sequence[Path]) -> Iterator[Guess]:
+    """Yield a finding if the first of some 16-bit frames uses a narrow range of values."""
+    for image in sample_frames(folder, frames[:1]):
+        if narrow := narrow_range([image]):
+            why = "training keeps few of these levels: stretch the frames to 8 bits first"
+            yield Guess("contrast", f"{frames[0]} holds values from {narrow[0]} to {narrow[1]}", "sure", why)
+
+
+def is_sparse(folder: Path, fit: Fit) -> bool:
+    """Return whether the valid pixels of the flow are scattered, as those of a lidar are."""
+    dense = []
+    for path in spread(sorted(fit.family.files), LOOKED_AT):
+        with suppress(DamagedFile, OSError):
+            _, valid = fit.units.read(folder / path, use_mask=not fit.family.kind.holds_occlusion)
+            inner = valid[:-1, :-1]
+            dense.append((inner & valid[1:, :-1] & valid[:-1, 1:]).sum() / max(1, inner.sum()))
+    return bool(dense) and float(np.mean(dense)) < MIN_DENSE_FRAC
+
+
+def find_scene_changes(folder: Path, pairs: Pairs, bits: int) -> Iterator[Guess]:
+    """Check a sample of pairs, and yield a finding if the frames of any pair show different scenes."""
+    sample, changes = spread(pairs, FRAMES_LOOKED_AT), []
+    for pair, _ in sample:
+        with suppress(DamagedFile, OSError):
+            image1, image2 = (read_frame(folder / path, bits) for path in (pair.image1, pair.image2))
+            if image1.shape == image2.shape and is_scene_change(image1, image2):
+                changes.append(pair)
+    if changes:
+        found = f"{len(changes)} of {len(sample)} sampled pairs show two different scenes"
+        why = f"for example {changes[0].image1} and {changes[0].image2}: delete such rows"
+        yield Guess("cuts", found, "likely", why)
