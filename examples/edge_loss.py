@@ -21,10 +21,11 @@ def edge_smoothness(inputs, *, sharpness: float = 0.05):
 TERMS = {"edge": semraft.Term(values=edge_smoothness, needs=("labels1",))}
 
 base = changed(RECIPES["world-base"].config, optim={"steps": 200})
+control = with_terms(base, "edge:0.5,labels=none")
 study = Study(
     name="edge",
     about="Does edge-aware smoothness inside classes lower the error?",
-    variants={"base": base, "edge": with_terms(base, "edge:0.5")},
+    variants={"base": base, "edge": with_terms(base, "edge:0.5"), "control": control},
     base="base",
     seeds=(0, 1, 2),
 )
