@@ -35,7 +35,7 @@ def torch_advice(build: str) -> str:
         select = shell_command(
             "uv", "add", "--dev", "--frozen", "torch", "torchvision", "--index", f"pytorch={index}"
         )
-        return f"run `{select}` and `{shell_command('uv', 'sync', '--inexact')}` in {CLONE}"
+        return f"run `{select}` and `uv sync` in {CLONE}"
     words = ["--index-url", index]
     for package in ("torch", "torchvision"):  # torchvision works only with the same build of torch.
         with suppress(metadata.PackageNotFoundError):
