@@ -17,6 +17,7 @@ from semraft.config import KernelChoice, ModelConfig, RunConfig, TermConfig, par
 from semraft.config.data import IdTable
 from semraft.plugins.other_networks import fit_to_network, reset_batch_norm
 from semraft.plugins.own_weights import select_own_weights
+from semraft.runs.directory import CHECKPOINTS
 from semraft.runs.find import is_run, resolve_checkpoint
 from semraft.shipped import hugging_face, public, shipped_names
 
@@ -30,7 +31,7 @@ NAME_LISTS = (
 """The options of a run that take several names."""
 
 Json = Annotated[bool, arg(help="Print JSON instead of text.")]
-DatasetName = Annotated[str, arg(help="A name that `semraft datasets` lists.")]
+DatasetName = Annotated[str, arg(help="A name that `semraft datasets` lists.", metavar="NAME")]
 LabelTable = Annotated[
     IdTable | None, arg(help="The table of the ids in the label files. Default: the dataset's usual table.")
 ]
@@ -38,11 +39,16 @@ Weights = Annotated[
     str,
     arg(
         help="A name from `semraft weights`, a weights file, a run folder (its last checkpoint), a folder "
-        "or owner/repo of Hugging Face, or the name of a plugin's pretrained network."
+        "or owner/repo of Hugging Face, or the name of a plugin's pretrained network.",
+        metavar="WEIGHTS",
     ),
 ]
 Arch = Annotated[
-    str, arg(help="The plugin's network to run, with its own weights or with a file of a plain state dict.")
+    str,
+    arg(
+        help="The plugin's network to run, with its own weights or with a file of a plain state dict.",
+        metavar="NAME",
+    ),
 ]
 MaxSide = Annotated[
     int | None,
@@ -64,7 +70,7 @@ Finish = Annotated[
         "network's flow. Default: the value stored with the weights, which is rigid for the included weights."
     ),
 ]
-Device = Annotated[str, arg(help="The device to run on: auto, cpu, cuda or cuda:N.")]
+Device = Annotated[str, arg(help="The device to run on: auto, cpu, cuda or cuda:N.", metavar="DEVICE")]
 Kernels = Annotated[
     KernelChoice,
     arg(help="The correlation lookup. auto: the device's kernels if they work. plain: PyTorch operations."),
@@ -94,6 +100,8 @@ def require_writable(path: Path, *read: str) -> None:
     inputs = [hugging_face.file_in(file) or file for file in inputs]
     if path.exists() and any(file.exists() and path.samefile(file) for file in inputs):
         raise ValueError(f"{path} is also an input of this command: choose another output name")
+    if path.exists() and path.resolve().parent.name == CHECKPOINTS and is_run(path.resolve().parents[1]):
+        raise ValueError(f"{path} is a checkpoint of a run: choose another output name")
 
 
 def require_output_folder(folder: Path) -> None:

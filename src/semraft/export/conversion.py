@@ -1,6 +1,5 @@
 """Convert weights to another layout or file format, and verify that the flow does not change."""
 
-import copy
 import io
 import json
 from pathlib import Path
@@ -18,10 +17,10 @@ from semraft.inference.loading import load
 from semraft.models.custom import CustomNetwork
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import revert
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, copy_network, get_architecture, get_flow_loss
 from semraft.models.weights import CHECKPOINT_VERSION
 from semraft.notices import inform, option
-from semraft.storage.atomic import write_bytes
+from semraft.storage.atomic import trial_path, write_bytes
 
 ENDINGS = (".pt", ".pth", ".safetensors")
 PARITY_PX = 1e-3
@@ -52,7 +51,7 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
     if model.arch != other.arch:
         raise ValueError(
             f"only weights of the same architecture can be mixed, but got "
-            f"{model._architecture.title} and {other._architecture.title}"
+            f"{get_architecture(model).title} and {get_architecture(other).title}"
         )
     if model.conditioning != other.conditioning:
         raise ValueError(
@@ -68,7 +67,7 @@ def mix_weights(model: FlowNetwork, other: FlowNetwork, other_frac: float) -> Fl
             f"decoders can be mixed only if they have the same classes in the same order: pass "
             f"{option('drop_heads')} to mix only the flow networks"
         )
-    model = copy.deepcopy(model)
+    model = copy_network(model)
     model.has_stale_mixtures = model.has_stale_mixtures or other.has_stale_mixtures
     model.untrained_heads = tuple(dict.fromkeys(model.untrained_heads + other.untrained_heads))
     model.load_state_dict(
@@ -92,7 +91,7 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
     Raises:
         ValueError: If the extension is unknown, the layout can't represent the network, or the flow is not
             finite. Nothing is written.
-        RuntimeError: If the flows differ by more than `PARITY_PX`. The file is removed.
+        RuntimeError: If the flows differ by more than `PARITY_PX`. Nothing is written.
     """
     if out.suffix not in ENDINGS:
         raise ValueError(f"{out}: the extension selects the format and must be one of {', '.join(ENDINGS)}")
@@ -116,24 +115,25 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         "finish": model.validation_finish,
     }
     if model.predicts_mixtures:
-        notes["flow_loss"] = model._flow_loss
+        notes["flow_loss"] = get_flow_loss(model)
     if model.plugin:
         notes["plugins"] = json.dumps([model.plugin]) if out.suffix == ".safetensors" else [model.plugin]
     if untrained := list(model.untrained_heads):
         notes["untrained_heads"] = json.dumps(untrained) if out.suffix == ".safetensors" else untrained
     if out.suffix == ".safetensors":
         metadata = {name: str(note) for name, note in notes.items()} if layout == "semraft" else None
-        write_bytes(out, safetensors.torch.save(tensors, metadata=metadata))
+        content = safetensors.torch.save(tensors, metadata=metadata)
     else:
         packed = io.BytesIO()  # torch.save would hide a full disk behind an unrelated error.
         torch.save({**notes, "model": tensors} if layout == "semraft" else tensors, packed)
-        write_bytes(out, packed.getvalue())
-    written = load(out)
-    found = predict(written, image1, image2, updates, "float32", start="zero", finish="none")
-    difference_px = float(np.abs(own - found).max())
-    if not difference_px <= PARITY_PX:
-        out.unlink()
-        raise RuntimeError(f"{out}: its flow differs by {difference_px:.2g} px, so it was removed")
+        content = packed.getvalue()
+    with trial_path(out) as trial:
+        write_bytes(trial, content)
+        written = load(trial)
+        found = predict(written, image1, image2, updates, "float32", start="zero", finish="none")
+        difference_px = float(np.abs(own - found).max())
+        if not difference_px <= PARITY_PX:
+            raise RuntimeError(f"{out} was not written, because its flow differs by {difference_px:.2g} px")
     lost = [option("num_updates", updates)] if written.validation_updates != updates else []
     for name in ("precision", "start", "finish"):
         setting = getattr(model, f"validation_{name}")
@@ -162,14 +162,14 @@ def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:
     parts += [] if model.conditioning == "none" else [f"label conditioning ({model.conditioning})"]
     if model.plugin or isinstance(model, CustomNetwork):
         parts.append(f"the custom network {model.arch}")
-    elif layout not in model._architecture.layouts:
-        parts.append(model._architecture.title)
+    elif layout not in get_architecture(model).layouts:
+        parts.append(get_architecture(model).title)
     if parts:
         remedy = option("layout", "semraft")
         if len(parts) == len(model.heads):
             remedy += f" or {option('drop_heads')}"
         raise ValueError(f"the {layout} layout has no names for {' and '.join(parts)}: use {remedy}")
-    prefix = model._architecture.layouts[layout].prefix
+    prefix = get_architecture(model).layouts[layout].prefix
     return {prefix + name: value for name, value in revert(state, layout, model.arch).items()}
 
 

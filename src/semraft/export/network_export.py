@@ -1,6 +1,5 @@
 """Export a network as a graph that runs without semraft, with torch.export or ONNX."""
 
-import copy
 import io
 import json
 import operator
@@ -21,11 +20,11 @@ from semraft.models.heads import given_by
 from semraft.models.inputs import MIN_SIZE_PX, accepts_keywords, size_multiple_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.kernel_choice import describe_error
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, copy_network, get_class_list
 from semraft.notices import inform, option, warn
 from semraft.ops.class_lists import class_records
 from semraft.sample import ClassList
-from semraft.storage.atomic import write_bytes
+from semraft.storage.atomic import trial_path, write_bytes
 
 ExportFormat = Literal["onnx", "torch-export"]
 EXTENSIONS: dict[str, ExportFormat] = {".onnx": "onnx", ".pt2": "torch-export"}
@@ -49,7 +48,7 @@ class FlowOfFrames(nn.Module):
 
     def __init__(self, model: IterativeNetwork, num_updates: int, heads: bool = False) -> None:
         super().__init__()
-        self.model = copy.deepcopy(model).requires_grad_(False)
+        self.model = copy_network(model).requires_grad_(False)
         self.model.correlation = "all-pairs"  # On-demand correlation uses kernels that can't be exported.
         if not heads and model.conditioning != "decoder":
             self.model.drop_heads()  # torch.export would store their weights.
@@ -115,7 +114,7 @@ def export_network(
 
     Raises:
         ValueError: If the network cannot be exported with these options, or ONNX is requested without the
-            `export` extra. Also if a head's output differs from the network's; the file is then removed.
+            `export` extra. Also if a head's output differs from the network's; nothing is written then.
     """
     network = _require_exportable(model, size)
     if heads and not (network.heads or network.has_uncertainty):
@@ -133,29 +132,34 @@ def export_network(
     # An odd number of rows and columns at 1/8 resolution tests how the coarser levels round their size.
     height, width = size or (next(side for side in sides if side >= least) for least in (136, 168))
     frames = [torch.from_numpy(image)[None] for image in made_pair(height, width)]
-    classes = network._class_list if heads else ()
-    with warnings.catch_warnings(), torch.no_grad():
+    classes = get_class_list(network) if heads else ()
+    with trial_path(out) as trial, warnings.catch_warnings(), torch.no_grad():
         warnings.simplefilter("ignore")  # torch warns about its own internals.
         expected = _to_arrays(wrapped(*frames))
         try:
-            write_graph(_trace(wrapped, size), out, kind, wrapped.outputs, opset or OPSET, classes)
+            write_graph(_trace(wrapped, size), trial, kind, wrapped.outputs, opset or OPSET, classes)
         except RuntimeError as error:
             remedy = "try the other format" if size else f"try a fixed frame size with {option('size')}"
             cause = error.__cause__ if isinstance(error.__cause__, Exception) else error
             raise ValueError(
                 f"torch cannot export the network ({describe_error(cause)}): {remedy}"
             ) from error
-        found = _run_graph(out, kind, frames)
+        found = _run_graph(trial, kind, frames)
+        difference_px = None if found is None else _compare_outputs(wrapped.outputs, found, expected, out)
     if heads and (height := getattr(network.decoder, "training_height", 0)):
         inform(f"the decoder was trained on frames of {height} px height: reduce much taller frames to that")
-    if found is None:
-        return None
+    return difference_px
+
+
+def _compare_outputs(
+    names: Sequence[str], found: Sequence[np.ndarray], expected: Sequence[np.ndarray], out: Path
+) -> float:
+    """Return the largest difference of the flow, or raise a ValueError if the output of a head differs."""
     flow, *of_heads = (np.abs(one - other) for one, other in zip(found, expected, strict=True))
-    for name, difference in zip(wrapped.outputs[1:], of_heads, strict=True):
+    for name, difference in zip(names[1:], of_heads, strict=True):
         if not difference.mean() <= MAX_MEAN_DIFFERENCE:
-            out.unlink()
             raise ValueError(
-                f"{out} was removed, because its output {name} differs from the network's by "
+                f"{out} was not written, because its output {name} differs from the network's by "
                 f"{difference.mean():.2g} on average: try {option('size')}, or the other format"
             )
         inform(f"output {name}: the values on a synthetic pair differ by {difference.max():.1g}")

@@ -1,7 +1,6 @@
 """Write predictions in the formats of the public benchmarks (see docs/how-to/submit.md)."""
 
 import json
-import shutil
 import zipfile
 from collections.abc import Sequence
 from itertools import pairwise
@@ -33,8 +32,11 @@ from semraft.notices import inform, option, warn
 from semraft.objects import InputFrames, ObjectOptions
 from semraft.sample import Flow
 from semraft.storage.atomic import atomic_write, write_text
+from semraft.system.files import remove_file, remove_folder
 from semraft.system.quoting import shell_command
 
+RECORD = ".semraft.json"
+"""The file that identifies the call which has written a folder."""
 PACKED_BY = {
     "kitti": "",
     "kitti-2012": "",
@@ -148,9 +150,18 @@ def write_submission(
     if source:
         source.finish()
     if is_kitti:
-        write_archive(out, folder, [file for file, _, _ in wanted])
-        shutil.rmtree(folder)
+        files = [file for file, _, _ in wanted]
+        write_archive(out, folder, files)
+        _remove_archived(folder, files)
     return len(wanted)
+
+
+def _remove_archived(folder: Path, files: Sequence[str]) -> None:
+    """Remove the files that are in the archive, and their folder unless it holds any other file."""
+    for name in files:
+        remove_file(folder / name)
+    if all(path.is_dir() or path == folder / RECORD for path in folder.rglob("*")):
+        remove_folder(folder)
 
 
 def _find_test_pairs(benchmark: Benchmark, root: Path, partial: bool) -> list[Wanted]:
@@ -172,7 +183,7 @@ def _find_test_pairs(benchmark: Benchmark, root: Path, partial: bool) -> list[Wa
 
 def _begin(folder: Path, call: list[Any], is_refined: bool) -> None:
     """Create the folder of a submission, or check that the existing folder was written by the same call."""
-    record = folder / ".semraft.json"
+    record = folder / RECORD
     text = json.dumps([*call, {"revision": METHOD_REVISION}] if is_refined else call)
     earlier = record.read_text(encoding="utf-8") if record.exists() else ""
     if earlier == text:

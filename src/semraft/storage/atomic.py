@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, BinaryIO
 
 from semraft.system.files import open_replacement, partial_path, remove_file, when_closed
@@ -40,6 +41,19 @@ def atomic_path(path: Path) -> Iterator[Path]:
                 shutil.copyfileobj(written, file)
         finally:
             remove_file(unlocked)
+
+
+@contextmanager
+def trial_path(path: Path) -> Iterator[Path]:
+    """Return a temporary path of the same name, whose file replaces `path` unless the block raises an error.
+
+    The block can thus open and check a new file while the earlier one is still intact.
+    """
+    with TemporaryDirectory(ignore_cleanup_errors=True) as folder:
+        trial = Path(folder, path.name)
+        yield trial
+        with trial.open("rb") as checked, atomic_write(path) as file:
+            shutil.copyfileobj(checked, file)
 
 
 @contextmanager

@@ -80,3 +80,11 @@ def test_a_terminated_command_removes_its_partial_output(
     assert ended.value.code == 1
     assert capsys.readouterr().err.endswith("semraft: stopped\n")
     assert not list(tmp_path.iterdir())
+
+
+def test_a_checkpoint_of_a_run_is_never_an_output(tmp_path: Path) -> None:
+    (tmp_path / "checkpoints").mkdir()
+    for name in ("config.json", "metrics.jsonl", "checkpoints/best.pt"):
+        (tmp_path / name).touch()
+    with pytest.raises(ValueError, match=r"best\.pt is a checkpoint"):
+        require_writable(tmp_path / "checkpoints" / "best.pt")

@@ -101,16 +101,17 @@ def test_parts_that_only_semraft_has(
     assert not out.exists()
 
 
-def test_a_copy_that_differs_is_removed(
+def test_a_copy_that_differs_replaces_no_file(
     small: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def broken(state: dict[str, torch.Tensor], layout: Any, arch: str) -> dict[str, torch.Tensor]:
         return {name: value * 1.01 for name, value in revert(state, layout, arch).items()}
 
     monkeypatch.setattr("semraft.export.conversion.revert", broken)
+    (tmp_path / "out.pth").write_bytes(b"earlier")
     with pytest.raises(RuntimeError, match="differs by"):
         run(["convert", str(small), str(tmp_path / "out.pth"), "--layout", "torchvision"])
-    assert list(tmp_path.iterdir()) == []
+    assert [file.read_bytes() for file in tmp_path.iterdir()] == [b"earlier"]
 
 
 def test_weights_that_diverged_are_refused_and_no_source_is_written_over(

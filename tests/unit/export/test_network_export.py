@@ -245,15 +245,16 @@ def test_no_pooling_of_a_head_counts_cells_beyond_the_border(monkeypatch: pytest
     assert {options.get("count_include_pad", True) for options in overhanging} == {False}
 
 
-def test_a_graph_whose_head_differs_is_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_graph_whose_head_differs_replaces_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     model = save_with_heads(tmp_path / "heads.pt", "occlusion")
     out = tmp_path / "a.pt2"
     monkeypatch.setattr(network_export, "_trace", lambda *arguments: None)
-    monkeypatch.setattr(network_export, "write_graph", lambda *arguments: out.touch())
+    monkeypatch.setattr(network_export, "write_graph", lambda _, file, *others: file.write_bytes(b"new"))
+    out.write_bytes(b"earlier")
     monkeypatch.setattr(network_export, "_run_graph", lambda *arguments: [0.0, 5.0])
     with pytest.raises(ValueError, match="occlusion differs"):
         network_export.export_network(model, out, "torch-export", 1, heads=True)
-    assert not out.exists()
+    assert out.read_bytes() == b"earlier"
 
 
 @pytest.mark.parametrize(

@@ -376,3 +376,18 @@ def test_sintel_gets_32_iterations_unless_the_weights_state_a_number(weights, tm
 
 def test_the_packing_command_is_quoted():
     assert submission.packing_command("spring", Path("my flow; x")) == "flow_subsampling 'my flow; x'"
+
+
+@pytest.mark.usefixtures("iterations")
+@pytest.mark.filterwarnings("ignore:.*not the complete test set")
+def test_only_the_archived_files_are_removed(weights, tmp_path, monkeypatch):
+    write_archive = submission.write_archive
+
+    def add_notes(out, folder, files):
+        (folder / "notes.txt").touch()
+        write_archive(out, folder, files)
+
+    make_frames(tmp_path, "kitti")
+    monkeypatch.setattr(submission, "write_archive", add_notes)
+    submission.write_submission("kitti", semraft.load(weights), tmp_path, tmp_path / "a.zip", partial=True)
+    assert [path.name for path in (tmp_path / "a.files").rglob("[!.]*.*")] == ["notes.txt"]
