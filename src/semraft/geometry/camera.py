@@ -9,6 +9,7 @@ from jaxtyping import Float
 
 from semraft.geometry.lens import CAMERA_HEIGHT_M
 from semraft.geometry.sizes import Matrix
+from semraft.storage.pickles import accepts_old_pickles
 
 Source = Literal["stated", "measured", "assumed"]
 LensModel = Literal["plumb_bob", "rational_polynomial", "equidistant"]
@@ -36,6 +37,7 @@ WEAK_STD = 0.08
 """A focal length or a height with a larger relative standard deviation is only weakly measured."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, eq=False)
 class Camera:
     """A camera on a vehicle. `semraft.calibrate` returns one, and `camera=` takes one or its file."""

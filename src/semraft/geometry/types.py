@@ -11,6 +11,7 @@ from semraft.geometry.body import Body
 from semraft.geometry.deferred import Deferring
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG
 from semraft.geometry.sizes import Matrix, interpolate, resize_flow, resize_mask, scaling
+from semraft.storage.pickles import accepts_old_pickles
 
 Region = Bool[np.ndarray, "_ _"]
 """A boolean mask over the points of a grid."""
@@ -24,6 +25,7 @@ there are too few matches. The last two are rejected pairs, which get no geometr
 """
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SceneOptions:
     """The options of `estimate_scene`. Each switch turns one stage on or off.
@@ -70,6 +72,7 @@ class SceneOptions:
                 raise ValueError(f"{name}: expected a number from {low} to {high}, got {getattr(self, name)}")
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, slots=True)
 class CameraMotion:
     """The motion of a pinhole camera whose axes point right, down and ahead.
@@ -149,6 +152,7 @@ class Hints:
         )
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Scene(Deferring):
     """The refined flow of an image pair and its scene geometry. All arrays are on the grid of image 1."""

@@ -26,6 +26,7 @@ from semraft.inference.segmentation import class_probabilities, require_decoder,
 from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, require_one_of, resolve_settings
 from semraft.models.custom import as_network
 from semraft.models.inputs import MIN_SIZE_PX
+from semraft.models.network import get_class_list
 from semraft.notices import warn
 from semraft.objects import AnyObjects, to_instances, to_instances_per_pair
 from semraft.sample import Estimate, Image
@@ -368,7 +369,7 @@ def estimate(
     scores1, scores2 = (class_probabilities(network, image, settings) for image in (first, second))
     return replace(
         found,
-        classes=network._class_list,
+        classes=get_class_list(network),
         labels1=to_labels(scores1, first.shape),
         labels2=to_labels(scores2, second.shape),
         probabilities1=to_probabilities(scores1, first.shape),

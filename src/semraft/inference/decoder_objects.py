@@ -13,7 +13,7 @@ from semraft.inference.segmentation import (
     to_labels,
 )
 from semraft.inference.settings import Settings
-from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.models.network import FlowNetwork, get_class_list, reference_tensor
 from semraft.notices import option
 from semraft.objects import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
 from semraft.objects.instances import split_into_parts
@@ -54,15 +54,15 @@ class DecoderSource:
         self.network = network
         self._settings = settings
         self._min_score = MIN_SCORE if options.min_score is None else options.min_score
-        self._common = common_lookup(network._class_list)
+        self._common = common_lookup(get_class_list(network))
         things = np.flatnonzero(np.isin(self._common, THINGS)).tolist()
         if not things:
             raise ValueError(
-                f"{option('objects', 'decoder')}: none of the classes {quote_names(network._class_list)} is "
+                f"{option('objects', 'decoder')}: none of the classes {quote_names(get_class_list(network))} is "
                 f"a person or a vehicle; use {option('objects', 'detect')}, or train with one of "
                 f"{', '.join(CLASSES[thing].name for thing in THINGS)} in the column `common` of classes.csv"
             )
-        named = (_parse_class(name, network._class_list) for name in options.object_classes)
+        named = (_parse_class(name, get_class_list(network)) for name in options.object_classes)
         self._wanted = [label for labels in named for label in labels] or things
 
     def instances(self, frame: FrameKey, image: Image) -> Instances:

@@ -24,7 +24,7 @@ from semraft.inference.segmentation import (
     segment_frame,
 )
 from semraft.inference.settings import Finish, Settings, TopPadding, working_size
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, get_class_list
 from semraft.sample import Estimate, Flow, Image, Labels
 from semraft.scene.bars import find_picture
 from semraft.scene.matches import ObjectIds
@@ -86,7 +86,7 @@ def estimate_pair(
         found = replace(found, occluded1=of_network.occluded1)
     if segments_apart:
         labels1, labels2 = (segment_frame(network, image, settings) for image in (image1, image2))
-        found = replace(found, labels1=labels1, labels2=labels2, classes=network._class_list)
+        found = replace(found, labels1=labels1, labels2=labels2, classes=get_class_list(network))
     return found if stays_reduced else to_full_size(found, size, hints)
 
 

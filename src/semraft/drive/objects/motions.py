@@ -9,11 +9,13 @@ from semraft.drive.objects.facts import CameraFacts
 from semraft.drive.objects.reading import Reading
 from semraft.geometry.types import Scene
 from semraft.objects import Instances
+from semraft.storage.pickles import accepts_old_pickles
 
 MAX_SAMPLED_SIDE = 32
 """An object is sampled on a grid of about this many points per side, unless it is very thin."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, eq=False)
 class ObjectMotion:
     """One object in the first frame of a pair."""
