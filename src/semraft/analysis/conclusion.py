@@ -5,13 +5,23 @@ excludes zero if and only if the verdict is `better` or `worse`.
 """
 
 import math
-from collections.abc import Mapping, Sequence
-from typing import Any, Literal
+from collections.abc import Sequence
+from typing import cast
 
 import numpy as np
 
 from semraft.analysis.metric_names import metric_label
-from semraft.analysis.paired_effects import number
+from semraft.analysis.paired_effects import rounded
+from semraft.analysis.records import (
+    Basis,
+    Change,
+    Comparison,
+    DecidingInterval,
+    Difference,
+    Effect,
+    Reason,
+    State,
+)
 from semraft.analysis.statistics import CONFIDENCE, MIN_SCENES, POWER, half_width, holm
 from semraft.analysis.study_file import DEFAULT_METRIC
 from semraft.analysis.variants import definition, format_value, lower_is_better
@@ -26,11 +36,6 @@ MIN_SEEDS = 3
 MAX_LISTED = 3
 """Maximum number of variants that a sentence names per outcome. If there are more, it counts them."""
 
-Reason = Literal[
-    "too-few-seeds", "no-scene-scores", "too-few-scenes", "no-variation", "not-significant", "one-scene"
-]
-"""Why a comparison is undecided."""
-
 OUTCOMES = {
     "better": "better",
     "worse": "worse",
@@ -44,7 +49,7 @@ OUTCOMES = {
 """The short label of each outcome of a comparison: its state if it is decided, otherwise its reason."""
 
 
-def reason_of(comparison: Mapping[str, Any]) -> Reason | None:
+def reason_of(comparison: Comparison) -> Reason | None:
     """Return the first reason that prevents a verdict, or None if the comparison is decided.
 
     A verdict needs MIN_SEEDS seeds and MIN_SCENES scenes, a Holm-corrected p-value below 0.05 over seeds and
@@ -61,18 +66,21 @@ def reason_of(comparison: Mapping[str, Any]) -> Reason | None:
         return "no-variation"
     if p >= 1 - CONFIDENCE:
         return "not-significant"
-    nearest = comparison["without_best_scene"]["low" if comparison["difference"] > 0 else "high"]
+    rest = comparison["without_best_scene"]
+    if rest is None:
+        return "one-scene"
+    nearest = rest["low"] if comparison["difference"] > 0 else rest["high"]
     return "one-scene" if nearest is None or nearest * comparison["difference"] <= 0 else None
 
 
-def state_of(comparison: dict[str, Any]) -> str:
+def state_of(comparison: Comparison) -> State:
     """Return `better` or `worse`, or `undecided` if `reason_of` finds a reason against a verdict."""
     if reason_of(comparison):
         return "undecided"
     return "better" if (comparison["difference"] < 0) == lower_is_better(comparison["metric"]) else "worse"
 
 
-def deciding_interval(comparison: dict[str, Any], tests: int) -> dict[str, Any] | None:
+def deciding_interval(comparison: Comparison, tests: int) -> DecidingInterval | None:
     """Return the confidence interval behind a comparison's verdict, or None if there is too little data.
 
     This is usually the 95 % interval over seeds and scenes (`basis` is `all`). That interval can exclude zero
@@ -84,20 +92,22 @@ def deciding_interval(comparison: dict[str, Any], tests: int) -> dict[str, Any] 
         comparison: A comparison with its `p_holm`.
         tests: The number of tests that Holm's correction was applied to.
     """
-    reason, crossed = reason_of(comparison), comparison["crossed"]
+    reason = reason_of(comparison)
     if reason not in (None, "not-significant", "one-scene"):
         return None
-    basis, confidence, low, high = "all", CONFIDENCE, crossed["low"], crossed["high"]
-    if reason == "one-scene":
-        rest = comparison["without_best_scene"]
-        basis, low, high = "without-best-scene", rest["low"], rest["high"]
-    elif reason == "not-significant" and low * high > 0:
-        basis, confidence = "corrected", 1 - (1 - CONFIDENCE) / tests
-        half = float(half_width(crossed["error"], crossed["freedom"], confidence))
-        low, high = number(comparison["difference"] - half), number(comparison["difference"] + half)
-    if low is None:
+    crossed = comparison["crossed"]
+    ends = comparison["without_best_scene"] if reason == "one-scene" else crossed
+    if crossed is None or ends is None or ends["low"] is None or ends["high"] is None:
         return None
-    return {"low": low, "high": high, "confidence": number(confidence), "basis": basis}
+    if reason == "not-significant" and ends["low"] * ends["high"] > 0:
+        assert crossed["error"] is not None
+        assert crossed["freedom"] is not None
+        confidence = 1 - (1 - CONFIDENCE) / tests
+        half = float(half_width(crossed["error"], crossed["freedom"], confidence))
+        low, high = rounded(comparison["difference"] - half), rounded(comparison["difference"] + half)
+        return DecidingInterval(low=low, high=high, confidence=rounded(confidence), basis="corrected")
+    basis: Basis = "without-best-scene" if reason == "one-scene" else "all"
+    return DecidingInterval(low=ends["low"], high=ends["high"], confidence=CONFIDENCE, basis=basis)
 
 
 def tested_together(metric: str) -> tuple[str, ...]:
@@ -106,31 +116,38 @@ def tested_together(metric: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys((metric, measure, metric_name(measure, OBJECTS))))
 
 
-def judged(comparisons: list[dict[str, Any]], deciding: str = METRIC) -> list[dict[str, Any]]:
+def judged(comparisons: list[Effect], deciding: str = METRIC) -> list[Comparison]:
     """Add the corrected p-value, the state and the deciding interval to the comparisons of a validation set.
 
     Holm's correction is applied over the variants. The answer claims a gain in any of the metrics that are
     `tested_together` with the deciding one or with the EPE, so these are also corrected for each other.
     """
     family_of = {metric: main for main in (METRIC, deciding) for metric in tested_together(main)}
-    families: dict[str, list[dict[str, Any]]] = {}
-    for entry in comparisons:
+    families: dict[str, list[Comparison]] = {}
+    completed = cast("list[Comparison]", comparisons)  # The missing fields are added in place.
+    for entry in completed:
         families.setdefault(family_of.get(entry["metric"], entry["metric"]), []).append(entry)
     for entries in families.values():
-        p = np.array([(entry["crossed"] or {}).get("p") for entry in entries], dtype=np.float64)
+        p = np.array([entry["crossed"] and entry["crossed"]["p"] for entry in entries], dtype=np.float64)
         for entry, adjusted in zip(entries, holm(p).tolist(), strict=True):
             entry["p_holm"] = None if math.isnan(adjusted) else adjusted
             entry["state"], entry["reason"] = state_of(entry), reason_of(entry)
             entry["interval"] = deciding_interval(entry, tests=int(np.isfinite(p).sum()))
-    return comparisons
+    return completed
 
 
-def describe_change(comparison: Mapping[str, Any]) -> str:
+def describe_change(comparison: Change) -> str:
     """Format a comparison's relative change, followed by the ends of its interval if it has one."""
     change = format_change(comparison, comparison["difference"])
+    return f"{change}, interval {format_interval(comparison)}" if comparison["interval"] else change
+
+
+def format_interval(comparison: Change) -> str:
+    """Format the relative ends of a comparison's interval, or return an empty string if it has none."""
     interval = comparison["interval"]
-    ends = [format_change(comparison, interval[end]) for end in ("low", "high")] if interval else []
-    return f"{change}, interval {' to '.join(ends)}" if ends else change
+    if interval is None:
+        return ""
+    return f"{format_change(comparison, interval['low'])} to {format_change(comparison, interval['high'])}"
 
 
 def describe_relation(outcome: str, subject: str, reference: str, plural: bool = False) -> str:
@@ -149,22 +166,21 @@ def describe_relation(outcome: str, subject: str, reference: str, plural: bool =
             return f"there is no verdict on {subject} against {reference}"
 
 
-def describe_evidence(comparison: Mapping[str, Any]) -> str:
+def describe_evidence(comparison: Comparison) -> str:
     """Give the figures of a comparison, and explain what prevents a verdict."""
     metric, scenes = comparison["metric"], comparison["scenes"]
     before, after = comparison["means"]
     details = [f"from {format_value(metric, before)} to {with_unit(metric, after)}"]
     if interval := comparison["interval"]:
-        low, high = (format_change(comparison, interval[end]) for end in ("low", "high"))
         basis = {"corrected": "corrected ", "without-best-scene": "without that scene, "}
         level = f"{100 * interval['confidence']:.4g} %"
-        details.append(f"{basis.get(interval['basis'], '')}{level} interval {low} to {high}")
+        details.append(f"{basis.get(interval['basis'], '')}{level} interval {format_interval(comparison)}")
     counts = [counted(comparison["seeds"], "seed"), *([counted(scenes["count"], "scene")] if scenes else [])]
     change = f"{metric_label(metric)} {format_change(comparison, comparison['difference'])}"
     return f"{change} ({'; '.join([*details, ', '.join(counts)])}). {explain_undecided(comparison)}".rstrip()
 
 
-def explain_undecided(comparison: Mapping[str, Any]) -> str:
+def explain_undecided(comparison: Comparison) -> str:
     """Explain what an undecided comparison lacks. Return an empty string for a decided comparison."""
     match reason_of(comparison):
         case "too-few-seeds":
@@ -180,15 +196,17 @@ def explain_undecided(comparison: Mapping[str, Any]) -> str:
         case "no-variation":
             return "The difference is the same for every seed and scene, so its uncertainty is unknown."
         case "not-significant":
+            assert comparison["smallest_visible"] is not None
             size = format_change(comparison, comparison["smallest_visible"]).removeprefix("+")
             return f"Minimum detectable change: {size} ({100 * POWER:g} % power)."
         case "one-scene":
-            return f"That scene is {comparison['without_best_scene']['scene']}."
+            rest = comparison["without_best_scene"]
+            return f"That scene is {rest['scene']}." if rest else ""
         case None:
             return ""
 
 
-def format_change(comparison: Mapping[str, Any], difference: float) -> str:
+def format_change(comparison: Difference, difference: float) -> str:
     """Format a difference as a percentage of the reference's mean, or in its own unit if that mean is 0."""
     metric, (reference, _) = comparison["metric"], comparison["means"]
     if not reference:
@@ -213,3 +231,8 @@ def counted(number: int, noun: str) -> str:
 def list_words(words: Sequence[str], conjunction: str = "and") -> str:
     """Join words as in a sentence: `a`, `a and b`, `a, b and c`."""
     return f" {conjunction} ".join(filter(None, [", ".join(words[:-1]), *words[-1:]]))
+
+
+def capitalize(text: str) -> str:
+    """Begin a text with a capital letter. Unlike `str.capitalize`, this keeps the other letters."""
+    return text[:1].upper() + text[1:]

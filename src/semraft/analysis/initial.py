@@ -15,7 +15,8 @@ from semraft.analysis.conclusion import MAX_LISTED, counted, judged, list_words,
 from semraft.analysis.metric_names import metric_label
 from semraft.analysis.outcome import answer_metrics, find_outcomes
 from semraft.analysis.paired_effects import compare_variant
-from semraft.analysis.runs import Run, load_run
+from semraft.analysis.records import Direction, InitialScores, JointComparison, ValidationSet
+from semraft.analysis.runs import Run, have_same_truth, load_run
 from semraft.analysis.study_file import INITIAL, RUNS, start_of
 from semraft.analysis.variants import Counted, lower_is_better, mean_metrics
 from semraft.runs.directory import METRICS
@@ -34,7 +35,11 @@ def initial_of(run: Run, split: str, scored: Sequence[Run]) -> Run | None:
     """Return the scores of a run's initial weights on a validation set, as a run that ends at step 0."""
     for other in scored:
         same_pairs = split in other.splits and other.validation(split) == run.validation(split)
-        if same_pairs and start_of(other.config) == start_of(run.config):
+        if (
+            same_pairs
+            and have_same_truth([run, other], split)
+            and start_of(other.config) == start_of(run.config)
+        ):
             return other
     if 0 in run.logged.get(split, {}) and run.final(split)[0] > 0:
         return replace(run, logged={split: {0: run.logged[split][0]}}, per_sample={}, pair_files={})
@@ -42,10 +47,14 @@ def initial_of(run: Run, split: str, scored: Sequence[Run]) -> Run | None:
 
 
 def compare_with_initial(
-    groups: Counted, splits: Mapping[str, Any], references: Sequence[str], metric: str, scored: Sequence[Run]
-) -> dict[str, list[Any]]:
+    groups: Counted,
+    splits: Mapping[str, ValidationSet],
+    references: Sequence[str],
+    metric: str,
+    scored: Sequence[Run],
+) -> InitialScores:
     """Compare the initial weights with the first reference in all metrics, and each variant with them."""
-    found: dict[str, list[Any]] = {"means": [], "comparisons": [], "changes": [], "missing": []}
+    found: InitialScores = {"means": [], "comparisons": [], "changes": [], "missing": []}
     for split in splits:
         paired: dict[str, list[tuple[Run, Run]]] = {}
         starts: dict[frozenset[Any], list[str]] = {}
@@ -64,7 +73,7 @@ def compare_with_initial(
         metrics = answer_metrics(metric)
         changes = [compare_variant(name, NAME, split, pairs, metrics) for name, pairs in paired.items()]
         for outcome in find_outcomes(judged(list(chain(*changes)), metric), metric):
-            found["changes"].append({**outcome.deciding.comparison, **outcome.to_json()})
+            found["changes"].append({**outcome.deciding, **outcome.to_json()})
         if reference := next((name for name in references if name in paired), None):
             swapped = [(replace(start, seed=run.seed), run) for run, start in paired[reference]]
             found["comparisons"] += judged(list(compare_variant(NAME, reference, split, swapped)), metric)
@@ -75,7 +84,7 @@ def _tunes_flow(run: Run) -> bool:
     return bool(run.config.get("model.weights")) and not run.is_flow_frozen
 
 
-def describe_changes(initial: Mapping[str, Any], splits: Mapping[str, Any]) -> list[str]:
+def describe_changes(initial: InitialScores, splits: Mapping[str, ValidationSet]) -> list[str]:
     """State for each validation set which variants end better or worse than they began.
 
     `initial` and `splits` are entries of a summary. Sets of training pairs come first in the result.
@@ -94,7 +103,7 @@ def describe_changes(initial: Mapping[str, Any], splits: Mapping[str, Any]) -> l
     return sentences
 
 
-def direction(change: Mapping[str, Any]) -> str:
+def direction(change: JointComparison) -> Direction:
     """Return whether a variant's mean is `better` or `worse` than its start, or rounds to `no different`.
 
     The result is `trade` if the metrics disagree: significantly, or the mean with a significant change.
@@ -104,13 +113,13 @@ def direction(change: Mapping[str, Any]) -> str:
     return "trade" if change["state"] == "trade" or contradicting else of_mean
 
 
-def _direction_of_mean(change: Mapping[str, Any]) -> str:
+def _direction_of_mean(change: JointComparison) -> Direction:
     if len({with_unit(change["metric"], mean) for mean in change["means"]}) == 1:
         return "no different"
     return "better" if (change["difference"] < 0) == lower_is_better(change["metric"]) else "worse"
 
 
-def _clauses(changes: Sequence[Mapping[str, Any]], is_everyone: bool) -> Iterator[str]:
+def _clauses(changes: Sequence[JointComparison], is_everyone: bool) -> Iterator[str]:
     for entry in changes:
         if direction(entry) == "trade":
             end = with_unit(entry["metric"], entry["means"][1])

@@ -8,8 +8,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from semraft.analysis.conclusion import MAX_LISTED, counted, list_words
+from semraft.analysis.conclusion import MAX_LISTED, capitalize, counted, list_words
 from semraft.analysis.metric_names import metric_label
+from semraft.analysis.outcome import Outcome
 from semraft.analysis.runs import Run
 from semraft.analysis.variants import differences
 from semraft.config.architectures import architecture_of
@@ -29,7 +30,7 @@ def default_question(about: str, references: Mapping[str, str]) -> str:
     """
     question, mark, _ = about.partition("?")
     if mark:
-        return f"{question[:1].upper()}{question[1:]}?"
+        return f"{capitalize(question)}?"
     if not references:
         return ""
     names, bases = list(references), set(references.values())
@@ -37,7 +38,7 @@ def default_question(about: str, references: Mapping[str, str]) -> str:
     return f"Is {subject} better than {bases.pop() if len(bases) == 1 else 'its reference'}?"
 
 
-def describe_setup(groups: Mapping[str, Sequence[Run]], metric: str) -> str:
+def describe_setup(groups: Mapping[str, Sequence[Run]], metric: str, outcomes: Sequence[Outcome]) -> str:
     """Describe what the runs share, how the variants differ, which metric decides, and what is scored."""
     runs = [run for group in groups.values() for run in group]
     varying = differences(runs)
@@ -61,8 +62,17 @@ def describe_setup(groups: Mapping[str, Sequence[Run]], metric: str) -> str:
     fields = differences([group[0] for group in groups.values()]).keys() - {"recipe"}
     settings = sorted({_SETTINGS.get(field.partition(".")[0], field) for field in fields})
     differ = f"differ in {list_words(settings)}" if settings else "have the same settings"
-    decides = f"the deciding metric is {metric_label(metric)}"
-    return f"{text}; the {len(groups)} variants {differ}, and {decides}.{scores}"
+    decides = f", and {_describe_deciding(metric, outcomes)}" if outcomes else ""
+    return f"{text}; the {len(groups)} variants {differ}{decides}.{scores}"
+
+
+def _describe_deciding(metric: str, outcomes: Sequence[Outcome]) -> str:
+    """Name the metric that decided, which is the overall EPE wherever the chosen metric is missing."""
+    deciding = {outcome.deciding["metric"] for outcome in outcomes}
+    if metric not in deciding:
+        return f"the overall EPE decides, because the {metric_label(metric)} is not available"
+    fallback = " where it is available, and otherwise the overall EPE" if len(deciding) > 1 else ""
+    return f"the deciding metric is {metric_label(metric)}{fallback}"
 
 
 def _describe_split(run: Run, split: str) -> str:

@@ -3,17 +3,15 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
-from typing import Any, Literal, NamedTuple
+from typing import NamedTuple
 
-from semraft.analysis.conclusion import OUTCOMES, judged
+from semraft.analysis.conclusion import OUTCOMES, capitalize, judged
 from semraft.analysis.controls import changes_labels, find_control
 from semraft.analysis.outcome import Outcome, answer_metrics, find_outcomes
 from semraft.analysis.paired_effects import compare_variant
+from semraft.analysis.records import Claim, ControlResult, Effect
 from semraft.analysis.variants import Counted
-from semraft.analysis.wording import describe_difference, terms_of
-
-Claim = Literal["better", "partly better", "trade", "no gain", "worse", "undecided"]
-"""What the comparison with a control shows about labels, in the order of the answer."""
+from semraft.analysis.wording import describe_control, describe_difference, terms_of
 
 
 class Pairing(NamedTuple):
@@ -24,6 +22,7 @@ class Pairing(NamedTuple):
     control: str | None
     needs_test: bool
     """Whether there is a control, and the variant's own result is not already the comparison with it."""
+    control_does: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +31,7 @@ class ControlTest:
 
     against_reference: Outcome
     against_control: Outcome
+    control_does: str
 
     @property
     def gains(self) -> list[str]:
@@ -54,27 +54,27 @@ class ControlTest:
         return "better" if len(self.gains) == len(test.changes) else "partly better"
 
     def describe_claim(self) -> str:
-        """Return the claim in words."""
+        """State the claim as a clause."""
         test = self.against_control
         match self.claim:
             case "better":
-                return "The labels help"
+                return "the labels help"
             case "partly better":
-                return f"The labels help {test.places(self.gains)}"
+                return f"the labels help {test.places(self.gains)}"
             case "trade":
-                return "The labels trade one error for another"
+                return "the labels trade one error for another"
             case "no gain":
-                return "The labels improve on the control, but no overall gain is shown"
+                return "the labels improve on the control, but no overall gain is shown"
             case "worse":
                 where = "" if test.is_uniform else f" {test.places(test.metrics('worse'))}"
-                return f"The labels do harm{where}"
+                return f"the labels do harm{where}"
             case "undecided":
-                return "No effect of the labels is shown"
+                return "no effect of the labels is shown"
 
-    def to_json(self) -> dict[str, Any]:
+    def to_json(self) -> ControlResult:
         """Return the test's entry in the summary: the comparison in the deciding metric, and the outcome."""
         test = self.against_control
-        return {**test.deciding.comparison, **test.to_json(), "claim": self.claim}
+        return {**test.deciding, **test.to_json(), "claim": self.claim, "control_does": self.control_does}
 
 
 def pair_with_controls(outcomes: Sequence[Outcome], counted: Counted, base: str) -> dict[str, Pairing]:
@@ -88,27 +88,36 @@ def pair_with_controls(outcomes: Sequence[Outcome], counted: Counted, base: str)
         control = find_control(run, other, {reference: other} | runs) if has_labels else None
         is_plain_base = control == reference and terms_of(other) == terms_of(runs.get(base, other))
         needs_test = control is not None and not is_plain_base
-        pairings[name] = Pairing(f"It {describe_difference(run, other)}.", has_labels, control, needs_test)
+        pairings[name] = Pairing(
+            differs=f"It {describe_difference(run, other)}.",
+            changes_labels=has_labels,
+            control=control,
+            needs_test=needs_test,
+            control_does=describe_control(runs[control], run) if control else "",
+        )
     return pairings
 
 
 def compare_with_controls(
-    outcomes: Sequence[Outcome], pairings: Mapping[str, Pairing], counted: Counted
+    outcomes: Sequence[Outcome], pairings: Mapping[str, Pairing], counted: Counted, weighted: Sequence[str]
 ) -> Iterator[ControlTest]:
     """Yield the tests against the controls. Those of one validation set are corrected together."""
     groups: dict[tuple[str, str], dict[str, Outcome]] = {}
     for outcome in outcomes:
         if pairings[outcome.variant].needs_test:
-            groups.setdefault((outcome.split, outcome.deciding.metric), {})[outcome.variant] = outcome
+            groups.setdefault((outcome.split, outcome.deciding["metric"]), {})[outcome.variant] = outcome
     for (split, metric), own in groups.items():
-        found = (_compare(name, str(pairings[name].control), split, metric, counted) for name in own)
-        for test in find_outcomes(judged(list(chain(*found)), metric), metric):
-            yield ControlTest(own[test.variant], test)
+        metrics = list(dict.fromkeys([*answer_metrics(metric), *weighted]))
+        found = (_compare(name, str(pairings[name].control), split, metrics, counted) for name in own)
+        for test in find_outcomes(judged(list(chain(*found)), metric), metric, weighted):
+            yield ControlTest(own[test.variant], test, pairings[test.variant].control_does)
 
 
-def _compare(name: str, control: str, split: str, metric: str, counted: Counted) -> Iterator[dict[str, Any]]:
+def _compare(
+    name: str, control: str, split: str, metrics: Sequence[str], counted: Counted
+) -> Iterator[Effect]:
     pairs = [(run, counted[control][seed]) for seed, run in counted[name].items() if seed in counted[control]]
-    return compare_variant(name, control, split, pairs, answer_metrics(metric))
+    return compare_variant(name, control, split, pairs, metrics)
 
 
 def describe_labels(
@@ -123,12 +132,11 @@ def describe_labels(
         return ""
     own = test.against_control
     if not own.has_interval:
-        return f"{no_credit}: the test against {own.against} has {OUTCOMES[str(own.deciding.reason)]}."
+        return f"{no_credit}: the test against {own.against} has {OUTCOMES[str(own.deciding['reason'])]}."
     claim = test.describe_claim()
     if any(_explains_gain(other, own) for other in outcomes):
-        claim = f"The control {own.against} explains the gain, not the labels"
-    clause = own.clause(own.variant, own.against, with_changes=True)
-    return f"{claim}: {clause}. The two differ only in the labels."
+        claim = f"the control {own.against} explains the gain, not the labels"
+    return f"{capitalize(claim)}: {own.clause(own.variant, own.against)}. The control {test.control_does}."
 
 
 def _explains_gain(other: Outcome, test: Outcome) -> bool:
@@ -136,4 +144,4 @@ def _explains_gain(other: Outcome, test: Outcome) -> bool:
     is_gain_of_control = (other.variant, other.split, other.state) == (test.against, test.split, "better")
     if not is_gain_of_control or test.metrics("better"):
         return False
-    return test.state == "worse" or abs(test.deciding.difference) < abs(other.deciding.difference)
+    return test.state == "worse" or abs(test.deciding["difference"]) < abs(other.deciding["difference"])

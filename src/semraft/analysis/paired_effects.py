@@ -2,11 +2,11 @@
 
 import math
 from collections.abc import Iterator, Sequence
-from typing import Any
 
 import numpy as np
 
 from semraft.analysis import statistics
+from semraft.analysis.records import Effect, Ends, FirstCredible, OverScenes, OverTraining, WithoutScene
 from semraft.analysis.runs import Run
 from semraft.analysis.scenes import scene_sums
 from semraft.analysis.statistics import Interval, IntervalEstimate, Sums, pooled
@@ -21,7 +21,7 @@ DIGITS = 9
 
 def compare_variant(
     variant: str, base: str, split: str, pairs: Sequence[tuple[Run, Run]], only: Sequence[str] = ()
-) -> Iterator[dict[str, Any]]:
+) -> Iterator[Effect]:
     """Yield one comparison per metric, with its statistics over seeds, scenes and training steps.
 
     `pairs` holds each run of the variant together with the base run of the same seed. `only` restricts the
@@ -48,10 +48,11 @@ def compare_variant(
             "against": base,
             "split": split,
             "metric": metric,
-            **_numbers(paired, column, "difference", "low", "high"),
-            "means": [number(base_mean), number(values[::2, column].mean())],
+            "difference": rounded(paired.difference[column]),
+            **_ends(paired, column),
+            "means": [rounded(base_mean), rounded(values[::2, column].mean())],
             "seeds": len(pairs),
-            "by_seed": {str(pairs[row][0].seed): number(own[column]) for row, own in enumerate(differences)},
+            "by_seed": {str(pairs[row][0].seed): rounded(own[column]) for row, own in enumerate(differences)},
             "relative_pct": [number(100 * end / base_mean) if base_mean else None for end in ends],
             "spread": number(spread[column]),
             "p": number(paired.p[column]),
@@ -65,24 +66,28 @@ def compare_variant(
         }
 
 
+def rounded(value: float) -> float:
+    """Round a finite number for summary.json."""
+    return float(f"{value:.{DIGITS}g}")
+
+
 def number(value: float) -> float | None:
     """Round a number for summary.json. NaN and infinity become None, because JSON cannot store them."""
-    return float(f"{value:.{DIGITS}g}") if math.isfinite(value) else None
+    return rounded(value) if math.isfinite(value) else None
 
 
-def _numbers(
-    found: IntervalEstimate | Interval, column: int | tuple[()], *names: str
-) -> dict[str, float | None]:
-    """Return the named fields of one metric. Pass `()` as the column if the fields are scalars."""
-    return {name: number(getattr(found, name)[column]) for name in names}
+def _ends(found: IntervalEstimate | Interval, column: int | tuple[()]) -> Ends:
+    """Return the interval of one metric. Pass `()` as the column if the fields are scalars."""
+    return Ends(low=number(float(found.low[column])), high=number(float(found.high[column])))
 
 
 def _over_scenes(
     pairs: Sequence[tuple[Run, Run]], split: str, metrics: Sequence[str]
-) -> Iterator[dict[str, Any]]:
+) -> Iterator[OverScenes]:
     """Yield each metric's scene-level statistics, which are None if there are no per-scene scores."""
-    names = ("scenes", "crossed", "smallest_visible", "without_best_scene", "probability")
-    unknown: dict[str, Any] = dict.fromkeys(names)
+    unknown = OverScenes(
+        scenes=None, crossed=None, smallest_visible=None, without_best_scene=None, probability=None
+    )
     found = scene_sums([run for pair in pairs for run in pair], split, metrics)
     if found is None:
         yield from [unknown] * len(metrics)
@@ -103,21 +108,30 @@ def _over_scenes(
     of_chance = statistics.scene_interval(pooled(chances.drawn(draws), alone), chances.weights.sum(axis=0))
     for column, count in enumerate(statistics.scene_counts(variant, base, parts).astype(int).tolist()):
         error, freedom = float(crossed.error[column]), float(crossed.freedom[column])
-        without = {"scene": scenes[best[column]], **_numbers(rest, column, "difference", "low", "high", "p")}
-        ends = _numbers(of_chance, column, "low", "high")
-        by_scene = {
-            "scenes": {"count": count, **_numbers(interval, column, "low", "high")},
-            "crossed": _numbers(crossed, column, "low", "high", "p", "error", "freedom"),
+        without: WithoutScene = {
+            "scene": scenes[best[column]],
+            "difference": number(rest.difference[column]),
+            **_ends(rest, column),
+            "p": number(rest.p[column]),
+        }
+        by_scene: OverScenes = {
+            "scenes": {"count": count, **_ends(interval, column)},
+            "crossed": {
+                **_ends(crossed, column),
+                "p": number(crossed.p[column]),
+                "error": number(error),
+                "freedom": number(freedom),
+            },
             "smallest_visible": statistics.smallest_visible(error, freedom),
             "without_best_scene": without if count > 1 else None,
-            "probability": {"value": number(mean_chance[column]), **ends},
+            "probability": {"value": number(mean_chance[column]), **_ends(of_chance, column)},
         }
         yield by_scene if count else unknown
 
 
 def _over_training(
     pairs: Sequence[tuple[Run, Run]], split: str, metrics: Sequence[str]
-) -> Iterator[dict[str, Any]]:
+) -> Iterator[OverTraining]:
     """Yield each metric's learning curve statistics (`first_credible`, `area`) over the common steps."""
     logged = [[run.logged[split] for run in pair] for pair in pairs]
     shared = set.intersection(*({*rows} for pair in logged for rows in pair))
@@ -130,9 +144,12 @@ def _over_training(
             yield {"first_credible": None, "area": None}
             continue
         difference = curves[:, 0] - curves[:, 1]
-        first: dict[str, Any] = {"looks": len(steps), "step": None, "state": "undecided"}
+        first: FirstCredible = {"looks": len(steps), "step": None, "state": "undecided"}
         if (look := statistics.first_credible(difference)) is not None:
             better = bool(difference[:, look].mean() < 0) == lower_is_better(metric)
             first |= {"step": steps[look], "state": "better" if better else "worse"}
         area = statistics.paired_t(statistics.area_under_curve(np.array(steps, dtype=np.float64), difference))
-        yield {"first_credible": first, "area": _numbers(area, (), "difference", "low", "high")}
+        yield {
+            "first_credible": first,
+            "area": {"difference": number(float(area.difference)), **_ends(area, ())},
+        }

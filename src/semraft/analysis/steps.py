@@ -3,22 +3,18 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
-from typing import Any
 
 from semraft.analysis.conclusion import MIN_SEEDS, judged
-from semraft.analysis.outcome import answer_metrics, find_outcomes
+from semraft.analysis.outcome import answer_metrics, change_of, find_outcomes
 from semraft.analysis.paired_effects import compare_variant
-from semraft.analysis.runs import Run, add_conditions
+from semraft.analysis.records import Basis, Comparison, DecidingInterval, StepResult
+from semraft.analysis.runs import Run, add_conditions, load_step_scores
 from semraft.analysis.statistics import CONFIDENCE
-from semraft.compat.object_scores import add_objects
 from semraft.notices import option
-from semraft.runs.pair_scores import read_pair_scores, scored_steps
+from semraft.runs.pair_scores import scored_steps
 
-ONLY_SEEDS = "only-seeds"
+ONLY_SEEDS: Basis = "only-seeds"
 """The basis of an interval that ignores the variation between scenes, and therefore decides nothing."""
-
-_KEPT = ("variant", "against", "split", "metric", "means", "difference", "interval")
-"""The fields of the deciding comparison that the summary keeps for every step."""
 
 
 def validated_steps(run: Run) -> set[int]:
@@ -50,11 +46,7 @@ def at_step(run: Run, step: int) -> Run:
     per_sample: dict[tuple[str, str], dict[str, float]] = {}
     scenes: dict[tuple[str, str], str] = {}
     if is_kept:
-        scores = read_pair_scores(run.path, step)
-        per_sample = scores.rows()
-        for values in per_sample.values():
-            add_objects(values)
-        scenes = dict(zip(scores.pairs, scores.scenes, strict=True))
+        per_sample, scenes = load_step_scores(run, step)
     logged = dict(run.logged)
     for split in run.splits:
         metrics = dict(logged[split][step])
@@ -68,7 +60,7 @@ def compare_each_step(
     references: Mapping[str, str],
     splits: Sequence[str],
     metric: str,
-) -> Iterator[dict[str, Any]]:
+) -> Iterator[StepResult]:
     """Yield each variant's outcome at every step that all its seeds have reached.
 
     Each step is tested like the last one, without a correction for the number of steps.
@@ -88,13 +80,19 @@ def compare_each_step(
                 for name, pairs in complete.items()
             ]
             for outcome in find_outcomes(judged(list(chain(*found)), metric), metric):
-                entry = outcome.deciding.comparison
-                kept = {name: entry[name] for name in _KEPT}
-                kept["interval"] = entry["interval"] or _over_only_seeds(entry)
-                yield {"step": step} | kept | outcome.to_json()
+                change = change_of(outcome.deciding)
+                change["interval"] = change["interval"] or _over_only_seeds(outcome.deciding)
+                yield {
+                    "step": step,
+                    "variant": outcome.variant,
+                    "against": outcome.against,
+                    "split": split,
+                    **change,
+                    **outcome.to_json(),
+                }
 
 
-def _over_only_seeds(entry: Mapping[str, Any]) -> dict[str, Any] | None:
-    if entry["seeds"] < MIN_SEEDS or entry["low"] is None:
+def _over_only_seeds(entry: Comparison) -> DecidingInterval | None:
+    if entry["seeds"] < MIN_SEEDS or entry["low"] is None or entry["high"] is None:
         return None
     return {"low": entry["low"], "high": entry["high"], "confidence": CONFIDENCE, "basis": ONLY_SEEDS}

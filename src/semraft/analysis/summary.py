@@ -1,50 +1,7 @@
 """Summarize a comparison of runs: means over seeds, differences with intervals, and the verdict.
 
-The report shows only numbers from this summary, and interrupting a run changes none of them.
-
-In `summary.json`, undefined values are null and paths are relative to the study. It has these keys:
-
-- `question`, `setup`, `note`: the question, the description of the runs, and a study's remark on its answer.
-- `verdict`: the deciding `metric`; the `headline`, which answers in brief; the full `answer`, which includes
-  the sentences in `initial` and `labels`; `results`, with an entry per variant and validation set;
-  `variants`, with each variant's first result; and `text`, which joins the results.
-- `protocol`, `base`, `against`, `variants`, `splits`: the shared settings, the base variant, each variant's
-  reference, its seeds, and the validation sets.
-- `runs`, `means`: the final metrics of each run, and their mean and standard deviation (`spread`) over the
-  counted seeds.
-- `comparisons`: an entry per variant, validation set and metric.
-- `initial`: the `means` of the initial weights, their `comparisons` with the base, each variant's `changes`
-  from them, and the variants whose score is `missing`.
-- `by_step`: a short comparison in the deciding metric for each `step`, variant and validation set.
-- `step`: the step that `--step` selected, or null for the end of training.
-- `controls`: the comparisons of variants with their controls, each with its `claim` about the labels.
-- `pairs`: each pair's mean EPE by variant, and the differences.
-- `missing`, `duplicate_seeds`, `unpaired_runs`, `without_fingerprints`, `not_healthy`: the runs that are
-  unfinished, failed a check above, or are not healthy.
-
-An entry of `results`, `controls`, `by_step` or the initial `changes` covers the deciding `metric`, and the
-same measure on all pixels and on people and vehicles. `changes` has each of them with its interval.
-`better_in`, `worse_in` and `not_measured` sort them, and `outcome` says this in words. The entry's `state` is
-`trade` if one is better and another is worse. Otherwise it is the state of the deciding metric: `better`,
-`worse`, or `undecided` with a `reason`.
-
-A result also has `variant`, `against` and `split`. Its `text` includes the numbers (`evidence`), and
-`elsewhere` describes the side effects. `differs` describes the variant in words, `control` and `labels` give
-the control and what it shows, and `from_initial` is the direction of the change since the start.
-
-A comparison concerns one metric, and has these fields:
-
-- `state`, `reason`, `interval`: the verdict and the interval that it rests on: `low`, `high`, `confidence`
-  and `basis`.
-- `means`, `difference`, `by_seed`: the means of reference and variant, their difference, and the difference
-  for each seed.
-- `crossed`, `p_holm`, `smallest_visible`: the interval and p-value over seeds and scenes, the corrected
-  p-value, and the minimum detectable difference.
-- `low`, `high`, `p`, `spread`, `effect`, `seeds_for_pct`: the statistics over only seeds.
-- `relative_pct`: `difference`, `low` and `high` in percent of the reference's mean.
-- `scenes`, `probability`, `without_best_scene`: the statistics over scenes.
-- `first_credible`, `area`: the first step with a significant difference, and the mean difference over
-  training.
+The report shows only numbers from this summary, and interrupting a run changes none of them. `records.py`
+describes its fields.
 """
 
 import json
@@ -65,15 +22,17 @@ from semraft.analysis.headline import headline
 from semraft.analysis.initial import compare_with_initial, describe_changes, direction, scored_starts
 from semraft.analysis.introduction import default_question, describe_setup
 from semraft.analysis.label_claims import compare_with_controls, describe_labels, pair_with_controls
-from semraft.analysis.metric_names import require_deciding_metric
+from semraft.analysis.metric_names import require_deciding_metric, weighted_metrics
 from semraft.analysis.outcome import find_outcomes
 from semraft.analysis.paired_effects import compare_variant
-from semraft.analysis.runs import Run, health_of, load_run
+from semraft.analysis.records import Comparison, Summary, ValidationSet
+from semraft.analysis.runs import Run, complete_objects, health_of, load_run
 from semraft.analysis.steps import at_step, compare_each_step, require_step, validated_steps
 from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, read_study, selected_variants
+from semraft.analysis.study_runs import as_planned, protocol_of
 from semraft.analysis.variants import Counted, comparable, mean_metrics, variants
 from semraft.analysis.verdict import verdict
-from semraft.compat.object_scores import complete_objects
+from semraft.analysis.wording import terms_of, weighted_classes
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.runs.scores import HEAD_TITLES
@@ -97,7 +56,7 @@ def finished_runs(study: Path) -> list[Run]:
 
 def _begun_runs(study: Path) -> list[Run]:
     begun = [path for path in _run_folders(study) if all((path / n).is_file() for n in (CONFIG, ENVIRONMENT))]
-    return [load_run(path) for path in begun]
+    return as_planned([load_run(path) for path in begun], read_study(study))
 
 
 def _runs_at(study: Path, step: int) -> list[Run]:
@@ -115,7 +74,7 @@ def default_metric(runs: Sequence[Run]) -> str:
     return next((name for name in HEAD_TITLES if name in scored), DEFAULT_METRIC)
 
 
-def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], dict[str, Any]]:
+def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Summary]:
     """Write the summary.json of a study, and return the finished runs and the summary.
 
     Paths in the summary are relative to the study. Unfinished runs are listed under `missing`. With `step`,
@@ -128,12 +87,13 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], di
     runs = finished_runs(study) if step is None else _runs_at(study, step)
     if not runs:
         raise ValueError(f"{study}: no run has finished yet")
-    require_one_protocol(runs, described["protocol"])
+    protocol = protocol_of(described, runs)
+    require_one_protocol(runs, protocol)
     done, against = variants(runs), described["against"]
     # If only a part of the study was run, the reference of that part serves as the base.
     base = next((name for name in (described["base"], *against.values()) if name in done), described["base"])
     metric = default_metric(runs) if described["metric"] == DEFAULT_METRIC else described["metric"]
-    numbers = compare(runs, described["protocol"], base, against, metric, scored_starts(study), step)
+    numbers = compare(runs, protocol, base, against, metric, scored_starts(study), step)
     numbers["question"] = described["question"] or default_question(described["about"], numbers["against"])
     numbers["note"] = described.get("note", "")
     for entry in numbers["runs"]:
@@ -161,7 +121,7 @@ def compare(
     metric: str = DEFAULT_METRIC,
     scored: Sequence[Run] = (),
     step: int | None = None,
-) -> dict[str, Any]:
+) -> Summary:
     """Return the summary of any runs as a JSON value. Runs that are not comparable get no differences.
 
     Args:
@@ -197,25 +157,29 @@ def compare(
         ]
         for name, reference in references.items()
     }
-    splits, comparisons = {}, []
+    splits: dict[str, ValidationSet] = {}
+    comparisons: list[Comparison] = []
     for split in dict.fromkeys(split for run in runs for split in run.splits):
-        # The number of pairs is None if it is unknown or differs between runs.
         sizes = {len(run.validation(split).get("ids", ())) for run in runs if split in run.splits} - {0}
         is_comparable = comparable(runs, split)
         splits[split] = {"pairs": sizes.pop() if len(sizes) == 1 else None, "comparable": is_comparable}
         if is_comparable:
             found = [compare_variant(name, references[name], split, pairs) for name, pairs in paired.items()]
             comparisons += judged(list(chain(*found)), metric)
+    weighted = _weighted_metrics(runs, comparisons)
+    outcomes = find_outcomes(comparisons, metric, weighted)
+    pairings = pair_with_controls(outcomes, counted, base)
+    tests = list(compare_with_controls(outcomes, pairings, counted, weighted))
     named = [(name, run) for name, group in groups.items() for run in group]
-    numbers: dict[str, Any] = {
+    numbers: Summary = {
         "question": default_question("", references),
-        "setup": describe_setup(groups, metric),
+        "setup": describe_setup(groups, metric, outcomes),
         "protocol": dict(protocol),
         "base": base,
         "against": references,
         "variants": {name: [run.seed for run in group] for name, group in groups.items()},
         "splits": splits,
-        "verdict": verdict(comparisons, base, any(paired.values()), metric),
+        "verdict": verdict(comparisons, base, any(paired.values()), metric, weighted),
         "runs": [
             {
                 "variant": name,
@@ -250,20 +214,26 @@ def compare(
         "without_fingerprints": without_fingerprints(runs),
         "step": step if any(run.steps != step for run in runs) else None,
         "by_step": list(compare_each_step(paired, references, _with_same_pairs(runs, list(splits)), metric)),
+        "controls": [test.to_json() for test in tests],
     }
-    outcomes = find_outcomes(comparisons, metric)
-    pairings = pair_with_controls(outcomes, counted, base)
-    tests = list(compare_with_controls(outcomes, pairings, counted))
-    numbers["controls"] = [test.to_json() for test in tests]
     for result, outcome in zip(numbers["verdict"]["results"], outcomes, strict=True):
         pairing = pairings[outcome.variant]
         result["differs"] = pairing.differs
         result["control"] = pairing.control
         result["labels"] = describe_labels(outcome, pairing, tests, outcomes)
     _complete_answer(numbers)
-    numbers = dict(json_ready(numbers))
+    numbers = json_ready(numbers)
     numbers["verdict"]["headline"] = headline(numbers, outcomes, tests)
     return numbers
+
+
+def _weighted_metrics(runs: Sequence[Run], comparisons: Sequence[Comparison]) -> list[str]:
+    """Return the compared metrics of the classes that `class-weight` names in any of the runs."""
+    compared = list(dict.fromkeys(entry["metric"] for entry in comparisons))
+    terms = [term for run in runs if (term := terms_of(run).get("class-weight"))]
+    return list(
+        dict.fromkeys(name for term in terms for name in weighted_metrics(weighted_classes(term), compared))
+    )
 
 
 def _with_same_pairs(runs: Sequence[Run], splits: Sequence[str]) -> list[str]:
@@ -272,13 +242,13 @@ def _with_same_pairs(runs: Sequence[Run], splits: Sequence[str]) -> list[str]:
     return [split for split, found in drawn.items() if all(entry == found[0] for entry in found)]
 
 
-def _complete_answer(numbers: dict[str, Any]) -> None:
+def _complete_answer(numbers: Summary) -> None:
     """Extend the verdict with what it shows about labels and about the initial weights."""
     found, splits = numbers["verdict"], numbers["splits"]
     changes = {(entry["variant"], entry["split"]): entry for entry in numbers["initial"]["changes"]}
     for result in found["results"]:
         change = changes.get((result["variant"], result["split"]))
-        result["from_initial"] = change and direction(change)
+        result["from_initial"] = direction(change) if change else None
         result["text"] = " ".join(filter(None, [result["text"], result["differs"], result["labels"]]))
     found["initial"] = describe_changes(numbers["initial"], splits)
     # A control matters for the answer if it was tested, or if its absence leaves a decided result open.

@@ -9,9 +9,10 @@ from typing import Any
 
 import numpy as np
 
-from semraft.analysis.runs import Run
-from semraft.analysis.study_file import MICRO_BATCH, machine_fields
+from semraft.analysis.runs import Run, have_same_truth
+from semraft.analysis.study_file import machine_fields
 from semraft.config import TermConfig, term_text
+from semraft.config.resumable import PLACES, RESUMABLE_FIELDS
 from semraft.metrics import METRICS, Metric, split_metric_name
 
 Counted = Mapping[str, Mapping[int, Run]]
@@ -20,9 +21,16 @@ Counted = Mapping[str, Mapping[int, Run]]
 DECIMALS = {"px": 3, "fraction": 4, "per cent": 2, "0..100": 2, "pixels": 0}
 """The number of decimal places for each unit."""
 
-SAME_VARIANT_FIELDS = {"seed", "output", "device", "tracker", "saved_pairs", "data.root", "data.workers"}
-SAME_VARIANT_FIELDS |= {"log_every", "validate_every", "checkpoint_every", "health_every", "clearml_project"}
-"""Configuration fields that may differ between the runs of one variant."""
+SAME_VARIANT_FIELDS = {
+    "seed",
+    "output",
+    "saved_pairs",
+    "log_every",
+    "validate_every",
+    "checkpoint_every",
+    "health_every",
+}
+"""Configuration fields that may differ between the runs of one variant, beside the `machine_fields`."""
 
 
 def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
@@ -33,11 +41,13 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
     """
     groups: dict[str, list[Run]] = {}
     starts = {run.config.get("model.weights") for run in runs}
-    micro_batches = {run.config.get(MICRO_BATCH) for run in runs}
+    methods = {
+        tuple(run.config.get(field) for field in RESUMABLE_FIELDS if field not in PLACES) for run in runs
+    }
     for run in runs:
         # A field that is not set equals a field that the run's version did not have.
         key = {field: run.config[field] for field in _variant_fields(run) if run.config[field] is not None}
-        if len(micro_batches) > 1:  # A study may compare variants that differ in nothing else.
+        if len(methods) > 1:  # A study may compare variants that differ in nothing else.
             key["folder"] = _folder_name(run)
         if len(starts) > 1:  # Each run may start from an earlier run with the same seed.
             key["model.weights"] = re.sub(rf"-seed{run.seed}\b", "-seedN", str(key.get("model.weights", "")))
@@ -89,7 +99,7 @@ def comparable(runs: Sequence[Run], split: str) -> bool:
     """Return whether all runs were last validated on the same pairs and data, and at the same step."""
     scored = [(run.validation(split), *run.final(split)) for run in runs if split in run.splits]
     recorded = [(draw, step, metrics.get("pairs")) for draw, step, metrics in scored]
-    return all(entry == recorded[0] for entry in recorded)
+    return all(entry == recorded[0] for entry in recorded) and have_same_truth(runs, split)
 
 
 def definition(metric: str) -> Metric | None:

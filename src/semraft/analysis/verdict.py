@@ -1,11 +1,18 @@
 """The verdict of a summary: each variant's outcome, with its figures and its side effects."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
 
-from semraft.analysis.conclusion import METRIC, OUTCOMES, describe_evidence, format_change, tested_together
+from semraft.analysis.conclusion import (
+    METRIC,
+    OUTCOMES,
+    capitalize,
+    describe_evidence,
+    format_change,
+    tested_together,
+)
 from semraft.analysis.metric_names import metric_label
 from semraft.analysis.outcome import Outcome, describe_outcomes, find_outcomes
+from semraft.analysis.records import Comparison, Result, Verdict
 from semraft.metrics import COMPLEMENTS, CONSISTENCY, COVERED, MIOU, metric_name, split_metric_name
 
 SIDE_EFFECTS = ("fl", METRIC)
@@ -13,24 +20,25 @@ SIDE_EFFECTS = ("fl", METRIC)
 
 
 def verdict(
-    comparisons: Sequence[dict[str, Any]], base: str, are_paired: bool, metric: str = METRIC
-) -> dict[str, Any]:
+    comparisons: Sequence[Comparison],
+    base: str,
+    are_paired: bool,
+    metric: str = METRIC,
+    weighted: Sequence[str] = (),
+) -> Verdict:
     """Return the verdict on every variant and validation set.
 
     Args:
         comparisons: The comparisons of a summary, with their states.
         are_paired: Whether any variant shares a counted seed with its reference.
-
-    Returns:
-        `answer` is one sentence per validation set, `results` has an entry for each of `find_outcomes`,
-        `variants` has each variant's result on its first validation set, and `text` joins the results.
+        weighted: The metrics of the classes that `class-weight` names.
     """
-    groups: dict[tuple[str, str], dict[str, dict[str, Any]]] = {}
+    groups: dict[tuple[str, str], dict[str, Comparison]] = {}
     for entry in comparisons:
         groups.setdefault((entry["split"], entry["variant"]), {})[entry["metric"]] = entry
-    outcomes = find_outcomes(comparisons, metric)
+    outcomes = find_outcomes(comparisons, metric, weighted)
     results = [_result(outcome, groups[outcome.split, outcome.variant], metric) for outcome in outcomes]
-    first: dict[str, dict[str, Any]] = {}
+    first: dict[str, Result] = {}
     for result in results:
         first.setdefault(result["variant"], result)
     why = f"no variant shares a counted seed with {base}"
@@ -52,13 +60,13 @@ def _answers(outcomes: Sequence[Outcome]) -> Iterator[str]:
         yield f"On {split}, {describe_outcomes([own for own in outcomes if own.split == split])}."
 
 
-def _result(outcome: Outcome, by_metric: Mapping[str, dict[str, Any]], metric: str) -> dict[str, Any]:
+def _result(outcome: Outcome, by_metric: Mapping[str, Comparison], metric: str) -> Result:
     """Return the verdict on one variant and validation set, given all its comparisons by metric."""
     deciding = outcome.deciding
-    sentences = [describe_evidence(change.comparison) for change in outcome.changes]
-    sentences[1:] = [sentence[0].upper() + sentence[1:] for sentence in sentences[1:]]
+    sentences = [describe_evidence(change) for change in (*outcome.changes, *outcome.weighted)]
+    sentences[1:] = map(capitalize, sentences[1:])
     sentences += [f"The {metric_label(name)} is not measured." for name in outcome.not_measured]
-    if deciding.metric != metric:
+    if deciding["metric"] != metric:
         sentences.append(
             f"The {metric_label(metric)} is not available for this set, so the overall EPE decides."
         )
@@ -67,24 +75,28 @@ def _result(outcome: Outcome, by_metric: Mapping[str, dict[str, Any]], metric: s
         "variant": outcome.variant,
         "against": outcome.against,
         "split": outcome.split,
-        "metric": deciding.metric,
+        "metric": deciding["metric"],
         **outcome.to_json(),
-        "difference": deciding.difference,
+        "difference": deciding["difference"],
         "text": f"On {outcome.split}, {outcome.clause(outcome.variant, outcome.against)}: {evidence}",
         "evidence": evidence,
         "elsewhere": _describe_side_effects(outcome, by_metric),
+        "differs": "",
+        "control": None,
+        "labels": "",
+        "from_initial": None,
     }
 
 
-def _describe_side_effects(outcome: Outcome, by_metric: Mapping[str, dict[str, Any]]) -> str:
+def _describe_side_effects(outcome: Outcome, by_metric: Mapping[str, Comparison]) -> str:
     """Describe the overall EPE, the pixels that the deciding metric leaves out, and the largest cost."""
-    metric = outcome.deciding.metric
+    metric = outcome.deciding["metric"]
     name, region = split_metric_name(metric)
     opposite = (COMPLEMENTS | {other: one for one, other in COMPLEMENTS.items()}).get(region)
     beside = [*tested_together(METRIC), *([metric_name(name, opposite)] if opposite else [])]
     for together in ((MIOU, CONSISTENCY), COVERED):
         beside += together if metric in together else ()
-    stated = {change.metric for change in outcome.changes}
+    stated = {change["metric"] for change in outcome.changes}
     others = {other: entry for other, entry in by_metric.items() if other not in stated}
     shown = [others[other] for other in beside if other in others]
     searched = [entry for other, entry in others.items() if _is_side_effect(other)]
@@ -104,7 +116,7 @@ def _is_side_effect(metric: str) -> bool:
     return metric in SIDE_EFFECTS or (name == METRIC and not region.startswith(("iter_", "invalid_as_zero")))
 
 
-def _describe_briefly(comparison: Mapping[str, Any]) -> str:
+def _describe_briefly(comparison: Comparison) -> str:
     text = f"{metric_label(comparison['metric'])} {format_change(comparison, comparison['difference'])}"
     if comparison["interval"] is None:
         return text

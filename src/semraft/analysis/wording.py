@@ -85,6 +85,27 @@ def describe_difference(run: Run, reference: Run) -> str:
     return ", and it ".join(filter(None, [*clauses, list_words(settings)])) or "has the same settings"
 
 
+def describe_control(control: Run, variant: Run) -> str:
+    """Describe what a control does in place of using the labels as its variant does."""
+    terms = terms_of(control)
+    changed = [name for name, term in terms_of(variant).items() if terms.get(name) != term]
+    only_hides_labels = all(terms.get(name, {}).get("labels") == "none" for name in changed)
+    if not only_hides_labels or differences([control, variant]).keys() - {"recipe"} != {"loss.terms"}:
+        return describe_difference(control, variant)
+    clauses = []
+    for name in changed:
+        if name == "class-weight":
+            clauses.append("gives the extra weight to as many pixels with the largest errors")
+        else:
+            clauses.append(f"applies {_describe_term(terms[name])}")
+    return list_words(clauses)
+
+
+def weighted_classes(term: Mapping[str, Any]) -> str:
+    """Return the option `classes` of the term `class-weight`."""
+    return str(term.get("options", {}).get("classes", "things"))
+
+
 def terms_of(run: Run) -> dict[str, dict[str, Any]]:
     """Return the settings of a run's loss terms, by name."""
     return {term["name"]: term for term in run.config.get("loss.terms", ())}
@@ -125,10 +146,10 @@ def _describe_term(term: Mapping[str, Any]) -> str:
 
 
 def _weighted_pixels(term: Mapping[str, Any]) -> str:
-    classes = str(term.get("options", {}).get("classes", "things"))
+    classes = weighted_classes(term)
     named = "people and vehicles" if classes == "things" else list_words(classes.split("+"))
     if term.get("labels") == "none":
-        return f"the largest errors, for as many pixels as show {named}"
+        return f"the pixels with the largest errors instead of {named}"
     return named
 
 

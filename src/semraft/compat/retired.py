@@ -8,6 +8,7 @@ from typing import Any
 import numpy as np
 
 from semraft.analysis.conclusion import describe_evidence, describe_relation
+from semraft.analysis.records import Comparison
 from semraft.config.formats import formats_that_need
 from semraft.data.datasets.pairs import SamplePart
 from semraft.data.file_names import series_name
@@ -110,7 +111,7 @@ def head_scores(sample: FlowSample, found: Estimate, masks: Mapping[str, Mask]) 
     return score_heads(sample, found, masks.get("occluded")).ratios
 
 
-def sentence(comparison: dict[str, Any]) -> str:
+def sentence(comparison: Comparison) -> str:
     """Describe one comparison: its outcome, the change with its interval, and what prevents a verdict."""
     outcome = comparison["reason"] or comparison["state"]
     clause = describe_relation(outcome, comparison["variant"], comparison["against"])

@@ -4,11 +4,13 @@ Caveats only inform the reader. `semraft.analysis` decides which runs are exclud
 """
 
 from collections.abc import Iterable, Sequence
-from typing import Any, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 from semraft.analysis.comparability import training_data
-from semraft.analysis.conclusion import counted
-from semraft.analysis.runs import Run, broken_losses, health_of
+from semraft.analysis.conclusion import counted, list_words
+from semraft.analysis.metric_names import metric_label
+from semraft.analysis.records import Summary
+from semraft.analysis.runs import Run, broken_losses, have_same_truth, health_of
 from semraft.analysis.variants import variants
 from semraft.notices import join_some
 
@@ -23,11 +25,11 @@ class Caveat(NamedTuple):
     text: str
 
 
-def caveats(runs: Sequence[Run], numbers: dict[str, Any] | None = None) -> list[Caveat]:
+def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]:
     """Return the caveats of runs, and of their summary if it is given, with the most severe first."""
     found = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs)]
     found += [] if numbers and numbers["verdict"]["checks_fit"] else _seed_caveats(runs)
-    found += _step_caveats(numbers) if numbers else []
+    found += [*_step_caveats(numbers), *_metric_caveats(numbers)] if numbers else []
     for field in ("semraft", "commit", "torch", "device"):
         versions = list(dict.fromkeys(str(run.environment.get(field)) for run in runs))
         if len(versions) > 1:
@@ -46,7 +48,7 @@ def caveats(runs: Sequence[Run], numbers: dict[str, Any] | None = None) -> list[
     return sorted(found, key=lambda caveat: ("stop", "warning", "note").index(caveat.level))
 
 
-def replicate_caveats(numbers: dict[str, Any]) -> Iterable[Caveat]:
+def replicate_caveats(numbers: Summary) -> Iterable[Caveat]:
     """Yield caveats about runs that are not counted, lack fingerprints, or are missing from the study."""
     for run in numbers["duplicate_seeds"]:
         text = f"{run['variant']} seed {run['seed']} duplicates seed {run['of']}"
@@ -69,11 +71,19 @@ def replicate_caveats(numbers: dict[str, Any]) -> Iterable[Caveat]:
         yield Caveat("note", f"{who} has fingerprints, so duplicate seeds cannot be detected.")
 
 
-def _step_caveats(numbers: dict[str, Any]) -> Iterable[Caveat]:
+def _step_caveats(numbers: Summary) -> Iterable[Caveat]:
     if step := numbers.get("step"):
         text = f"These scores are from step {step}, not from the end of training."
         yield Caveat("stop", f"{text} A step that was chosen after looking at the curves is not a fair test.")
         yield Caveat("note", "There are no images of this step, because only the last validation saves them.")
+
+
+def _metric_caveats(numbers: Summary) -> Iterable[Caveat]:
+    chosen = numbers["verdict"]["metric"]
+    replaced = [result["split"] for result in numbers["verdict"]["results"] if result["metric"] != chosen]
+    if replaced:
+        text = f"The {metric_label(chosen)} is not available on {list_words(list(dict.fromkeys(replaced)))}"
+        yield Caveat("warning", f"{text}, so the overall EPE decides there.")
 
 
 def _about_one(run: Run) -> Iterable[str]:
@@ -116,6 +126,8 @@ def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
             differs = "the runs were validated on different pairs"
         elif any(draw.get("fingerprint") != draws[0].get("fingerprint") for draw in draws):
             differs = "the validation data differs between runs"
+        elif not have_same_truth(scored, split):
+            differs = "the ground truth differs between runs"
         if differs:
             yield Caveat("stop", f"{split}: {differs}. Their scores are not comparable.")
         last = sorted({run.final(split)[0] for run in scored})

@@ -4,10 +4,11 @@ This module computes only positions and colors. All numbers that are shown come 
 """
 
 import math
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from semraft.analysis.conclusion import tested_together
 from semraft.analysis.initial import NAME
+from semraft.analysis.records import Comparison, Summary
 from semraft.analysis.variants import lower_is_better
 from semraft.metrics import ALL, OBJECTS, OF_HEADS, display_name, split_metric_name
 
@@ -43,7 +44,7 @@ _REGION_LABELS = {
     "ground": "sidewalk or terrain",
 }
 
-MapRows = list[tuple[str, list[dict[str, Any] | None]]]
+MapRows = list[tuple[str, list[Comparison | None]]]
 """The rows of a map: the label of a region and the comparison of each variant, or None if it is missing."""
 
 
@@ -51,7 +52,7 @@ class Forest(NamedTuple):
     """The comparisons of one metric, on a common axis from `low` to `high`."""
 
     metric: str
-    comparisons: list[dict[str, Any]]
+    comparisons: list[Comparison]
     low: float
     high: float
 
@@ -64,12 +65,13 @@ class Forest(NamedTuple):
         return [(self.at(value), short_number(value)) for value in linear_ticks(self.low, self.high, 4)]
 
 
-def forests(numbers: dict[str, Any], split: str) -> list[Forest]:
+def forests(numbers: Summary, split: str) -> list[Forest]:
     """Return the forest plots of a validation set, one per metric."""
     found = []
     for metric in dict.fromkeys((*tested_together(numbers["verdict"]["metric"]), *FOREST_METRICS)):
         entries = [entry for entry in _comparisons(numbers, split) if entry["metric"] == metric]
-        ends = [entry["interval"][end] for entry in entries if entry["interval"] for end in ("low", "high")]
+        intervals = [entry["interval"] for entry in entries if entry["interval"]]
+        ends = [end for interval in intervals for end in (interval["low"], interval["high"])]
         seeds = [value for entry in entries for value in entry["by_seed"].values()]
         shown = [0.0, *seeds, *ends]
         margin = 0.06 * (max(shown) - min(shown)) or 1.0
@@ -78,20 +80,20 @@ def forests(numbers: dict[str, Any], split: str) -> list[Forest]:
     return found
 
 
-def _comparisons(numbers: dict[str, Any], split: str) -> list[dict[str, Any]]:
+def _comparisons(numbers: Summary, split: str) -> list[Comparison]:
     """Return the comparisons on a validation set, with those of the initial weights first."""
     both = [*numbers["initial"]["comparisons"], *numbers["comparisons"]] if numbers["comparisons"] else []
     return [entry for entry in both if entry["split"] == split]
 
 
-def map_columns(numbers: dict[str, Any]) -> list[str]:
+def map_columns(numbers: Summary) -> list[str]:
     """Return the names of the variants that a map compares with their references."""
     return [*([NAME] if numbers["initial"]["comparisons"] else []), *numbers["against"]]
 
 
-def map_groups(numbers: dict[str, Any], split: str, metric: str) -> dict[str, MapRows]:
+def map_groups(numbers: Summary, split: str, metric: str) -> dict[str, MapRows]:
     """Return a metric's comparisons by region, grouped by kind of region. Empty if it has no regions."""
-    found: dict[str, dict[str, Any]] = {}
+    found: dict[str, dict[str, Comparison]] = {}
     for entry in _comparisons(numbers, split):
         name, stratum = split_metric_name(entry["metric"])
         if name == metric and entry["relative_pct"][0] is not None:
@@ -118,9 +120,9 @@ def map_groups(numbers: dict[str, Any], split: str, metric: str) -> dict[str, Ma
     return {title: strata for title, strata in rows.items() if strata}
 
 
-def shade(comparison: dict[str, Any]) -> tuple[str, int]:
+def shade(comparison: Comparison) -> tuple[str, int]:
     """Return the color of a map cell, `gain` or `loss`, and its intensity from 0 to 100."""
-    relative = float(comparison["relative_pct"][0])
+    relative = comparison["relative_pct"][0] or 0.0
     is_gain = (relative < 0) == lower_is_better(comparison["metric"])
     return "gain" if is_gain else "loss", round(100 * min(abs(relative) / FULL_SHADE_PCT, 1.0))
 

@@ -27,8 +27,6 @@ _STYLE = (
     "section>div{display:grid;grid-template-columns:repeat(auto-fill,minmax(min(100%,380px),1fr));gap:1rem}"
     "figure{margin:0}figure>*{width:100%}p img{vertical-align:middle}"
 )
-_RGB_16_BIT = bytes([16, 2])
-"""The bit depth and color type of a 16-bit RGB PNG file, which are at offset 24."""
 
 
 def is_shown(path: Path) -> bool:
@@ -120,9 +118,10 @@ def _png_encoding(path: Path, modified_ns: int) -> Literal["kitti", "virtual-kit
     """
     if path.suffix.lower() != ".png":
         return None
-    with path.open("rb") as file:
-        if file.read(26)[24:] != _RGB_16_BIT:
-            return None
+    from semraft.data.files.png import is_16_bit_rgb  # It imports torch, which a report does not need.
+
+    if not is_16_bit_rgb(path):
+        return None
     image = cv2.imdecode(np.fromfile(path, np.uint8), cv2.IMREAD_UNCHANGED)
     if image is None:
         return None

@@ -16,6 +16,7 @@ import numpy as np
 from jaxtyping import Bool, Float, Float32, Shaped, UInt8
 
 from semraft.analysis.initial import NAME, initial_of
+from semraft.analysis.records import Comparison, Summary
 from semraft.analysis.runs import Run, SavedPair, load_pair
 from semraft.analysis.variants import format_value, lower_is_better, variants
 from semraft.metrics import display_name
@@ -94,7 +95,7 @@ class PairPictures(NamedTuple):
 
 
 def pair_pictures(
-    runs: Sequence[Run], numbers: dict[str, Any], scored: Sequence[Run] = ()
+    runs: Sequence[Run], numbers: Summary, scored: Sequence[Run] = ()
 ) -> Iterator[PairPictures]:
     """Yield the images of saved pairs, largest gain first, loading one pair at a time.
 
@@ -135,7 +136,7 @@ def pair_pictures(
             )
 
 
-def main_comparisons(numbers: dict[str, Any]) -> list[dict[str, Any]]:
+def main_comparisons(numbers: Summary) -> list[Comparison]:
     """Return the comparisons behind the verdict: decided ones first, then by the size of the change."""
     key = itemgetter("variant", "split", "metric")
     decisive = set(map(key, numbers["verdict"]["results"]))

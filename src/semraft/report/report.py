@@ -11,10 +11,11 @@ from typing import Any
 import numpy as np
 
 from semraft.analysis.comparability import FINGERPRINTS
-from semraft.analysis.conclusion import OUTCOMES
+from semraft.analysis.conclusion import OUTCOMES, format_change, format_interval, with_unit
 from semraft.analysis.headline import main_metric
 from semraft.analysis.initial import NAME, initial_of, scored_starts
 from semraft.analysis.metric_names import explain_metrics, metric_label
+from semraft.analysis.records import Summary
 from semraft.analysis.runs import Run, health_of, load_run
 from semraft.analysis.steps import at_step
 from semraft.analysis.study_file import RUNS, STUDY
@@ -24,8 +25,9 @@ from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
 from semraft.notices import option
 from semraft.ops.color import color_wheel_legend
 from semraft.report import forest, trade_plot
+from semraft.report.cards import verdict_cards
 from semraft.report.caveats import caveats
-from semraft.report.changes import change_tables, shown_results
+from semraft.report.changes import change_tables, describe_controls
 from semraft.report.figures import INITIAL_COLOR, Chart, Curve, Mark, make_chart, step_curves
 from semraft.report.highlight import choose_highlight
 from semraft.report.hover_data import STEPS_PER_PX, UNKNOWN
@@ -40,9 +42,11 @@ from semraft.report.pair_pictures import (
     pair_pictures,
     shown_runs,
 )
+from semraft.report.short_summary import short_summary
 from semraft.report.step_section import step_histories
 from semraft.report.tables import HEAD_METRICS, Table, describe_heads, tables
-from semraft.report.terminal import final_table, unbroken
+from semraft.report.terminal import final_table
+from semraft.report.text_layout import unbroken
 from semraft.runs.directory import CHECKPOINTS, scalar_name
 from semraft.runs.find import find_runs
 from semraft.system.quoting import shell_command
@@ -69,6 +73,7 @@ def write_report(
     without_pictures: Sequence[str] = (),
     metric: str | None = None,
     step: int | None = None,
+    details: bool = True,
 ) -> str:
     """Write the HTML page that compares runs, and return the text version of the report.
 
@@ -82,6 +87,7 @@ def write_report(
             heads if the flow is frozen.
         step: Compare the validations at this step instead of the last ones. This includes a study's
             unfinished runs, and leaves its summary.json unchanged.
+        details: Return the setup, the scores and all statistics. Otherwise, the text fits on one screen.
 
     Raises:
         ValueError: There are no runs, a study's runs are not comparable, `metric` is given for a study, no
@@ -108,7 +114,7 @@ def write_report(
         numbers = compare(runs, {}, base, None, metric or default_metric(runs), scored, step)
     shown = _without_pictures([*runs, *scored], without_pictures)
     write_page(shown[: len(runs)], numbers, out, shown[len(runs) :])
-    return final_table(runs, numbers)
+    return final_table(runs, numbers) if details else short_summary(runs, numbers)
 
 
 def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
@@ -124,7 +130,7 @@ def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
     ]
 
 
-def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path, scored: Sequence[Run] = ()) -> None:
+def write_page(runs: Sequence[Run], numbers: Summary, out: Path, scored: Sequence[Run] = ()) -> None:
     """Write the HTML page for runs and their summary. Every number in its tables comes from the summary.
 
     `scored` holds the runs that have only scored the initial weights.
@@ -137,8 +143,8 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path, scored: 
         for run in group
         if (health := health_of(run)).first_step is not None
     ]
-    if numbers.get("step"):
-        marks.append(Mark(numbers["step"], "the step of this report", INITIAL_COLOR))
+    if step := numbers.get("step"):
+        marks.append(Mark(step, "the step of this report", INITIAL_COLOR))
     trades = list(trade_plot.trade_plots(found, numbers["base"]))
     values: dict[str, Any] = {
         "setting": short_setting,
@@ -147,7 +153,11 @@ def write_page(runs: Sequence[Run], numbers: dict[str, Any], out: Path, scored: 
         "explain_metrics": explain_metrics,
         "initial": NAME,
         "colors": {NAME: INITIAL_COLOR} | {name: color for color, name in enumerate(groups)},
-        "results": shown_results(numbers),
+        "cards": list(verdict_cards(numbers)),
+        "controls": describe_controls(numbers),
+        "format_change": format_change,
+        "format_interval": format_interval,
+        "with_unit": with_unit,
         "changes": list(change_tables(numbers)),
         "trades": trades,
         "trade_layout": trade_plot,
@@ -212,11 +222,10 @@ def _questions(values: dict[str, Any]) -> Iterator[tuple[str, str]]:
         yield "pairs", f"How do the {'versions' if compared else 'predictions'} look?"
 
 
-def _against_command(runs: Sequence[Run], numbers: dict[str, Any]) -> str:
+def _against_command(runs: Sequence[Run], numbers: Summary) -> str:
     """Return the command that shows the flows of the first variant and its reference, or "" without them."""
-    name = f"step-{numbers['step']:06d}.pt" if numbers.get("step") else "last.pt"
     weights = {
-        variant: run.path / CHECKPOINTS / name
+        variant: run.path / CHECKPOINTS / (f"step-{run.result_step:06d}.pt" if run.result_step else "last.pt")
         for run, _, variant in shown_runs(runs)
         if not run.is_flow_frozen
     }
@@ -227,7 +236,7 @@ def _against_command(runs: Sequence[Run], numbers: dict[str, Any]) -> str:
     return ""
 
 
-def _extreme_pairs(numbers: dict[str, Any]) -> Iterator[tuple[str, str, list[dict[str, Any]]]]:
+def _extreme_pairs(numbers: Summary) -> Iterator[tuple[str, str, list[dict[str, Any]]]]:
     """Yield the split, the variant, and the pairs with its largest gains and losses, largest gain first."""
     for split in numbers["splits"]:
         for variant in numbers["against"]:

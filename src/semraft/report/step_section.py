@@ -1,13 +1,15 @@
 """Plot and describe the differences between variants at every validation."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import groupby
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
 from semraft.analysis.conclusion import OUTCOMES, counted, describe_change, list_words
 from semraft.analysis.metric_names import metric_label
+from semraft.analysis.outcome import describe_decided
+from semraft.analysis.records import StepResult, Summary
 from semraft.analysis.steps import ONLY_SEEDS
 from semraft.analysis.variants import lower_is_better
 from semraft.report.figures import INITIAL_COLOR, Chart, Curve, Mark, make_chart
@@ -16,24 +18,26 @@ from semraft.report.figures import INITIAL_COLOR, Chart, Curve, Mark, make_chart
 class StepHistory(NamedTuple):
     """The comparisons of one variant on one validation set, by step, with their chart and description."""
 
-    entries: list[dict[str, Any]]
+    entries: list[StepResult]
     chart: Chart
     text: str
 
 
-def step_histories(numbers: Mapping[str, Any], marks: Sequence[Mark]) -> Iterator[StepHistory]:
+def step_histories(numbers: Summary, marks: Sequence[Mark]) -> Iterator[StepHistory]:
     """Yield the history of each variant on each validation set on which it was compared at least twice."""
-    groups: dict[tuple[str, str, str], list[dict[str, Any]]] = {}
+    groups: dict[tuple[str, str, str], list[StepResult]] = {}
     for entry in numbers.get("by_step", ()):
         groups.setdefault((entry["variant"], entry["split"], entry["metric"]), []).append(entry)
     for (variant, split, metric), entries in groups.items():
         color = list(numbers["variants"]).index(variant)
         steps = np.array([entry["step"] for entry in entries])
         differences = np.array([entry["difference"] for entry in entries])
-        ends = [[(entry["interval"] or {}).get(end) for entry in entries] for end in ("low", "high")]
+        intervals = [entry["interval"] for entry in entries]
+        low = np.array([interval["low"] if interval else np.nan for interval in intervals])
+        high = np.array([interval["high"] if interval else np.nan for interval in intervals])
         label = f"{variant} minus {entries[0]['against']}"
         curves = [
-            Curve(label, color, steps, differences, interval=tuple(np.array(ends, dtype=np.float64))),
+            Curve(label, color, steps, differences, interval=(low, high)),
             Curve("no difference", INITIAL_COLOR, steps, np.zeros(len(steps))),
         ]
         title = f"{metric_label(metric)} on {split}: {label}"
@@ -42,15 +46,15 @@ def step_histories(numbers: Mapping[str, Any], marks: Sequence[Mark]) -> Iterato
             yield StepHistory(entries, chart._replace(unit=unit), _describe(entries))
 
 
-def _describe(entries: Sequence[dict[str, Any]]) -> str:
+def _describe(entries: Sequence[StepResult]) -> str:
     """State at which steps a variant was significantly better or worse, and where its mean was best."""
-    variant, reference, split = (entries[0][name] for name in ("variant", "against", "split"))
+    variant, reference, split = entries[0]["variant"], entries[0]["against"], entries[0]["split"]
     untested = [e for e in entries if not e["interval"] or e["interval"]["basis"] == ONLY_SEEDS]
-    outcomes = sorted({entry["outcome"] for entry in entries if entry["better_in"] or entry["worse_in"]})
-    decided = []
-    for outcome in outcomes:
-        state, space, places = outcome.partition(" ")
-        decided.append(f"{state} than {reference}{space}{places} at {_describe_steps(entries, outcome)}")
+    changes = {e["outcome"]: e["changes"] for e in entries if e["better_in"] or e["worse_in"]}
+    decided = [
+        f"{describe_decided(changes[outcome], reference)} at {_describe_steps(entries, outcome)}"
+        for outcome in sorted(changes)
+    ]
     if decided:
         text = f"On {split}, {variant} is {', and '.join(decided)}."
     elif tested := len(entries) - len(untested):
@@ -62,15 +66,14 @@ def _describe(entries: Sequence[dict[str, Any]]) -> str:
     metric = f" in the {metric_label(best['metric'])}" if len(best["changes"]) > 1 else ""
     text += f" Its most favorable step{metric} is {best['step']} ({describe_change(best)})."
     if untested:
-        text += (
-            f" There is no verdict for {counted(len(untested), 'step')} ({OUTCOMES[untested[0]['reason']]})."
-        )
+        reason = OUTCOMES[str(untested[0]["reason"])]
+        text += f" There is no verdict for {counted(len(untested), 'step')} ({reason})."
     if any(entry["interval"] for entry in untested):
         text += " The interval there covers only the seeds, so it may be too narrow."
     return text
 
 
-def _describe_steps(entries: Sequence[dict[str, Any]], outcome: str) -> str:
+def _describe_steps(entries: Sequence[StepResult], outcome: str) -> str:
     """Name the steps that have this outcome, as in "steps 5000 to 20000 and step 40000"."""
     spans = [
         [e["step"] for e in span] for own, span in groupby(entries, lambda e: e["outcome"]) if own == outcome

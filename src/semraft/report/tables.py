@@ -4,6 +4,7 @@ import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from semraft.analysis.records import Summary
 from semraft.analysis.study_file import DEFAULT_METRIC
 from semraft.analysis.variants import format_value, is_compared, lower_is_better
 from semraft.metrics import ALL, BY_LABELS, COVERED_F1, METRICS, OF_HEADS, STRATA, split_metric_name
@@ -105,7 +106,7 @@ class Table(NamedTuple):
         }
 
 
-def tables(numbers: dict[str, Any]) -> list[Table]:
+def tables(numbers: Summary) -> list[Table]:
     """Return one result table for each validation set of a summary."""
     return [_table(numbers, split) for split in numbers["splits"]]
 
@@ -118,8 +119,9 @@ def describe_heads(found: Sequence[Table]) -> Iterator[str]:
                 yield f"On {table.split}, {row.variant} has {'; '.join(texts)}."
 
 
-def _table(numbers: dict[str, Any], split: str) -> Table:
-    pairs, is_comparable = (numbers["splits"][split][name] for name in ("pairs", "comparable"))
+def _table(numbers: Summary, split: str) -> Table:
+    pairs = numbers["splits"][split]["pairs"]
+    is_comparable = numbers["splits"][split]["comparable"]
     means = [entry for entry in numbers["means"] if entry["split"] == split]
     found = dict.fromkeys(metric for mean in means for metric in mean["metrics"])
     if not any(mean["metrics"].get("valid", 1) for mean in means):  # The set has no ground-truth flow.
@@ -137,10 +139,8 @@ def _table(numbers: dict[str, Any], split: str) -> Table:
     rows = [mean_row(start, INITIAL_COLOR, [], 0)._replace(is_initial=True) for start in starts]
     for mean in means:
         variant, color = mean["variant"], [*numbers["variants"]].index(mean["variant"])
-        runs, compared = (
-            [entry for entry in numbers[name] if entry["variant"] == variant and entry["split"] == split]
-            for name in ("runs", "comparisons")
-        )
+        runs = [run for run in numbers["runs"] if (run["variant"], run["split"]) == (variant, split)]
+        compared = [e for e in numbers["comparisons"] if (e["variant"], e["split"]) == (variant, split)]
         seeds, step = [run["seed"] for run in runs if run["counted"]], max(run["step"] for run in runs)
         differences = {entry["metric"]: entry["difference"] for entry in compared}
         of_variant = mean_row(mean, color, seeds, step)._replace(differences=differences)

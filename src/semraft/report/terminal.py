@@ -1,23 +1,19 @@
-"""The text version of a report, which `semraft report` and `semraft study run` print."""
+"""The full text version of a report, which `semraft report` prints."""
 
-import textwrap
 from collections.abc import Sequence
 from itertools import chain
-from typing import Any
 
 from semraft.analysis.conclusion import counted
 from semraft.analysis.metric_names import explain_metrics, metric_label
+from semraft.analysis.records import Result, Summary
 from semraft.analysis.runs import Run
 from semraft.report.caveats import caveats
 from semraft.report.changes import ChangeTable, change_tables, shown_results
 from semraft.report.tables import Row, Table, describe_heads, tables
-
-WIDTH = 110
-
-_NO_BREAK = "\N{NO-BREAK SPACE}"
+from semraft.report.text_layout import align, wrap
 
 
-def final_table(runs: Sequence[Run], numbers: dict[str, Any]) -> str:
+def final_table(runs: Sequence[Run], numbers: Summary) -> str:
     """Return the question and the details, followed by a short table and the answer."""
     verdict, compares = numbers["verdict"], len(numbers["variants"]) > 1
     opening = {
@@ -25,7 +21,7 @@ def final_table(runs: Sequence[Run], numbers: dict[str, Any]) -> str:
         "Setup": numbers["setup"],
         "Start": " ".join(verdict["initial"]),
     }
-    blocks = ["\n".join(_wrap(text, f"{label}:".ljust(10)) for label, text in opening.items() if text)]
+    blocks = ["\n".join(wrap(text, f"{label}:".ljust(10)) for label, text in opening.items() if text)]
     found = tables(numbers)
     for table in found:
         blocks += [
@@ -36,20 +32,20 @@ def final_table(runs: Sequence[Run], numbers: dict[str, Any]) -> str:
                 _format_table(table, metrics, [row for row in rows if row.is_variant or not compares])
             )
     columns = list(dict.fromkeys(metric for table in found for metric in table.key_metrics))
-    blocks.append(_wrap(explain_metrics(columns), "Columns:  ") if found else "No validation yet.")
+    blocks.append(wrap(explain_metrics(columns), "Columns:  ") if found else "No validation yet.")
     if warnings := [f"! {caveat.text}" for caveat in caveats(runs, numbers) if caveat.level != "note"]:
         blocks.append("\n".join(warnings))
     blocks += map(_format_changes, change_tables(numbers))
-    closing = [_wrap(text, "Heads:    ") for text in describe_heads(found)]
-    closing.append(_wrap(f"{verdict['headline']} {numbers.get('note', '')}", "Answer:   "))
+    closing = [wrap(text, "Heads:    ") for text in describe_heads(found)]
+    closing.append(wrap(f"{verdict['headline']} {numbers.get('note', '')}", "Answer:   "))
     return "\n\n".join([*blocks, "\n".join(closing)])
 
 
-def _format_result(result: dict[str, Any]) -> str:
+def _format_result(result: Result) -> str:
     title = f"{result['variant']} against {result['against']} on {result['split']}: {result['outcome']}"
     title += " (ends worse than it began)" if result["from_initial"] == "worse" else ""
-    parts = ("differs", "evidence", "elsewhere", "labels")
-    return "\n".join([_wrap(title, ""), *(_wrap(result[part], "  ") for part in parts if result[part])])
+    parts = (result["differs"], result["evidence"], result["elsewhere"], result["labels"])
+    return "\n".join([wrap(title, ""), *(wrap(part, "  ") for part in parts if part)])
 
 
 def _format_table(table: Table, metrics: Sequence[str], rows: Sequence[Row]) -> str:
@@ -61,39 +57,13 @@ def _format_table(table: Table, metrics: Sequence[str], rows: Sequence[Row]) -> 
     title = f"{table.split}, {counted(table.pairs, 'pair')}" if table.pairs else table.split
     if any(metric in row.best for row in rows for metric in metrics):
         title += " (* marks the best mean, whether or not the difference is significant)"
-    return f"{title}\n{_align(cells)}"
+    return f"{title}\n{align(cells)}"
 
 
 def _format_changes(table: ChangeTable) -> str:
     """Format each variant's changes side by side. Its verdict may be long, so it gets the next line."""
     heading = [table.split, "against", *map(metric_label, table.metrics)]
     cells = [[entry["variant"], entry["against"], *texts] for entry, texts in table.rows]
-    title, *lines = _align([heading, *cells]).splitlines()
-    verdicts = [_wrap(entry["outcome"], "  ") for entry, _ in table.rows]
+    title, *lines = align([heading, *cells]).splitlines()
+    verdicts = [wrap(entry["outcome"], "  ") for entry, _ in table.rows]
     return "\n".join([title, *chain(*zip(lines, verdicts, strict=True))])
-
-
-def _align(cells: Sequence[Sequence[str]]) -> str:
-    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-    return "\n".join(
-        "  ".join([line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:])]).rstrip()
-        for line in cells
-    )
-
-
-def unbroken(text: str) -> str:
-    """Join numbers to their units with no-break spaces, so that a line is never wrapped between them."""
-    return text.replace(" %", f"{_NO_BREAK}%").replace(" px", f"{_NO_BREAK}px")
-
-
-def _wrap(text: str, prefix: str) -> str:
-    """Wrap a sentence with a hanging indent."""
-    wrapped = textwrap.fill(
-        unbroken(text),
-        WIDTH,
-        initial_indent=prefix,
-        subsequent_indent=" " * len(prefix),
-        break_long_words=False,
-        break_on_hyphens=False,
-    )
-    return wrapped.replace(_NO_BREAK, " ")

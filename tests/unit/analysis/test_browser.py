@@ -10,6 +10,7 @@ import numpy as np
 import pytest
 from playwright.sync_api import expect
 
+from semraft.analysis.conclusion import format_change, format_interval
 from semraft.analysis.summary import compare, finished_runs
 from semraft.diagnosis.diagnose import diagnose
 from semraft.ops.class_lists import COMMON_LIST, class_records
@@ -209,7 +210,9 @@ def test_every_number_of_the_page_is_one_of_the_summary(page: Any, study: Path) 
             assert float(plain) == pytest.approx(value, abs=0.5000001 * 10**-decimals)
     sentences = page.locator(".verdict").all_inner_texts()
     for said, sentence in zip(numbers["verdict"]["variants"], sentences, strict=True):
-        assert said["evidence"].lower() in " ".join(sentence.lower().split())
+        for change in said["changes"]:
+            assert format_change(change, change["difference"]) in sentence
+            assert format_interval(change) in sentence
     assert page.evaluate("JSON.parse(document.getElementById('summary').textContent)") == numbers
 
 

@@ -1,4 +1,4 @@
-"""A verdict accounts for the initial weights and for the control that differs only in the labels."""
+"""A verdict accounts for the initial weights and for the control that does not use the labels."""
 
 import html
 import json

@@ -59,7 +59,9 @@ def test_a_trade_is_a_trade_whichever_metric_decides(equal_runs, metric, factors
     assert numbers["controls"][0]["claim"] == "trade"
     for name in ("headline", "answer", "text"):
         assert " but worse " in numbers["verdict"][name]
-        assert not re.search(r"better than \w+(?! on | in )\b|labels help", numbers["verdict"][name])
+        assert not re.search(
+            r"better than (its )?(base|control)(?! on | in )\b|labels help", numbers["verdict"][name]
+        )
 
 
 def test_the_page_and_the_terminal_give_both_changes_with_their_intervals(equal_runs, tmp_path):
@@ -72,7 +74,7 @@ def test_the_page_and_the_terminal_give_both_changes_with_their_intervals(equal_
         text = " ".join(text.replace("\N{MINUS SIGN}", "-").split())
         for reference in ("base", "control"):
             assert re.search(rf"objects {reference} \+10\.0{change} -20\.0{change} (▲▼ )?{TRADE}", text)
-            assert re.search(rf"{reference} on people and vehicles \(-20\.0{change}\) but worse on all", text)
+            assert f"{reference} on people and vehicles by 20.0 %, but worse on all pixels by 10.0 %" in text
     assert "is better than base on people and vehicles but worse on all pixels at step" in page
 
 

@@ -14,7 +14,7 @@ from semraft.report.drive_map import draw_map
 from semraft.report.drive_page import write_drive_page
 from semraft.report.figures import format_clock
 from semraft.report.viewer import FILES, make_server
-from semraft.system import IS_WINDOWS
+from semraft.system import IS_LINUX
 from tests.unit.analysis.page import Page
 
 HOSTILE = "<img src=x onerror=alert(1)>\"'&amp;#?%41"
@@ -100,7 +100,7 @@ def test_the_page_of_an_hour_is_small(tmp_path):
 
 
 def test_names_stay_text_and_the_viewer_serves_only_the_pages_of_drives(tmp_path):
-    name = "'&amp;#%41" if IS_WINDOWS else f"{HOSTILE}\udcff"  # Windows forbids the other characters.
+    name = f"{HOSTILE}\udcff" if IS_LINUX else "'&amp;#%41"  # Other systems forbid some of these characters.
     path = tmp_path / f"{name}_report.html"
     page = write(path, make_rows(30), f"{HOSTILE}\udcff", [encounter(3, HOSTILE)])
     (tmp_path / "mine_report.html").write_text("private")

@@ -64,7 +64,7 @@ def test_a_step_is_judged_with_the_runs_that_failed_later_and_keeps_the_summary(
     )
     page = render(study, step=200)
     assert page.summary["verdict"]["headline"].startswith(
-        f"On {SPLIT} at step 200, {V1} is better than base."
+        f"On {SPLIT} at step 200, {V1} is better than base by 10.0 %."
     )
     assert page.summary["variants"][V1] == [0, 1, 2]
     assert "not a fair test" in page.html.partition("</header>")[0]

@@ -1,0 +1,277 @@
+"""The records of a summary, which are also the keys of summary.json.
+
+They are dictionaries at run time, so a stored summary has the same type as a new one. Undefined values are
+None, and a difference is always the variant minus its reference.
+"""
+
+from typing import Any, Literal, NotRequired, TypedDict
+
+State = Literal["better", "worse", "undecided", "trade"]
+"""The result of a test. Only several metrics together can be a `trade`."""
+
+Reason = Literal[
+    "too-few-seeds", "no-scene-scores", "too-few-scenes", "no-variation", "not-significant", "one-scene"
+]
+"""Why a comparison is undecided."""
+
+Claim = Literal["better", "partly better", "trade", "no gain", "worse", "undecided"]
+"""What the comparison with a control shows about labels, in the order of the answer."""
+
+Direction = Literal["better", "worse", "no different", "trade"]
+"""How a variant ends, compared with its initial weights."""
+
+Basis = Literal["all", "corrected", "without-best-scene", "only-seeds"]
+"""What an interval covers. See `conclusion.deciding_interval`."""
+
+
+class Ends(TypedDict):
+    """The ends of a 95 % interval."""
+
+    low: float | None
+    high: float | None
+
+
+class SceneInterval(Ends):
+    """The interval over only the scenes, and their number."""
+
+    count: int
+
+
+class CrossedTest(Ends):
+    """The test over seeds and scenes together, with its standard error and degrees of freedom."""
+
+    p: float | None
+    error: float | None
+    freedom: float | None
+
+
+class MeanDifference(Ends):
+    """A mean difference with its interval."""
+
+    difference: float | None
+
+
+class WithoutScene(MeanDifference):
+    """The test without the most favorable scene."""
+
+    scene: str
+    p: float | None
+
+
+class Probability(Ends):
+    """The probability that a run of the variant beats a run of the reference on a scene."""
+
+    value: float | None
+
+
+class FirstCredible(TypedDict):
+    """The first step with a significant difference, among `looks` validations."""
+
+    looks: int
+    step: int | None
+    state: State
+
+
+class OverScenes(TypedDict):
+    """The statistics that need scores per scene. `smallest_visible` is the minimum detectable difference."""
+
+    scenes: SceneInterval | None
+    crossed: CrossedTest | None
+    smallest_visible: float | None
+    without_best_scene: WithoutScene | None
+    probability: Probability | None
+
+
+class OverTraining(TypedDict):
+    """The statistics that need several validations. `area` is the mean difference over training."""
+
+    first_credible: FirstCredible | None
+    area: MeanDifference | None
+
+
+class Subject(TypedDict):
+    """A variant, its reference and the validation set on which they are compared."""
+
+    variant: str
+    against: str
+    split: str
+
+
+class Difference(TypedDict):
+    """The means of the reference and the variant in one metric, and their difference."""
+
+    metric: str
+    means: list[float]
+    difference: float
+
+
+class Effect(Subject, Difference, Ends, OverScenes, OverTraining):
+    """All statistics of a difference. `low`, `high` and the fields below cover only the seeds."""
+
+    seeds: int
+    by_seed: dict[str, float]
+    relative_pct: list[float | None]
+    """`difference`, `low` and `high` in percent of the reference's mean."""
+    spread: float | None
+    p: float | None
+    effect: float | None
+    seeds_for_pct: dict[str, int | None]
+    """The number of seeds that would detect a change, by its size in percent."""
+
+
+class DecidingInterval(TypedDict):
+    """The interval that a verdict rests on."""
+
+    low: float
+    high: float
+    confidence: float
+    basis: Basis
+
+
+class Decision(TypedDict):
+    """The result of a test, and the reason if it is undecided."""
+
+    state: State
+    reason: Reason | None
+
+
+class Change(Difference, Decision):
+    """A difference with its verdict."""
+
+    interval: DecidingInterval | None
+
+
+class Comparison(Effect, Change):
+    """An effect that has been judged. `p_holm` is the corrected p-value of the `crossed` test."""
+
+    p_holm: float | None
+
+
+class JointDecision(Decision):
+    """The decision on the deciding metric, and on the same measure on all pixels and on people and vehicles.
+
+    The state is `trade` if one of them is better and another is worse. Otherwise it is the state of the
+    deciding metric.
+    """
+
+    outcome: str
+    """The decision in words."""
+    better_in: list[str]
+    worse_in: list[str]
+    not_measured: list[str]
+    changes: list[Change]
+    """The change in each of these metrics, with the deciding metric first."""
+    weighted: NotRequired[list[Change]]
+    """The changes on further classes that `class-weight` names. They do not affect the state."""
+
+
+class Result(Subject, JointDecision):
+    """The verdict on one variant and validation set. A summary fills in the last four fields."""
+
+    metric: str
+    difference: float
+    text: str
+    evidence: str
+    """The figures, which are a part of `text`."""
+    elsewhere: str
+    """The side effects in other metrics."""
+    differs: str
+    """How the variant differs from its reference."""
+    control: str | None
+    labels: str
+    """What the control shows."""
+    from_initial: Direction | None
+
+
+class JointComparison(Comparison, JointDecision):
+    """The comparison in the deciding metric, with the state of the joint decision."""
+
+
+class ControlResult(JointComparison):
+    """The comparison of a variant with its control."""
+
+    claim: Claim
+    control_does: NotRequired[str]
+    """How the control differs from the variant."""
+
+
+class StepResult(Subject, Change, JointDecision):
+    """The verdict at one validation."""
+
+    step: int
+
+
+class Verdict(TypedDict):
+    """The answer to a study's question. A summary adds the optional fields."""
+
+    metric: str
+    """The metric that was chosen to decide. Each result names the metric that did."""
+    answer: str
+    """The full answer, which includes the sentences in `initial` and `labels`."""
+    text: str
+    """The texts of all results."""
+    variants: list[Result]
+    """The first result of each variant."""
+    results: list[Result]
+    initial: NotRequired[list[str]]
+    labels: NotRequired[list[str]]
+    checks_fit: NotRequired[bool]
+    """Whether the study only checks that the variants fit their training pairs."""
+    sentences: NotRequired[list[str]]
+    headline: NotRequired[str]
+    """The answer in at most three sentences."""
+
+
+class InitialScores(TypedDict):
+    """The scores of the initial weights."""
+
+    means: list[dict[str, Any]]
+    comparisons: list[Comparison]
+    """Their comparisons with the base."""
+    changes: list[JointComparison]
+    """The change of each variant from them."""
+    missing: list[str]
+    """The variants whose initial weights were not scored."""
+
+
+class ValidationSet(TypedDict):
+    """A validation set. The number of pairs is None if it is unknown or differs between runs."""
+
+    pairs: int | None
+    comparable: bool
+
+
+class Summary(TypedDict):
+    """The content of summary.json. Only the summary of a study has `note` and `missing`."""
+
+    question: str
+    setup: str
+    note: NotRequired[str]
+    protocol: dict[str, Any]
+    """The settings that all runs share."""
+    base: str
+    against: dict[str, str]
+    """The reference of each variant."""
+    variants: dict[str, list[int]]
+    """The seeds of each variant."""
+    splits: dict[str, ValidationSet]
+    verdict: Verdict
+    runs: list[dict[str, Any]]
+    """The final metrics of each run, with its path relative to the study."""
+    means: list[dict[str, Any]]
+    """The mean and the standard deviation (`spread`) of each variant's metrics over the counted seeds."""
+    comparisons: list[Comparison]
+    """An entry per variant, validation set and metric."""
+    initial: InitialScores
+    pairs: list[dict[str, Any]]
+    """Each pair's mean EPE by variant, and the differences."""
+    duplicate_seeds: list[dict[str, Any]]
+    unpaired_runs: list[dict[str, Any]]
+    not_healthy: list[dict[str, Any]]
+    without_fingerprints: list[str]
+    missing: NotRequired[list[str]]
+    """The runs that are unfinished."""
+    step: int | None
+    """The step that the user selected, or None for the end of training."""
+    by_step: list[StepResult]
+    controls: list[ControlResult]

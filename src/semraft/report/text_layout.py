@@ -1,0 +1,35 @@
+"""Wrap sentences and align tables for the terminal."""
+
+import textwrap
+from collections.abc import Sequence
+
+WIDTH = 110
+
+_NO_BREAK = "\N{NO-BREAK SPACE}"
+
+
+def align(cells: Sequence[Sequence[str]], to_left: bool = False) -> str:
+    """Format a table. The columns after the first are aligned to the right, unless `to_left` is set."""
+    justify = str.ljust if to_left else str.rjust
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    return "\n".join(
+        "  ".join([line[0].ljust(widths[0]), *map(justify, line[1:], widths[1:])]).rstrip() for line in cells
+    )
+
+
+def unbroken(text: str) -> str:
+    """Join numbers to their units with no-break spaces, so that a line is never wrapped between them."""
+    return text.replace(" %", f"{_NO_BREAK}%").replace(" px", f"{_NO_BREAK}px")
+
+
+def wrap(text: str, prefix: str = "") -> str:
+    """Wrap a sentence with a hanging indent."""
+    wrapped = textwrap.fill(
+        unbroken(text),
+        WIDTH,
+        initial_indent=prefix,
+        subsequent_indent=" " * len(prefix),
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+    return wrapped.replace(_NO_BREAK, " ")
