@@ -130,16 +130,13 @@ def overlay(frame: int) -> None:
 
 
 def first_screen(report: Path) -> None:
-    """Take a screenshot of a report at 1280 x 800 pixels, without its answer, which varies by processor."""
+    """Take a screenshot of a report at 1280 x 800 pixels."""
     with tempfile.TemporaryDirectory() as folder:
-        page = Path(folder) / "report.html"
-        hidden = ".answer, main { display: none; }</style>"
-        page.write_text(report.read_text(encoding="utf-8").replace("</style>", hidden), encoding="utf-8")
         flags = ["--headless", "--disable-gpu", "--disable-background-networking", "--hide-scrollbars"]
         flags += [f"--user-data-dir={folder}", "--window-size=1280,800", f"--screenshot={folder}/screen.png"]
         flags += ["--no-sandbox"] if hasattr(os, "geteuid") and os.geteuid() == 0 else []
         subprocess.run(
-            [shutil.which("chromium") or "chromium", *flags, page.as_uri()],
+            [shutil.which("chromium") or "chromium", *flags, report.resolve().as_uri()],
             check=True,
             capture_output=True,
         )

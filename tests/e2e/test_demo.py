@@ -6,17 +6,22 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
+import cv2
+import numpy as np
 import pytest
 
 from semraft import open_dataset
 from semraft.analysis.conclusion import MIN_SEEDS
 from semraft.analysis.statistics import MIN_SCENES
-from semraft.cli import demo_command, study_commands
+from semraft.cli import data_commands, demo_command, demo_drive
 from semraft.cli.main import run
 from semraft.config import changed, load_config
 from semraft.config.recipes import RECIPES
+from semraft.data.frames import frame_pairs
+from semraft.data.synthetic.world.drive import video_flows
 from semraft.engine.local import share_cores
 from semraft.experiments.catalog import STUDIES
+from semraft.studies import runner
 from semraft.studies.study import override
 from tests.e2e.jobs import run_jobs_in_this_process
 
@@ -39,7 +44,7 @@ def test_the_demo_installs_no_development_tools_and_the_tests_add_them(tmp_path)
     assert "[dev]" in planned_commands("test", tmp_path)
 
 
-def test_the_study_has_the_losses_of_the_full_study_and_enough_data_for_a_verdict():
+def test_the_miniature_has_the_losses_of_the_full_study_and_enough_data_for_a_verdict():
     study = STUDIES["viper-mini"]
     for variant, recipe in {"base": "viper-baseline", "v1": "viper-v1", "heads": "viper-heads"}.items():
         assert study.variants[variant].loss == RECIPES[recipe].config.loss
@@ -47,22 +52,35 @@ def test_the_study_has_the_losses_of_the_full_study_and_enough_data_for_a_verdic
     assert study.start.variants["decoder"].model.has_frozen_flow
     assert study.start.start.variants["occlusion-head"].model.has_frozen_flow
     assert len(study.seeds) >= MIN_SEEDS
-    assert demo_command.PAIRS["val"] >= MIN_SCENES
+
+
+def test_the_demo_validates_each_run_once_on_all_its_scenes():
+    study = STUDIES["viper-demo"]
+    assert (study.metric, study.start) == ("epe_objects", None)
+    assert len(study.seeds) >= MIN_SEEDS
+    for config in study.variants.values():
+        assert config.validate_every == config.optim.steps
+        assert config.data.validation_pairs == demo_command.PAIRS["val"] >= MIN_SCENES
 
 
 @pytest.fixture
 def studies(monkeypatch):
-    """Shrink the demo's data, and record its studies instead of running them."""
+    """Shrink the demo's data, skip its drive, and record its studies instead of running them."""
     calls = []
 
     def record(study, folder, options):
         calls.append((study, folder, share_cores(8, 1)["OMP_NUM_THREADS"]))
         return {}
 
+    def write_scores(folder, device):
+        folder.mkdir(parents=True)
+        (folder / demo_drive.SCORES).write_bytes(b'{"pairs": 2, "epe_px": 0.5, "dis_epe_px": 1.5}')
+
+    monkeypatch.setattr(demo_command, "predict_drive", write_scores)
     monkeypatch.setenv("OMP_NUM_THREADS", "4")
     monkeypatch.setattr(demo_command, "PAIRS", {"train": 2, "val": 1})
     monkeypatch.setattr(demo_command, "SIZE", (64, 72))
-    monkeypatch.setattr(study_commands, "_run", record)
+    monkeypatch.setattr(runner, "run_study", record)
     return calls
 
 
@@ -85,13 +103,15 @@ def test_the_demo_runs_its_study_with_one_thread_and_resumes_without_deleting(tm
     assert (out / "notes.txt") in before
     assert studies[0] == studies[1]
     study, folder, threads = studies[0]
-    assert (study.name, folder, threads) == ("viper-mini", out, "1")
-    for config in (*study.variants.values(), *study.start.variants.values()):
+    assert (study.name, folder, threads) == ("viper-demo", out, "1")
+    for config in study.variants.values():
         assert config.device == "cpu"
         assert len(open_dataset("viper", config.data.root, "train")) == 2
 
 
-@pytest.mark.parametrize("name", ["report.html", "runs/mine.pt", "synthetic-viper/known_answers.json"])
+@pytest.mark.parametrize(
+    "name", ["report.html", "runs/mine.pt", "drive/scores.json", "synthetic-viper/known_answers.json"]
+)
 def test_the_demo_overwrites_no_other_files(tmp_path, studies, capsys, name):
     (tmp_path / name).parent.mkdir(exist_ok=True)
     (tmp_path / name).write_bytes(b"{}")
@@ -102,42 +122,81 @@ def test_the_demo_overwrites_no_other_files(tmp_path, studies, capsys, name):
     assert not studies
 
 
-@pytest.mark.extended
-def test_the_demo_runs_through_its_stages_at_toy_size(tmp_path, monkeypatch):
+def test_a_demo_that_was_stopped_after_its_drive_resumes(tmp_path, studies, capsys):
+    demo_command.predict_drive(tmp_path / demo_command.DRIVE, "cpu")
+    assert run(["demo", "--out", str(tmp_path)]) == 0
+    assert "0.50 px" in capsys.readouterr().out
+    assert len(studies) == 1
+
+
+def test_the_true_flow_of_the_drive_matches_its_video(tmp_path):
+    size = (96, 192)
+    data_commands.synthesize(tmp_path / "drive.mp4", "video", size=size, seed=3, frames=3)
+    pixels = np.dstack(np.indices(size, np.float32)[::-1])
+    truths = video_flows(frames=3, size=size, seed=3)
+    for pair, (flow, valid) in zip(frame_pairs([tmp_path / "drive.mp4"]).pairs, truths, strict=True):
+        errors = {}
+        for factor in (0.5, 1, 1.5):
+            warped = cv2.remap(
+                pair.image2, pixels + factor * flow, None, cv2.INTER_LINEAR, None, cv2.BORDER_REPLICATE
+            )
+            errors[factor] = cv2.absdiff(warped, pair.image1)[valid].mean()
+        assert min(errors, key=errors.get) == 1
+
+
+def run_at_toy_size(name, out, monkeypatch):
     def shrink(config):
         data = {"crop": (64, 64), "validation_pairs": 1}
         return changed(config, data=data, optim={"steps": 2}, num_updates=1, validation_updates=1)
 
     monkeypatch.setenv("OMP_NUM_THREADS", "1")  # The fixture restores what the demo sets.
+    monkeypatch.setitem(STUDIES, name, replace(override(STUDIES[name], shrink), seeds=(0,)))
+    run_jobs_in_this_process(monkeypatch)
+    assert run(["demo", "--out", str(out)]) == 0
+    summary = json.loads((out / "summary.json").read_text(encoding="utf-8"))
+    assert (list(summary["variants"]), summary["missing"]) == (list(STUDIES[name].variants), [])
+    assert (out / "report.html").is_file()
+
+
+@pytest.mark.extended
+def test_the_demo_predicts_a_drive_and_then_trains(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(demo_command, "PAIRS", {"train": 2, "val": 1})
     monkeypatch.setattr(demo_command, "SIZE", (80, 96))
-    monkeypatch.setitem(STUDIES, "viper-mini", replace(override(STUDIES["viper-mini"], shrink), seeds=(0,)))
-    run_jobs_in_this_process(monkeypatch)
-    assert run(["demo", "--out", str(tmp_path)]) == 0
-    summary = json.loads((tmp_path / "summary.json").read_text(encoding="utf-8"))
-    assert (len(summary["runs"]), summary["missing"]) == (len(STUDIES["viper-mini"].variants), [])
+    monkeypatch.setattr(demo_drive, "FRAMES", 3)
+    monkeypatch.setattr(demo_drive, "SIZE", (96, 192))
+    run_at_toy_size("viper-demo", tmp_path, monkeypatch)
+    overlay = tmp_path.resolve() / "drive" / "flow.mp4"
+    printed = capsys.readouterr().out
+    assert printed.index(str(overlay)) < printed.index("base-seed0")
+    assert overlay.is_file()
+    assert demo_drive.read_drive_scores(overlay.parent)["pairs"] == 2
+    assert not list(tmp_path.glob("*partial*"))
+    assert "Setup:" not in printed
+    assert run(["demo", "--out", str(tmp_path), "--details"]) == 0
+    assert "Setup:" in capsys.readouterr().out
+
+
+@pytest.mark.extended
+def test_an_earlier_demo_continues_through_the_stages_of_its_study(tmp_path, monkeypatch):
+    monkeypatch.setattr(demo_command, "EARLIER_PAIRS", {"train": 2, "val": 1})
+    data_commands.synthesize(tmp_path / demo_command.DATA, "viper", 2, 1, (80, 96))
+    run_at_toy_size("viper-mini", tmp_path, monkeypatch)
     config = load_config(tmp_path / "runs" / "heads-seed0" / "config.json")
     assert Path(config.model.weights).samefile(tmp_path / "start/runs/decoder-seed1/checkpoints/last.pt")
-    assert (tmp_path / "report.html").is_file()
 
 
 @pytest.mark.slow
-def test_the_demo_answers_the_four_questions(tmp_path, monkeypatch, capsys):
-    """The verdict is not checked, because it depends on the processor."""
+def test_the_demo_beats_dis_and_answers_its_question_on_one_screen(tmp_path, monkeypatch, capsys):
+    """The significance is not checked, because it depends on the processor."""
     monkeypatch.setenv("OMP_NUM_THREADS", "1")  # The fixture restores what the demo sets.
     monkeypatch.chdir(tmp_path)
     assert run(["demo"]) == 0
-    printed = capsys.readouterr().out
-    assert printed.count("Answer:") == 1
-    assert "semraft study run viper " in printed.splitlines()[-1]
-    page = (tmp_path / "demo" / "report.html").read_text(encoding="utf-8")
-    assert all(f'<section id="{name}">' in page for name in ("floors", "steps", "iterations", "pairs"))
+    _, closing = capsys.readouterr().out.split("Question:")
+    assert len(closing.splitlines()) <= 25
+    assert "semraft study run viper " in closing.splitlines()[-1]
+    scores = demo_drive.read_drive_scores(tmp_path / "demo" / "drive")
+    assert scores["epe_px"] < scores["dis_epe_px"]
     summary = json.loads((tmp_path / "demo" / "summary.json").read_text("utf-8"))
-    assert all(entry["interval"] for entry in summary["by_step"])
-    (heads,) = (mean["metrics"] for mean in summary["means"] if mean["variant"] == "heads")
-    assert heads["miou_pct"] > 50  # Without its own stage, the decoder has 36.
-    assert heads["covered_f1_pct"] > 15  # Without its own stage, the head has 7.
-    controls = {(entry["variant"], entry["against"]) for entry in summary["controls"]}
-    assert controls == {("v1", "v1-no-labels"), ("objects", "objects-no-labels")}
-    of_v1 = next(entry for entry in summary["controls"] if entry["variant"] == "v1")
-    assert of_v1["smallest_visible"] < 0.01 * of_v1["means"][0]
+    for entry in (summary["verdict"]["results"][0], *summary["controls"]):
+        assert (entry["variant"], entry["metric"]) == ("objects", "epe_objects")
+        assert entry["difference"] < 0

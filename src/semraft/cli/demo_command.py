@@ -1,52 +1,79 @@
 """The command `semraft demo`."""
 
 import os
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from semraft.analysis.study_file import INITIAL, RUNS, STUDY
-from semraft.cli import data_commands, study_commands
+from semraft.analysis.study_file import INITIAL, RUNS, STUDY, read_study
+from semraft.cli import data_commands, fast_imports, study_commands
+from semraft.cli.demo_drive import describe_drive, predict_drive, read_drive_scores
 from semraft.cli.options import Device, require_output_folder
 from semraft.notices import inform
 from semraft.storage.records import read_json
 from semraft.studies.study import JOBS, START
 
 DATA = "synthetic-viper"
-PAIRS = {"train": 250, "val": 64}
+DRIVE = "drive"
+PAIRS = {"train": 250, "val": 128}
 SIZE = (128, 256)
 SEED = 0
 OUTPUTS = (DATA, STUDY, JOBS, RUNS, START, INITIAL, "summary.json", "report.html")
-"""The files and folders that the demo writes."""
+"""The files and folders of the demo's study."""
+
+EARLIER_STUDY = "viper-mini"
+EARLIER_PAIRS = {"train": 250, "val": 64}
+"""The study and the data of a demo that a release before 0.9.0 began."""
 
 
-def demo(out: Path = Path("demo"), device: Device = "cpu") -> int:
-    """Train with and without a semantic loss on synthetic scenes, and write a report.
+def demo(out: Path = Path("demo"), device: Device = "cpu", details: bool = False) -> int:
+    """Predict the flow of a synthetic drive, then train with and without labels and write a report.
 
-    This runs the study viper-mini. The same command resumes it, and nothing is deleted.
+    The training is the study viper-demo. The same command resumes it, and nothing is deleted.
 
     Args:
-        out: The folder for the data, the runs and report.html.
+        out: The folder for the drive, the data, the runs and report.html.
+        details: Print the setup, all scores and the statistics instead of the short summary.
     """
     require_output_folder(out)
+    pairs = _stored_pairs(out / DATA)
+    is_begun = pairs in (PAIRS, EARLIER_PAIRS)
+    if is_begun:
+        inform(f"resuming the demo in the folder {out}; to start again, delete it or choose another --out")
+    else:
+        _require_unused(out, OUTPUTS)
+    if pairs == EARLIER_PAIRS or ((out / STUDY).is_file() and read_study(out)["name"] == EARLIER_STUDY):
+        return _run_study(EARLIER_STUDY, out, device, details)
+    if read_drive_scores(out / DRIVE) is None:
+        _require_unused(out, [DRIVE])
+        inform("predicting the flow of a synthetic drive")
+        predict_drive(out / DRIVE, device)
+    print(f"{describe_drive(out / DRIVE)}\n", flush=True)
+    if not is_begun:
+        data_commands.synthesize(out / DATA, "viper", PAIRS["train"], PAIRS["val"], SIZE, SEED)
+    return _run_study("viper-demo", out, device, details)
+
+
+def _run_study(name: str, out: Path, device: str, details: bool) -> int:
     # With one thread per run, the result does not depend on the number of cores.
     os.environ["OMP_NUM_THREADS"] = "1"
-    if _holds_demo_data(out / DATA):
-        inform(f"resuming the demo in the folder {out}; to start again, delete it or choose another --out")
-    elif taken := [name for name in OUTPUTS if os.path.lexists(out / name)]:
-        raise ValueError(f"{out / taken[0]} exists and will not be overwritten: choose another --out")
-    else:
-        data_commands.synthesize(out / DATA, "viper", PAIRS["train"], PAIRS["val"], SIZE, SEED)
-    return study_commands.run(
-        ["viper-mini", f"--data.root={out / DATA}", f"--out={out}", f"--device={device}"]
-    )
+    arguments = [name, f"--data.root={out / DATA}", f"--out={out}", f"--device={device}"]
+    return study_commands.run([*arguments, "--details"] if details else arguments)
 
 
-def _holds_demo_data(folder: Path) -> bool:
-    """Return whether a folder holds the demo's complete data. The folder gets its name only then."""
-    from semraft.data.synthetic.world.export import ANSWERS
+def _require_unused(out: Path, names: Sequence[str]) -> None:
+    for name in names:
+        if os.path.lexists(out / name):
+            raise ValueError(f"{out / name} exists and will not be overwritten: choose another --out")
+
+
+def _stored_pairs(folder: Path) -> dict[str, int] | None:
+    """Return the number of pairs by split if a folder holds complete data of the demo's layout and seed."""
+    with fast_imports():
+        from semraft.data.synthetic.world.export import ANSWERS
 
     with suppress(OSError, ValueError, LookupError, TypeError):
         answers = read_json(folder / ANSWERS, dict)
-        pairs = {split: answers["splits"][split]["pairs"] for split in PAIRS}
-        return bool(answers["layout"] == "viper" and answers["seed"] == SEED and pairs == PAIRS)
-    return False
+        if answers["layout"] == "viper" and answers["seed"] == SEED:
+            return {split: answers["splits"][split]["pairs"] for split in PAIRS}
+    return None

@@ -1,7 +1,7 @@
-"""The original study on VIPER, its miniature, and its next steps (docs/how-to/run-the-original-study.md)."""
+"""The original study on VIPER, its miniatures, and its next steps (docs/how-to/run-the-original-study.md)."""
 
 from semraft.config import RunConfig, changed, with_terms
-from semraft.config.recipes import ORIGINAL_V1, RECIPES
+from semraft.config.recipes import OBJECT_WEIGHT, ORIGINAL_V1, RECIPES
 from semraft.experiments.faults.altered_recipes import with_original_bugs
 from semraft.experiments.objects import objects_and_control
 from semraft.studies.study import START, Study
@@ -23,6 +23,9 @@ _NEXT_STEPS = (
     "heads",
 )
 """The recipes `viper-NAME` that the study `viper-next` compares with `viper-baseline`."""
+_FULL_STUDY = (
+    "semraft study run viper --data.root viper=data/viper,kitti=data/kitti2015 --weights raft-things"
+)
 
 
 def _miniature(config: RunConfig) -> RunConfig:
@@ -86,13 +89,43 @@ VIPER = Study(
     optional=("as-it-was-base", "as-it-was", *_ON_OBJECTS),
 )
 
+_DEMO_BASE = changed(
+    _miniature(_BASE),
+    # The gain varies more between scenes than between seeds, so each run has one validation with many pairs.
+    data={"validation_pairs": 128},
+    optim={"steps": 90, "learning_rate": 1.5e-4, "ema": 0.95},
+    log_every=10,
+    health_every=15,
+    validate_every=90,
+)
+_DEMO_WEIGHT = "class-weight:0.5"
+
+VIPER_DEMO = Study(
+    name="viper-demo",
+    about="the study of `semraft demo`: base, V1, more weight on objects and its control; minutes on a CPU",
+    question="Does the flow of people and vehicles improve if training gives them more weight (objects), or "
+    "adds a smoothness loss inside each class (v1)?",
+    metric="epe_objects",
+    variants={
+        "base": _DEMO_BASE,
+        "objects": with_terms(_DEMO_BASE, _DEMO_WEIGHT),
+        "objects-no-labels": with_terms(_DEMO_BASE, f"{_DEMO_WEIGHT},labels=none"),
+        "v1": with_terms(_DEMO_BASE, ORIGINAL_V1),
+    },
+    base="base",
+    seeds=SEEDS,
+    note="These short runs on synthetic frames do not predict the full study. To show an effect in so few "
+    f"steps, objects uses {_DEMO_WEIGHT}, which is more than the recommended {OBJECT_WEIGHT}.",
+    next_command=_FULL_STUDY,
+)
+
 _MINI_HEADS = changed(
     _miniature(RECIPES["viper-heads"].config), model={"weights": START}, optim={"head_lr": 1e-3}
 )
 
 
 def _head_stage(head: str, config: RunConfig, steps: int, start: Study | None = None) -> Study:
-    """Return a study that trains one head of the demo for all seeds, because a miniature run is too short.
+    """Return a study that trains one head for all seeds, because a miniature run is too short.
 
     The flow is frozen meanwhile, and every variant therefore starts from the same flow.
     """
@@ -126,7 +159,7 @@ _MINI_DECODER = changed(
 
 VIPER_MINI = Study(
     name="viper-mini",
-    about="the study of `semraft demo`: viper in miniature, with both heads; minutes on a CPU",
+    about="viper in miniature, with both heads; minutes on a CPU",
     question="Does RAFT's flow improve with more weight on the objects, the semantic loss V1, or two heads?",
     variants={
         "base": _miniature(_ON_VIPER["base"]),
@@ -142,8 +175,7 @@ VIPER_MINI = Study(
     note="This is the original study in miniature, with few steps on generated frames in VIPER's layout. "
     "The heads were trained beforehand, with the flow frozen. "
     "The result does not predict the full study, which needs the real VIPER, KITTI and a GPU.",
-    next_command="semraft study run viper --data.root viper=data/viper,kitti=data/kitti2015 "
-    "--weights raft-things",
+    next_command=_FULL_STUDY,
 )
 
 VIPER_NEXT = Study(
@@ -207,6 +239,7 @@ _FIRST_STAGE = Study(
 )
 
 ORIGINAL_STUDIES = (
+    VIPER_DEMO,
     VIPER_MINI,
     VIPER_OVERFIT,
     VIPER,
