@@ -47,6 +47,7 @@ class Backbone(nn.Module):
 
     mean: Tensor
     std: Tensor
+    description: Tensor
 
     def __init__(self, description: str, network: Any = None) -> None:
         super().__init__()
@@ -63,6 +64,19 @@ class Backbone(nn.Module):
         self.channels: list[int] = list(described.get("channels") or self.network.channels)
         self.patch_px = _patch_size(self.network.config)
         self.requires_grad_(False).eval()
+
+    def _load_from_state_dict(self, state_dict: dict[str, Any], prefix: str, *arguments: Any) -> None:
+        """Adopt the stored description with its normalization.
+
+        A resumed run describes its backbone again, and another version of `transformers` gives another text.
+        """
+        stored = state_dict.get(f"{prefix}description")
+        if stored is not None and not stored.is_meta:
+            described = json.loads(bytes(stored.flatten().byte().tolist()))
+            self.mean = self.mean.new_tensor(described["image_mean"]).view(3, 1, 1)
+            self.std = self.std.new_tensor(described["image_std"]).view(3, 1, 1)
+            self.description = self.description.new_empty(stored.shape)
+        super()._load_from_state_dict(state_dict, prefix, *arguments)
 
     def train(self, mode: bool = True) -> "Backbone":
         return super().train(False)
@@ -100,11 +114,21 @@ def _load(name: str, transformers: Any, place: str) -> Backbone:
     processor: dict[str, Any] = {}
     with suppress(OSError):
         processor, _ = transformers.ImageProcessingMixin.get_image_processor_dict(place)
-    normalization = {key: processor.get(key) or default for key, default in IMAGENET.items()}
     stored = {key: value for key, value in config.to_dict().items() if key not in ("id2label", "label2id")}
-    described = {"name": name, "config": stored, **normalization}
+    described = {"name": name, "config": stored, **_normalization_of(processor)}
     channels = _measure_channels(Backbone(json.dumps(described), network))
     return Backbone(json.dumps({**described, "channels": channels}), network)
+
+
+def _normalization_of(processor: dict[str, Any]) -> dict[str, list[float]]:
+    """Return the mean and the standard deviation of each color. A processor may give one for all three."""
+    if processor.get("do_normalize") is False:
+        return {"image_mean": [0.0] * 3, "image_std": [1.0] * 3}
+    normalization = {}
+    for key, default in IMAGENET.items():
+        stated = processor.get(key)
+        normalization[key] = [float(stated)] * 3 if isinstance(stated, int | float) else stated or default
+    return normalization
 
 
 @torch.no_grad()

@@ -14,6 +14,8 @@ PREFIXES = ("_orig_mod.", "_checkpoint_wrapped_module.", "_fsdp_wrapped_module."
 """What torch.compile and other wrappers insert into the names of tensors, at any depth."""
 RAFT_ANCHORS = ("context_encoder.", "cnet.")
 """In every layout of RAFT and SEA-RAFT, some names begin with one of these."""
+MAX_DEPTH = 4
+"""The number of nested dicts that are searched. It is limited, because a dict may contain itself."""
 
 
 def unwrap_state_dict(source: Mapping[str, Any], anchors: Collection[str] = RAFT_ANCHORS) -> dict[str, Any]:
@@ -26,13 +28,8 @@ def unwrap_state_dict(source: Mapping[str, Any], anchors: Collection[str] = RAFT
     Raises:
         ValueError: The checkpoint holds several networks.
     """
-    for _ in range(4):  # The loop is bounded, because a dict may contain itself.
-        # A usual key may also hold settings, or the weights of another network.
-        usual = [key for key in WRAPPERS if _has_tensors(source.get(key))]
-        keys = sorted(usual, key=lambda key: not _has_anchor(source[key], anchors))[:1]
-        if not keys and not _has_anchor(source, anchors):
-            keys = [key for key, value in source.items() if _has_anchor(value, anchors)]
-        if keys:
+    for _ in range(MAX_DEPTH):
+        if keys := _keys_of_network(source, anchors):
             source = source[_only(keys)]
     state = {plain_name(str(name)): value for name, value in source.items()}
     prefixes = {prefix for name in state if (prefix := _prefix_of(name, anchors)) is not None}
@@ -42,6 +39,21 @@ def unwrap_state_dict(source: Mapping[str, Any], anchors: Collection[str] = RAFT
     if others := [name for name in state if not name.startswith(prefix) and isinstance(state[name], Tensor)]:
         warn(f"the network's weights are under {prefix!r}; not loaded: {shorten(others)}")
     return {name.removeprefix(prefix): value for name, value in state.items() if name.startswith(prefix)}
+
+
+def _keys_of_network(source: Mapping[str, Any], anchors: Collection[str]) -> list[Any]:
+    """Return the keys that lead to the network's state dict, or none if `source` is that dict."""
+    # A usual key may also hold settings, or the weights of another network.
+    usual = [key for key in WRAPPERS if _has_tensors(source.get(key))]
+    for depth in range(MAX_DEPTH):
+        if keys := [key for key in usual if _has_anchor(source[key], anchors, depth)]:
+            return keys[:1]
+    if _has_anchor(source, anchors):
+        return []
+    for depth in range(MAX_DEPTH):
+        if keys := [key for key, value in source.items() if _has_anchor(value, anchors, depth)]:
+            return keys
+    return usual[:1]
 
 
 def plain_name(name: str) -> str:
@@ -54,13 +66,18 @@ def _prefix_of(name: str, anchors: Collection[str]) -> str | None:
     return name[: min(places)] if places else None
 
 
-def _has_tensors(state: object, depth: int = 4) -> bool:
+def _has_tensors(state: object, depth: int = MAX_DEPTH) -> bool:
     values = state.values() if isinstance(state, Mapping) and depth else ()
     return any(isinstance(value, Tensor) or _has_tensors(value, depth - 1) for value in values)
 
 
-def _has_anchor(state: object, anchors: Collection[str]) -> bool:
-    return isinstance(state, Mapping) and any(
+def _has_anchor(state: object, anchors: Collection[str], depth: int = 0) -> bool:
+    """Return whether a dict, or one that is nested `depth` levels inside it, has a tensor of the network."""
+    if not isinstance(state, Mapping):
+        return False
+    if depth:
+        return any(_has_anchor(value, anchors, depth - 1) for value in state.values())
+    return any(
         isinstance(value, Tensor) and _prefix_of(plain_name(str(name)), anchors) is not None
         for name, value in state.items()
     )

@@ -48,6 +48,14 @@ def test_a_backbone_gets_normalized_images_and_each_stage_changes_the_logits():
         assert (model.segment(IMAGES) - logits).abs().mean() > 1e-3
 
 
+def test_loaded_weights_bring_their_description_and_normalization():
+    described = {"name": "pyramid", **IMAGENET}
+    stored = Backbone(json.dumps(described | {"image_std": [0.5] * 3}), Pyramid())
+    rebuilt = Backbone(json.dumps(described), Pyramid())
+    rebuilt.load_state_dict(stored.state_dict())
+    torch.testing.assert_close(dict(rebuilt.named_buffers()), dict(stored.named_buffers()))
+
+
 def save_family(folder, family, settings):
     with hub.imported_transformers("the test") as library:
         library.AutoBackbone.from_config(library.CONFIG_MAPPING[family](**settings)).save_pretrained(folder)
@@ -59,6 +67,18 @@ def save_family(folder, family, settings):
 def test_a_family_that_needs_certain_sizes_is_rejected(family, tmp_path):
     with pytest.raises(ValueError, match="any size"):
         load_backbone(save_family(tmp_path, family, PLAIN))
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("processor", "mean", "std"),
+    [({"image_mean": 0, "image_std": 0.5}, 0, 0.5), ({**IMAGENET, "do_normalize": False}, 0, 1)],
+)
+def test_the_normalization_follows_the_processor(processor, mean, std, tmp_path):
+    folder = save_family(tmp_path, "dinov2", PLAIN)
+    (tmp_path / "preprocessor_config.json").write_text(json.dumps(processor), encoding="utf-8")
+    backbone = load_backbone(folder)
+    assert (backbone.mean.flatten().tolist(), backbone.std.flatten().tolist()) == ([mean] * 3, [std] * 3)
 
 
 @pytest.mark.extended

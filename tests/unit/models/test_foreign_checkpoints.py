@@ -17,6 +17,7 @@ from torchvision.models.optical_flow import raft_small
 
 import semraft
 from semraft.models.custom import CustomNetwork, as_network
+from semraft.models.state_dicts import unwrap_state_dict
 from semraft.models.tensor_files import digest_of
 from semraft.notices import SemraftWarning
 from semraft.storage.records import DamagedFile
@@ -123,3 +124,14 @@ def test_a_wrapped_network_has_plain_names_and_loads_either_kind(wrap):
         assert digest_of(network.state_dict()) == digest_of(plain.state_dict())
     with pytest.raises(RuntimeError, match="extra"):
         network.load_state_dict(plain.state_dict() | {"extra": torch.ones(1)})
+
+
+def test_the_network_is_found_beside_another_one_under_a_usual_key(state):
+    other = nn.Linear(1, 1).state_dict()
+    for checkpoint in (
+        {"model": other, "flow": state},
+        {"model": other, "net": {"state_dict": state}},
+        {"models": {"depth": other, "flow": state}},
+        {"model": {"state_dict": state}, "ema": prefixed("x.", state) | other},
+    ):
+        assert unwrap_state_dict(checkpoint).keys() == state.keys()
