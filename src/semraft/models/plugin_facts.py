@@ -11,10 +11,11 @@ from semraft.config.architectures import Architecture
 from semraft.models.batch_norm import batch_norms, has_statistics
 from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork, unwrap_module
 from semraft.models.iterative import IterativeNetwork
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, get_architecture, get_flow_loss
+from semraft.notices import inform
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
 class NetworkFacts:
     """The properties of a plugin's network, as its function returns it."""
 
@@ -24,11 +25,15 @@ class NetworkFacts:
     """The number of values of each parameter."""
     random: frozenset[str]
     """The names of the parameters that the function initializes at random."""
+    stated: bool | None
+    """The network's attribute `is_pretrained`, if it has one."""
+    is_undecided: bool
+    """Whether the function returns the same tensors every time, and nothing else shows their origin."""
 
     @property
     def is_pretrained(self) -> bool:
-        """Whether the function loads at least half of the network's weights."""
-        return self.are_pretrained(self.sizes)
+        """What the network states, or else whether the function loads at least half of its weights."""
+        return self.are_pretrained(self.sizes) if self.stated is None else self.stated
 
     def are_pretrained(self, names: Collection[str]) -> bool:
         """Return whether the function loads at least half of the values of these parameters."""
@@ -41,22 +46,60 @@ def inspect_network(arch: str) -> NetworkFacts:
     return _inspect(CUSTOM_ARCHITECTURES[arch])
 
 
+def starts_pretrained(arch: str) -> bool:
+    """Return whether training should fine-tune a plugin's network, and report an inferred answer.
+
+    Raises:
+        ValueError: The network does not state the answer, and it cannot be inferred.
+    """
+    facts = inspect_network(arch)
+    if facts.is_undecided:
+        raise ValueError(
+            f"the plugin returns the same weights for every network {arch!r}, so it is unknown whether "
+            "they are pretrained: build a new network in its function, or set its attribute `is_pretrained`"
+        )
+    if facts.stated is None:
+        _report_inference(arch, facts)
+    return facts.is_pretrained
+
+
+@lru_cache(maxsize=8)  # A study asks once for each variant.
+def _report_inference(arch: str, facts: NetworkFacts) -> None:
+    if facts.is_pretrained:
+        finding = "seems pretrained, because most of its weights ignore the seed, so it is fine-tuned"
+    else:
+        finding = "seems to have random weights, so it is not fine-tuned"
+    inform(
+        f"network {arch!r} {finding}: if that is wrong, give it the attribute "
+        f"`is_pretrained = {not facts.is_pretrained}`"
+    )
+
+
 @lru_cache(maxsize=8)
 def _inspect(build: Callable[[], FlowNetwork]) -> NetworkFacts:
     model, generator_state = _build_with_seed(build, 0)
     other, other_state = _build_with_seed(build, 1)
     parameters = dict(model.named_parameters())
     random = {name for name, value in other.named_parameters() if not torch.equal(value, parameters[name])}
-    # A function that sets the seed itself always gives the same weights, but no statistics of batch norm.
-    norms = batch_norms(model).values()
-    if torch.equal(generator_state, other_state) and norms and not any(map(has_statistics, norms)):
-        random = set(parameters)
     inner = unwrap_module(model.module) if isinstance(model, CustomNetwork) else model
+    attribute = getattr(inner, "is_pretrained", None)
+    stated = attribute if isinstance(attribute, bool) else None
+    norms = [norm for norm in batch_norms(model).values() if norm.track_running_stats]
+    shows_training = any(map(has_statistics, norms)) or (
+        isinstance(inner, FlowNetwork) and bool(inner.source)
+    )
+    # A function that sets the seed itself, or copies a network, gives the same weights without loading any.
+    ignores_seed = not random or torch.equal(generator_state, other_state)
+    if ignores_seed and (stated is False or (stated is None and norms and not shows_training)):
+        random = set(parameters)
+    is_shared = bool(parameters) and set(model.parameters()) == set(other.parameters())
     return NetworkFacts(
-        architecture=replace(model._architecture, flow_loss=model._flow_loss),
+        architecture=replace(get_architecture(model), flow_loss=get_flow_loss(model)),
         is_iterative=isinstance(inner, IterativeNetwork),
         sizes={name: value.numel() for name, value in parameters.items()},
         random=frozenset(random),
+        stated=stated,
+        is_undecided=is_shared and stated is None and not shows_training,
     )
 
 

@@ -142,5 +142,6 @@ def _fit_loss(
 
 def _scale_term(term: TermConfig, factor: float) -> TermConfig:
     """Scale a term's weight, unless its strength is already relative to the flow loss."""
-    is_relative = term.share is not None or term.name == "class-weight"
+    known = registries()["TERMS"]
+    is_relative = term.share is not None or (term.name in known and known[term.name].weights_flow_loss)
     return term if is_relative else replace(term, weight=factor * term.weight)

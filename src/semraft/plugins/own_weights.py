@@ -24,6 +24,7 @@ def select_own_weights(recipe: RunConfig, config: RunConfig, is_stored: bool = F
 
     Raises:
         ValueError: The weights name a plugin's network that is not pretrained, or not the requested one.
+            Also raised if it cannot be inferred whether the network is pretrained.
     """
     before = recipe.model
     model = config.model
@@ -68,6 +69,6 @@ def _with_named_network(model: ModelConfig) -> ModelConfig:
 
 
 def _is_pretrained(arch: str) -> bool:
-    from semraft.models.plugin_facts import inspect_network  # Commands without a plugin may not need torch.
+    from semraft.models.plugin_facts import starts_pretrained  # Commands without a plugin may not need torch.
 
-    return inspect_network(arch).is_pretrained
+    return starts_pretrained(arch)

@@ -4,7 +4,7 @@ from collections.abc import Collection
 from typing import Any
 
 import torch
-from torch import nn
+from torch import Tensor, nn
 
 from semraft.config import OptimConfig
 from semraft.models.heads import HEAD_PREFIXES
@@ -81,9 +81,14 @@ def average_decay(step: int, config: OptimConfig, given: bool) -> float:
 def move_average(average: nn.Module, model: nn.Module, decay: float) -> None:
     """Update a moving average to decay * average + (1 - decay) * weights.
 
-    Batch norm statistics are averaged in the same way, and integer buffers are copied.
+    Batch norm statistics are averaged in the same way, and integer buffers are copied. A tensor with several
+    names moves once.
     """
-    kept, seen = average.state_dict(), model.state_dict()
+    # Unlike `buffers()`, the state dict omits a network's caches, whose shapes may change.
+    state = average.state_dict(keep_vars=True)
+    names = {value: name for name, value in state.items() if isinstance(value, Tensor)}
+    kept = {name: value.detach() for value, name in names.items()}
+    seen = model.state_dict()
     floats = [name for name, value in kept.items() if value.is_floating_point()]
     torch._foreach_lerp_([kept[name] for name in floats], [seen[name] for name in floats], 1 - decay)
     for name in kept.keys() - floats:

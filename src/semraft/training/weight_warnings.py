@@ -1,11 +1,8 @@
 """Warnings about the weights that a new run starts from, and about the parts that it freezes."""
 
-from typing import get_args
-
 from semraft.config import RunConfig
 from semraft.config.architectures import architecture_of
 from semraft.config.recipes import RECIPES
-from semraft.config.run import Encoder
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import Validation
 from semraft.losses.terms import TERMS
@@ -78,7 +75,8 @@ def _has_pretrained_frozen_parts(model: FlowNetwork) -> bool:
         return False
     frozen = [name for name, parameter in model.named_parameters() if not parameter.requires_grad]
     encoders = [
-        [name for name in frozen if name.startswith(f"{kind}_encoder.")] for kind in get_args(Encoder)
+        [name for name in frozen if name.startswith(prefix)]
+        for prefix in ("feature_encoder.", "context_encoder.")
     ]
     return all(map(inspect_network(model.arch).are_pretrained, [frozen, *encoders]))
 

@@ -1,16 +1,20 @@
 """A recipe or a run follows the network that the options select."""
 
+from dataclasses import replace
+
 import pytest
 
 from semraft.cli.options import run_config
 from semraft.compat.stored_runs import study_as_begun
 from semraft.config import changed, to_json
 from semraft.config.recipes import RECIPES
+from semraft.losses.terms import TERMS
 from semraft.notices import SemraftWarning
 from semraft.plugins.registry import use_plugins
 from semraft.studies import runner
 from semraft.studies.study import Study, override
 from tests.unit.plugins import networks
+from tests.unit.plugins.made import plugin_of
 
 
 def configure(config, options):
@@ -68,3 +72,9 @@ def test_a_study_that_began_without_the_terms_on_the_features_continues_without_
         (job.run / "config.json").write_text(to_json(begun.variants["a"]), encoding="utf-8")
         with pytest.warns(SemraftWarning, match="as it began"):
             assert study_as_begun(study, tmp_path) == begun
+
+
+def test_a_plugins_term_that_weights_the_flow_loss_keeps_its_weight():
+    with use_plugins([plugin_of(TERMS={"mine": replace(TERMS["class-weight"], scalar="")})]):
+        recipe = configure(RECIPES["world-base"].config, "--loss.terms mine:0.2")
+        assert configure(recipe, "--model.arch sea-raft-s").loss.terms[0].weight == 0.2

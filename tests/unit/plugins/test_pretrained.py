@@ -1,5 +1,6 @@
 """Training asks a plugin's network whether it is pretrained, and a frozen part keeps its statistics."""
 
+import copy
 import json
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from semraft.plugins.registry import use_plugins
 from semraft.studies.study import Study, override
 from semraft.training.weight_warnings import weight_warnings
 from tests.unit.plugins import networks
+from tests.unit.plugins.made import plugin_of
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 
@@ -75,6 +77,44 @@ def test_the_weights_of_a_plugin_count_as_given(recipe, options, weights):
 def test_a_name_that_gives_no_weights_is_rejected(options, named):
     with pytest.raises(ValueError, match=named):
         configure("world-base", options)
+
+
+def weights_of(build):
+    with use_plugins([plugin_of(ARCHITECTURES={"mine": build})]):
+        return configure("world-base", "--model.arch mine").model.weights
+
+
+@pytest.mark.parametrize("arch", ["random", "pretrained", "pretrained-plain"])
+@pytest.mark.parametrize("stated", [True, False, None])
+def test_a_network_states_whether_it_is_pretrained_or_the_inference_is_reported(arch, stated, monkeypatch):
+    def build():
+        network = networks.ARCHITECTURES[arch]()
+        network.is_pretrained = stated
+        return network
+
+    notices = []
+    monkeypatch.setattr("semraft.notices.logger.info", notices.append)
+    expected = arch != "random" if stated is None else stated
+    assert bool(weights_of(build)) == expected
+    assert sum(f"is_pretrained = {not expected}" in text for text in notices) == (stated is None)
+
+
+def test_one_random_network_is_not_taken_for_a_pretrained_one():
+    network = networks.WithBatchNorm()
+    with pytest.raises(ValueError, match="is_pretrained"):
+        weights_of(lambda: network)
+    assert weights_of(lambda: copy.deepcopy(network)) == ""
+    networks.loaded(network)
+    assert weights_of(lambda: network) == "plugin:mine"
+
+
+def test_a_frozen_random_feature_encoder_is_reported_beside_a_loaded_context_encoder():
+    plugin = plugin_of(
+        ARCHITECTURES={"mine": lambda: networks.loaded(semraft.raft_tiny(), "context_encoder.")}
+    )
+    with use_plugins([plugin]):
+        config = configure("world-base", "--model.arch mine --model.freeze features context")
+        assert "keeps random weights" in str(weight_warnings(config, build_model(config.model, 0), {}))
 
 
 def test_a_file_with_the_name_of_a_network_does_not_replace_its_weights():

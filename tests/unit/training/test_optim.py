@@ -96,3 +96,11 @@ def test_parameters_on_the_cpu_wait_for_the_overflow_flag_of_the_scaler():
     optimizer.found_inf = Flag()
     with pytest.raises(InterruptedError):
         optimizer.step()
+
+
+def test_a_layer_with_two_names_moves_once() -> None:
+    average, model = (nn.Sequential(*[nn.BatchNorm1d(1)] * 2) for _ in range(2))
+    nn.init.ones_(model[0].bias)
+    model[0].running_mean.fill_(1)
+    move_average(average, model, 0.9)
+    assert (average[0].bias.item(), average[0].running_mean.item()) == pytest.approx((0.1, 0.1))
