@@ -15,18 +15,20 @@ from pkgutil import resolve_name
 from types import CodeType, ModuleType
 from typing import Any, cast
 
-from semraft.compat.members import YieldingMember
 from semraft.compat.pickles import accept_old_pickles
-from semraft.compat.table import MOVED_MODULES, OLD_MEMBERS, OLD_NAMES, YIELDING_MEMBERS
+from semraft.compat.table import MOVED_MODULES, OLD_MEMBERS, OLD_NAMES
 
 
 def current_path(path: str) -> str:
-    """Return the path that a module has in this version."""
-    if path in MOVED_MODULES:
-        return current_path(MOVED_MODULES[path])
-    package, _, name = path.rpartition(".")
-    moved = f"{current_path(package)}.{name}" if package else path
-    return path if moved == path else current_path(moved)
+    """Return the path that a module has in this version.
+
+    One row is applied at a time, the most specific one first, because a module may have left its package
+    between two moves of that package.
+    """
+    prefix = path
+    while prefix and prefix not in MOVED_MODULES:
+        prefix = prefix.rpartition(".")[0]
+    return current_path(MOVED_MODULES[prefix] + path.removeprefix(prefix)) if prefix else path
 
 
 @cache
@@ -75,10 +77,6 @@ class _CompatibleLoader(Loader):
             cast(ModuleSpec, module.__spec__).loader = module.__loader__ = self.loader
             self.loader.exec_module(module)
         accept_old_pickles(module)
-        for path in YIELDING_MEMBERS.get(module.__name__, ()):
-            class_name, member = path.split(".")
-            owner = getattr(module, class_name)
-            setattr(owner, member, YieldingMember(member, getattr(owner, member)))
         if module.__name__ not in _old_names():
             return
         for old, new in OLD_MEMBERS.get(module.__name__, {}).items():
@@ -100,8 +98,11 @@ class MovedModuleFinder(MetaPathFinder, Loader):
         if not fullname.startswith("semraft."):
             return None
         if (current := current_path(fullname)) != fullname:
-            found = find_spec(current)
-            return found and ModuleSpec(fullname, self, origin=found.origin, loader_state=current)
+            if (found := find_spec(current)) is None:
+                return None
+            alias = ModuleSpec(fullname, self, origin=found.origin, loader_state=current)
+            alias.submodule_search_locations = found.submodule_search_locations
+            return alias
         finders = (finder for finder in sys.meta_path if not isinstance(finder, MovedModuleFinder))
         specs = (
             finder.find_spec(fullname, None if path is None else list(path), target) for finder in finders

@@ -10,9 +10,9 @@ from typing import Any
 
 import torch
 from torch import Tensor
-from torch.nn.modules import module as global_hooks
 
 from semraft.geometry.derived import cache_of
+from semraft.kernels.plain_layers import has_hooks
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork
 from semraft.sample import Image
@@ -61,9 +61,7 @@ def _may_change_images(model: IterativeNetwork) -> bool:
     """Return whether a call of the network runs a user's hooks or `forward`, which `encode` would bypass."""
     if getattr(model.forward, "__func__", None) is not IterativeNetwork.forward:
         return True
-    if global_hooks._global_forward_pre_hooks or global_hooks._global_forward_hooks:
-        return True
-    return any(module._forward_pre_hooks or module._forward_hooks for module in model.modules())
+    return any(map(has_hooks, model.modules()))
 
 
 def _describe_encoder(model: IterativeNetwork) -> Hashable:

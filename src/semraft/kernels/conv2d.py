@@ -7,7 +7,7 @@ update iterations reuse them.
 import contextlib
 import math
 from collections.abc import Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeGuard
 
 import torch
 from jaxtyping import Float
@@ -16,6 +16,7 @@ from torch.nn import functional as F
 
 from semraft.kernels.compiled import has_cpu_kernel
 from semraft.kernels.cpu import fused_winograd, winograd
+from semraft.kernels.plain_layers import is_plain
 
 MIN_CHANNELS = 32
 MIN_TILES = 24
@@ -169,8 +170,8 @@ def _suits_winograd(weight: Tensor, like: Tensor) -> bool:
 class Convolution(nn.Conv2d):
     """A convolution layer that preserves the spatial size, or halves it with a stride of 2.
 
-    If `reads_parts` is true, the layer expects the output of `in_parts` as its input. If `is_fused` is set,
-    it prefers `fused_winograd` to `winograd`.
+    If `reads_parts` is true, the layer splits its input with `in_parts`, and its prepared weights expect that
+    split. If `is_fused` is set, it prefers `fused_winograd` to `winograd`.
     """
 
     is_fused = False
@@ -203,14 +204,43 @@ class Convolution(nn.Conv2d):
         return suits and has_float32_kernels(self.weight)
 
     def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B K h w"]:
-        if self.stride == (1, 1):
-            return convolve(x, self.prepare(x))
-        return direct(x, Kernel(self.weight, self.bias), self.stride[0])
+        if not has_same_padding(self) or self.groups != 1:
+            return super().forward(x)
+        if self.stride != (1, 1):
+            return direct(x, Kernel(self.weight, self.bias), self.stride[0])
+        if self.reads_parts and x.shape[1] == self.in_channels:
+            x = in_parts(x)
+        return convolve(x, self.prepare(x))
+
+
+def has_same_padding(layer: nn.Conv2d) -> bool:
+    """Return whether a layer pads half its kernel with zeros, has no dilation, and has a square stride."""
+    height, width = layer.kernel_size
+    return (
+        layer.padding == (height // 2, width // 2)
+        and layer.padding_mode == "zeros"
+        and layer.dilation == (1, 1)
+        and layer.stride[0] == layer.stride[1]
+    )
+
+
+def is_plain_convolution(layer: nn.Module) -> TypeGuard[Convolution]:
+    """Return whether a layer is a plain `Convolution` with the settings and the bias of a new one."""
+    return (
+        is_plain(layer, Convolution)
+        and has_same_padding(layer)
+        and layer.groups == 1
+        and layer.bias is not None
+    )
 
 
 def prepare_all(module: nn.Module, like: Float[Tensor, "B _ H W"]) -> dict[nn.Module, Kernel]:
-    """Prepare the weights of every convolution in `module` for inputs shaped like `like`."""
-    return {part: part.prepare(like) for part in module.modules() if isinstance(part, Convolution)}
+    """Prepare every plain convolution of stride 1 in `module` for inputs shaped like `like`."""
+    return {
+        part: part.prepare(like)
+        for part in module.modules()
+        if is_plain_convolution(part) and part.stride == (1, 1)
+    }
 
 
 def in_parts(x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D H W"]:

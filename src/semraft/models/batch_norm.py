@@ -26,6 +26,14 @@ def norms_of_frozen_parts(model: nn.Module) -> tuple[str, ...]:
     return tuple(name for name, norm in batch_norms(model).items() if norm in frozen)
 
 
+def has_frozen_weights(model: nn.Module, name: str) -> bool:
+    """Return whether no parameter of a layer is trained. A layer without any follows the module around it."""
+    parameters = list(model.get_submodule(name).parameters())
+    if name and not parameters:
+        return has_frozen_weights(model, name.rpartition(".")[0])
+    return not any(parameter.requires_grad for parameter in parameters)
+
+
 def unsynchronized_norms(model: nn.Module) -> list[_BatchNorm]:
     """Return the layers that are in training mode and see only the samples of their own process."""
     norms = batch_norms(model).values()

@@ -9,8 +9,18 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.kernels.conv2d import Convolution, Kernel, convolve, has_float32_kernels, prepare, prepare_all
+from semraft.kernels.conv2d import (
+    Convolution,
+    Kernel,
+    convolve,
+    has_float32_kernels,
+    has_same_padding,
+    is_plain_convolution,
+    prepare,
+    prepare_all,
+)
 from semraft.kernels.cpu import convnext_numba
+from semraft.kernels.plain_layers import is_plain
 from semraft.models.update import Kernels, MotionEncoder
 
 INITIAL_SCALE = 1e-6
@@ -42,8 +52,10 @@ class ConvNeXtBlock(nn.Module):
         self.scale = nn.Parameter(torch.full((channels,), INITIAL_SCALE))
         self.to_hidden = Convolution(channels, hidden_channels, 1)
 
-    def prepare(self, like: Float[Tensor, "B _ h w"]) -> BlockConstants:
-        """Prepare the weights for all iterations of a pair."""
+    def prepare(self, like: Float[Tensor, "B _ h w"]) -> BlockConstants | None:
+        """Prepare the weights for all iterations of a pair, or return None if the layers must be called."""
+        if not self._has_plain_layers():
+            return None
         with torch.autocast(like.device.type, enabled=False):
             scaled = self.to_hidden.weight.flatten(1) * self.scale
             weight, bias = scaled @ self.contract.weight, scaled @ self.contract.bias
@@ -59,12 +71,33 @@ class ConvNeXtBlock(nn.Module):
             fused,
         )
 
-    def forward(self, parts: Sequence[Tensor], constants: BlockConstants) -> Float[Tensor, "B H h w"]:
-        if constants.fused is not None:
+    def _has_plain_layers(self) -> bool:
+        """Return whether all layers are plain and have the settings of a new block."""
+        return (
+            is_plain(self, ConvNeXtBlock)  # A hook of the block may compute `scale`, as pruning does.
+            and is_plain(self.depthwise, nn.Conv2d)
+            and is_plain(self.norm, nn.LayerNorm)
+            and is_plain(self.expand, nn.Linear)
+            and is_plain(self.contract, nn.Linear)
+            and is_plain_convolution(self.to_hidden)
+            and has_same_padding(self.depthwise)
+            and self.depthwise.weight.shape[1:] == (1, 7, 7)
+            and self.to_hidden.kernel_size == (1, 1)
+            and self.expand.out_features == 4 * self.to_hidden.out_channels
+            and all(
+                layer.bias is not None for layer in (self.depthwise, self.norm, self.expand, self.contract)
+            )
+        )
+
+    def forward(self, parts: Sequence[Tensor], constants: BlockConstants | None) -> Float[Tensor, "B H h w"]:
+        if constants is not None and constants.fused is not None:
             return convnext_numba.apply_block(parts, constants.fused, self.norm.eps)
         x = torch.cat(list(parts), dim=1)
-        mixed = self.norm(self.depthwise(x).permute(0, 2, 3, 1)).permute(0, 3, 1, 2)
-        expanded = F.gelu(convolve(mixed, constants.expand))
+        mixed = self.norm(self.depthwise(x).permute(0, 2, 3, 1))
+        if constants is None:
+            change = self.scale * self.contract(F.gelu(self.expand(mixed)))
+            return cast(Tensor, self.to_hidden(x + change.permute(0, 3, 1, 2)))
+        expanded = F.gelu(convolve(mixed.permute(0, 3, 1, 2), constants.expand))
         return convolve(x, constants.from_input) + convolve(expanded, constants.from_expanded)
 
 
@@ -73,7 +106,7 @@ class ConvNeXtConstants(NamedTuple):
 
     context: Tensor
     kernels: Kernels
-    blocks: list[BlockConstants]
+    blocks: list[BlockConstants | None]
 
 
 class ConvNeXtUpdate(nn.Module):

@@ -85,7 +85,7 @@ def _block(in_channels: int, out_channels: int, kernel: int = 3, stride: int = 1
     return nn.Sequential(
         Convolution(in_channels, out_channels, kernel, stride),
         nn.GroupNorm(out_channels // CHANNELS_PER_GROUP, out_channels),
-        nn.ReLU(inplace=True),
+        nn.ReLU(),
     )
 
 

@@ -9,9 +9,10 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.kernels.compiled import has_cpu_kernel
-from semraft.kernels.conv2d import Convolution, Kernel, convolve, direct
+from semraft.kernels.conv2d import Convolution, Kernel, convolve, direct, is_plain_convolution
 from semraft.kernels.cpu import fused_winograd
 from semraft.kernels.cpu.normalization import normalize
+from semraft.kernels.plain_layers import is_plain
 
 STRIDE = 8
 """Image pixels per feature-map location, in each direction."""
@@ -34,31 +35,49 @@ def make_shortcut(in_channels: int, out_channels: int, stride: int, norm: Norm) 
 
 
 def conv_norm_relu(
-    x: Float[Tensor, "B C H W"], convolution: Convolution, norm: nn.Module, rectify: bool = True
+    x: Float[Tensor, "B C H W"], convolution: nn.Module, norm: nn.Module, rectify: bool = True
 ) -> Float[Tensor, "B D h w"]:
     """Apply a convolution, a normalization and, if `rectify` is set, a ReLU.
 
     Batch norm with frozen statistics is only a scale and a shift, so it is folded into the convolution.
     """
-    if fused := _fused_kernel(convolution, norm, x):
-        return fused_winograd.convolve(x, fused.weight, fused.bias, rectify)
+    if not (is_plain_convolution(convolution) and _is_plain_norm(norm)):
+        y: Tensor = norm(convolution(x))
+        # Training on several GPUs takes this path. The output of any other layer may be held by a hook.
+        return F.relu(y, inplace=is_plain(norm, nn.SyncBatchNorm)) if rectify else y
     if isinstance(norm, nn.BatchNorm2d) and not norm.training:
         kernel = _fold_norm(convolution, norm, x)
+        if convolution.fuses() and not torch.is_grad_enabled():
+            return fused_winograd.convolve(x, kernel.weight, kernel.bias, rectify)
         y = convolve(x, kernel) if convolution.stride == (1, 1) else direct(x, kernel, convolution.stride[0])
     else:
         y = convolution(x)
         if not isinstance(norm, nn.Identity) and has_cpu_kernel(y, (torch.float32, torch.bfloat16)):
             return _normalized_by_loops(y, norm, rectify)
         # Group norm with one channel per group equals instance norm, and is faster in channels_last.
-        in_groups = y.device.type == "cpu" and isinstance(norm, nn.InstanceNorm2d)
-        y = F.group_norm(y, y.shape[1]) if in_groups else norm(y)
+        if y.device.type == "cpu" and isinstance(norm, nn.InstanceNorm2d):
+            y = F.group_norm(y, y.shape[1], eps=norm.eps)
+        else:
+            y = norm(y)
     return F.relu(y, inplace=True) if rectify else y
 
 
-def _fused_kernel(convolution: Convolution, norm: nn.Module, x: Tensor) -> Kernel | None:
+def _is_plain_norm(norm: nn.Module) -> bool:
+    """Return whether a layer is plain and has the kind of weights and statistics that `make_norm` gives."""
+    if is_plain(norm, nn.BatchNorm2d):
+        has_tensors = norm.bias is not None and norm.running_mean is not None
+        return has_tensors and norm.track_running_stats and norm.momentum is not None
+    if is_plain(norm, nn.InstanceNorm2d):
+        return not norm.affine and not norm.track_running_stats
+    return is_plain(norm, nn.Identity)
+
+
+def _fused_kernel(convolution: nn.Module, norm: nn.Module, x: Tensor) -> Kernel | None:
     """Return the folded weights of a layer if one kernel can compute it together with its ReLU."""
-    if convolution.fuses() and not torch.is_grad_enabled() and isinstance(norm, nn.BatchNorm2d):
-        return None if norm.training else _fold_norm(convolution, norm, x)
+    if torch.is_grad_enabled() or not isinstance(norm, nn.BatchNorm2d) or norm.training:
+        return None
+    if is_plain_convolution(convolution) and convolution.fuses() and _is_plain_norm(norm):
+        return _fold_norm(convolution, norm, x)
     return None
 
 
@@ -89,10 +108,12 @@ def _normalized_by_loops(y: Tensor, norm: nn.Module, rectify: bool) -> Tensor:
 
 def shortcut(x: Float[Tensor, "B C H W"], layers: nn.Module) -> Float[Tensor, "B D h w"]:
     """Apply the shortcut of a block to the block's input."""
-    if isinstance(layers, nn.Identity):
+    if is_plain(layers, nn.Identity):
         return x
-    convolution, norm = cast(nn.Sequential, layers)
-    return conv_norm_relu(x, cast(Convolution, convolution), norm, rectify=False)
+    if is_plain(layers, nn.Sequential) and len(layers) == 2:
+        convolution, norm = layers
+        return conv_norm_relu(x, convolution, norm, rectify=False)
+    return cast(Tensor, layers(x))
 
 
 def _rectified_sum(y: Float[Tensor, "B C H W"], other: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C H W"]:
@@ -178,6 +199,13 @@ class Encoder(nn.Module):
         x = conv_norm_relu(image, self.stem, self.stem_norm)
         features: Tensor = self.project(self.stages(x))
         return features
+
+
+def output_channels(encoder: nn.Module) -> int | None:
+    """Return the width of an encoder's features, or None if only running the encoder can show it."""
+    if is_plain(encoder, Encoder) and is_plain_convolution(encoder.project):
+        return encoder.project.out_channels
+    return None
 
 
 def pad_to_multiple(images: Float[Tensor, "B C H W"], multiple: int) -> Float[Tensor, "B C P Q"]:

@@ -45,7 +45,7 @@ class OcclusionHead(nn.Module):
         super().__init__()
         width = min(hidden_channels, MAX_WIDTH)
         self.layers = nn.Sequential(
-            Convolution(hidden_channels, width, 3), nn.ReLU(inplace=True), Convolution(width, 1, 3)
+            Convolution(hidden_channels, width, 3), nn.ReLU(), Convolution(width, 1, 3)
         )
 
     def forward(self, hidden: Float[Tensor, "B D h w"]) -> Float[Tensor, "B 1 h w"]:
@@ -65,7 +65,7 @@ class SegmentationDecoder(Decoder):
         width = min(feature_channels, MAX_WIDTH)
         self.enter = nn.Sequential(
             Convolution(feature_channels, width, 3),
-            nn.ReLU(inplace=True),
+            nn.ReLU(),
             ResidualBlock(width, width, 1, "none"),
         )
         self.down = nn.ModuleList(ResidualBlock(width, width, 2, "none") for _ in range(further_stages))

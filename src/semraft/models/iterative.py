@@ -1,6 +1,6 @@
 """The base class of iterative flow networks, with the forward pass, the padding and the heads."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import Any, Literal
@@ -27,7 +27,8 @@ from semraft.models.inputs import (
     size_multiple_of,
 )
 from semraft.models.memory import choose_recompute, maybe_checkpoint
-from semraft.models.network import evaluation_mode, reference_tensor
+from semraft.models.network import evaluation_mode, get_architecture, get_class_list, reference_tensor
+from semraft.models.own_members import replaceable
 from semraft.models.refinement import (
     EncodedPair,
     Refinement,
@@ -126,7 +127,7 @@ class IterativeNetwork(NetworkWithHeads):
                 missing.
         """
         reject_keywords(unknown)
-        num_updates = self._architecture.num_updates if num_updates is None else num_updates
+        num_updates = get_architecture(self).num_updates if num_updates is None else num_updates
         check_inputs(image1, image2, num_updates, flow_init)
         self._check_range(image1)
         if not with_flow:
@@ -134,7 +135,7 @@ class IterativeNetwork(NetworkWithHeads):
             logits2 = logits1 if image2 is image1 else self.segment(image2)
             zero = torch.zeros_like(image1[:, :2])
             return Prediction(
-                flows=[zero], segmentation1=logits1, segmentation2=logits2, classes=self._class_list
+                flows=[zero], segmentation1=logits1, segmentation2=logits2, classes=get_class_list(self)
             )
         padded1, padded2 = self._prepare_images(image1), self._prepare_images(image2)
         recompute = choose_recompute(self.recompute, self.own_arch or self.arch, padded1, num_updates)
@@ -149,7 +150,7 @@ class IterativeNetwork(NetworkWithHeads):
             flows=[],
             features1=self._unpad_cells(features1, image1),
             features2=self._unpad_cells(features2, image1),
-            classes=self._class_list,
+            classes=get_class_list(self),
         )
         if self.decoder is not None and ((with_heads and with_decoder) or self.conditioning == "decoder"):
             logits = self._decode(torch.cat([features1, features2]), torch.cat([padded1, padded2]))
@@ -211,6 +212,7 @@ class IterativeNetwork(NetworkWithHeads):
         )
         return self._kept_refinements(pair, image2)[-1].flow
 
+    @replaceable
     def encode(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         """Compute the features of RGB images in 0..255. In a video, two pairs can share them."""
         return self._checked_features(self._prepare_images(images))
@@ -268,18 +270,17 @@ class IterativeNetwork(NetworkWithHeads):
             require_shape("features", features, (batch, "C", height // STRIDE, width // STRIDE))
         return in_full_precision(features)
 
-    def _refine_method(self) -> Callable[[EncodedPair], Iterator[Refinement]]:
-        return self.refine
+    def _call_refine(self, pair: EncodedPair) -> Iterable[Refinement]:
+        return self.refine(pair)
 
     def _kept_refinements(self, pair: EncodedPair, images: Tensor) -> list[Refinement]:
         """Run the iterations, and return those that `pair.keep` selects at the size of `images`."""
         if size_multiple_of(self) > STRIDE:
             pair = with_padded_cells(pair)
         pair = watch_start(pair)
-        refine = self._refine_method()
         results = []
-        with self._reporting_errors(refine):
-            for result in refine(pair):
+        with self._reporting_errors(self.refine):
+            for result in self._call_refine(pair):
                 check_refinement(result, pair, self.has_uncertainty)
                 parts: list[Any] = [
                     None if part is None else self._unpad(in_full_precision(part), images) for part in result
@@ -303,7 +304,8 @@ class IterativeNetwork(NetworkWithHeads):
         return report_errors(locate(method), f"network {self.arch!r}", plugin_file=self.plugin["name"])
 
     def _decode(self, features: Float[Tensor, "B C h w"], images: Float[Tensor, "B 3 P Q"]) -> Tensor:
-        inputs = (features, images) if isinstance(self.decoder, UNetDecoder) else (features,)
+        reads_images = self._find_head("segmentation", UNetDecoder) is not None
+        inputs = (features, images) if reads_images else (features,)
         logits: Tensor = required(self.decoder)(*inputs)
         return logits
 
@@ -329,7 +331,7 @@ class IterativeNetwork(NetworkWithHeads):
     def _feature_channels(self) -> int:
         """Return the number of channels that `features` returns."""
         with torch.no_grad(), evaluation_mode(self):
-            return self.encode(reference_tensor(self).new_zeros(1, 3, 128, 128)).shape[1]
+            return IterativeNetwork.encode(self, reference_tensor(self).new_zeros(1, 3, 128, 128)).shape[1]
 
     def _state_channels(self) -> tuple[int, int] | None:
         """Return the widths of the hidden state and of the context, in a family that lets others use them.
@@ -353,7 +355,9 @@ class IterativeNetwork(NetworkWithHeads):
             return []
         if self.conditioning == "decoder":
             decoded = prediction.segmentation1, prediction.segmentation2
-            return [classes_of_logits(logits, self._class_list) for logits in decoded if logits is not None]
+            return [
+                classes_of_logits(logits, get_class_list(self)) for logits in decoded if logits is not None
+            ]
         if labels1 is None or labels2 is None:
             raise ValueError(
                 "the network is conditioned on ground-truth labels "
@@ -397,7 +401,10 @@ class IterativeNetwork(NetworkWithHeads):
         return self
 
     def freeze_encoder(self, encoder: Encoder) -> None:
-        """Freeze the weights and the batch norm statistics of `feature_encoder` or `context_encoder`."""
+        """Freeze the weights and the batch norm statistics of `feature_encoder` or `context_encoder`.
+
+        `requires_grad_(True)`, followed by `train()`, unfreezes both.
+        """
         name = "feature_encoder" if encoder == "features" else "context_encoder"
         if not isinstance(part := getattr(self, name, None), nn.Module):
             raise ValueError(

@@ -88,7 +88,6 @@ def maybe_checkpoint(model: nn.Module, again: bool, function: Callable[..., Any]
         function,
         *arguments,
         use_reentrant=False,
-        preserve_rng_state=getattr(model, "plugin", None) is not None,  # Only a plugin may use dropout.
         context_fn=lambda: (nullcontext(), FrozenRunningStats(model)),
     )
 
@@ -106,7 +105,9 @@ class FrozenRunningStats:
         self.kept: list[tuple[nn.Module, str, Tensor]] = []
 
     def __enter__(self) -> None:
-        self.kept = [(norm, name, value) for norm in self.norms for name, value in norm.named_buffers()]
+        self.kept = [
+            (norm, name, value) for norm in self.norms for name, value in norm.named_buffers(recurse=False)
+        ]
         for norm, name, value in self.kept:
             setattr(norm, name, value.clone())
 

@@ -1,9 +1,10 @@
 """The interface that training, evaluation and monitoring require of a flow network."""
 
+import copy
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from itertools import chain
-from typing import Any, Literal
+from typing import Any, Literal, TypeVar
 
 import torch
 from jaxtyping import Float, Int64
@@ -11,10 +12,13 @@ from torch import Tensor, nn
 
 from semraft.config import Conditioning, Head
 from semraft.config.architectures import Architecture, FlowLoss
-from semraft.models.batch_norm import batch_norms, norms_of_frozen_parts
+from semraft.models.batch_norm import batch_norms, has_frozen_weights, norms_of_frozen_parts
+from semraft.models.own_members import reject_hidden_layer, replaceable
 from semraft.notices import option
 from semraft.sample import ClassList, NamedClass, Prediction, required
 from semraft.storage.user_code import PluginRecord
+
+Module = TypeVar("Module", bound=nn.Module)
 
 
 class FlowNetwork(nn.Module):
@@ -62,6 +66,11 @@ class FlowNetwork(nn.Module):
         self.validation_start: Literal["zero", "coarse"] = "zero"
         self.validation_finish: Literal["none", "fused", "rigid"] = "none"
 
+    def __setattr__(self, name: str, value: Any) -> None:
+        if isinstance(value, nn.Module):
+            reject_hidden_layer(self, name)
+        super().__setattr__(name, value)
+
     @torch.no_grad()
     def backward_flow(
         self,
@@ -80,6 +89,7 @@ class FlowNetwork(nn.Module):
         swapped: Prediction = self.forward(image2, required(image1), num_updates, flow_init)
         return swapped.flow
 
+    @replaceable  # type: ignore[prop-decorator]
     @property
     def architecture(self) -> Architecture:
         """The record of the network's architecture."""
@@ -99,32 +109,33 @@ class FlowNetwork(nn.Module):
             )
         self.has_stale_mixtures = name == "l1"
 
+    @replaceable  # type: ignore[prop-decorator]
     @property
     def flow_loss(self) -> FlowLoss:
         """The supervised loss that suits the network's outputs."""
-        return self._flow_loss
+        return get_flow_loss(self)
 
     @property
     def heads(self) -> tuple[Head, ...]:
         """The names of the network's built-in heads."""
         return ()
 
+    @replaceable  # type: ignore[prop-decorator]
     @property
     def class_list(self) -> ClassList:
         """The name, color and common class of each output of the decoder. It is empty without a decoder."""
         return self._decoder_classes
 
+    @replaceable  # type: ignore[prop-decorator]
     @property
     def class_names(self) -> tuple[str, ...]:
         """The names of the decoder's classes, in the order of their ids."""
-        return tuple(entry.name for entry in self._class_list)
+        return tuple(entry.name for entry in get_class_list(self))
 
     @property
     def conditioning(self) -> Conditioning:
         """The source of the class labels that the network reads."""
         return "none"
-
-    # A program may assign its own values to the public names (see `compat.members`), so semraft reads these.
 
     @property
     def _architecture(self) -> Architecture:
@@ -162,7 +173,7 @@ class FlowNetwork(nn.Module):
         return self.train(self.training)
 
     def _keep_frozen_statistics(self) -> None:
-        """Keep the batch norm of the parts without gradients in evaluation mode, also after `train()`."""
+        """Keep the batch norm of the parts without gradients in evaluation mode until they are unfrozen."""
         self._frozen_norms = norms_of_frozen_parts(self)
         for name in self._frozen_norms:
             self.get_submodule(name).eval()
@@ -171,7 +182,9 @@ class FlowNetwork(nn.Module):
         super().train(mode)
         if self.batch_norm_is_frozen or self._frozen_norms:
             for name, norm in batch_norms(self).items():
-                if self.batch_norm_is_frozen or name in self._frozen_norms:
+                if self.batch_norm_is_frozen or (
+                    name in self._frozen_norms and has_frozen_weights(self, name)
+                ):
                     norm.eval()
         return self
 
@@ -193,6 +206,17 @@ def get_class_list(network: FlowNetwork) -> ClassList:
 def get_flow_loss(network: FlowNetwork) -> FlowLoss:
     """Return the supervised loss that suits a network's outputs."""
     return "laplace-mixture" if network.has_uncertainty else "l1"
+
+
+def copy_network(model: Module) -> Module:
+    """Return a deep copy, also of a pruned network, whose derived weights torch refuses to copy."""
+    derived = {
+        id(value): value.detach().clone()
+        for module in model.modules()
+        for value in vars(module).values()
+        if isinstance(value, Tensor) and not value.is_leaf
+    }
+    return copy.deepcopy(model, derived)
 
 
 def reference_tensor(model: nn.Module) -> Tensor:

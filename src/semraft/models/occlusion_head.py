@@ -38,9 +38,9 @@ class WarpOcclusionHead(nn.Module):
         self.down = nn.ModuleList(
             nn.Sequential(
                 nn.Conv2d(narrow, wide, 3, stride=2, padding=1),
-                nn.ReLU(inplace=True),
+                nn.ReLU(),
                 nn.Conv2d(wide, wide, 3, padding=1),
-                nn.ReLU(inplace=True),
+                nn.ReLU(),
             )
             for narrow, wide in pairwise(WIDTHS)
         )
@@ -65,7 +65,7 @@ class WarpOcclusionHead(nn.Module):
         flow = in_full_precision(flow.detach()).contiguous()
         image1, image2 = (image.detach().to(flow.dtype).contiguous() for image in (image1, image2))
         fine, coarse = (
-            in_fast_format(maps.to(self.fine.weight.dtype))
+            in_fast_format(maps.to(next(self.parameters()).dtype))
             for maps in occlusion_evidence(image1, image2, flow)
         )
         # The uneven padding rounds the size up, like the size of the coarse maps.

@@ -1,6 +1,6 @@
 """RAFT: recurrent all-pairs field transforms for optical flow (Teed and Deng, ECCV 2020)."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import Literal
 
@@ -9,14 +9,14 @@ from jaxtyping import Float
 from torch import Tensor
 from torch.nn import functional as F
 
-from semraft.compat.members import replaces_refine
 from semraft.config import CorrelationKind, Recompute
 from semraft.kernels.conv2d import in_fast_format, prepare_all
 from semraft.models.correlation import in_full_precision, make_lookup
-from semraft.models.encoder import STRIDE, BottleneckBlock, Encoder, ResidualBlock
+from semraft.models.encoder import STRIDE, BottleneckBlock, Encoder, ResidualBlock, output_channels
 from semraft.models.heads import OcclusionHead
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.memory import RecomputeMode, maybe_checkpoint
+from semraft.models.own_members import call_as_refine, replaceable
 from semraft.models.refinement import EncodedPair, Refinement, cell_positions
 from semraft.models.update import (
     Kernels,
@@ -26,6 +26,7 @@ from semraft.models.update import (
     upsample_bilinear,
     upsample_convex,
 )
+from semraft.notices import warn
 
 
 class RAFT(IterativeNetwork):
@@ -68,15 +69,9 @@ class RAFT(IterativeNetwork):
         self.radius = radius
         self.unit_features = unit_features
 
+    @replaceable
     def refine(self, pair: EncodedPair) -> Iterator[Refinement]:
         """Yield the kept iterations of `refinements`."""
-        return self._refine(pair)
-
-    def _refine_method(self) -> Callable[[EncodedPair], Iterator[Refinement]]:
-        is_replaced = type(self) is not RAFT or "refine" in self.__dict__
-        return self.refine if is_replaced and replaces_refine(self.refine) else self._refine
-
-    def _refine(self, pair: EncodedPair) -> Iterator[Refinement]:
         for pixels in self.refinements(
             pair.image1,
             pair.features1,
@@ -88,6 +83,19 @@ class RAFT(IterativeNetwork):
             pair.recompute,
         ):
             yield Refinement(pixels[:, :2], occlusion=pixels[:, 2] if pixels.shape[1] > 2 else None)
+
+    def _call_refine(self, pair: EncodedPair) -> Iterable[Refinement]:
+        if type(self) is RAFT and "refine" not in self.__dict__ and "refine" not in self._modules:
+            return RAFT.refine(self, pair)
+        results = call_as_refine(self.refine, pair)
+        if results is not None:
+            return results
+        if not torch.compiler.is_compiling():
+            warn(
+                f"{type(self).__name__}.refine is not a method that takes an EncodedPair and yields "
+                "Refinements, so RAFT's own iterations run instead: rename it if it has another purpose"
+            )
+        return RAFT.refine(self, pair)
 
     def refinements(
         self,
@@ -113,6 +121,7 @@ class RAFT(IterativeNetwork):
         hidden, context = context.split(self.update_block.channels, dim=1)
         hidden, constants = torch.tanh(hidden), self.update_block.prepare(F.relu(context))
         mask_kernels = {} if self.mask_head is None else prepare_all(self.mask_head, hidden)
+        occlusion_head = self._find_head("occlusion", OcclusionHead)
         cells = cell_positions(features1)
         flow = in_fast_format(torch.zeros_like(cells) if flow_init is None else flow_init.to(cells.dtype))
 
@@ -125,8 +134,8 @@ class RAFT(IterativeNetwork):
             hidden, flow = checkpoint_update(update, hidden, flow.detach())
             if keep in ("all", num_updates - updates_left) or updates_left == 0:
                 values = STRIDE * flow
-                if updates_left == 0 and isinstance(self.occlusion_head, OcclusionHead):
-                    values = torch.cat([values, self.occlusion_head(hidden).to(flow.dtype)], dim=1)
+                if updates_left == 0 and occlusion_head is not None:
+                    values = torch.cat([values, occlusion_head(hidden).to(flow.dtype)], dim=1)
                 yield checkpoint_ends(self.upsample, values, hidden, mask_kernels)
 
     def features(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
@@ -143,10 +152,12 @@ class RAFT(IterativeNetwork):
         return upsample_convex(cells, self.mask_head(hidden, kernels))
 
     def _feature_channels(self) -> int:
-        return self.feature_encoder.project.out_channels
+        return output_channels(self.feature_encoder) or super()._feature_channels()
 
     def _state_channels(self) -> tuple[int, int]:
         return self.update_block.channels
+
+    head_parameters = IterativeNetwork.optional_parameters  # Release 0.1.0 has this name.
 
 
 def raft_large(correlation: CorrelationKind = "auto") -> RAFT:

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
-from typing import Any, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 import torch
 from jaxtyping import Float
@@ -12,8 +12,10 @@ from torch.nn import functional as F
 from semraft.config import CorrelationKind
 from semraft.models.correlation import Lookup, make_lookup
 from semraft.models.memory import RecomputeMode
+from semraft.storage.pickles import accepts_old_pickles
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EncodedPair:
     """The input of `IterativeNetwork.refine`.
@@ -67,11 +69,16 @@ class _WatchedPair(EncodedPair):
     """A pair that records whether its initial flow has been read."""
 
     is_start_read: bool
+    _start: Tensor | None
 
-    def __getattribute__(self, name: str) -> Any:
-        if name == "flow_init":
-            object.__setattr__(self, "is_start_read", True)
-        return object.__getattribute__(self, name)
+    @property
+    def flow_init(self) -> Tensor | None:
+        object.__setattr__(self, "is_start_read", True)
+        return self._start
+
+    @flow_init.setter
+    def flow_init(self, flow: Tensor | None) -> None:
+        object.__setattr__(self, "_start", flow)
 
 
 def watch_start(pair: EncodedPair) -> EncodedPair:

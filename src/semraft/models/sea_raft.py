@@ -11,7 +11,7 @@ from semraft.config import CorrelationKind
 from semraft.kernels.conv2d import Convolution, in_fast_format, prepare_all
 from semraft.models.convnext_update import ConvNeXtUpdate
 from semraft.models.correlation import in_full_precision
-from semraft.models.encoder import STRIDE, Encoder, ResidualBlock
+from semraft.models.encoder import STRIDE, Encoder, ResidualBlock, output_channels
 from semraft.models.heads import OcclusionHead
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.memory import maybe_checkpoint
@@ -51,7 +51,7 @@ class SeaRAFT(IterativeNetwork):
         motion_encoder = MotionEncoder(self.levels * (2 * self.radius + 1) ** 2, (256, 192), (128, 64), WIDTH)
         self.update_block = ConvNeXtUpdate(motion_encoder, WIDTH, WIDTH)
         self.flow_head = nn.Sequential(
-            Convolution(WIDTH, 2 * WIDTH, 3), nn.ReLU(inplace=True), Convolution(2 * WIDTH, 6, 3)
+            Convolution(WIDTH, 2 * WIDTH, 3), nn.ReLU(), Convolution(2 * WIDTH, 6, 3)
         )
         self.mask_head = MaskHead(WIDTH, 2 * WIDTH)
         for layer in self.modules():
@@ -74,6 +74,7 @@ class SeaRAFT(IterativeNetwork):
         lookup = pair.lookup(self.levels, self.radius)
         constants = self.update_block.prepare(context)
         kernels = prepare_all(self.flow_head, hidden) | prepare_all(self.mask_head, hidden)
+        occlusion_head = self._find_head("occlusion", OcclusionHead)
 
         def read_head(hidden: Tensor) -> tuple[Tensor, Tensor]:
             outputs = in_full_precision(run(self.flow_head, hidden, kernels))
@@ -93,8 +94,8 @@ class SeaRAFT(IterativeNetwork):
                 hidden, flow, mixture = checkpoint_update(update, hidden, flow.detach())
             if pair.keeps(iteration):
                 parts = [STRIDE * flow, mixture]
-                if iteration == pair.num_updates and isinstance(self.occlusion_head, OcclusionHead):
-                    parts.append(self.occlusion_head(hidden).to(flow.dtype))
+                if iteration == pair.num_updates and occlusion_head is not None:
+                    parts.append(occlusion_head(hidden).to(flow.dtype))
                 pixels = checkpoint_ends(self._upsample, torch.cat(parts, dim=1), hidden, kernels)
                 yield Refinement(pixels[:, :2], pixels[:, 2:6], pixels[:, 6] if len(parts) > 2 else None)
 
@@ -102,7 +103,7 @@ class SeaRAFT(IterativeNetwork):
         return upsample_convex(cells, self.mask_head(hidden, kernels))
 
     def _feature_channels(self) -> int:
-        return self.feature_encoder.project.out_channels
+        return output_channels(self.feature_encoder) or super()._feature_channels()
 
     def _state_channels(self) -> tuple[int, int]:
         return self.update_block.channels

@@ -21,14 +21,16 @@ from semraft.kernels.conv2d import (
     for_parts,
     in_fast_format,
     in_parts,
+    is_plain_convolution,
     prepare,
     prepare_all,
 )
 from semraft.kernels.cpu import upsampling_numba
+from semraft.kernels.plain_layers import is_plain
 from semraft.models.encoder import STRIDE
 
 Kernels = Mapping[nn.Module, Kernel]
-"""Maps each convolution to its prepared weights (see `prepare_all`)."""
+"""Maps each plain convolution to its prepared weights (see `prepare_all`)."""
 
 
 class MotionEncoder(nn.Module):
@@ -46,15 +48,15 @@ class MotionEncoder(nn.Module):
     ) -> None:
         super().__init__()
         self.correlation = nn.Sequential(
-            Convolution(correlation_channels, correlation_widths[0], 1), nn.ReLU(inplace=True)
+            Convolution(correlation_channels, correlation_widths[0], 1), nn.ReLU()
         )
         for widths in pairwise(correlation_widths):
-            self.correlation.extend([Convolution(*widths, 3), nn.ReLU(inplace=True)])
+            self.correlation.extend([Convolution(*widths, 3), nn.ReLU()])
         self.flow = nn.Sequential(
             Convolution(2, flow_widths[0], 7, reads_parts=True),
-            nn.ReLU(inplace=True),
+            nn.ReLU(),
             Convolution(*flow_widths, 3),
-            nn.ReLU(inplace=True),
+            nn.ReLU(),
         )
         self.merge = Convolution(correlation_widths[-1] + flow_widths[1], out_channels - 2, 3)
         self.out_channels = out_channels
@@ -62,16 +64,35 @@ class MotionEncoder(nn.Module):
     def forward(
         self, correlation: Float[Tensor, "B D h w"], flow: Float[Tensor, "B 2 h w"], kernels: Kernels
     ) -> Float[Tensor, "B M h w"]:
-        flow = in_parts(flow)
-        seen, moved = run(self.correlation, correlation, kernels), run(self.flow, flow, kernels)
-        merged = F.relu(convolve((seen, moved), kernels[self.merge]), inplace=True)
-        return torch.cat([merged, flow], dim=1)
+        parts = in_parts(flow)
+        seen = run(self.correlation, correlation, kernels)
+        moved = run(self.flow, parts if self._reads_parts(kernels) else flow, kernels)
+        if self.merge in kernels:
+            merged = F.relu(convolve((seen, moved), kernels[self.merge]), inplace=True)
+        else:
+            merged = F.relu(self.merge(torch.cat([seen, moved], dim=1)))
+        return torch.cat([merged, parts], dim=1)
+
+    def _reads_parts(self, kernels: Kernels) -> bool:
+        """Return whether the flow goes straight to prepared weights. A called layer gets its two channels."""
+        return (
+            is_plain(self.flow, nn.Sequential) and self.flow[0] in kernels and bool(self.flow[0].reads_parts)
+        )
 
 
 def run(layers: nn.Module, x: Float[Tensor, "B C h w"], kernels: Kernels) -> Float[Tensor, "B D h w"]:
-    """Apply a sequence of layers, using the prepared weights for its convolutions."""
-    for layer in layers.children():
-        x = convolve(x, kernels[layer]) if isinstance(layer, Convolution) else layer(x)
+    """Apply a sequence of layers, using the prepared weights for its plain convolutions."""
+    if not is_plain(layers, nn.Sequential):
+        return cast(Tensor, layers(x))
+    may_overwrite = False  # A hook or the caller may hold any tensor that `convolve` has not just made.
+    for layer in layers:
+        if layer in kernels and x.shape[1] == kernels[layer].weight.shape[1]:
+            x = convolve(x, kernels[layer])
+        elif may_overwrite and is_plain(layer, nn.ReLU):
+            x = F.relu(x, inplace=True)
+        else:
+            x = layer(x)
+        may_overwrite = layer in kernels
     return x
 
 
@@ -101,8 +122,13 @@ class ConvGRU(nn.Module):
         self.reset_gate = Convolution(sum(self.channels), hidden_channels, kernel)
         self.candidate = Convolution(sum(self.channels), hidden_channels, kernel)
 
-    def prepare(self, context: Float[Tensor, "B C h w"]) -> GateConstants:
+    def prepare(self, context: Float[Tensor, "B C h w"]) -> GateConstants | Tensor:
+        """Compute the constants of a pair. If the layers must be called, that is the context itself."""
         convolutions = (self.update_gate, self.reset_gate, self.candidate)
+        if not all(map(is_plain_convolution, convolutions)):
+            return context
+        if any(layer.kernel_size != self.candidate.kernel_size for layer in convolutions):
+            return context
         weight = torch.cat([convolution.weight for convolution in convolutions])
         bias = torch.cat([convolution.bias for convolution in convolutions if convolution.bias is not None])
         of_hidden, of_context, of_motion = torch.split(weight, list(self.channels), dim=1)
@@ -118,19 +144,32 @@ class ConvGRU(nn.Module):
         )
 
     def forward(
-        self, hidden: Float[Tensor, "B H h w"], motion: Float[Tensor, "B M h w"], constants: GateConstants
+        self,
+        hidden: Float[Tensor, "B H h w"],
+        motion: Float[Tensor, "B M h w"],
+        constants: GateConstants | Tensor,
     ) -> Float[Tensor, "B H h w"]:
+        if isinstance(constants, Tensor):
+            return self._call_layers(hidden, constants, motion)
         gates = convolve((hidden, motion), constants.gates) + constants.gates_share
         update, reset = torch.sigmoid(gates).chunk(2, dim=1)
         candidate = convolve((reset * hidden, motion), constants.candidate) + constants.candidate_share
         return torch.lerp(hidden, torch.tanh(candidate), update)
+
+    def _call_layers(self, hidden: Tensor, context: Tensor, motion: Tensor) -> Tensor:
+        motion = motion[:, : self.channels[2]]  # Only prepared weights can read the remainder of `in_parts`.
+        inputs = torch.cat([hidden, context, motion], dim=1)
+        update = torch.sigmoid(self.update_gate(inputs))
+        reset = torch.sigmoid(self.reset_gate(inputs))
+        candidate = torch.tanh(self.candidate(torch.cat([reset * hidden, context, motion], dim=1)))
+        return hidden + update * (candidate - hidden)
 
 
 class UpdateConstants(NamedTuple):
     """The values that all iterations of a pair share: prepared weights and each ConvGRU's constants."""
 
     kernels: Kernels
-    units: list[GateConstants]
+    units: list[GateConstants | Tensor]
 
 
 class UpdateBlock(nn.Module):
@@ -153,7 +192,7 @@ class UpdateBlock(nn.Module):
         )
         self.flow_head = nn.Sequential(
             Convolution(hidden_channels, head_width, 3),
-            nn.ReLU(inplace=True),
+            nn.ReLU(),
             Convolution(head_width, 2, 3),
         )
 
@@ -184,7 +223,7 @@ class MaskHead(nn.Module):
         super().__init__()
         self.layers = nn.Sequential(
             Convolution(hidden_channels, width, 3),
-            nn.ReLU(inplace=True),
+            nn.ReLU(),
             Convolution(width, 9 * STRIDE**2, 1),
         )
 

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 from typing import TypeVar
 
-from torch import Tensor
+from torch import Tensor, nn
 
 from semraft.config import DECODERS, Head
 from semraft.models.backbone import Backbone
@@ -14,6 +14,7 @@ from semraft.models.occlusion_head import WarpOcclusionHead
 from semraft.sample import Prediction
 
 Network = TypeVar("Network", bound="NetworkWithHeads")
+_HEAD_CLASSES = (OcclusionHead, WarpOcclusionHead, SegmentationDecoder, UNetDecoder)
 
 
 def _attribute_of(head: Head) -> str:
@@ -23,6 +24,8 @@ def _attribute_of(head: Head) -> str:
 class NetworkWithHeads(FlowNetwork):
     """A flow network to which semraft can add heads. Every such network supports `warp-occlusion`."""
 
+    _added_heads: tuple[Head, ...] = ()
+
     def __init__(self, arch: str) -> None:
         super().__init__(arch)
         self.occlusion_head: OcclusionHead | WarpOcclusionHead | None = None
@@ -31,7 +34,19 @@ class NetworkWithHeads(FlowNetwork):
     @property
     def heads(self) -> tuple[Head, ...]:
         """The names of the network's heads."""
-        return heads_of(name for name, _ in self.named_parameters())
+        found = heads_of(name for name, _ in self.named_parameters())
+        replaced = {_attribute_of(head): head for head in self._added_heads if self._is_replaced(head)}
+        return tuple(replaced.get(_attribute_of(head), head) for head in found)
+
+    def _is_replaced(self, head: Head) -> bool:
+        """Return whether a program has put its own module, such as a wrapper, in the place of a head."""
+        part = self._modules.get(_attribute_of(head))
+        return head in self._added_heads and part is not None and not isinstance(part, _HEAD_CLASSES)
+
+    def _find_head(self, head: Head, kind: type[nn.Module]) -> nn.Module | None:
+        """Return the module that takes a head's arguments: one of the head's class, or its replacement."""
+        part = self._modules.get(_attribute_of(head))
+        return part if isinstance(part, kind) or self._is_replaced(head) else None
 
     def add_heads(
         self: Network, heads: Sequence[Head], seed: int, backbone: Backbone | None = None
@@ -45,6 +60,8 @@ class NetworkWithHeads(FlowNetwork):
             if head not in self.heads:
                 widths = (0, 0) if head == "warp-occlusion" else self._input_channels(head)
                 setattr(self, _attribute_of(head), make_head(head, *widths, seed, backbone))
+                others = (other for other in self._added_heads if _attribute_of(other) != _attribute_of(head))
+                self._added_heads = (*others, head)
         return self
 
     def drop_heads(self: Network) -> Network:
@@ -54,6 +71,7 @@ class NetworkWithHeads(FlowNetwork):
         self.decoder = None
         self.occlusion_head = None
         self.untrained_heads = ()
+        self._added_heads = ()
         return self
 
     def train_heads(self, fields: Collection[str]) -> None:
@@ -76,6 +94,6 @@ class NetworkWithHeads(FlowNetwork):
 
     def _add_warp_occlusion(self, prediction: Prediction, image1: Tensor, image2: Tensor) -> None:
         """Fill in the occlusion of a prediction, if the network has the head `warp-occlusion`."""
-        head = self._modules.get("occlusion_head")
-        if isinstance(head, WarpOcclusionHead):
-            prediction.occlusion = head(image1, image2, prediction.flow.detach())
+        head = self._find_head("warp-occlusion", WarpOcclusionHead)
+        if head is not None:
+            prediction.occlusion = head(image1.detach(), image2.detach(), prediction.flow.detach())

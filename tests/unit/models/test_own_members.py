@@ -1,5 +1,8 @@
 """A program may use ordinary names on a RAFT, although semraft has members of these names."""
 
+from contextlib import nullcontext
+from functools import partialmethod
+
 import numpy as np
 import pytest
 import torch
@@ -34,7 +37,8 @@ def test_a_layer_or_an_attribute_is_the_programs_own(name, value, frames):
     expected = streamed(model, frames)
     setattr(model, name, value)
     assert getattr(model, name) is value
-    np.testing.assert_array_equal(streamed(model, frames), expected)
+    with pytest.warns(semraft.SemraftWarning, match="refine") if name == "refine" else nullcontext():
+        np.testing.assert_array_equal(streamed(model, frames), expected)
     assert describe_network(model).startswith("RAFT tiny")
 
 
@@ -60,23 +64,59 @@ def test_a_subclass_may_rename_the_classes(frames):
     assert found.classes[0].name == model.class_names[0] == "ROAD"
 
 
-class OwnMethod(RAFT):
-    def refine(self, flow):
-        return flow + 1
+def shifted(model, encoded, shift=1):
+    for result in RAFT.refine(model, encoded):
+        yield semraft.Refinement(result.flow + shift)
 
 
-class OwnIterations(RAFT):
-    def refine(self, encoded):
-        for result in super().refine(encoded):
-            yield semraft.Refinement(result.flow + 1)
+def with_refine(model, method):
+    model.__class__ = type("Mine", (RAFT,), {"refine": method})
+    return model
 
 
-@pytest.mark.parametrize(("kind", "change"), [(OwnMethod, 0), (OwnIterations, 1)])
-def test_only_a_method_refine_that_yields_refinements_replaces_the_iterations(kind, change, frames):
+@pytest.mark.parametrize(
+    "method",
+    [
+        shifted,
+        lambda self, x: shifted(self, x),
+        lambda *given: [*shifted(*given)],
+        partialmethod(shifted, shift=1),
+    ],
+    ids=["generator", "function", "list", "partial"],
+)
+def test_an_override_of_refine_runs(method, frames):
     model = semraft.raft_tiny().eval()
-    expected = streamed(model, frames) + change
-    model.__class__ = kind
-    np.testing.assert_array_equal(streamed(model, frames), expected)
+    expected = streamed(model, frames) + 1
+    np.testing.assert_array_equal(streamed(with_refine(model, method), frames), expected)
+
+
+@pytest.mark.parametrize(
+    "method",
+    [
+        lambda self, flow: flow + 1,
+        lambda self, flow: flow.clamp(-9, 9),
+        lambda self, flow: nn.Conv2d(2, 2, 1)(flow),
+        lambda self, flow, pair: flow,
+    ],
+    ids=["operator", "method", "layer", "two arguments"],
+)
+def test_a_refine_with_another_purpose_is_bypassed_with_a_warning(method, frames):
+    model = semraft.raft_tiny().eval()
+    expected = streamed(model, frames)
+    with pytest.warns(semraft.SemraftWarning, match=r"Mine\.refine"):
+        np.testing.assert_array_equal(streamed(with_refine(model, method), frames), expected)
+
+
+@pytest.mark.parametrize("method", [lambda self, x: x.misspelled, lambda self, x: x.lookup()])
+def test_a_mistake_in_an_override_is_raised(method, frames):
+    with pytest.raises((AttributeError, TypeError), match=r"misspelled|levels"):
+        streamed(with_refine(semraft.raft_tiny(), method), frames)
+
+
+@pytest.mark.parametrize("name", ["backbone", "features", "heads", "levels", "refine"])
+def test_a_layer_that_would_be_hidden_is_rejected_when_it_is_assigned(name):
+    with pytest.raises(ValueError, match=f"`{name}`"):
+        setattr(semraft.IterativeNetwork(), name, nn.Identity())
 
 
 def with_own_decoder():
