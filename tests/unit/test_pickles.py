@@ -1,13 +1,14 @@
 """A pickle stays usable when its dataclass gains a field. `tests/releases` opens those of real releases."""
 
 import pickle
-import sys
-from dataclasses import dataclass, field, make_dataclass
+from dataclasses import dataclass, field, is_dataclass, make_dataclass
 
 import pytest
 
-from semraft.compat.pickles import accept_old_pickles
 from semraft.sample import Pair
+from semraft.storage.pickles import accepts_old_pickles
+from tests.releases.documented import stable_table, value_of
+from tests.releases.history import ROOT
 
 LATER = [("number", int, 7), ("cache", dict, field(default_factory=dict))]
 
@@ -17,8 +18,7 @@ def release(monkeypatch, added, **options):
     kind = make_dataclass("Record", [("name", str), *added], **options)
     kind.__module__ = __name__
     monkeypatch.setitem(globals(), "Record", kind)
-    accept_old_pickles(sys.modules[__name__])
-    return kind
+    return accepts_old_pickles(kind)
 
 
 @pytest.mark.parametrize("frozen", [False, True])
@@ -44,3 +44,10 @@ def test_a_subclass_keeps_its_own_fields():
     pair = TimedPair.__new__(TimedPair)
     pair.__setstate__(["a", "road", {}, {}, 2.5])
     assert pair == TimedPair(id="a", scene="road", files={}, time_s=2.5)
+
+
+def test_every_stable_dataclass_has_the_decorator():
+    kinds = [
+        kind for kind in map(value_of, stable_table(ROOT)) if isinstance(kind, type) and is_dataclass(kind)
+    ]
+    assert [kind for kind in kinds if vars(kind).get("__setstate__") is not Pair.__setstate__] == []

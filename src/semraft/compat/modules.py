@@ -1,4 +1,4 @@
-"""The import hook that offers the module paths and names in `compat.table`, and accepts old pickles.
+"""The import hook that offers the module paths and names in `compat.table`.
 
 An old path gives the same module object as the new one, so classes compare equal and a patched attribute is
 seen under both names. Nothing is imported until an old path or name is requested.
@@ -15,8 +15,7 @@ from pkgutil import resolve_name
 from types import CodeType, ModuleType
 from typing import Any, cast
 
-from semraft.compat.pickles import accept_old_pickles
-from semraft.compat.table import MOVED_MODULES, OLD_MEMBERS, OLD_NAMES
+from semraft.compat.table import MOVED_MODULES, OLD_NAMES
 
 
 def current_path(path: str) -> str:
@@ -34,7 +33,7 @@ def current_path(path: str) -> str:
 @cache
 def _old_names() -> dict[str, dict[str, str]]:
     """Return the old names by the current path of their module. A moved submodule is one of its package's."""
-    names: dict[str, dict[str, str]] = {path: {} for path in OLD_MEMBERS}
+    names: dict[str, dict[str, str]] = {}
     for path in MOVED_MODULES:
         package, _, name = path.rpartition(".")
         names.setdefault(current_path(package), {})[name] = path
@@ -61,7 +60,7 @@ def _star_names(module: ModuleType) -> list[str]:
 
 
 class _CompatibleLoader(Loader):
-    """Load a module with its regular loader, and then add what old programs and pickles need.
+    """Load a module with its regular loader, and then add its old names.
 
     A removed module has no loader.
     """
@@ -70,19 +69,12 @@ class _CompatibleLoader(Loader):
         self.loader = loader
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(object.__getattribute__(self, "loader"), name)
+        return getattr(vars(self).get("loader"), name)
 
     def exec_module(self, module: ModuleType) -> None:
         if self.loader is not None:
             cast(ModuleSpec, module.__spec__).loader = module.__loader__ = self.loader
             self.loader.exec_module(module)
-        accept_old_pickles(module)
-        if module.__name__ not in _old_names():
-            return
-        for old, new in OLD_MEMBERS.get(module.__name__, {}).items():
-            class_name, member = old.split(".")
-            owner = getattr(module, class_name)
-            setattr(owner, member, getattr(owner, new))
         if "__all__" in vars(module):
             module.__all__.extend(_star_names(module))
         vars(module).setdefault("__getattr__", partial(_old_attribute, module))
@@ -94,7 +86,7 @@ class MovedModuleFinder(MetaPathFinder, Loader):
     def find_spec(
         self, fullname: str, path: Iterable[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """Return a spec for an old path, or for a module of semraft."""
+        """Return a spec for an old path, or for a module that has old names."""
         if not fullname.startswith("semraft."):
             return None
         if (current := current_path(fullname)) != fullname:
@@ -103,13 +95,13 @@ class MovedModuleFinder(MetaPathFinder, Loader):
             alias = ModuleSpec(fullname, self, origin=found.origin, loader_state=current)
             alias.submodule_search_locations = found.submodule_search_locations
             return alias
+        if fullname not in _old_names():
+            return None
         finders = (finder for finder in sys.meta_path if not isinstance(finder, MovedModuleFinder))
         specs = (
             finder.find_spec(fullname, None if path is None else list(path), target) for finder in finders
         )
         spec = next(filter(None, specs), None)
-        if fullname not in _old_names() and (spec is None or spec.loader is None):
-            return spec
         spec = spec or ModuleSpec(fullname, None, is_package=True)
         spec.loader = _CompatibleLoader(spec.loader)
         return spec

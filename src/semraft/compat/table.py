@@ -329,26 +329,3 @@ OLD_NAMES: dict[str, dict[str, str]] = {
 A replacement is a name in the same module, `module:name`, or a module. Code without a replacement is kept in
 this package. The key may be an old path of the module, or a path that exists only through this table.
 """
-
-OLD_MEMBERS: dict[str, dict[str, str]] = {
-    "semraft.distributed": {"Processes.leads": "is_main"},
-    "semraft.models.raft": {"RAFT.head_parameters": "optional_parameters"},
-    "semraft.training.session": {
-        "Session.went_back": "roll_back_if_needed",
-        "Session.save_on_the_way_out": "save_on_exit",
-    },
-}
-"""Maps the current path of a module to the old methods and properties of its classes, and their new names."""
-
-YIELDING_MEMBERS: dict[str, tuple[str, ...]] = {
-    "semraft.models.network": (
-        "FlowNetwork.architecture",
-        "FlowNetwork.class_list",
-        "FlowNetwork.class_names",
-        "FlowNetwork.flow_loss",
-    ),
-    "semraft.models.iterative": ("IterativeNetwork.encode",),
-    "semraft.models.raft": ("RAFT.refine",),
-}
-"""The members of each module's classes whose names a program of release 0.6.0 may have given to its own
-layers and attributes. See `compat.members`."""

@@ -9,10 +9,12 @@ from typing import Literal
 
 from semraft.config import tensor_names
 from semraft.config.tensor_names import Layout, TensorNames
+from semraft.storage.pickles import accepts_old_pickles
 
 FlowLoss = Literal["l1", "laplace-mixture"]
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Architecture:
     """What semraft knows of an architecture before it is built. The defaults are RAFT's protocol."""

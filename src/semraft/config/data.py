@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Literal, get_args
 
 from semraft import notices
+from semraft.storage.pickles import accepts_old_pickles
 
 IdTable = Literal[
     "label-ids",
@@ -63,6 +64,7 @@ def require_range(owner: object, prefix: str, low: int, high: int | float, *name
             require(fits, prefix + name, value, expected)
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AugmentConfig:
     """Random geometric and color augmentation of training pairs. The defaults follow the original study."""
@@ -112,6 +114,7 @@ class AugmentConfig:
             require(least <= most, "data.augment", f"from {least} to {most}", "the smaller number first")
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class WorldConfig:
     """Settings of the dataset `world`, the procedural driving world."""
@@ -139,6 +142,7 @@ class WorldConfig:
         require_range(self, "data.world.", 1, math.inf, "scenes")
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ShapesConfig:
     """Settings of the dataset `shapes`, layered scenes for pre-training."""
@@ -163,6 +167,7 @@ class ShapesConfig:
         require_range(self, "data.shapes.", 1, math.inf, "scenes")
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class DataConfig:
     """Training and validation data."""

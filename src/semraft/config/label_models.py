@@ -7,6 +7,7 @@ from tyro.conf import arg
 
 from semraft.config.data import IdTable
 from semraft.notices import option
+from semraft.storage.pickles import accepts_old_pickles
 
 DETECTOR = "facebook/detr-resnet-50"
 """The detector that finds the bounding boxes of people and vehicles."""
@@ -65,6 +66,7 @@ class ObjectReading:
                 raise ValueError(f"{option(name)} is {value}: expected 1 or more")
 
 
+@accepts_old_pickles
 @dataclass(frozen=True)
 class ObjectOptions(ObjectReading):
     """How objects are read or detected. Each field is the option of `semraft predict` with the same name.

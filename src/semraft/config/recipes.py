@@ -22,8 +22,10 @@ from semraft.config import (
 )
 from semraft.config.raft_stages import CHAIRS, KITTI, SINTEL, THINGS
 from semraft.config.superseded import RECIPE_SUCCESSORS
+from semraft.storage.pickles import accepts_old_pickles
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, slots=True)
 class Recipe:
     """A complete configuration with a one-line description."""

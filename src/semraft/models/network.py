@@ -142,18 +142,6 @@ class FlowNetwork(nn.Module):
         return Architecture(title=self.arch)
 
     @property
-    def _flow_loss(self) -> FlowLoss:
-        return "laplace-mixture" if self.has_uncertainty else "l1"
-
-    @property
-    def _class_list(self) -> ClassList:
-        """The value of `class_list`, which a subclass may override, unless that is not a list of classes."""
-        stated: object = self.class_list
-        if isinstance(stated, tuple) and all(isinstance(entry, NamedClass) for entry in stated):
-            return stated
-        return self._decoder_classes
-
-    @property
     def _decoder_classes(self) -> ClassList:
         return ()
 
