@@ -50,11 +50,10 @@ LAYERS = [
 """From bottom to top. A package imports from lower layers only, and never from its own layer."""
 UPWARD_IMPORTS = {
     ("semraft.config.run", "semraft.compat.configs"),
-    ("semraft.analysis.runs", "semraft.compat.configs"),
-    ("semraft.analysis.steps", "semraft.compat.object_scores"),
-    ("semraft.analysis.summary", "semraft.compat.object_scores"),
+    ("semraft.analysis.runs", "semraft.compat.object_scores"),
     ("semraft.training.state", "semraft.compat.optimizer_groups"),
-    ("semraft.training.open_session", "semraft.compat.resumed_data"),
+    ("semraft.training.release", "semraft.compat.resumed_data"),
+    ("semraft.studies.status", "semraft.compat.job_logs"),
     ("semraft.models.raft", "semraft.compat.members"),
     ("semraft.sequence.jobs.identity", "semraft.compat.members"),
     ("semraft.sequence.jobs.finished", "semraft.compat.job_keys"),
@@ -76,7 +75,7 @@ TEXT_OF_COMMANDS = (
     "semraft.studies.exit_with_parent",
 )
 """Modules whose texts are the output of a command, so that they may name its options."""
-WRITES_RESULTS = ("evaluate_command.py", "session.py", "runner.py", "job.py")
+WRITES_RESULTS = ("evaluate_command.py", "session.py", "runner.py", "progress.py", "job.py")
 """Files that print scores to standard output, or a command to a log."""
 FLAG = re.compile(r"(?<![\w-])--(?!shm-size|ipc|gpus|nodes|ntasks)([a-z]|$)")
 """An option that is not one of Docker or SLURM, or the dashes before a formatted name."""
