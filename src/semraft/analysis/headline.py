@@ -30,6 +30,8 @@ SHOWN_TOGETHER = {METRIC: (METRIC, "fl", "epe_objects"), MIOU: (MIOU, CONSISTENC
 MAX_FIGURES = 4
 """A sentence gives the sizes of its changes only if there are at most this many."""
 
+_WITHOUT_FINDING: tuple[Claim, ...] = ("no gain", "undecided")
+
 
 def headline(numbers: Summary, outcomes: Sequence[Outcome], tests: Sequence[ControlTest]) -> str:
     """Answer the question of a summary. If it has only one variant, state the main scores."""
@@ -205,13 +207,16 @@ def _describe_claims(tests: Sequence[ControlTest], names_split: bool) -> Iterato
         found = [test.against_control for test in group]
         if len(claims) == 1:
             yield f"in the {len(tests)} comparisons with a control, {claim}"
-        elif group[0].claim == "undecided":
-            yield f"otherwise, {claim}"
+        elif group[0].claim in _WITHOUT_FINDING:
+            continue
         elif len(found) > MAX_LISTED:
             yield f"in {len(found)} comparisons with a control, {claim}"
         else:
             cases = [f"{own.variant} on {own.split}" if names_split else own.variant for own in found]
             yield f"for {list_words(cases)}, {claim}"
+    others = sum(test.claim in _WITHOUT_FINDING for test in tests)
+    if others and len(claims) > 1:
+        yield f"{'otherwise, ' if others < len(tests) else ''}the controls show no gain from the labels"
 
 
 def _describe_scores(numbers: Summary) -> Iterator[str]:

@@ -95,7 +95,7 @@ def describe_control(control: Run, variant: Run) -> str:
     clauses = []
     for name in changed:
         if name == "class-weight":
-            clauses.append("gives the extra weight to as many pixels with the largest errors")
+            clauses.append("gives the extra weight to the pixels with the largest errors, of any class")
         else:
             clauses.append(f"applies {_describe_term(terms[name])}")
     return list_words(clauses)

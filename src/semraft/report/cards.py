@@ -31,7 +31,7 @@ def verdict_cards(numbers: Summary) -> Iterator[Card]:
 
 def _remarks(result: Result, deciding: Comparison) -> Iterator[str]:
     scenes = f" and {counted(deciding['scenes']['count'], 'scene')}" if deciding["scenes"] else ""
-    yield f"The {metric_label(deciding['metric'])} covers {counted(deciding['seeds'], 'seed')}{scenes}."
+    yield f"The deciding test covers {counted(deciding['seeds'], 'seed')}{scenes}."
     yield explain_undecided(deciding)
     for metric in result["not_measured"]:
         yield f"The {metric_label(metric)} is not measured."

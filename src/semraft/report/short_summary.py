@@ -35,7 +35,9 @@ def short_summary(runs: Sequence[Run], numbers: Summary) -> str:
     lines = [wrap(text, label) for label, text in opening.items() if text]
     if entries := [entry for table in change_tables(numbers) for entry, _ in table.rows]:
         shown = _select(entries, numbers["controls"])
-        lines += ["", _format_table(shown), "", wrap(" ".join(_legend(numbers, shown, len(entries))))]
+        with_intervals = _has_room_for_intervals(shown)
+        legend = " ".join(_legend(numbers, shown, len(entries), with_intervals))
+        lines += ["", align(_cells(shown, with_intervals), to_left=True), "", wrap(legend)]
     warnings = [caveat.text for caveat in caveats(runs, numbers) if caveat.level != "note"]
     lines += [wrap(text, "! ") for text in (*warnings, *_worse_than_start(numbers))]
     return "\n".join(lines)
@@ -51,20 +53,19 @@ def _select(entries: list[Entry], tests: Sequence[ControlResult]) -> list[Entry]
     return [entry for entry in entries if entry in kept]
 
 
-def _format_table(entries: Sequence[Entry]) -> str:
-    """Format the changes, with their intervals if the screen is wide enough for them."""
+def _has_room_for_intervals(entries: Sequence[Entry]) -> bool:
     table = align(_cells(entries, with_intervals=True), to_left=True)
-    if max(map(len, table.splitlines())) <= WIDTH:
-        return table
-    return align(_cells(entries, with_intervals=False), to_left=True)
+    return max(map(len, table.splitlines())) <= WIDTH
 
 
 def _cells(entries: Sequence[Entry], with_intervals: bool) -> list[list[str]]:
     """Return the rows of the table. Each validation set has a heading, because its metrics may differ."""
-    rows = []
+    rows: list[list[str]] = []
     for split, group in groupby(entries, key=lambda entry: entry["split"]):
         own = list(group)
         metrics = _metrics(own)
+        if rows:
+            rows.append([])
         rows.append([f"on {split}", "against", *map(metric_label, metrics)])
         for entry in own:
             texts = {change["metric"]: _cell(change, with_intervals) for change in stated_changes(entry)}
@@ -86,8 +87,11 @@ def _cell(change: Change, with_interval: bool) -> str:
     return " ".join(words)
 
 
-def _legend(numbers: Summary, shown: Sequence[Entry], total: int) -> Iterator[str]:
-    yield 'The changes are relative, and only those marked "better" or "worse" are significant.'
+def _legend(numbers: Summary, shown: Sequence[Entry], total: int, with_intervals: bool) -> Iterator[str]:
+    is_tested = any(change["interval"] for entry in shown for change in entry["changes"])
+    yield f"The changes are relative{', with confidence intervals' if is_tested and with_intervals else ''}."
+    if is_tested:
+        yield 'Only those marked "better" or "worse" are significant.'
     measure = split_metric_name(shown[0]["metric"])[0]
     if measure in MEANINGS:
         yield f"{'EPE' if measure == 'epe' else metric_label(measure)}: {MEANINGS[measure]}."
