@@ -12,14 +12,6 @@ RELEASED = json.loads(interface_file(RELEASES[-1]).read_text("utf-8"))["members"
 NEW_MEMBERS = {
     "Evaluation.native_classes": "Tables order and explain the strata by it. It is the last field.",
     "FlowDataset.has_native_strata": "A stored study keeps its scores by it. It is the last field.",
-    "FlowBatch.classes": "A term finds a class by its name. It is the last field, and has a default.",
-    "FlowDataset.mirrored_ids": "A mirrored crop exchanges classes by it. It is a last field with a default.",
-    "FlowNetwork.size_multiple": "A network states the multiple of its sides. A subclass assigns it.",
-    "ModelConfig.automatic_batch_norm": "It is derived from the fields of a frozen configuration.",
-    "ModelConfig.has_plugin_weights": "It is derived from the fields of a frozen configuration.",
-    "Pair.ignores_orientation": "A resumed run keeps its reading by it. It is a last field with a default.",
-    "Term.weights_flow_loss": "A plugin's term can declare it. It is the last field, and has a default.",
-    "TermInputs.loss": "A term that weights the flow loss needs its settings. It is the last field.",
 }
 """`Class.member` -> why it is public, for each member that the last release lacks."""
 ADVICE = """\

@@ -5,6 +5,14 @@ import shutil
 
 import pytest
 
+WRITERS = {
+    "training": "write_files.py",
+    "prediction": "write_files.py",
+    "classes": "write_classes.py",
+    "objects": "write_objects.py",
+}
+"""The script that writes each kind of files."""
+
 
 @pytest.fixture
 def written(request, tmp_path_factory):
@@ -17,7 +25,7 @@ def written(request, tmp_path_factory):
     folder = tmp_path_factory.getbasetemp() / f"{commit}-{kind}"
     if not folder.exists():
         folder.mkdir()
-        run_at_commit(commit, "write_classes.py" if kind == "classes" else "write_files.py", folder, kind)
+        run_at_commit(commit, WRITERS[kind], folder, kind)
     return folder
 
 

@@ -11,8 +11,18 @@ import pytest
 from tests.helpers import PATIENCE_S
 
 ROOT = Path(__file__).parents[2]
-RELEASES = ("77f29d0", "60f3d2a", "a4455f6", "91fde0ab", "2f4e4668", "04810795", "9e34d34d", "288a55ef")
-"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.7.0."""
+RELEASES = (
+    "77f29d0",
+    "60f3d2a",
+    "a4455f6",
+    "91fde0ab",
+    "2f4e4668",
+    "04810795",
+    "9e34d34d",
+    "288a55ef",
+    "afe0309e",
+)
+"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.8.0."""
 SOURCES = ROOT / "build" / "releases"
 """Where their source code is unpacked. The path is fixed so that Numba finds its compiled kernels again."""
 

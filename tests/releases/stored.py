@@ -9,10 +9,17 @@ import torch
 
 from tests.releases.history import RELEASES
 
+SLOW = {("288a55ef", "training"), ("288a55ef", "prediction"), ("afe0309e", "classes")}
+"""The files that only `make test-all` opens. CI opens the same kind from a neighboring release."""
+
 
 def files_of(kind, releases=RELEASES):
-    """Run a test on the files of "training", "prediction" or "classes" that each of these releases writes."""
-    return pytest.mark.parametrize("written", [(one, kind) for one in releases], ids=releases, indirect=True)
+    """Run a test on one kind of files (see WRITERS in conftest.py) that each of these releases writes."""
+    cases = [
+        pytest.param((commit, kind), id=commit, marks=pytest.mark.slow if (commit, kind) in SLOW else ())
+        for commit in releases
+    ]
+    return pytest.mark.parametrize("written", cases, indirect=True)
 
 
 def last_checkpoint(folder):
@@ -26,3 +33,13 @@ def training_lines(folder):
 
 def rows_of(table):
     return list(csv.DictReader(Path(table).read_text("utf-8").splitlines()))
+
+
+def read_json(path):
+    return json.loads(Path(path).read_text("utf-8"))
+
+
+def assert_same_losses(folder, reference):
+    for resumed, whole in zip(training_lines(folder), training_lines(reference), strict=True):
+        expected = {key: value for key, value in whole.items() if key.endswith(("_loss", "gradient_norm"))}
+        assert {key: resumed[key] for key in expected} == pytest.approx(expected, rel=1e-2)

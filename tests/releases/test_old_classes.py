@@ -14,15 +14,11 @@ from semraft.data.labels.label_images import identify_classes
 from semraft.data.labels.native_classes import native_classes
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.releases.history import RELEASES
-from tests.releases.stored import files_of, last_checkpoint, training_lines
+from tests.releases.stored import assert_same_losses, files_of, last_checkpoint, read_json
 from tests.releases.write_classes import EVALUATE, EXPORT, JOB, JOBS, LANES, PACK, RUNS, outputs_of
 from tests.releases.write_files import STEPS, made_up_images, run
 
 pytestmark = [files_of("classes", RELEASES[7:]), pytest.mark.usefixtures("in_a_copy")]
-
-
-def read_json(path):
-    return json.loads(Path(path).read_text("utf-8"))
 
 
 @pytest.mark.parametrize("name", RUNS)
@@ -35,9 +31,7 @@ def test_a_run_predicts_the_same_and_ends_as_the_uninterrupted_one(name):
             np.testing.assert_allclose(values, stored[field], atol=1e-3, err_msg=field)
     assert last_checkpoint(name)["step"] < last_checkpoint(f"{name}-whole")["step"]
     run(f"train --resume {name} --plugin parts.py" if name == "plain" else f"train --resume {name}")
-    for resumed, whole in zip(training_lines(name), training_lines(f"{name}-whole"), strict=True):
-        expected = {key: value for key, value in whole.items() if key.endswith(("_loss", "gradient_norm"))}
-        assert {key: resumed[key] for key in expected} == pytest.approx(expected, rel=1e-2)
+    assert_same_losses(name, f"{name}-whole")
 
 
 def test_the_settings_and_tensors_keep_their_meaning():

@@ -25,6 +25,7 @@ else:
 run = write_files.run
 SHORT = f"{write_files.WORLD} --no-validate-start --checkpoint-every 100"
 LANES = ("left lane", "right lane", "Straßenschild")
+PLACES = ("alley", "bridge", "corner", "dock", "exit", "ford")
 RUNS = {
     "lanes": f"files-segmentation {SHORT} --data.root labelme --weights tiny.pt --optim.batch 2",
     "native": f"files-segmentation {SHORT} --data.root masks-pack --data.classes native --weights tiny.pt",
@@ -101,18 +102,22 @@ def photograph(number: int) -> np.ndarray:
     return cv2.resize(coarse, (72, 64), interpolation=cv2.INTER_CUBIC)
 
 
-def write_labelme() -> None:
-    """Write an export of Labelme into `labelme/`, and let `data describe` convert it."""
+def labelme_record(image: str) -> dict[str, object]:
+    """Return the content of Labelme's file for a photograph, with a rectangle for each of LANES."""
     boxes = ([[2, 20], [14, 60]], [[40, 20], [70, 60]], [[20, 2], [40, 12]])
     shapes = [
         {"label": name, "points": box, "shape_type": "rectangle"}
         for name, box in zip(LANES, boxes, strict=True)
     ]
+    return {"shapes": shapes, "imagePath": f"{image}.png", "imageHeight": 64, "imageWidth": 72}
+
+
+def write_labelme() -> None:
+    """Write an export of Labelme into `labelme/`, and let `data describe` convert it."""
     Path("labelme").mkdir()
-    for number, name in enumerate(("alley", "bridge", "corner", "dock", "exit", "ford")):
+    for number, name in enumerate(PLACES):
         cv2.imwrite(f"labelme/{name}.png", photograph(number))
-        content = {"shapes": shapes, "imagePath": f"{name}.png", "imageHeight": 64, "imageWidth": 72}
-        Path(f"labelme/{name}.json").write_text(json.dumps(content), "utf-8")
+        Path(f"labelme/{name}.json").write_text(json.dumps(labelme_record(name)), "utf-8")
     run("data describe labelme")
 
 
@@ -182,8 +187,8 @@ def write_refused_run() -> None:
     file.write_bytes(content)
 
 
-def write_study() -> None:
-    """Write the study `partly.py` into `study/`. Its runs train in this process, to save the imports."""
+def write_study(file: str, source: str) -> None:
+    """Run the file of a study in `study/`. Its runs train in this process, to save the imports."""
 
     def train(job) -> Future:  # tests/e2e/jobs.py follows today's runner, and this follows the released one.
         future = Future()
@@ -191,9 +196,9 @@ def write_study() -> None:
         future.set_result(write_files.command_module().run(command[3:]))
         return future
 
-    Path("partly.py").write_text(STUDY_FILE, "utf-8")
+    Path(file).write_text(source, "utf-8")
     with patch("semraft.studies.runner.engine", return_value=lambda: nullcontext(train)):
-        run("study run partly.py --out study")
+        run(f"study run {file} --out study")
 
 
 def write_jobs() -> None:
@@ -212,7 +217,7 @@ def write_classes() -> None:
     write_plugin()
     write_runs()
     write_refused_run()
-    write_study()
+    write_study("partly.py", STUDY_FILE)
     write_jobs()
     torch.save(semraft.sea_raft_m().state_dict(), "sea-raft-m.pt")
     model = semraft.load("sea-raft").add_heads(["segmentation"], 0)

@@ -125,6 +125,8 @@ def python_interface() -> dict[str, str]:
     found = {f"semraft:{name}": "" for name in dir(semraft) if not name.startswith("_")}
     for file in sorted(source.rglob("*.py")):
         path = ".".join(file.relative_to(source.parent).with_suffix("").parts).removesuffix(".__init__")
+        if path == "semraft.system.windows":  # It is internal, and only Windows can import it.
+            continue
         module, (defined, exported) = import_module(path), public_names(file)
         found |= {f"{path}:{name}": "" for name in exported or ([] if defined else [""])}
         for name in defined:
