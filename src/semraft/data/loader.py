@@ -285,7 +285,7 @@ def _warn_of_no_workers(error: Exception) -> None:
 def _load_batches(
     steps: _Steps, numbers: range, workers: int, device: torch.device, classes: ClassList
 ) -> Generator[TrainingBatch, None, None]:
-    """Yield the batches of some steps on a device. Closing the generator stops the workers."""
+    """Return the batches of some steps. The workers start when the first batch is requested."""
     loader = DataLoader(
         steps,
         batch_size=None,
@@ -297,6 +297,13 @@ def _load_batches(
         # Keeps DataLoader from drawing its workers' seed from the global generator.
         generator=torch.Generator(),
     )
+    return _batches_on_device(loader, device, classes)
+
+
+def _batches_on_device(
+    loader: Iterable[_Result], device: torch.device, classes: ClassList
+) -> Generator[TrainingBatch, None, None]:
+    """Copy a loader's batches to a device and raise its errors. Closing the generator stops the workers."""
     # DataLoader's handler would raise an exception in the middle of a step when a worker dies.
     with keeping_child_handler():
         batches: Any = _start_loader(loader)

@@ -24,8 +24,8 @@ from semraft.config.data import parse_mixture, parse_roots
 from semraft.data import open_dataset
 from semraft.data.loader import (
     TrainingBatch,
+    _batches_on_device,
     _next_loaded,
-    _on_their_way,
     _Steps,
     keep_in_memory,
     limit_pairs,
@@ -516,7 +516,7 @@ def test_pinned_memory_holds_the_same_small_batch(monkeypatch: pytest.MonkeyPatc
     sample = partial(training_sample, seed=42, datasets=datasets, weights=[1.0], config=config)
     steps = _Steps(sample, batch=4, part=range(4), optional=OPTIONAL_FIELDS)
     expected = training_batches(datasets, [1.0], config, 42, OPTIM)
-    for sent in _on_their_way([pin_memory(steps[step]) for step in range(5)], torch.device("cpu"), ()):
+    for sent in _batches_on_device([pin_memory(steps[step]) for step in range(5)], torch.device("cpu"), ()):
         assert_same(sent, next(expected))
     # Each pixel has two images, two flows, labels, instances, four masks and two validity masks.
     bytes_a_pixel = 2 * 3 + 2 * 8 + 2 + 2 * 4 + 6
