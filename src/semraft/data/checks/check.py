@@ -23,8 +23,19 @@ from semraft.data.labels.label_tables import contradiction, count_ids, label_fil
 from semraft.data.labels.taxonomy import classes_of, read_source_ids, table_name
 from semraft.notices import join_some, limit_lines, option
 from semraft.ops.class_lists import has_own_classes
-from semraft.sample import IGNORE_LABEL, AnyTable, DamagedFile, FlowDataset, Pair, Problem, WrongSize, spread
+from semraft.sample import (
+    IGNORE_LABEL,
+    AnyTable,
+    DamagedFile,
+    FlowDataset,
+    FlowSample,
+    Pair,
+    Problem,
+    WrongSize,
+    spread,
+)
 from semraft.sample.datasets import count_text
+from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.limits import usable_cores
 
 LABEL_FILES = 50
@@ -50,6 +61,7 @@ class FlowStatistics:
     magnitude_max_px: float
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Report:
     """The result of `check_dataset`. A field is None if no pair with the data for it could be read."""
@@ -245,9 +257,9 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
         for place, other in (("before", number - 1), ("after", number + 1)):
             if 0 <= other < len(dataset):
                 with suppress(DamagedFile, OSError):
-                    beside[place] = dataset[other]
+                    beside[place] = _with_own_labels(dataset[other], dataset)
         png_flow = "flow" in pair.files and ".png" in pair.files["flow"].suffixes
-        sums |= alignment_errors.measure(sample, png_flow, beside)
+        sums |= alignment_errors.measure(_with_own_labels(sample, dataset), png_flow, beside)
     magnitude_max_px, frames = float(magnitude.max(initial=0)), b""
     if magnitude_max_px >= 1 and "image1" in pair.files:
         frames = b"".join(
@@ -256,6 +268,13 @@ def _measure(dataset: FlowDataset, number: int, test_alignment: bool) -> _Measur
     # With ground truth, the alignment test finds unrelated frames.
     scene_change = not len(flow) and not pair.is_still and is_scene_change(sample.image1, sample.image2)
     return _Measured(f"{width}x{height}", magnitude_max_px, frames, sums, scene_change)
+
+
+def _with_own_labels(sample: FlowSample, dataset: FlowDataset) -> FlowSample:
+    """Replace the common labels by the class ids, if the common labels leave out some of the classes."""
+    if not has_own_classes(dataset.classes) or sample.class_ids1 is None or sample.class_ids2 is None:
+        return sample
+    return dataclasses.replace(sample, labels1=sample.class_ids1, labels2=sample.class_ids2)
 
 
 def _shares(

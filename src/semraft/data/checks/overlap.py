@@ -11,6 +11,7 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float32
 
+from semraft.data import kind_of
 from semraft.data.files.locate import fold_name
 from semraft.data.files.pictures import read_full_depth
 from semraft.notices import join_some
@@ -49,7 +50,7 @@ def split_overlaps(
             f"{len(shared)} of {len(indices)} validation pairs belong to a scene that is in both splits "
             f"({join_some(scenes, 3)}), so the validation error is optimistic: hold out whole scenes"
         )
-    own = [pair for one in training if one.name == "files" and not one.origin for pair in one.pairs]
+    own = [pair for one in training if kind_of(one.name) == "files" and not one.origin for pair in one.pairs]
     if own and not validation.origin and (twins := list(_twins(own, validation, indices))):
         pair, twin = twins[0]
         warnings.append(

@@ -72,7 +72,7 @@ class RawDrive:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        day = folder.absolute().parent
+        day = _named(folder).parent
         projection, rectify = _read_calibration(day / "calib_cam_to_cam.txt", P_rect_02=12, R_rect_00=9)
         from_lidar, from_imu = (
             rigid(*_read_calibration(day / f"calib_{name}.txt", R=9, T=3))
@@ -196,7 +196,7 @@ def _find_drives(name: str, root: Path) -> list[Path]:
     if not folders:
         raise ValueError(f"{name}: {root} holds no drive with {IMAGES}: unpack the synced+rectified data")
     # The unsynchronized recordings have other frame rates, and their images are not rectified.
-    synced = [one for one in folders if not one.absolute().name.endswith("_extract")]
+    synced = [one for one in folders if not _named(one).name.endswith("_extract")]
     if not synced:
         raise ValueError(
             f"{name}: {folders[0]} is an unsynced+unrectified drive: download its synced+rectified data, "
@@ -205,9 +205,14 @@ def _find_drives(name: str, root: Path) -> list[Path]:
     return synced
 
 
+def _named(folder: Path) -> Path:
+    """Return an absolute path that ends in the folder's name. Links are followed only to resolve `..`."""
+    return folder.resolve() if folder.name == ".." else folder.absolute()
+
+
 def _find_labels(folder: Path) -> Path | None:
     """Return the folder of a drive's classes, whether its images, the drive, its day or all were labeled."""
-    drive = folder.absolute()
+    drive = _named(folder)
     nested = (top / "classes" / drive.relative_to(top) / IMAGES for top in (drive, *drive.parents[:2]))
     return next((path for path in (*nested, folder / "classes") if path.is_dir()), None)
 
@@ -226,7 +231,7 @@ def _index(name: str, folders: list[Path], split: str, with_vehicles: bool) -> F
     for folder in folders:
         names = (Path(file) for file in listing(folder / IMAGES) if file.endswith((".png", ".jpg")))
         images = {int(file.stem): folder / IMAGES / file for file in names if file.stem.isdecimal()}
-        drive = folder.absolute().name
+        drive = _named(folder).name
         for number in sorted({at for at in images if at + 1 in images} - _unscanned_frames(folder)):
             files = {"flow": folder / SCANS / f"{number:010d}.bin"}
             for frame, at in ((1, number), (2, number + 1)):

@@ -5,6 +5,7 @@ every frame. The second frame of a pair is always the next frame. VIPER has no b
 masks.
 """
 
+import os
 from functools import partial
 from pathlib import Path
 
@@ -38,10 +39,9 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
         ValueError: If there is no flow folder, or `root` is the folder of another split.
     """
     folder = pairs.find_folder("viper", root / split / "flow", root / "flow").parent
-    if folder == root and root.name in {"train", "val", "test"} - {split}:
-        raise ValueError(
-            f"viper: {split} was requested, but {root} holds {root.name}: pass its parent folder"
-        )
+    named = Path(os.path.abspath(root)).name
+    if folder == root and named in {"train", "val", "test"} - {split}:
+        raise ValueError(f"viper: {split} was requested, but {root} holds {named}: pass its parent folder")
     listing, candidates = pairs.new_listing(), []
     frames = [
         (flows, frame)

@@ -18,6 +18,8 @@ CITYSCAPES_FRAME = re.compile(r"[a-z-]+_\d{6}_\d{6}_(left|right)Img\d+bit")
 """File names of Cityscapes, whose second number is the frame even if all files share it."""
 CAMERA = re.compile(r"(cam|camera|view|eye)[_-]?$", re.IGNORECASE)
 """Text that marks the following number as a camera rather than a frame."""
+PADDED_COUNTER = re.compile(r"0\d{3,6}")
+"""A number that counts frames after any text, as in `drive2_dashcam_0001`. Serial numbers are longer."""
 TIME_STAMP = re.compile(r"(?<!\d)(\d{9,})(?:\.(\d+)|[_-](\d{9})(?!\d))")
 """Unix time with a fraction, as in TUM's `1305031102.175304` or ROS's `1305031102_175304000`."""
 UNPADDED_TIME_STAMP = re.compile(r"(?<!\d)(\d{9,})[._-](\d+)")
@@ -148,7 +150,9 @@ def _split_into_sequences(group: dict[Path, str]) -> list[list[NumberedFrame]]:
     varying = [at for at, column in enumerate(columns) if len(set(column)) > 1]
     # If many names have a single number, it is the frame number whatever precedes it: `dashcam_0001`.
     is_only_number = len(columns) == 1 and len(group) > 2
-    candidates = [at for at in varying if is_only_number or not CAMERA.search(texts[at])]
+    digits = re.findall(r"\d+", stems[0])
+    cameras = [at for at in varying if CAMERA.search(texts[at]) and not PADDED_COUNTER.fullmatch(digits[at])]
+    candidates = [at for at in varying if is_only_number or at not in cameras]
     if all(map(CITYSCAPES_FRAME.fullmatch, stems)):
         frame, keys = 1, [0]
     elif all(map(TWO_FRAME_SCENES.fullmatch, stems)):

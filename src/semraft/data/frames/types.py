@@ -8,6 +8,7 @@ from typing import NamedTuple
 from semraft.data.frames.times import Timing
 from semraft.data.frames.video import VideoIndex
 from semraft.sample import Image
+from semraft.storage.pickles import accepts_old_pickles
 
 
 class Frame(NamedTuple):
@@ -17,6 +18,7 @@ class Frame(NamedTuple):
     image: Image
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, slots=True)
 class FramePair:
     """Two consecutive frames. Outputs of the pair use `name`, and outputs of frame 2 use `name2`."""
@@ -37,6 +39,7 @@ class FramePair:
     """The file of frame 2, or None for a video."""
 
 
+@accepts_old_pickles
 @dataclass(slots=True)
 class Frames:
     """The lazily read frames of one input. The other fields are final once `frames` is consumed."""
@@ -54,6 +57,7 @@ class Frames:
     """Messages for the user that are not errors."""
 
 
+@accepts_old_pickles
 @dataclass(slots=True)
 class FramePairs:
     """The lazily read pairs of one input. The other fields are final once `pairs` is consumed."""

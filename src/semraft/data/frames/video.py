@@ -25,6 +25,7 @@ from semraft.data.frames.damage import captured_errors, has_lost_packets, is_cut
 from semraft.data.frames.times import Gap, Timing, continuous_times, find_gaps
 from semraft.notices import option
 from semraft.storage.npz import MAX_PIXELS, require_size
+from semraft.storage.pickles import accepts_old_pickles
 
 VIDEOS = (
     *(".mp4", ".avi", ".mov", ".mkv", ".webm", ".m4v", ".mts", ".m2ts", ".ts", ".mpg", ".mpeg"),
@@ -49,6 +50,7 @@ class Cut(NamedTuple):
 WHOLE = Cut()
 
 
+@accepts_old_pickles
 @dataclass(slots=True, eq=False)
 class VideoIndex:
     """The structure of a video, found by reading its packets without decoding them.

@@ -1,0 +1,22 @@
+"""The checks cover all classes and all folders of the user's files."""
+
+import cv2
+
+import semraft
+from semraft.data.checks.check import check_dataset
+from semraft.data.checks.overlap import split_overlaps
+from tests.unit.data.yard import UNMAPPED, ids_at, open_yard
+
+
+def test_exchanged_labels_are_found_without_common_classes(tmp_path):
+    dataset = open_yard(tmp_path, UNMAPPED)
+    assert check_dataset(dataset).sound
+    for time in (0, 1):
+        cv2.imwrite(str(tmp_path / f"labels{time}.png"), ids_at(1 - time))
+    assert "exchanged" in " ".join(check_dataset(dataset).contradictions)
+
+
+def test_repeated_ground_truth_is_found_in_a_second_folder(tmp_path):
+    open_yard(tmp_path)
+    train, val = (semraft.open_dataset("files-night", tmp_path, split) for split in ("train", "val"))
+    assert "identical" in " ".join(split_overlaps([train], val, [0]))
