@@ -18,14 +18,13 @@ from semraft.config import (
     RunConfig,
     ShapesConfig,
     WorldConfig,
-    changed,
     load_config,
     parse_term,
 )
-from semraft.config.arguments import arguments_for
 from semraft.config.data import IdTable, ScoredClasses, Split
 from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import RECIPES
+from semraft.config.resumable import RESUMABLE_FIELDS, with_settings
 from semraft.config.run import flat
 from semraft.config.superseded import announce_successor
 from semraft.data.checks.requirements import refuse_doubtful_table
@@ -42,11 +41,12 @@ from semraft.plugins.other_networks import fit_to_network, reset_batch_norm
 from semraft.plugins.own_weights import select_own_weights
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.plugins.registry import use_plugins
-from semraft.runs.directory import CHECKPOINTS, CONFIG
+from semraft.runs.directory import CONFIG
 from semraft.sample import FlowDataset
 from semraft.storage.records import DamagedFile, validate_schema
 from semraft.studies.study import differing_fields, settings_of
 from semraft.training import loop
+from semraft.training.resuming import Resumption, extend_run, plan_resumption
 
 PathName = str | os.PathLike[str]
 Method = nn.Module | PathName
@@ -59,6 +59,8 @@ def train(
     plugins: Plugins = (),
     resume: bool = False,
     max_minutes: float = math.inf,
+    extend: int = 0,
+    peak: float | None = None,
     **options: Any,
 ) -> Path:
     """Train one run, as `semraft train` does, and return its folder.
@@ -69,8 +71,11 @@ def train(
         output: The folder of the run. Default: runs/RECIPE-seedSEED.
         plugins: Files or modules that define loss terms, datasets or architectures.
         resume: If `output` holds a run with this configuration, continue it from its last checkpoint.
-            `train(folder, resume=True)` continues the run in `folder`.
+            `train(folder, resume=True)` continues the run in `folder`. The same options may change as with
+            `semraft train --resume`.
         max_minutes: Save a checkpoint and raise `OutOfTime` after this many minutes.
+        extend: With `resume`, train this many more steps than planned, in a new learning-rate cycle.
+        peak: The highest learning rate of that cycle. Default: the previous peak.
         options: Fields of `RunConfig` to change. The fields of a group are given as a dict, so
             `optim={"steps": 100}` is `--optim.steps 100`. Loss terms may be strings, as on the command line.
 
@@ -90,6 +95,10 @@ def train(
         >>> semraft.load(run / "checkpoints" / "last.pt").arch
         'tiny'
     """
+    if not isinstance(extend, int) or extend < 0:
+        raise ValueError(f"extend is {extend!r}: expected a number of steps")
+    if peak is not None and not (extend and 0 < peak < math.inf):
+        raise ValueError(f"peak is {peak!r}: expected a learning rate above 0, together with extend")
     base, source = _base_config(recipe_or_config)
     if isinstance(model := options.get("model"), Mapping) and model.get("weights"):
         options["model"] = {"arch": "auto", **model}  # The recipe's architecture applies to random weights.
@@ -108,11 +117,18 @@ def train(
             if source is not None:
                 config = reset_batch_norm(base, config, given)
             config = fit_to_network(base, config, given)
+        resumption: Resumption = "restart"
         if resume and (run / CONFIG).exists():
-            config = _recorded_config(run, config)
+            config = _recorded_config(run, config, _given_fields(options))
+            if extend:
+                config = extend_run(run, config, extend, peak)
+            resumption = plan_resumption(run, config.optim.steps)
+        elif extend:
+            raise ValueError("extend needs resume=True and an existing run: for a new run, set optim.steps")
         require_parts(config, recorded_plugins(source or run))
-        train_run = altered_training.train if config.altered else loop.train
-        train_run(config, run, resume and (run / CHECKPOINTS / "last.pt").exists(), max_minutes)
+        if resumption != "finished":
+            train_run = altered_training.train if config.altered else loop.train
+            train_run(config, run, resumption == "continue", max_minutes)
     return run
 
 
@@ -165,17 +181,20 @@ def _apply_options(config: RunConfig, options: Mapping[str, Any]) -> RunConfig:
         raise ValueError(f"invalid option: {error.reason.replace('$.', '')}") from None
 
 
-def _recorded_config(run: Path, wanted: RunConfig) -> RunConfig:
+def _recorded_config(run: Path, wanted: RunConfig, given: set[str]) -> RunConfig:
     """Return the configuration of a resumed run, after checking that it matches the requested one."""
     recorded = load_config(run / CONFIG)
-    # These two may change to suit another machine.
-    if wanted.optim.micro_batch:
-        recorded = changed(recorded, optim={"micro_batch": wanted.optim.micro_batch})
-    if wanted.data.root:
-        recorded = changed(recorded, data={"root": wanted.data.root})
+    # The default of a field does not undo the choice that the run has recorded.
+    defaults = settings_of(RunConfig())
+    values = settings_of(wanted)
+    chosen = {
+        name: values[name] for name in RESUMABLE_FIELDS if name in given or values[name] != defaults[name]
+    }
+    recorded = with_settings(recorded, chosen)
     asked, found = settings_of(as_begun(wanted, recorded)), settings_of(recorded)
     for name in [*differing_fields(asked, found), "seed"]:
-        if asked[name] not in ("auto", found[name]):  # A run records what "auto" resolved to.
+        # A run records what "auto" resolved to.
+        if name not in RESUMABLE_FIELDS and asked[name] not in ("auto", found[name]):
             raise ValueError(
                 f"{run} was started with {name} {found[name]}, not {asked[name]}: resume it with the same "
                 "options, or choose another output"
@@ -327,16 +346,33 @@ def evaluate(
         raise ValueError("split, size and photographs apply only to a dataset that is given by name")
     world, shapes = evaluate_command.synthetic_configs(size, photographs)
     is_several = isinstance(model, list | tuple | Mapping)
-    arguments = arguments_for(
-        evaluate_command.score,
-        locals(),
-        root=None if root is None else Path(root),
-        flow=None if flow is None else Path(flow),
-        objects=os.fspath(objects),
-        device=str(device),
-    )
     with use_plugins(plugins), use_kernels(kernels) if kernels == "plain" else nullcontext():
-        results = evaluate_command.score(_name_methods(model), dataset, **arguments)
+        results = evaluate_command.score(
+            _name_methods(model),
+            dataset,
+            root=None if root is None else Path(root),
+            flow=None if flow is None else Path(flow),
+            objects=os.fspath(objects),
+            device=str(device),
+            split=split,
+            pairs=pairs,
+            num_updates=num_updates,
+            precision=precision,
+            damaged=damaged,
+            missing=missing,
+            held_out=held_out,
+            label_table=label_table,
+            start=start,
+            finish=finish,
+            world=world,
+            shapes=shapes,
+            fast=fast,
+            object_options=object_options,
+            arch=arch,
+            max_side=max_side,
+            progress=progress,
+            classes=classes,
+        )
     first = next(iter(results.values()))
     if first.skipped and isinstance(dataset, str):
         warn(f"{dataset}: {len(first.skipped)} pairs are left out, such as {first.skipped[0].path}")

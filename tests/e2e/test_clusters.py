@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from semraft.studies.job import Job, complaint, run_job
+from semraft.studies.job import Job, last_error, run_job
 from tests.e2e.test_endings import WHOLE, family, logged
 from tests.e2e.test_training import lines
 from tests.helpers import PATIENCE_S
@@ -156,7 +156,7 @@ def test_a_missing_launcher_is_named(tmp_path):
     job = Job(study=tmp_path, variant="base", seed=0, steps=6)
     job.lock.parent.mkdir()
     assert run_job(job, environment={}, directory=tmp_path, launcher=["no-such-launcher"]) == 1
-    assert "no-such-launcher" in complaint(job)
+    assert "no-such-launcher" in last_error(job)
     assert "Traceback" not in job.log.read_text("utf-8")
 
 

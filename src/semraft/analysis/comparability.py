@@ -8,9 +8,10 @@ fingerprints are still compared, and the report lists them.
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from semraft.analysis.runs import Run
+from semraft.analysis.runs import Run, truth_of
 from semraft.analysis.study_file import machine_fields
 from semraft.analysis.variants import comparable, differences
+from semraft.runs.schema import TruthChecksums, changed_truth
 
 FINGERPRINTS = {
     "initial_weights": "initial weights",
@@ -86,7 +87,8 @@ def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> No
     `protocol` maps configuration fields, such as `optim.steps`, to the value that every run must have.
     """
     for run in runs:
-        refuse_extended(run)
+        if run.steps != protocol.get("optim.steps", run.steps):
+            refuse_extended(run)
         for field, expected in protocol.items():
             if field in machine_fields(run.config):
                 continue
@@ -109,10 +111,15 @@ def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> No
 def training_data(runs: Sequence[Run]) -> dict[str, dict[str, str]]:
     """Return the distinct fingerprints of each training dataset, with the first run that has each one."""
     found: dict[str, dict[str, str]] = {}
+    first_truth: dict[str, TruthChecksums] = {}
     for run in runs:
         for entry in run.environment.get("data", {}).get("train", []):
-            runs_by_fingerprint = found.setdefault(training_set_name(run, str(entry.get("name"))), {})
-            runs_by_fingerprint.setdefault(str(entry.get("fingerprint")), run.name)
+            name = training_set_name(run, str(entry.get("name")))
+            fingerprint = str(entry.get("fingerprint"))
+            truth = truth_of(run, "training_truth", str(entry.get("name")))
+            if truth and changed_truth(first_truth.setdefault(name, truth), truth):
+                fingerprint += " with other ground truth"
+            found.setdefault(name, {}).setdefault(fingerprint, run.name)
     return found
 
 

@@ -6,17 +6,20 @@ paired_effects.py.
 
 import math
 import zipfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import combinations
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 from jaxtyping import Bool, Float16, Float64, UInt8
 
-from semraft.compat.configs import read_upgraded
-from semraft.config import flat
+from semraft.compat.object_scores import add_objects
+from semraft.config.run import read_settings
+from semraft.metrics import OBJECTS, metric_name, split_metric_name
 from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, SKIPPED, VERDICT
+from semraft.runs.pair_scores import read_pair_scores
 from semraft.runs.schema import (
     PAIR_LAYOUT,
     PAIR_MAY_LACK,
@@ -24,16 +27,23 @@ from semraft.runs.schema import (
     MetricsLine,
     RunFields,
     SkippedLine,
+    TruthChecksums,
     VerdictFile,
+    changed_truth,
     condition_of,
 )
+from semraft.runs.scores import EPE, zero_flow_name
 from semraft.storage.npz import read_npz
+from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import DamagedFile, read_json, read_lines, read_table, validate_schema
 
 METRICS_BY_CONDITION = ("epe", "fl", "1px")
 """The metrics that are also pooled by scene condition, such as night, fog or rain."""
+ZERO_FLOW_TOLERANCE = 1e-3
+"""The relative difference in the error of zero flow that is left to rendering on different processors."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Run:
     """The contents of a run directory. For an interrupted run, this is what was written before it stopped.
@@ -138,7 +148,7 @@ def load_run(path: Path) -> Run:
     for name in (CONFIG, ENVIRONMENT):
         if not (path / name).is_file():
             raise ValueError(f"{path} is not a run directory: {name} is missing")
-    config = validate_schema(path / CONFIG, flat(read_upgraded(path / CONFIG)), RunFields)
+    config = validate_schema(path / CONFIG, read_settings(path / CONFIG), RunFields)
     shapes = {METRICS: MetricsLine, SKIPPED: SkippedLine}
     lines = {name: read_lines(path / name, shape) for name, shape in shapes.items()}
     torn = [f"line {number} of {name}" for name, found in lines.items() for number in found.torn]
@@ -169,6 +179,51 @@ def load_run(path: Path) -> Run:
         skipped=lines[SKIPPED].records,
         notes=notes if logged else [*notes, "nothing has been logged yet"],
     )
+
+
+def load_step_scores(
+    run: Run, step: int
+) -> tuple[dict[tuple[str, str], dict[str, float]], dict[tuple[str, str], str]]:
+    """Load the scores and the scene of each (split, pair id) from the validation at a step."""
+    stored = read_pair_scores(run.path, step)
+    scores = stored.rows()
+    for row in scores.values():
+        add_objects(row)
+    return scores, dict(zip(stored.pairs, stored.scenes, strict=True))
+
+
+def complete_objects(runs: Sequence[Run], deciding: str) -> None:
+    """Add the scores on people and vehicles in place, if one of the runs has them or they decide.
+
+    A finished study of an earlier release is left as it is, because a second test would change its verdicts.
+    """
+    validations = [row for run in runs for split in run.splits for row in run.logged[split].values()]
+    is_measured = any(metric_name("valid", OBJECTS) in row for row in validations)
+    if is_measured or split_metric_name(deciding)[1] == OBJECTS:
+        for scores in (*validations, *(row for run in runs for row in run.per_sample.values())):
+            add_objects(scores)
+
+
+def truth_of(run: Run, part: Literal["training_truth", "validation_truth"], name: str) -> TruthChecksums:
+    """Return the checksums of a dataset's ground truth. Runs before release 0.9.0 have none."""
+    return dict(run.environment.get("data", {}).get(part, {}).get(name, {}))
+
+
+def have_same_truth(runs: Sequence[Run], split: str) -> bool:
+    """Return whether nothing shows that runs were validated against different ground truth.
+
+    Beside the checksums, the error of zero flow depends only on the ground truth. It reveals most changes
+    during a run, and between runs without checksums.
+    """
+    for one, other in combinations(runs, 2):
+        if changed_truth(
+            truth_of(one, "validation_truth", split), truth_of(other, "validation_truth", split)
+        ):
+            return False
+    finals = [run.final(split)[1] for run in runs]
+    errors = [scores.get(zero_flow_name(EPE), math.nan) for scores in finals if not scores.get("skipped")]
+    known = list(filter(math.isfinite, errors))
+    return not known or math.isclose(min(known), max(known), rel_tol=ZERO_FLOW_TOLERANCE)
 
 
 class Cause(NamedTuple):

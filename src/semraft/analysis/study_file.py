@@ -5,22 +5,19 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
-from semraft.config.architectures import architecture_of
+from semraft.config.resumable import MICRO_BATCH as MICRO_BATCH
+from semraft.config.resumable import machine_fields as machine_fields
+from semraft.runs.study_layout import INITIAL as INITIAL
+from semraft.runs.study_layout import RUNS as RUNS
+from semraft.runs.study_layout import STUDY as STUDY
 from semraft.storage.records import Count, DamagedFile, read_json
 from semraft.storage.versions import check_json_format
-
-STUDY, RUNS = "study.json", "runs"
-"""The names of a study's description file and of the folder that holds its run directories."""
-
-INITIAL = "initial"
-"""The subfolder of a study in which its initial weights are scored."""
 
 WITHIN_STUDY = 5
 """The number of parts of start/runs/VARIANT-seedK/checkpoints/last.pt, which stay when a study is moved."""
 
 DEFAULT_METRIC = "epe"
 
-MICRO_BATCH = "optim.micro_batch"
 
 VARIANT = r"[A-Za-z0-9][\w.+-]*"
 """The pattern for the name of a study or variant, which must be a valid file name."""
@@ -45,6 +42,10 @@ class StudyFile(TypedDict):
     seeds: list[int]
     skipped: NotRequired[list[str]]
     differences: NotRequired[dict[str, Settings]]
+    release: NotRequired[str]
+    """The release that began the study, whose rules all its runs follow."""
+    extensions: NotRequired[list[Count]]
+    """The number of steps that each extension has added to all runs."""
 
 
 def read_study(folder: Path) -> dict[str, Any]:
@@ -62,15 +63,6 @@ def read_study(folder: Path) -> dict[str, Any]:
 def selected_variants(study: Mapping[str, Any]) -> list[str]:
     """Return the variants of a study.json, except for those that `--only` has always left out."""
     return [name for name in study["variants"] if name not in study.get("skipped", ())]
-
-
-def machine_fields(config: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return MICRO_BATCH if it affects only the memory of a run, because no batch norm is trained."""
-    mode = config.get("model.batch_norm")
-    freezes_by_default = config.get("model.weights") or "flow" in config.get("model.freeze", ())
-    is_frozen = mode == "freeze" or (mode == "auto" and freezes_by_default)
-    has_batch_norm = architecture_of(str(config.get("model.arch"))).has_batch_norm
-    return (MICRO_BATCH,) if is_frozen or not has_batch_norm else ()
 
 
 def start_of(config: Mapping[str, Any]) -> tuple[Any, ...]:

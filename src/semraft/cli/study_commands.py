@@ -1,10 +1,7 @@
 """The commands `semraft study run`, `semraft study status` and `semraft study list`."""
 
-import fnmatch
-import sys
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
-from itertools import chain
+from dataclasses import dataclass
 from json import dumps
 from pathlib import Path
 from typing import Annotated
@@ -17,13 +14,11 @@ from semraft.cli.listings import All, Entry, print_groups
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
 from semraft.compat.stored_runs import study_as_begun, with_begun_variants
-from semraft.config import RunConfig
-from semraft.config.data import DataConfig, parse_roots
 from semraft.config.purpose import purpose_of
 from semraft.config.superseded import announce_successor
 from semraft.plugins.registry import active_plugins, use_plugins
-from semraft.studies.lock import lock_study
-from semraft.studies.study import START, Study, load_study, override, started_variants
+from semraft.studies.folder import started_variants, with_started_seeds
+from semraft.studies.study import load_study, override, with_seeds
 from semraft.system.quoting import split_command
 
 
@@ -35,9 +30,9 @@ class RunOptions:
     that distinguish the variants.
     """
 
-    study: Positional[str]
+    study: Positional[Annotated[str, tyro.conf.arg(metavar="STUDY")]]
     """A name that `semraft study list` shows, or a Python file that defines `study = Study(...)`."""
-    out: str = ""
+    out: Annotated[str, tyro.conf.arg(metavar="DIR")] = ""
     """Output folder of the study. Default: studies/NAME."""
     jobs: int | None = None
     """Number of runs to train in parallel. Default: one per GPU, or as many as the CPU cores allow."""
@@ -50,6 +45,13 @@ class RunOptions:
     """Address of a Ray cluster that shares the study's folder, or `auto` for this machine's cluster."""
     launcher: Annotated[str, tyro.conf.arg(metavar="COMMAND")] = ""
     """Command that starts each run as several processes, such as torchrun or srun (docs/how-to/slurm.md)."""
+    seeds: tuple[int, ...] = ()
+    """The seeds to train each variant with. Seeds that have a run stay. Default: the study's seeds."""
+    extend: Annotated[int | None, tyro.conf.arg(metavar="STEPS")] = None
+    """Train all runs this many steps beyond the plan, in a new learning-rate cycle. Repeating the same number
+    adds no further steps."""
+    details: bool = False
+    """Print the setup, all scores and the statistics of each comparison instead of the short summary."""
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -62,8 +64,13 @@ def run(arguments: Sequence[str]) -> int:
         registry=plain_metavars(),
     )
     from semraft.experiments.catalog import STUDIES
-    from semraft.studies.runner import resolve_plugins
+    from semraft.studies.plan import resolve_plugins
+    from semraft.studies.runner import Execution, run_study
 
+    try:
+        launcher = split_command(options.launcher)
+    except ValueError as error:
+        raise ValueError(f"--launcher {options.launcher}: {str(error).lower()}") from None
     found = STUDIES.get(options.study) or load_study(Path(options.study))
     folder = Path(options.out or f"studies/{found.name}")
     if options.study in STUDIES and started_variants(folder):
@@ -77,76 +84,20 @@ def run(arguments: Sequence[str]) -> int:
         if active_plugins():
             study = study_as_begun(study, folder)
     announce_successor(f"the study {study.name}", study.superseded_by, study.variants.values())
-    failed = _run(resolve_plugins(study, folder), folder, options)
+    study = with_started_seeds(with_seeds(study, options.seeds or study.seeds), folder)
+    execution = Execution(
+        only=options.only.split(",") if options.only else (),
+        jobs=options.jobs,
+        ray=options.ray,
+        launcher=launcher,
+        first_seed=options.first_seed,
+        extend=options.extend,
+        details=options.details,
+    )
+    failed = run_study(resolve_plugins(study, folder), folder, execution)
     if study.next_command and not failed:
         print(f"next: {study.next_command}")
     return 1 if failed else 0
-
-
-def _run(study: Study, folder: Path, options: RunOptions, is_start: bool = False) -> dict[str, str]:
-    """Run a study and any study that it starts from, and return the error message of each failed run."""
-    from semraft.studies import runner
-
-    try:
-        launcher = split_command(options.launcher)
-    except ValueError as error:
-        raise ValueError(f"--launcher {options.launcher}: {str(error).lower()}") from None
-    study = override(study, _with_architecture)
-    usual = [name for name in study.variants if name not in study.optional]
-    patterns = options.only.split(",") if options.only else usual
-    wanted = {name: fnmatch.filter(study.variants, name) for name in patterns}
-    if unknown := [name for name, found in wanted.items() if not found]:
-        raise ValueError(f"--only {unknown[0]}: the variants are {', '.join(study.variants)}")
-    if study.start and set(study.continuing).isdisjoint(chain(*wanted.values())):
-        _store_starts(study, folder)
-    elif study.start:
-        for variant in chain(*wanted.values()):  # Check first: the start study may train for days.
-            _require_roots(variant, study.variants[variant].data)
-        if failed := _run(study.start, folder / START, replace(options, only="*"), is_start=True):
-            return failed
-    variants = set(chain(*wanted.values()))
-    with lock_study(folder, variants):
-        jobs = runner.prepare(study, folder, variants)
-        jobs = [*runner.prepare_initial(study, jobs), *jobs]
-        engine = runner.engine(study, jobs=options.jobs, ray=options.ray, launcher=launcher)
-        print(f"Study {study.name}: {study.question or study.about}", file=sys.stderr)
-        failed = {}
-        first = [job for job in jobs if job.seed == study.seeds[0]]
-        for part in (first, jobs) if options.first_seed else (jobs,):
-            failed = runner.run_jobs(part, study.base, engine)
-            text = runner.report(folder, study)
-            # A start shows only the path of its report, so that the command prints one answer.
-            print(text.rpartition("\n")[2] if is_start else text)
-    for name, why in failed.items():
-        print(f"! {name} failed: {why} ({(folder / name).parent / 'jobs' / Path(name).name}.log)")
-    return failed
-
-
-def _store_starts(study: Study, folder: Path) -> None:
-    """Write the settings of a study's starts without running them, so that the stored study is complete."""
-    from semraft.studies import runner
-
-    if study.start:
-        runner.prepare(study.start, folder / START, ())
-        _store_starts(study.start, folder / START)
-
-
-def _with_architecture(config: RunConfig) -> RunConfig:
-    """Resolve the architecture from the weights. This also downloads and validates them once for all runs."""
-    if config.model.arch != "auto" or config.model.weights == START:
-        return config
-    from semraft.models.weights import resolve_arch
-
-    return replace(config, model=resolve_arch(config.model))
-
-
-def _require_roots(variant: str, data: DataConfig) -> None:
-    """Raise a ValueError if a variant trains on a dataset whose folder is not given."""
-    from semraft.data import needs_root
-
-    for name, root in parse_roots(data.root, data.training_sets).items():
-        if root is None and needs_root(name):
-            raise ValueError(f"{variant} trains on {name}: pass --data.root {name}=FOLDER")
 
 
 def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) -> None:
@@ -155,7 +106,7 @@ def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) ->
     Args:
         folders: Study folders. Default: all studies in studies/.
     """
-    from semraft.studies.runner import states
+    from semraft.studies.status import FINISHED, states
 
     found = {
         str(folder): states(folder)
@@ -167,7 +118,7 @@ def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) ->
     if not found:
         print("no studies in studies/: `semraft study run NAME` starts one")
     for folder, rows in found.items():
-        done = sum(row["state"] == "done" for row in rows.values())
+        done = sum(row["state"] in FINISHED for row in rows.values())
         print(f"{folder}: {done} of {len(rows)} runs done")
         width = max(map(len, rows))
         for name, row in rows.items():

@@ -14,11 +14,14 @@ from semraft.cli.listings import ORIGINAL_RECIPES
 from semraft.cli.options import run_config
 from semraft.cli.train_help import train_help
 from semraft.config import RunConfig, load_config, to_json
+from semraft.config.resumable import RESUMABLE_FIELDS, list_resumable_options
 from semraft.config.superseded import announce_successor
+from semraft.notices import flag_of
+from semraft.runs.checkpoints import kept_checkpoints
 from semraft.runs.find import is_run
 from semraft.system.quoting import shell_command
+from semraft.training.resuming import extend_run, plan_resumption
 
-MACHINE_OPTIONS = ("--device", "--kernels", "--optim.micro-batch", "--data.root")
 WEIGHTS_SUFFIXES = (".pt", ".pth", ".ckpt", ".safetensors")
 
 
@@ -30,7 +33,10 @@ def train(arguments: Sequence[str]) -> None:
     is_main = os.environ.get("RANK", "0") == "0"
     if not arguments or arguments[0] in ("-h", "--help"):
         names = textwrap.fill(", ".join(ORIGINAL_RECIPES), break_on_hyphens=False)
-        print(TRAIN_HELP.format(recipes=textwrap.indent(names, "  ")))
+        resumable = textwrap.indent(
+            textwrap.fill(list_resumable_options(), 59, break_on_hyphens=False), 20 * " "
+        )
+        print(TRAIN_HELP.format(recipes=textwrap.indent(names, "  "), resumable=resumable))
         return
     if arguments[0] == "--help-all":
         print(train_help("RECIPE", RunConfig(), True))
@@ -51,21 +57,10 @@ def train(arguments: Sequence[str]) -> None:
     if first in ("--resume", "--from") and not rest:
         raise ValueError(f"{first} needs the folder of a run")
     if first == "--resume":
-        run, further = _run_folder(Path(rest[0])), rest[1:]
-        config, resume = load_config(run / "config.json"), (run / "checkpoints" / "last.pt").exists()
-        # A resumed run may change these options to suit another machine.
-        if of_machine := [word for name in MACHINE_OPTIONS for word in _take(further, name)]:
-            config = run_config(config, of_machine, "train --resume", is_stored=True)
-        steps = _take_number(further, "--extend", "a number of steps", lambda n: n >= 1 and n.is_integer())
-        if steps is not None:
-            peak = _take_number(further, "--peak", "a learning rate above 0", lambda n: 0 < n < math.inf)
-            config = dataclasses.replace(config, optim=config.optim.extended(int(steps), peak))
-            if not (resume or further):
-                start = shell_command("semraft", "train", "--resume", run)
-                raise ValueError(f"{run} has no checkpoint to extend: start it with `{start}`")
-        if further:
-            raise ValueError(f"--resume cannot change the settings of a run: remove {' '.join(further)}")
-        if not resume and is_main:
+        run = _run_folder(Path(rest[0]))
+        config = _resumed_config(run, rest[1:])
+        resumption = plan_resumption(run, config.optim.steps)
+        if resumption == "restart" and is_main:
             print(f"! {run} has no checkpoint to resume from, so it starts again", file=sys.stderr)
     elif "--extend" in rest:
         raise ValueError("--extend requires --resume RUN; for a new run, set --optim.steps")
@@ -89,7 +84,8 @@ def train(arguments: Sequence[str]) -> None:
         config = run_config(base, rest, f"train {first}", is_stored=first == "--from")
         if is_main:
             announce_successor(f"the recipe {first}", successor, [config])
-        run, resume = Path(config.output or f"runs/{config.recipe}-seed{config.seed}"), False
+        run = Path(config.output or f"runs/{config.recipe}-seed{config.seed}")
+        resumption = "restart"
     if first in ("--resume", "--from"):
         earlier = run if first == "--resume" else source.parent if source.is_file() else source
         with fast_imports():
@@ -102,6 +98,12 @@ def train(arguments: Sequence[str]) -> None:
     if profiled:
         _profile(config, as_json)
         return
+    if resumption == "finished":
+        if is_main:
+            kept = ", ".join(path.name for path in kept_checkpoints(run)) or "none"
+            print(f"{run} has finished its {config.optim.steps} steps; its remaining checkpoints: {kept}")
+        return
+    resume = resumption == "continue"
     # The time limit is not part of the configuration, because stopping and resuming does not change a run.
     max_minutes = math.inf if minutes is None else minutes
     with fast_imports():
@@ -119,6 +121,31 @@ def train(arguments: Sequence[str]) -> None:
         from semraft.training.score_lines import summary_lines
 
         print(*summary_lines(run, config), f"run: {run}", sep="\n")
+
+
+def _resumed_config(run: Path, words: Sequence[str]) -> RunConfig:
+    """Return the configuration of a run with the options that follow `--resume RUN`."""
+    options = []
+    for word in words:
+        if word.startswith("--"):
+            flag, *value = word.split("=", 1)
+            options += [flag.replace("_", "-"), *value]
+        else:
+            options.append(word)
+    accepted = [word for name in RESUMABLE_FIELDS for word in _take(options, flag_of(name))]
+    steps = _take_number(options, "--extend", "a number of steps", lambda n: n >= 1 and n.is_integer())
+    peak = None
+    if steps is not None:
+        peak = _take_number(options, "--peak", "a learning rate above 0", lambda n: 0 < n < math.inf)
+    if options:
+        raise ValueError(
+            f"--resume cannot change the settings of a run: remove {' '.join(options)}, or start a new run "
+            "with --from RUN (`semraft train --help` lists what may change)"
+        )
+    config = load_config(run / "config.json")
+    if accepted:
+        config = run_config(config, accepted, "train --resume", is_stored=True)
+    return config if steps is None else extend_run(run, config, int(steps), peak)
 
 
 def _take(options: list[str], name: str) -> list[str]:
@@ -169,10 +196,10 @@ recipes of the original study (`semraft recipes` describes them and others):
 
 options:
   --from RUN        Repeat a run from its folder or its config.json.
-  --resume RUN      Continue a run. Only --device, --kernels, --data.root and
-                    --optim.micro-batch may change. The result is bit-identical
-                    to an uninterrupted run on a CPU, and on a GPU with
-                    --deterministic.
+  --resume RUN      Continue a run. The result is bit-identical to an
+                    uninterrupted run on a CPU, and on a GPU with
+                    --deterministic. Only these settings may change:
+{resumable}
   --extend STEPS    Train for more steps than planned, with the same optimizer
                     state and sample order. A new learning-rate cycle follows
                     the planned last step.

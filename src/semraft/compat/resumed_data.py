@@ -1,41 +1,61 @@
-"""The way in which a run of an earlier release read its data, which it keeps when it is resumed."""
+"""The rules by which earlier releases read data and trained, which their runs and studies keep."""
 
 import re
 from dataclasses import replace
-from pathlib import Path
 from typing import NamedTuple
 
-from semraft.runs.directory import ENVIRONMENT
+from semraft.config import RunConfig, changed
 from semraft.sample import FlowDataset
-from semraft.storage.records import read_json
 
 
-class EarlierReading(NamedTuple):
-    """The differences from the way in which a new run reads its data."""
+class ReleaseRules(NamedTuple):
+    """The differences between a release and this one."""
 
+    release: str
     ignores_orientation: bool = False
     """Up to 0.6.0, photographs were not turned upright."""
     ignores_sides: bool = False
     """Up to 0.7.0, a mirrored crop kept its classes."""
     shares_frames: bool = False
     """Up to 0.7.0, a training pair could have a frame of a pair that `data.split` holds out."""
+    has_earlier_batch_norm: bool = False
+    """Up to 0.7.0, batch norm was not synchronized, and only a frozen context froze its statistics."""
+    ignores_plugin_weights: bool = False
+    """Up to 0.7.0, a plugin's pretrained network was trained like a random one."""
+    scores_common_classes: bool = False
+    """Up to 0.8.0, the flow's scores ignored the native classes and their boundaries."""
+
+    def resolve(self, config: RunConfig) -> RunConfig:
+        """Resolve each `auto` that meant something else in this release."""
+        model = config.model
+        if self.has_earlier_batch_norm and model.batch_norm == "auto" and model.is_frozen("context"):
+            return changed(config, model={"batch_norm": "freeze"})
+        return config
 
     def apply(self, dataset: FlowDataset) -> FlowDataset:
-        """Return a dataset that is read and mirrored in this way."""
+        """Return a dataset that is read, mirrored and scored by these rules."""
+        if self.scores_common_classes:
+            dataset = replace(dataset, has_native_strata=False)
         if self.ignores_orientation:
             pairs = tuple(replace(pair, ignores_orientation=True) for pair in dataset.pairs)
             dataset = replace(dataset, pairs=pairs)
         return replace(dataset, mirrored_ids=()) if self.ignores_sides else dataset
 
 
-def reading_of(run: Path) -> EarlierReading:
-    """Return the reading of the release that started a run."""
-    if not (run / ENVIRONMENT).exists():
-        return EarlierReading()
-    version = str(read_json(run / ENVIRONMENT, dict).get("semraft"))
-    release = tuple(map(int, re.findall(r"\d+", version)[:2]))
-    return EarlierReading(
-        ignores_orientation=release < (0, 7),
-        ignores_sides=release < (0, 8),
-        shares_frames=release < (0, 8),
+def release_number(release: str) -> tuple[int, ...]:
+    """Return the major and the minor number of a release."""
+    return tuple(map(int, re.findall(r"\d+", release)[:2]))
+
+
+def rules_of_release(release: str) -> ReleaseRules:
+    """Return the rules of a release, such as "0.7.0"."""
+    number = release_number(release)
+    return ReleaseRules(
+        release=release,
+        ignores_orientation=number < (0, 7),
+        ignores_sides=number < (0, 8),
+        shares_frames=number < (0, 8),
+        has_earlier_batch_norm=number < (0, 8),
+        ignores_plugin_weights=number < (0, 8),
+        scores_common_classes=number < (0, 9),
     )

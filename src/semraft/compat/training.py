@@ -9,7 +9,8 @@ from torch import nn
 
 from semraft.config import LossConfig, RunConfig
 from semraft.losses.gradient_surgery import StepGradients
-from semraft.losses.objective import Objective, TermWeights
+from semraft.losses.objective import Objective
+from semraft.losses.schedules import TermWeights
 from semraft.losses.shares import share_gradients, update_shares
 from semraft.training.gradient_sums import GradientSums
 from semraft.training.state import TrainingState

@@ -17,6 +17,7 @@ from semraft.config.architectures import FlowLoss
 from semraft.config.data import DataConfig, require, require_range
 from semraft.config.term import TermConfig, parse_term
 from semraft.notices import option
+from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import validate_schema
 
 Precision = Literal["float32", "bfloat16", "float16"]
@@ -51,6 +52,7 @@ PLUGIN_WEIGHTS = "plugin:"
 also be that of a folder."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ModelConfig:
     """The network and its initial weights."""
@@ -123,6 +125,7 @@ class ModelConfig:
         require(not is_contradictory, "model.batch-norm", self.batch_norm, expected)
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LossConfig:
     """The sequence loss and the auxiliary terms that are added to it."""
@@ -167,6 +170,7 @@ class Cycle(NamedTuple):
     peak: float
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OptimConfig:
     """AdamW with a one-cycle learning rate schedule, or with several consecutive cycles."""
@@ -256,6 +260,7 @@ class OptimConfig:
         return dataclasses.replace(self, steps=self.steps + steps, restarts=(*self.restarts, restart))
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RunConfig:
     """The complete configuration of one training run."""
@@ -376,3 +381,8 @@ def load_config(path: Path | str) -> RunConfig:
         DamagedFile: The file has an unknown field or an invalid value.
     """
     return validate_schema(Path(path), read_upgraded(Path(path)), RunConfig)
+
+
+def read_settings(path: Path) -> dict[str, Any]:
+    """Read a configuration as `load_config` does, but as dotted fields whose values are not validated."""
+    return flat(read_upgraded(path))

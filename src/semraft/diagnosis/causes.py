@@ -11,9 +11,11 @@ from semraft.diagnosis.invariants import Invariant
 from semraft.diagnosis.record import Record
 from semraft.diagnosis.zero_flow import largest_update, update_limit
 from semraft.plugins.records import plugin_options_of
+from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.quoting import shell_command
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, slots=True)
 class Cause:
     """A possible cause of a failed training run."""

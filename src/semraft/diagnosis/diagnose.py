@@ -16,9 +16,11 @@ from semraft.diagnosis.zero_flow import fair_steps, zero_flow_curves
 from semraft.runs.directory import HEALTH, METRICS, PULSE, VERDICT
 from semraft.runs.schema import MetricsLine, VerdictFile
 from semraft.storage.atomic import json_ready
+from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import read_json
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Diagnosis:
     """The verdict on a run, with its ranked causes and notes."""

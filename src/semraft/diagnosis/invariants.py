@@ -15,6 +15,7 @@ from numpy.lib.stride_tricks import sliding_window_view
 from semraft.config.data import parse_mixture
 from semraft.diagnosis.record import Record, Values, with_truth
 from semraft.diagnosis.symptoms import AGAIN, FALSE_ALARM, Finding, again, cumulative_sum_alarm, first
+from semraft.storage.pickles import accepts_old_pickles
 
 RATE_RATIO = 1.5
 SWAPPED_FRACS, SWAPPED_ALARM = (1e-4, 0.01), 5.0
@@ -39,6 +40,7 @@ EMPTY_LINES, EMPTY_AT_FIRST = 20, 5
 """Number of consecutive log lines without ground truth that count as a fault, mid-run and at the start."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, slots=True)
 class Check:
     """The result of checking an invariant: its values as text, and the first step that violates it."""

@@ -13,6 +13,7 @@ from jaxtyping import Bool, Float64, Int64
 from semraft.config import RunConfig, load_config
 from semraft.runs.directory import CONFIG, HEALTH, METRICS, PULSE
 from semraft.runs.schema import MetricsLine, StepLine
+from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import DamagedFile, lines_of
 
 Line = dict[str, Any]
@@ -58,6 +59,7 @@ class Series:
         return steps[there], *(values[there] for values in found)
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Record:
     """The configuration and the statistics that a run has written so far."""

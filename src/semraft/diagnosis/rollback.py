@@ -8,7 +8,8 @@ from semraft.config import RunConfig
 from semraft.diagnosis.record import read_whole_lines
 from semraft.diagnosis.symptoms import Finding
 from semraft.diagnosis.verdict import Verdict
-from semraft.runs.directory import CHECKPOINTS, ROLLBACKS
+from semraft.runs.checkpoints import numbered_checkpoints
+from semraft.runs.directory import ROLLBACKS
 
 GOES_BACK = ("lower-rate", "drop-term")
 """The values of `when_worse` that need earlier checkpoints to roll back to."""
@@ -117,8 +118,4 @@ def read_rollbacks(run: Path) -> list[Rollback]:
 
 def sound_checkpoints(run: Path) -> dict[int, Path]:
     """Return the checkpoints that have a step number in their file name, by step."""
-    return {
-        int(path.stem.rsplit("-", 1)[1]): path
-        for pattern in ("step-*.pt", "sound-*.pt")
-        for path in (run / CHECKPOINTS).glob(pattern)
-    }
+    return numbered_checkpoints(run, "step") | numbered_checkpoints(run, "sound")

@@ -16,11 +16,13 @@ from semraft.diagnosis.validation_symptoms import VALIDATION_SYMPTOMS
 from semraft.diagnosis.zero_flow import no_better_than_zero, oversized_updates
 from semraft.runs.directory import ENVIRONMENT, VERDICT, write_text
 from semraft.runs.schema import Environment
+from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import read_json
 
 State = Literal["healthy", "worse", "diverged", "stopped"]
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Verdict:
     """The state of a run, its symptoms, and the invariants that it violates."""

@@ -7,9 +7,10 @@ from semraft.config import RunConfig, changed, with_terms
 from semraft.config.recipes import CENSUS_AUGMENT, RECIPES
 from semraft.experiments.answer import ANSWER, LATE, REAL, RECOMMENDED, STATIC
 from semraft.experiments.divergence import DIVERGENCE, DIVERGENCE_CURED, DIVERGENCE_SEEDS
-from semraft.experiments.objects import OBJECTS
+from semraft.experiments.objects import OBJECTS, objects_and_control
 from semraft.experiments.original import ORIGINAL_STUDIES, SEEDS
 from semraft.experiments.real_drives import REAL_DRIVES
+from semraft.experiments.streets import STREETS
 from semraft.studies.study import START, Study
 
 SMOKE = "smoke"
@@ -107,12 +108,15 @@ _NEXT_STEPS = (
     *("label-warp", "occlusion", "occlusion-label-warp"),
 )
 """The recipes `viper-NAME` that the study `origin-next` compares with `viper-baseline`."""
+_FILES_OBJECTS = objects_and_control(_recipe("files-base"))
+"""The optional variants of the study `files`. Not every dataset has people or vehicles."""
 
 STUDIES = {
     study.name: study
     for study in (
         *ORIGINAL_STUDIES,
         OBJECTS,
+        STREETS,
         _study(
             name=SMOKE,
             about="check the installation: base and V1 for 20 steps; under three minutes on two cores",
@@ -122,7 +126,7 @@ STUDIES = {
         ),
         _study(
             name="demo",
-            superseded_by="viper-mini",
+            superseded_by="viper-demo",
             about="adapt the included weights to darker and faster scenes without their ground truth, with "
             "V1, census, and census with labels",
             question="Can RAFT adapt to darker, faster scenes without ground truth, and do labels help?",
@@ -202,10 +206,11 @@ STUDIES = {
         DIVERGENCE_CURED,
         _study(
             name="files",
-            about="base against signed-distance and census losses on your own files; needs --data.root and "
-            "--model.weights",
-            question="Do the signed-distance and census losses improve flow on this dataset?",
-            variants={name: _recipe(f"files-{name}") for name in ("base", "semantic")},
+            about="base against signed-distance and census losses on your own files, and optionally "
+            "against more weight on people and vehicles; needs --data.root and --model.weights",
+            question="Do losses that use labels improve flow on this dataset?",
+            variants={"base": _recipe("files-base"), "semantic": _recipe("files-semantic"), **_FILES_OBJECTS},
+            optional=tuple(_FILES_OBJECTS),
         ),
         _study(
             name="overfit",

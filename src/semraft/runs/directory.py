@@ -1,6 +1,5 @@
 """The run directory, which is the only interface between training and reports."""
 
-import filecmp
 import json
 import threading
 from collections.abc import Callable, Mapping, Sequence
@@ -10,13 +9,17 @@ from pathlib import Path
 from time import sleep
 from typing import Any, Protocol, runtime_checkable
 
-from semraft.config import changed, load_config, to_json
+from semraft.config import flat, load_config, to_json
+from semraft.config.resumable import RESUMABLE_FIELDS, with_settings
 from semraft.notices import option
+from semraft.runs.checkpoints import CHECKPOINTS as CHECKPOINTS
+from semraft.runs.checkpoints import UNTRAINED, kept_checkpoints
+from semraft.runs.checkpoints import is_same_file as is_same_file
 from semraft.runs.schema import StepLine
 from semraft.storage.atomic import append_line as append_line
 from semraft.storage.atomic import write_text as write_text
 from semraft.storage.records import DamagedFile, read_lines
-from semraft.system.files import remove_file, when_closed
+from semraft.system.files import remove_file
 from semraft.system.quoting import shell_command
 
 CONFIG = "config.json"
@@ -34,56 +37,82 @@ WEIGHTS = "weights.jsonl"
 PAIRS = "pairs"
 QUEUED = 1000
 """Capacity of TensorBoard's queue, in scalars. TensorBoard also flushes it every two minutes."""
-CHECKPOINTS = "checkpoints"
-
-
-def is_same_file(one: Path, other: Path) -> bool:
-    """Return whether two paths refer to the same file or to files with identical content."""
-    # Windows refuses to open a file at the moment at which it is replaced.
-    return when_closed(lambda: one.samefile(other) or filecmp.cmp(one, other, shallow=False))
+SAVING = "saving.flag"
+"""An empty file that exists from the first score of a validation until its checkpoints are complete. It
+distinguishes a run that was killed in between from a run whose checkpoints the user has removed."""
+INTERRUPTED = "interrupted.flag"
+"""An empty file that exists if a signal ended the latest attempt to train a study's run."""
 
 
 def create_run(run: Path, config: str) -> None:
     """Create the folder of a new run and write its config.json.
 
-    If the folder holds a run with the same configuration and no checkpoint, its records are removed and the
-    run starts again.
+    If the folder holds a run with the same configuration that ended before its first checkpoint, its records
+    are removed and the run starts again.
     """
-    from semraft.runs.pair_scores import forget_pair_scores  # NumPy would slow down `semraft --help`.
-
     require_new_run(run, config)
     (run / CHECKPOINTS).mkdir(parents=True, exist_ok=True)
-    records = (run / name for name in (METRICS, PER_SAMPLE, SKIPPED, HEALTH, PULSE, VERDICT, WEIGHTS))
-    for old in (*records, *run.glob(CURVES), *(run / CHECKPOINTS).iterdir()):
-        remove_file(old)
-    forget_pair_scores(run)
+    clear_records(run)
     write_text(run / CONFIG, config)
 
 
+def clear_records(run: Path) -> None:
+    """Remove the records of an attempt that is repeated. Trained weights and the user's files stay."""
+    from semraft.runs.pair_scores import forget_pair_scores  # NumPy would slow down `semraft --help`.
+
+    forget_pair_scores(run)
+    # In this order, an interrupted call leaves a run that can still start again.
+    for path in (*_records_of(run), run / SAVING, run / CONFIG):
+        remove_file(path)
+
+
+def _records_of(run: Path) -> list[Path]:
+    names = (METRICS, PER_SAMPLE, SKIPPED, HEALTH, PULSE, VERDICT, WEIGHTS, ENVIRONMENT, UNTRAINED)
+    return [*(run / name for name in names if (run / name).exists()), *run.glob(CURVES)]
+
+
+def has_results(run: Path) -> bool:
+    """Return whether a run has a checkpoint or the scores of a validation. Such a run never starts again."""
+    from semraft.runs.pair_scores import scored_steps
+
+    if kept_checkpoints(run):
+        return True
+    lines = read_lines(run / METRICS, StepLine).records
+    validated = {line["step"] for line in lines if line.get("split", "train") != "train"}
+    validated.update(scored_steps(run))
+    if (run / SAVING).exists():  # The latest validation is incomplete.
+        return len(validated) > 1
+    return bool(validated) or (run / PER_SAMPLE).exists()
+
+
 def require_new_run(run: Path, config: str) -> None:
-    """Raise a ValueError if a folder holds a run with a checkpoint or with another configuration."""
+    """Raise a ValueError if a new run would replace results, another run, or files of another program."""
     resume = shell_command("semraft", "train", "--resume", run)
-    if (run / CHECKPOINTS / "last.pt").exists():
-        raise ValueError(
-            f"{run} already holds a run: resume it with `{resume}`, or choose another {option('output')}"
-        )
-    if (run / CONFIG).exists() and not _holds_config(run / CONFIG, config):
+    elsewhere = f"choose another {option('output')}"
+    if not (run / CONFIG).exists():
+        taken = [*kept_checkpoints(run), *_records_of(run)]
+        if taken or has_results(run):
+            what = taken[0].name if taken else "scores"
+            raise ValueError(
+                f"{run} holds {what}, but no {CONFIG}: restore that file, move the folder, or {elsewhere}"
+            )
+    elif has_results(run):
+        raise ValueError(f"{run} already holds a run: resume it with `{resume}`, or {elsewhere}")
+    elif not _holds_config(run / CONFIG, config):
         raise ValueError(
             f"{run} holds a run of another configuration, without a checkpoint: restart that run with "
-            f"`{resume}`, delete it, or choose another {option('output')}"
+            f"`{resume}`, delete it, or {elsewhere}"
         )
 
 
 def _holds_config(path: Path, config: str) -> bool:
-    """Check whether a config.json equals `config`, apart from fields that its version did not have.
-
-    The micro-batch may differ too, so that a run that was out of memory can start again with a smaller one.
-    """
+    """Check whether a config.json equals `config`, apart from the fields that a resumed run may change."""
     try:
         if path.read_text(encoding="utf-8") == config:
             return True
-        micro_batch = json.loads(config)["optim"]["micro_batch"]
-        return to_json(changed(load_config(path), optim={"micro_batch": micro_batch})) == config
+        wanted = flat(json.loads(config))
+        settings = {name: wanted[name] for name in RESUMABLE_FIELDS}
+        return to_json(with_settings(load_config(path), settings)) == config
     except (DamagedFile, ValueError, KeyError):
         return False
 

@@ -3,7 +3,8 @@
 import os
 from pathlib import Path
 
-from semraft.runs.directory import CHECKPOINTS, CONFIG, ENVIRONMENT, METRICS, PULSE
+from semraft.runs.checkpoints import kept_checkpoints
+from semraft.runs.directory import CHECKPOINTS, CONFIG, ENVIRONMENT, METRICS, PULSE, has_results
 from semraft.shipped import hugging_face
 
 
@@ -48,6 +49,12 @@ def resolve_checkpoint(path: Path) -> Path:
         return path
     if (last := path / CHECKPOINTS / "last.pt").is_file():
         return last
+    if kept := kept_checkpoints(path):
+        raise ValueError(f"{last} does not exist: pass a checkpoint that the run has kept, such as {kept[0]}")
+    if is_run(path) and has_results(path):
+        raise ValueError(
+            f"the checkpoints of {path} have been removed: restore {last}, or pass a weights file"
+        )
     if is_run(path):
         raise ValueError(f"{path} has no checkpoint yet: {last} does not exist")
     if (path / "last.pt").is_file():

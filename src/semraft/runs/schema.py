@@ -97,6 +97,20 @@ class TrainedScenes(TypedDict):
     scenes: list[str]
 
 
+TruthChecksums = dict[str, dict[str, str]]
+"""The checksums of a dataset's ground truth, by the id of the pair and the role of the file."""
+
+
+def changed_truth(one: TruthChecksums, other: TruthChecksums) -> list[tuple[str, str]]:
+    """Return the pair and the role of each checksum that both records have with different values."""
+    return [
+        (pair, role)
+        for pair, checksums in one.items()
+        for role, checksum in checksums.items()
+        if other.get(pair, {}).get(role, checksum) != checksum
+    ]
+
+
 class RunData(TypedDict, total=False):
     """The training and validation data of a run in environment.json."""
 
@@ -104,6 +118,8 @@ class RunData(TypedDict, total=False):
     validation: dict[str, ValidationDraw]
     left_out: list[str]
     trained_scenes: list[TrainedScenes]
+    training_truth: dict[str, TruthChecksums]
+    validation_truth: dict[str, TruthChecksums]
 
 
 class ClassEntry(TypedDict):
@@ -133,6 +149,8 @@ class Environment(TypedDict, total=False):
     extensions: list[ExtensionEntry]
     plugins: list[PluginRecord]
     label_terms: list[str]
+    release: str
+    """The release whose rules the run follows, if its study began with another one than the run."""
 
 
 class VerdictCause(TypedDict):

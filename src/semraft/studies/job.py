@@ -4,26 +4,42 @@ The training process holds a file lock, which keeps two processes from writing t
 waits for a job that a killed study or another machine has left running.
 """
 
+import json
 import os
 import signal
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO
+from typing import IO, Literal, TypedDict
 
 from semraft.analysis.study_file import RUNS
+from semraft.config import RunConfig, load_config
 from semraft.engine.tasks import Slot
 from semraft.engine.worker import GRACE_S
-from semraft.runs.directory import CHECKPOINTS, CONFIG, METRICS, is_same_file
+from semraft.notices import flag_of
+from semraft.runs.checkpoints import BEST, LAST, checkpoint_name
+from semraft.runs.directory import (
+    CHECKPOINTS,
+    CONFIG,
+    INTERRUPTED,
+    METRICS,
+    PAIRS,
+    clear_records,
+    has_results,
+    write_text,
+)
 from semraft.runs.schema import MetricsLine
+from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import lines_of
-from semraft.studies.study import JOBS
-from semraft.system.files import remove_folder, when_closed
+from semraft.studies.study import JOBS, settings_of
+from semraft.system.files import remove_file, when_closed
 from semraft.system.locks import NO_LOCKS, take_inheritable
 from semraft.system.processes import ProcessGroup
 from semraft.system.quoting import shell_command
+from semraft.training.resuming import has_finished
 
 STOPPED = -signal.SIGTERM
 """The exit code of a job that did not start because the study was stopped."""
@@ -35,6 +51,7 @@ LAUNCHED = (
 and does not inherit them."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Job:
     """One run of a study, with the paths of its files."""
@@ -52,6 +69,10 @@ class Job:
     """The micro-batch size to resume with. With 0, a run keeps the size that it has recorded."""
     data_root: str = ""
     """The data folder to resume with, which differs from the recorded one if the study has moved."""
+    settings: tuple[tuple[str, object], ...] = ()
+    """The values of the other RESUMABLE_FIELDS to resume with."""
+    precision: str = ""
+    """The precision that `auto` meant for the study's first run, which a new run keeps on any device."""
 
     @property
     def name(self) -> str:
@@ -79,9 +100,14 @@ class Job:
         return self.study / JOBS / f"{self.name}.lock"
 
     @property
+    def attempt(self) -> Path:
+        """The file with the `Attempt` that was started last."""
+        return self.study / JOBS / f"{self.name}.state"
+
+    @property
     def last_checkpoint(self) -> Path:
         """The checkpoint that the run resumes from."""
-        return self.run / CHECKPOINTS / "last.pt"
+        return self.run / LAST
 
     def execute(self, slot: Slot) -> int:
         """Do what `run_job` does, as a task of an engine."""
@@ -94,13 +120,16 @@ class Job:
         )
 
 
-def is_done(job: Job) -> bool:
-    """Return whether a job is finished, which means that last.pt is the checkpoint of its final step.
+class Attempt(TypedDict):
+    """How the last process of a job ended. It counts as stopped until it has ended."""
 
-    A run writes last.pt after all its other files.
-    """
-    final = job.last_checkpoint.with_name(f"step-{job.steps:06d}.pt")
-    return final.exists() and job.last_checkpoint.exists() and is_same_file(final, job.last_checkpoint)
+    state: Literal["done", "failed", "stopped"]
+    error: str
+
+
+def is_done(job: Job) -> bool:
+    """Return whether a job's run has completed its last step and its validation."""
+    return has_finished(job.run, job.steps)
 
 
 def last_step(job: Job) -> int:
@@ -124,26 +153,53 @@ def is_running(job: Job) -> bool:
     return lock is None
 
 
-def complaint(job: Job) -> str:
+def last_error(job: Job) -> str:
     """Return the error message of a job's last attempt, or else the last line that it printed."""
     text = job.log.read_text(encoding="utf-8", errors="replace") if job.log.exists() else ""
     text = text.rpartition("\n$ ")[2].partition("\n")[2]  # Drop earlier attempts and the command line.
     lines = [line.strip() for line in text.replace("\r", "\n").splitlines() if line.strip()]
-    said = [line for line in lines if line.startswith("semraft")]
-    return (said or lines or ["nothing"])[-1]
+    errors = [line for line in lines if line.startswith("semraft")]
+    return (errors or lines or ["nothing"])[-1]
 
 
 def training_command(job: Job) -> list[str]:
-    """Return the command that starts a job's run, or resumes it if it has a checkpoint."""
+    """Return the command that starts a job's run, or resumes it if it has results."""
     semraft = [sys.executable, "-m", "semraft", "train"]
     plugins = [word for name in job.plugins for word in ("--plugin", name)]
-    if job.last_checkpoint.exists():
-        machine = ["--optim.micro-batch", str(job.micro_batch)] if job.micro_batch else []
-        machine += ["--data.root", job.data_root] if job.data_root else []
-        return [*semraft, "--resume", str(job.run), *machine, *plugins]
-    weights = ["--model.weights", str(job.start)] if job.start else []
+    if job.steps and has_results(job.run):
+        return [*semraft, "--resume", str(job.run), *_resume_options(job), *plugins]
+    options = ["--model.weights", str(job.start)] if job.start else []
+    options += ["--precision", job.precision] if job.precision else []
     mode = [] if job.steps else ["--validate-only"]
-    return [*semraft, "--from", str(job.config), "--output", str(job.run), *weights, *plugins, *mode]
+    return [*semraft, "--from", str(job.config), "--output", str(job.run), *options, *plugins, *mode]
+
+
+def _resume_options(job: Job) -> list[str]:
+    """Return the options for what a job asks of its run beyond the recorded configuration."""
+    # If the file is missing, the command reports that.
+    recorded = settings_of(load_config(job.run / CONFIG) if (job.run / CONFIG).exists() else RunConfig())
+    wanted = dict(job.settings)
+    wanted["optim.micro_batch"] = job.micro_batch or recorded["optim.micro_batch"]
+    wanted["data.root"] = job.data_root or recorded["data.root"]
+    options = []
+    for name, value in wanted.items():
+        if value != recorded[name]:
+            options += [flag_of(name), str(value)]
+    if job.steps > recorded["optim.steps"]:
+        options += ["--extend", str(job.steps - recorded["optim.steps"])]
+    return options
+
+
+def clear_initial_scores(run: Path) -> None:
+    """Remove the files of a run that only scored initial weights. It has trained nothing."""
+    for path in (
+        run / LAST,
+        run / BEST,
+        run / CHECKPOINTS / checkpoint_name(0),
+        *run.glob(f"{PAIRS}/*/*.npz"),
+    ):
+        remove_file(path)
+    clear_records(run)
 
 
 def run_job(
@@ -175,8 +231,12 @@ def run_job(
             return 0
         if stopped():
             return STOPPED
-        if not (job.steps and job.last_checkpoint.exists()) and (job.run / CONFIG).exists():
-            remove_folder(job.run)  # The run was killed before its first checkpoint, so it starts again.
+        if not job.steps:
+            clear_initial_scores(job.run)
+        elif (job.run / CONFIG).exists() and not has_results(job.run):
+            clear_records(job.run)  # The run was killed before its first checkpoint, so it starts again.
+        remove_file(job.run / INTERRUPTED)
+        write_text(job.attempt, json.dumps(Attempt(state="stopped", error="")))
         command = [*launcher, *training_command(job)]
         inherited = {name: value for name, value in os.environ.items() if launcher or name not in LAUNCHED}
         with when_closed(lambda: open(job.log, "ab", buffering=0)) as log:
@@ -194,7 +254,15 @@ def run_job(
                 time.sleep(0.1)
         finally:
             code = group.end(GRACE_S)
-        return 0 if is_done(job) else code or 1
+        if is_done(job):
+            attempt = Attempt(state="done", error="")
+        elif stopped() or (job.run / INTERRUPTED).exists():
+            attempt = Attempt(state="stopped", error="")
+        else:
+            attempt = Attempt(state="failed", error=last_error(job))
+        with suppress(OSError):  # On a full disk, the run's own error matters more.
+            write_text(job.attempt, json.dumps(attempt))
+        return 0 if attempt["state"] == "done" else code or 1
 
 
 def _take_lock(job: Job) -> IO[bytes] | None:

@@ -4,21 +4,23 @@ The checks run as soon as a run has started, so a fault is found within minutes 
 """
 
 from collections.abc import Mapping, Sequence
+from itertools import combinations
 from pathlib import Path
 from typing import Any
 
 from semraft.analysis.comparability import (
     find_duplicate_seeds,
     find_unpaired_runs,
-    refuse_extended,
     training_set_name,
     without_fingerprints,
 )
-from semraft.analysis.runs import Run, load_run
+from semraft.analysis.runs import Run, load_run, truth_of
 from semraft.analysis.study_file import WITHIN_STUDY
+from semraft.analysis.study_runs import schedule_before
 from semraft.config import load_config
 from semraft.notices import option
 from semraft.runs.directory import CONFIG, ENVIRONMENT
+from semraft.runs.schema import changed_truth
 from semraft.studies.job import Job
 from semraft.studies.study import protocol_changes, settings_of
 
@@ -33,8 +35,8 @@ class StudyStopped(RuntimeError):
 
 
 def started_jobs(jobs: Sequence[Job]) -> list[Job]:
-    """Return the jobs whose runs have started."""
-    return [job for job in jobs if (job.run / ENVIRONMENT).exists()]
+    """Return the jobs whose runs have recorded how they started."""
+    return [job for job in jobs if (job.run / ENVIRONMENT).exists() and (job.run / CONFIG).exists()]
 
 
 def check_comparable(jobs: Sequence[Job], base: str) -> None:
@@ -48,8 +50,7 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
     runs = {job: load_run(job.run) for job in started_jobs(jobs)}
     wanted = {job: settings_of(load_config(job.config)) for job in runs}
     for job, run in runs.items():
-        refuse_extended(run)
-        _same_protocol(job, wanted[job])
+        _same_protocol(job, run, wanted[job])
     for field in SETTLED:
         values = {run.config[field]: run.name for job, run in runs.items() if wanted[job][field] == "auto"}
         if len(values) > 1:
@@ -79,8 +80,8 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
             )
 
 
-def _same_protocol(job: Job, wanted: Mapping[str, Any]) -> None:
-    found = settings_of(load_config(job.run / CONFIG))
+def _same_protocol(job: Job, run: Run, wanted: Mapping[str, Any]) -> None:
+    found = settings_of(load_config(job.run / CONFIG)) | schedule_before(run, 0)
     # Compare only the end of the path to the start's checkpoint, because the study may have been moved.
     started = (
         job.start and job.start.parts[-WITHIN_STUDY:] == Path(found["model.weights"]).parts[-WITHIN_STUDY:]
@@ -108,6 +109,14 @@ def _refuse_other_data(runs: Sequence[Run]) -> None:
                 what = "other files" if pairs == others else f"{pairs} and {others} pairs"
                 fault = f"{one.name} and {run.name} found different data under the name {name}, {what}"
                 raise ValueError(f"{fault}: {_advice(one, run)}")
+    for one, run in combinations(runs, 2):
+        for kind in ("training_truth", "validation_truth"):
+            for name in run.environment["data"].get(kind, {}):
+                for pair, _ in changed_truth(truth_of(one, kind, name), truth_of(run, kind, name)):
+                    raise ValueError(
+                        f"{one.name} and {run.name} found different ground truth in {name}, such as for the "
+                        f"pair {pair}: {_advice(one, run)}"
+                    )
 
 
 def _advice(one: Run, other: Run) -> str:

@@ -1,33 +1,30 @@
-"""The definition of a study and its file study.json. `runner` runs the study."""
+"""The definition of a study. `folder` stores it, and `runner` runs it."""
 
 import dataclasses
 import json
 import re
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import combinations, product
+from itertools import combinations
 from pathlib import Path
 from typing import Any
 
-from semraft.analysis.study_file import DEFAULT_METRIC, RUNS, STUDY, VARIANT, machine_fields, read_study
-from semraft.config import RunConfig, changed, flat, load_config, to_json
+from semraft.analysis.study_file import DEFAULT_METRIC, VARIANT, machine_fields
+from semraft.config import RunConfig, changed, flat, to_json
+from semraft.config.resumable import PLACES
 from semraft.notices import option
 from semraft.plugins.loading import as_sources, import_plugin
 from semraft.plugins.registry import has_parts
-from semraft.runs.directory import CONFIG, write_text
+from semraft.runs.study_layout import START as START
+from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.versions import FORMAT_VERSIONS
 
 JOBS = "jobs"
-START = "start"
-"""The subfolder of the study that is run first. As a value of `model.weights`, it stands for that study's
-checkpoint with the same seed."""
 NAMES = ("recipe", "seed", "output")
 """The configuration fields that identify a run. The study sets them for each job."""
-PLACES = ("data.root", "data.workers", "tracker", "clearml_project")
-"""The fields that do not affect the result, and may differ between the machines of a study. Fingerprints
-verify that the data is the same."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Study:
     """A comparison of variants, each trained with several seeds.
@@ -184,6 +181,14 @@ def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:
     return replace(study, variants=variants, start=study.start and override(study.start, change))
 
 
+def with_seeds(study: Study, seeds: Sequence[int]) -> Study:
+    """Return a study with other seeds. A start with a run for each seed gains the new ones."""
+    start = study.start
+    if start and len(start.seeds) > 1:
+        start = with_seeds(start, list(dict.fromkeys((*start.seeds, *seeds))))
+    return replace(study, seeds=tuple(seeds), start=start)
+
+
 def load_study(path: Path) -> Study:
     """Run a Python file and return the Study that it assigns to `study`.
 
@@ -204,69 +209,3 @@ def _with_plugins_of_file(study: Study, folder: Path, own: list[str]) -> Study:
     others = [folder / name if (folder / name).is_file() else name for name in study.plugins]
     start = study.start and _with_plugins_of_file(study.start, folder, own)
     return replace(study, plugins=(*own, *others), start=start)
-
-
-def load_stored_study(folder: Path) -> Study:
-    """Rebuild the study that a folder holds from its study.json and the configurations of its jobs."""
-    stored = read_study(folder)
-    seeds = tuple(stored["seeds"])
-    variants = {
-        name: load_config(folder / JOBS / f"{name}-seed{seeds[0]}.json") for name in stored["variants"]
-    }
-    return Study(
-        **{name: stored[name] for name in ("name", "about", "base", "against", "question", "metric")},
-        variants=variants,
-        seeds=seeds,
-        may_differ=tuple(settings_of(variants[stored["base"]])),
-        start=load_stored_study(folder / START) if "start" in stored else None,
-        note=stored.get("note", ""),
-    )
-
-
-def started_variants(folder: Path) -> set[str]:
-    """Return the variants of which a folder holds a run, finished or not."""
-    return {path.parent.name.rpartition("-seed")[0] for path in folder.glob(f"{RUNS}/*/{CONFIG}")}
-
-
-def settle(folder: Path, study: Study, only: Collection[str] | None = None) -> None:
-    """Write study.json, after checking that the folder does not hold a different study.
-
-    Seeds and variants can be added to a study. They cannot be changed or removed, so that every run that was
-    started is reported. Until a run has started, everything can be changed. Variants that were never among
-    `only` are recorded as skipped, so that they do not count as unfinished.
-
-    Raises:
-        ValueError: If the folder holds a study with a different protocol, name or base, or with variants or
-            seeds that this study lacks.
-    """
-    started = started_variants(folder)
-    skipped = [name for name in study.variants if only is not None and name not in (*only, *started)]
-    old = read_study(folder) if (folder / STUDY).exists() else None
-    if old and started:
-        skipped = [
-            name for name in skipped if name in old.get("skipped", skipped) or name not in old["variants"]
-        ]
-        for variant, seed in product(study.variants, old["seeds"]):
-            job = folder / JOBS / f"{variant}-seed{seed}.json"
-            if variant not in old["variants"] or not job.exists():
-                continue
-            # Load the stored configuration, so that fields added in later versions get their defaults.
-            was, now = settings_of(load_config(job)), settings_of(study.variants[variant])
-            for field in protocol_changes(was, now):
-                raise ValueError(
-                    f"{folder} holds runs with a different protocol ({variant} had {field} {was[field]}, now "
-                    f"{now[field]}): choose another {option('out')}"
-                )
-        if old["name"] != study.name or old["base"] != study.base:
-            raise ValueError(
-                f"{folder} holds study {old['name']} with base {old['base']}: choose another {option('out')}"
-            )
-        gone = [f"variant {name}" for name in old["variants"] if name not in study.variants]
-        gone += [f"seed {seed}" for seed in old["seeds"] if seed not in study.seeds]
-        if gone:
-            raise ValueError(
-                f"{folder} holds runs of {', '.join(gone)}, which the study no longer has: every run must "
-                f"be reported, so restore them or choose another {option('out')}"
-            )
-    folder.mkdir(parents=True, exist_ok=True)
-    write_text(folder / STUDY, json.dumps(study.to_json() | {"skipped": skipped}, indent=2) + "\n")

@@ -2,12 +2,14 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import asdict
 
 import torch
 from torch import nn
 from torch.nn.parallel import DistributedDataParallel
 
-from semraft.config import LossConfig, OptimConfig, RunConfig
+from semraft.config import LossConfig, OptimConfig, RunConfig, flat
+from semraft.config.resumable import MICRO_BATCH, machine_fields
 from semraft.distributed import process_count
 from semraft.losses.objective import Objective
 from semraft.losses.pixel_counts import Counts, MicroBatchCounts, add_counts, using_counts
@@ -111,10 +113,16 @@ def explaining_full_memory(config: RunConfig, device: torch.device) -> Iterator[
         pairs = pairs_at_once(config.optim)
         height, width = config.data.crop
         remedy = f"pass {option('optim.micro_batch', pairs // 2)}, which keeps the batch size"
+        if MICRO_BATCH not in machine_fields(flat(asdict(config))):
+            remedy += (
+                " but changes the statistics of batch norm, so a started study accepts only "
+                f"{option('model.recompute', 'everything')}"
+            )
         if pairs <= 1:
             remedy = (
                 f"{option('optim.micro_batch')} cannot go below one pair, so pass "
-                f"{option('model.recompute', 'everything')} or a smaller {option('data.crop')}"
+                f"{option('model.recompute', 'everything')}, or start a new run with a smaller "
+                f"{option('data.crop')}"
             )
         raise torch.OutOfMemoryError(
             f"{device} is out of memory in a step on {pairs} x {height} x {width} pixels at once: {remedy}"

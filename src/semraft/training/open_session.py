@@ -12,7 +12,6 @@ import torch
 from tqdm import tqdm
 
 from semraft import distributed, runtime
-from semraft.compat.resumed_data import EarlierReading, reading_of
 from semraft.config import RunConfig, load_config, to_json
 from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
@@ -24,16 +23,20 @@ from semraft.losses.shares import never_acting
 from semraft.losses.terms import TERMS
 from semraft.models.custom import HEAD_PREFIX, CustomNetwork
 from semraft.models.heads import is_of_head
+from semraft.models.network import get_architecture, get_class_list
 from semraft.notices import inform, option, warn
 from semraft.ops.class_lists import class_records, has_other_ids
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.runs import directory
+from semraft.runs.checkpoints import LAST, checkpoint_name
 from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.schema import Environment, RunData
+from semraft.runs.study_layout import study_of
 from semraft.storage.records import read_json
 from semraft.system.quoting import shell_command
 from semraft.training import run_data
 from semraft.training.clearml_tracker import ClearMLSession, check_credentials
+from semraft.training.data_fingerprints import require_same_data
 from semraft.training.decoder_classes import label_warnings, settle_classes
 from semraft.training.gradient_sums import NoShare
 from semraft.training.head_training import head_warnings, record_frame_height
@@ -42,9 +45,17 @@ from semraft.training.plugin_checks import record_plugin_changes, try_plugin_par
 from semraft.training.provenance import fingerprints
 from semraft.training.recovery import keep_start
 from semraft.training.refused_files import read_refused_files
+from semraft.training.release import rules_of_run
+from semraft.training.resuming import has_finished, restore_last_checkpoint
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
 from semraft.training.shared_batch_norm import share_batch_norm
-from semraft.training.state import TrainingState, initial_state, resolve_config, resumed_model
+from semraft.training.state import (
+    TrainingState,
+    initial_state,
+    link_checkpoint,
+    resolve_config,
+    resumed_model,
+)
 from semraft.training.weight_warnings import weight_warnings
 
 
@@ -61,6 +72,12 @@ def open_session(
 ) -> Iterator[Session]:
     """Open a new or resumed run for training. See `loop.train` for the arguments."""
     with ExitStack() as held:
+        is_locked = processes.is_main and (resume or (run / LOCK).exists())
+        with by_all(processes):
+            if is_locked:
+                held.enter_context(lock_run(run))
+            if resume and processes.is_main:
+                restore_last_checkpoint(run)
         with by_all(processes):
             prepared = _prepare(asked, run, resume, device, processes, open_batches, draw_seed, held)
         with by_all(processes):
@@ -68,6 +85,8 @@ def open_session(
                 try_plugin_parts(prepared.state, prepared.first.batch, prepared.config)
                 try_validation_pair(prepared.state, prepared.validation, prepared.config)
         with by_all(processes):  # Nothing is written until every process has passed its checks.
+            if processes.is_main and not is_locked:
+                held.enter_context(lock_run(run))
             session = _begin(prepared, asked, run, device, processes, is_late, held)
         del prepared  # It holds the first batch, which occupies shared memory.
         share_batch_norm(session.state, session.config, device, processes.is_main)
@@ -79,6 +98,8 @@ def open_session(
             yield session
         except BaseException as error:
             session.save_on_exit(error)
+            if session.is_asked() and study_of(run):
+                (run / directory.INTERRUPTED).touch()
             if isinstance(error, NoShare):
                 session.monitor.judge(stopped=True)
             if isinstance(error, KeyboardInterrupt):
@@ -96,7 +117,6 @@ class _Prepared:
     source: Generator[TrainingBatch, None, None]
     first: TrainingBatch | None
     is_asked: Callable[[], bool]
-    is_locked: bool
     workers: int
     record: dict[str, Any] | None
     """The content of environment.json for a new run. None for a resumed run and in all other processes."""
@@ -116,24 +136,19 @@ def _prepare(
 
     Everything that must be closed at the end of the session is added to `held`.
     """
-    is_locked = processes.is_main and (resume or (run / LOCK).exists())
-    if is_locked:
-        held.enter_context(lock_run(run))
-    config = _checked_config(asked, run, resume, device, processes.is_main)
-    reading = reading_of(run) if resume else EarlierReading()
-    training, weights = run_data.checked_training_data(config, reading.shares_frames)
+    rules = rules_of_run(run, resume)
+    config = _checked_config(rules.resolve(asked), run, resume, device, processes.is_main)
+    training, weights = run_data.checked_training_data(config, rules.shares_frames)
     validation, left_out = run_data.checked_validation_data(config)
     recorded: RunData = {}
     if resume and (run / directory.ENVIRONMENT).exists():
         recorded = read_json(run / directory.ENVIRONMENT, Environment).get("data", {})
     if recorded and config.data.root != load_config(run / directory.CONFIG).data.root:
-        run_data.require_same_roots(left_out, recorded)
+        run_data.require_same_roots(config.data, validation, recorded)
     validation = run_data.without_left_out(validation, recorded)
     validation = {**validation, **run_data.training_draws(config.data, training)}
     if recorded and processes.is_main:
-        run_data.require_same_data(
-            recorded, training, validation, config.data.damaged, read_refused_files(run)
-        )
+        require_same_data(recorded, training, validation, config.data.damaged, read_refused_files(run))
     seed = config.seed if draw_seed is None else draw_seed
     data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
     workers = usable_workers(training, data, config.optim.batch // processes.count)
@@ -143,16 +158,20 @@ def _prepare(
     state = initial_state(replace(config, model=model, loss=asked.loss), device)
     if not resume:
         record_frame_height([state.model, state.scored], config, training)
+        if rules.has_earlier_batch_norm:
+            state.use_earlier_batch_norm()
     record = None
     if resume:
         state.restore(run, device, leads=False)
         state.forget_terms(term.name for term in asked.loss.terms if term not in config.loss.terms)
         _require_finished_extension(run, asked, state.step)
     training = settle_classes(state, config, training, resume, processes.is_main)
-    training = [reading.apply(dataset) for dataset in training]
-    validation = {split: (reading.apply(dataset), draw) for split, (dataset, draw) in validation.items()}
+    training = [rules.apply(dataset) for dataset in training]
+    validation = {split: (rules.apply(dataset), draw) for split, (dataset, draw) in validation.items()}
     if processes.is_main and not resume:
         record = runtime.environment_record(device, config.precision, processes)
+        if rules.release != record["semraft"]:
+            record["release"] = rules.release
         record["loader_workers"] = workers
         record["fingerprints"] = fingerprints(config, _weights_without_heads(state), training, weights, seed)
         record |= run_data.data_record(training, validation, left_out)
@@ -175,7 +194,6 @@ def _prepare(
         source=source,
         first=first,
         is_asked=is_asked,
-        is_locked=is_locked,
         workers=workers,
         record=record,
     )
@@ -196,12 +214,11 @@ def _begin(
     tracker = None
     clearml = None
     if processes.is_main:
-        if not prepared.is_locked:
-            held.enter_context(lock_run(run))
         inform(runtime.describe_device(device, config.precision, processes, prepared.workers))
         if prepared.record is None:
             state.truncate_records(run)
             record_plugin_changes(run, state, config)
+            _keep_planned_weights(run, asked, state.step)
             _record_extension(run, asked, device, processes)
         else:
             _write_run(run, config, prepared.record)
@@ -255,6 +272,10 @@ def _checked_config(
 ) -> RunConfig:
     """Resolve a configuration, and check its plugins, its folder and its tracker."""
     require_parts(asked, recorded_plugins(run) if resume else ())
+    if asked.precision == "float16" and device.type == "cpu" and (resume or study_of(run)):
+        raise ValueError(
+            f"{run} trains in float16, which needs a GPU: use one, or start again in a new folder"
+        )
     config = resolve_config(apply_rollbacks(asked, read_rollbacks(run)), device)
     if not resume:
         directory.require_new_run(run, to_json(config))
@@ -274,7 +295,7 @@ def _add_setup(
         warn(f"{' and '.join(idle)} never acts: {measured}")
     record["warnings"] += weight_warnings(config, state.model, validation)
     record["warnings"] += head_warnings(config, state.model)
-    if not state.model._architecture.builder:
+    if not get_architecture(state.model).builder:
         record["warnings"].append(
             f"network {state.model.arch!r} is not RAFT: the checks of correlation_abs_max, hidden_abs_max "
             "and inactive_context_pct are skipped"
@@ -297,8 +318,8 @@ def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:
 def _record_classes(run: Path, state: TrainingState) -> None:
     """Write a decoder's own classes to environment.json, with which a report draws the saved pairs."""
     path = run / directory.ENVIRONMENT
-    if has_other_ids(state.model._class_list) and path.exists():
-        record = read_json(path, dict) | {"classes": class_records(state.model._class_list)}
+    if has_other_ids(get_class_list(state.model)) and path.exists():
+        record = read_json(path, dict) | {"classes": class_records(get_class_list(state.model))}
         directory.write_text(path, json.dumps(record, indent=2))
 
 
@@ -313,6 +334,14 @@ def _require_finished_extension(run: Path, config: RunConfig, step: int) -> None
             f"{run} is at step {step} of an extension to {planned}: finish it first with "
             f"`{shell_command('semraft', 'train', '--resume', run)}`"
         )
+
+
+def _keep_planned_weights(run: Path, config: RunConfig, step: int) -> None:
+    """Name last.pt after its step if an extension would otherwise replace the only copy of a run's result."""
+    is_extended = step < config.optim.steps and config.optim.ends_cycle(step)
+    is_named = (run / directory.CHECKPOINTS / checkpoint_name(step)).exists()
+    if is_extended and not is_named and has_finished(run, step):
+        link_checkpoint(run / LAST, checkpoint_name(step))
 
 
 def _record_extension(

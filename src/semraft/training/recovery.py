@@ -18,10 +18,11 @@ from semraft.diagnosis.symptoms import Finding
 from semraft.distributed import TrainingFailed, largest_over_processes
 from semraft.notices import option, warn
 from semraft.runs import directory
+from semraft.runs.checkpoints import BEST, LAST, UNTRAINED, checkpoints_of
 from semraft.runs.scores import best_score, read_scores
 from semraft.system.files import remove_file, stays_open
 from semraft.training.monitor.monitor import Monitor
-from semraft.training.state import TrainingState, checkpoints_of, link_checkpoint
+from semraft.training.state import TrainingState, link_checkpoint
 
 SOUND_KEPT = 3
 """Number of recent checkpoints kept for rollbacks, in addition to the validation checkpoints."""
@@ -61,7 +62,7 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
             return f"stopped at step {step} because of {option('when_worse', 'stop')}: {what}"
         why = f"after {MAX_ROLLBACKS} rollbacks" if rollback else "with no earlier checkpoint to roll back to"
         return f"stopped at step {step}, {why}: {what}"
-    best = run / directory.CHECKPOINTS / "best.pt"
+    best = run / BEST
     for path in [checkpoints.pop(saved) for saved in sorted(checkpoints) if saved > rollback.step]:
         if best.exists() and directory.is_same_file(best, path):
             remove_file(best)
@@ -78,14 +79,14 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
 def keep_start(state: TrainingState, run: Path, config: RunConfig) -> None:
     """Save the initial weights as a checkpoint, if the run may be rolled back."""
     if config.when_worse in GOES_BACK:
-        state.save(run / directory.CHECKPOINTS / "sound-000000.pt", config)
+        state.save(run / UNTRAINED, config)
 
 
 def keep_sound(run: Path, step: int, config: RunConfig) -> None:
     """Keep a copy of last.pt that is named after its step, if rollbacks are enabled."""
     if config.when_worse not in GOES_BACK:
         return
-    link_checkpoint(run / directory.CHECKPOINTS / "last.pt", f"sound-{step:06d}.pt")
+    link_checkpoint(run / LAST, f"sound-{step:06d}.pt")
     for path in checkpoints_of(run, "sound")[1:-SOUND_KEPT]:  # The first holds the initial weights.
         if not stays_open(path):  # A later call removes it.
             remove_file(path)

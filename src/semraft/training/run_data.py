@@ -1,10 +1,8 @@
 """Opening of a run's training and validation datasets, and their record in environment.json."""
 
 import functools
-import hashlib
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from itertools import chain
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Literal
 
@@ -17,7 +15,7 @@ from semraft.config.data import (
     parse_mixture,
     parse_roots,
 )
-from semraft.data import DATASETS, MADE, kind_of, needs_root, open_dataset
+from semraft.data import DATASETS, kind_of, needs_root, open_dataset
 from semraft.data.checks.class_coverage import describe_coverage
 from semraft.data.checks.leaks import describe_leaks
 from semraft.data.checks.overlap import split_overlaps
@@ -36,11 +34,11 @@ from semraft.evaluation.validate import Validation
 from semraft.losses.terms import check_terms
 from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.heads import given_by
-from semraft.notices import option, warn
+from semraft.notices import option
 from semraft.runs.schema import TRAIN_SUFFIX, RunData, condition_of
-from semraft.sample import DamagedFile, FlowDataset, OwnTable, Pair, required
+from semraft.sample import DamagedFile, FlowDataset, Pair, required
+from semraft.training.data_fingerprints import fingerprint, sampled_pairs, truth_checksums
 from semraft.training.head_training import adapt_to_heads, check_head_training
-from semraft.training.refused_files import RefusedFile
 from semraft.training.weighted_classes import check_weighted_classes
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
@@ -124,6 +122,11 @@ def checked_training_data(
 ) -> tuple[list[FlowDataset], list[float]]:
     """Open the training data, and check that it provides everything that the losses and the network read."""
     training, weights = training_data(config.data, shares_frames)
+    return check_training_data(config, training), weights
+
+
+def check_training_data(config: RunConfig, training: list[FlowDataset]) -> list[FlowDataset]:
+    """Return the part of the opened data that a run learns from, or raise a ValueError if it is unfit."""
     training = adapt_to_heads(config, training)
     provides = {dataset.name: dataset.provides for dataset in training}
     # What a custom network returns is known only after a forward pass, which `try_plugin_parts` checks.
@@ -132,7 +135,7 @@ def checked_training_data(
     require_labels(config.model.conditioning, training)
     check_head_training(config, training)
     check_weighted_classes(config, training)
-    return training, weights
+    return training
 
 
 def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
@@ -160,11 +163,15 @@ def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
             continue
         dataset = _opened(config, name, root if has_root or needs_root(name) else None, "val")
         if name in TAKEN_WHOLE:
-            drawn[name] = dataset, tuple(range(len(dataset)))
+            draw = tuple(range(len(dataset)))
         else:
             draw = validation_draw(dataset, config.validation_pairs, config.draw_seed)
-            drawn[f"{name}-val"] = dataset, draw
+        drawn[_split_name(name)] = dataset, draw
     return drawn, left_out
+
+
+def _split_name(dataset: str) -> str:
+    return dataset if dataset in TAKEN_WHOLE else f"{dataset}-val"
 
 
 def _holds(name: str, root: Path | None) -> bool:
@@ -178,19 +185,18 @@ def _holds(name: str, root: Path | None) -> bool:
 
 def without_left_out(validation: Validation, recorded: RunData) -> Validation:
     """Remove the sets that a resumed run started without, because its best score is a mean over all sets."""
-    names = _names_in(recorded.get("left_out", ()))
-    return {split: draw for split, draw in validation.items() if draw[0].name not in names}
+    if not recorded.get("left_out"):
+        return validation
+    return {split: draw for split, draw in validation.items() if split in recorded.get("validation", {})}
 
 
-def require_same_roots(left_out: Iterable[str], recorded: RunData) -> None:
+def require_same_roots(config: DataConfig, validation: Validation, recorded: RunData) -> None:
     """Raise a ValueError if a run resumes without the folder of a validation set that it started with."""
-    if missing := sorted(_names_in(left_out) - _names_in(recorded.get("left_out", ()))):
-        remedy = option("data.root", f"...,{missing[0]}=FOLDER")
-        raise ValueError(f"the run validates on {missing[0]}, but its folder is not given: pass {remedy}")
-
-
-def _names_in(left_out: Iterable[str]) -> set[str]:
-    return {line.partition(":")[0] for line in left_out}
+    missing = recorded.get("validation", {}).keys() - validation.keys()
+    for name in config.validation:
+        if _split_name(name) in missing:
+            remedy = option("data.root", f"...,{name}=FOLDER")
+            raise ValueError(f"the run validates on {name}, but its folder is not given: pass {remedy}")
 
 
 def checked_validation_data(config: RunConfig) -> tuple[Validation, list[str]]:
@@ -241,7 +247,13 @@ def data_record(training: list[FlowDataset], validation: Validation, left_out: l
         else:
             warnings += [f"{split}: {line}" for line in _compare_own_splits(training, dataset)]
     return {
-        "data": {"train": train, "validation": draws, "left_out": left_out},
+        "data": {
+            "train": train,
+            "validation": draws,
+            "left_out": left_out,
+            "training_truth": {one.name: truth_checksums(one, sampled_pairs(one)) for one in training},
+            "validation_truth": {split: truth_checksums(*draw) for split, draw in validation.items()},
+        },
         "classes": [{"id": c.id, "name": c.name, "color": list(c.color)} for c in CLASSES],
         "warnings": [*warnings, *overlaps, *filter(None, map(doubtful_table, every))],
     }
@@ -253,48 +265,6 @@ def _compare_own_splits(training: list[FlowDataset], validation: FlowDataset) ->
         if dataset.name == validation.name and kind_of(dataset.name) == "files":
             yield from filter(None, [describe_leaks({"train": dataset.pairs, "val": validation.pairs})])
             yield from describe_coverage(dataset, validation, MAX_COUNTED_LABELS)
-
-
-def require_same_data(
-    recorded: RunData,
-    training: list[FlowDataset],
-    validation: Validation,
-    damaged: Literal["refuse", "skip"],
-    refused: Mapping[str, RefusedFile] | None = None,
-) -> None:
-    """Check that a resumed run has the same data as when it started.
-
-    A single missing pair changes the sample order and the validation mean. If corrupt pairs may be skipped, a
-    change only prints a warning. Synthetic datasets have no files and are not checked. A class table may gain
-    rows, and the `refused` files may change, because the run's own errors ask for that.
-
-    Raises:
-        ValueError: A dataset has changed. The message gives its previous and current number of pairs.
-    """
-    known = {
-        f"training set {entry.get('name')}": (entry.get("fingerprint"), entry.get("pairs", 0))
-        for entry in recorded.get("train", ())
-    } | {
-        f"validation set {split}": (draw.get("fingerprint"), len(draw.get("ids", ())))
-        for split, draw in recorded.get("validation", {}).items()
-    }
-    sets = [(f"training set {dataset.name}", dataset, len(dataset)) for dataset in training]
-    sets += [(f"validation set {split}", dataset, len(ids)) for split, (dataset, ids) in validation.items()]
-    for name, dataset, pairs in sets:
-        digest, were = known.get(name, (None, 0))  # Earlier versions recorded less.
-        if dataset.name in MADE or digest in (None, fingerprint(dataset)):
-            continue
-        readings = chain([dataset.reading], dataset.earlier_readings())
-        if digest in _fingerprints(dataset, readings, refused or {}):
-            continue
-        change = f"{pairs} pairs, but had {were} when the run began" if pairs != were else "changed files"
-        if pairs == were and isinstance(dataset.label_table, OwnTable):
-            change += " or classes (a class table may only gain rows at its end)"
-        if damaged == "refuse":
-            raise ValueError(
-                f"{name} has {change}: restore its files, or start a new run from the last weights"
-            )
-        warn(f"{name} has {change}")
 
 
 def _identity(
@@ -320,39 +290,3 @@ def _resolve_folder(folder: Path) -> tuple[Path, set[str]]:
     except OSError:  # A folder may allow opening its files without allowing to list them.
         links = set()
     return folder.resolve(), links
-
-
-def fingerprint(dataset: FlowDataset) -> str:
-    """Compute a digest of a dataset from the ids and file sizes of all pairs, and the first frame's file.
-
-    A packed dataset has the digest of its original files. A dataset without files contributes the pixels of
-    its first frame. No file is decoded, so a corrupt file cannot raise an error here.
-    """
-    return next(_fingerprints(dataset, [dataset.reading], {}))
-
-
-def _fingerprints(
-    dataset: FlowDataset, readings: Iterable[str], refused: Mapping[str, RefusedFile]
-) -> Iterator[str]:
-    """Yield the fingerprint for each of the `readings`, with the `refused` files as they were."""
-    digest = hashlib.sha256()
-    for pair in dataset.pairs:
-        sizes = dataset.origin(pair).sizes if dataset.origin else pair.sizes()
-        if refused and not dataset.origin:
-            paths = {role: os.path.abspath(path) for role, path in pair.files.items()}
-            sizes |= {role: refused[path]["size"] for role, path in paths.items() if path in refused}
-        digest.update(repr((pair.id, sorted(sizes.items()))).encode())
-    first = dataset.pairs[0]
-    if dataset.origin:
-        image1_sha256 = dataset.origin(first).image1_sha256
-    elif "image1" in first.files and (before := refused.get(os.path.abspath(first.files["image1"]))):
-        image1_sha256 = before["sha256"]
-    else:
-        image1 = (
-            first.files["image1"].read_bytes() if "image1" in first.files else dataset[0].image1.tobytes()
-        )
-        image1_sha256 = hashlib.sha256(image1).hexdigest()
-    for reading in readings:
-        whole = digest.copy()
-        whole.update(f"{reading}{image1_sha256}".encode())
-        yield whole.hexdigest()[:16]

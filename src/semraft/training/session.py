@@ -3,6 +3,7 @@
 import math
 import signal
 import sys
+import threading
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -19,24 +20,25 @@ from semraft.distributed import OutOfTime, StopReason, TrainingFailed, TrainingS
 from semraft.evaluation.validate import Validation, validate, write_validation
 from semraft.notices import inform, option, warn
 from semraft.runs import directory
+from semraft.runs.checkpoints import LAST, checkpoint_name, is_last_validated
 from semraft.runs.scores import DECODER_FROZEN, FLOW_FROZEN, read_scores
 from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.user_code import PluginError, plugin_options
-from semraft.system.files import stays_open
+from semraft.system.files import remove_file, stays_open
 from semraft.system.quoting import shell_command
 from semraft.system.signals import STOP_SIGNALS
 from semraft.training.clearml_tracker import ClearMLSession
 from semraft.training.head_training import supervised_heads
 from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.recovery import goes_back, keep_sound
+from semraft.training.resuming import has_finished
 from semraft.training.score_lines import validation_line
-from semraft.training.state import TrainingState, checkpoint_name, link_checkpoint
+from semraft.training.state import TrainingState, link_checkpoint
 from semraft.training.step_result import StepResult
 from semraft.training.window_metrics import add_step, window_metrics
 
 MAX_IDLE_STEPS = 100
 """Number of consecutive zero-gradient steps that stops a run. A few are normal with sparse ground truth."""
-LAST = f"{directory.CHECKPOINTS}/last.pt"
 OpenBatches = Callable[..., Generator[TrainingBatch, None, None]]
 """`data.loader.training_batches`, or a function with the same arguments."""
 
@@ -95,9 +97,9 @@ class Session:
         is_due = self._is_validated(step)
         if step == 0:
             is_due = bool(config.model.weights and config.validate_start and self.validation)
-        last = self.run / directory.CHECKPOINTS / "last.pt"
-        validated = last.with_name(checkpoint_name(step))
-        if not is_due or (validated.exists() and directory.is_same_file(validated, last)):
+        with by_all(self.processes):  # All processes read the records before the main one changes them.
+            is_due = is_due and not has_finished(self.run, step)
+        if not is_due:
             return
         for name in (directory.METRICS, directory.SKIPPED) if self.processes.is_main else ():
             directory.forget_validation(self.run / name, step)
@@ -124,7 +126,8 @@ class Session:
             where = f"loss {' and '.join(broken)}"
         raise TrainingFailed(
             f"{where} not finite at step {result.step}, samples {', '.join(batch.ids)}: the weights were not "
-            f"updated and the last checkpoint is intact; try a lower {option('optim.learning_rate')}"
+            f"updated and the last checkpoint is intact; start a new run with a lower "
+            f"{option('optim.learning_rate')}"
         )
 
     def log(self, result: StepResult, batch: FlowBatch) -> None:
@@ -191,16 +194,19 @@ class Session:
             if self.tracker is not None:
                 frozen = _frozen_parts(config)
                 with_table = not self._skips(directory.PER_SAMPLE)
+                (self.run / directory.SAVING).touch()
                 score = write_validation(scored, self.run, state.step, self.tracker, frozen, with_table)
                 improved, state.best = score < state.best, min(score, state.best)
                 path = self.run / directory.CHECKPOINTS / checkpoint_name(state.step)
-                state.save(path, config)
+                if not is_last_validated(self.run, state.step):  # Otherwise only its scores were missing.
+                    state.save(path, config)
                 if improved:
                     link_checkpoint(path, "best.pt")
                 # last.pt is linked last, because studies use it to decide that a run is finished.
                 if not self._skips(LAST):
                     link_checkpoint(path, "last.pt")
                     self.saved_step = state.step
+                remove_file(self.run / directory.SAVING)
                 if scored:
                     tqdm.write(validation_line(read_scores(self.run), state.step))
                     sys.stdout.flush()  # A pipe or a log file would otherwise show the line at the end.
@@ -265,6 +271,10 @@ class Session:
         resume = shell_command("semraft", "train", "--resume", self.run, *plugin_options(self.state.plugins))
         return f"stopped after step {self.state.step}{why}: resume with `{resume}`"
 
+    # Release 0.1.0 has these names.
+    went_back = roll_back_if_needed
+    save_on_the_way_out = save_on_exit
+
 
 def _frozen_parts(config: RunConfig) -> tuple[str, ...]:
     """Return the flags for the parts of the network whose scores are constant and cannot select best.pt."""
@@ -298,7 +308,9 @@ def asked_to_stop(processes: distributed.Processes) -> Iterator[Callable[[], boo
             raise KeyboardInterrupt
         asked = True
 
-    before = {number: signal.signal(number, ask) for number in STOP_SIGNALS}
+    # Only the main thread may install handlers. In another thread, the caller's handlers stay.
+    caught = STOP_SIGNALS if threading.current_thread() is threading.main_thread() else ()
+    before = {number: signal.signal(number, ask) for number in caught}
     try:
         yield lambda: asked
     finally:

@@ -1,6 +1,5 @@
 """The mutable state of a training run, and its checkpoints."""
 
-import copy
 import io
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
@@ -15,11 +14,11 @@ from semraft import runtime
 from semraft.compat.optimizer_groups import regroup_as_saved
 from semraft.config import DECODERS, ModelConfig, RunConfig
 from semraft.distributed import process_count
-from semraft.losses.objective import TermWeights
+from semraft.losses.schedules import TermWeights
 from semraft.losses.terms import TERMS, needed_passes
 from semraft.models.heads import is_of_head
 from semraft.models.iterative import IterativeNetwork
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, copy_network, get_flow_loss
 from semraft.models.tensor_files import read_tensors
 from semraft.models.weights import (
     CHECKPOINT_VERSION,
@@ -31,6 +30,8 @@ from semraft.models.weights import (
 )
 from semraft.plugins.records import used_plugins
 from semraft.runs import directory
+from semraft.runs.checkpoints import BEST, checkpoints_of
+from semraft.runs.checkpoints import checkpoint_name as checkpoint_name
 from semraft.runs.pair_scores import forget_pair_scores
 from semraft.storage.atomic import atomic_write, errors_with_path
 from semraft.storage.records import Count, DamagedFile
@@ -107,6 +108,11 @@ class TrainingState:
             ids = None if device.type == "cpu" else [device.index]
             self.network = DistributedDataParallel(self.model, device_ids=ids)
 
+    def use_earlier_batch_norm(self) -> None:
+        """Neither synchronize batch norm nor freeze it with its encoder."""
+        self.has_earlier_batch_norm = True
+        self.model._frozen_norms = ()
+
     def end_step(self) -> None:
         """Take a snapshot after a step has been completed and logged."""
         self.whole = replace(
@@ -158,7 +164,7 @@ class TrainingState:
         if self.model.untrained_heads:
             saved["untrained_heads"] = list(self.model.untrained_heads)
         if self.model.predicts_mixtures:
-            saved["flow_loss"] = self.model._flow_loss
+            saved["flow_loss"] = get_flow_loss(self.model)
         if not self.has_earlier_batch_norm:
             saved["batch_norm_revision"] = 1
         if self.plugins:
@@ -214,9 +220,8 @@ class TrainingState:
         self.model.load_state_dict(saved["model" if self.average is None else "unaveraged"])
         self.model.untrained_heads = tuple(saved.get("untrained_heads", ()))
         self.model.has_stale_mixtures = self.scored.has_stale_mixtures = saved.get("flow_loss") == "l1"
-        self.has_earlier_batch_norm = "batch_norm_revision" not in saved
-        if self.has_earlier_batch_norm:
-            self.model._frozen_norms = ()
+        if "batch_norm_revision" not in saved:
+            self.use_earlier_batch_norm()
         regroup_as_saved(self.optimizer, self.model, saved["optimizer"])
         self._order_heads(saved["model"])
         # Unfused AdamW keeps its step counters on the CPU, because reading them would synchronize.
@@ -263,7 +268,7 @@ def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
     model.train_heads(
         {head for chosen in config.loss.terms for head in TERMS[chosen.name].taught_heads(chosen)}
     )
-    average = copy.deepcopy(model).requires_grad_(False) if config.optim.ema else None
+    average = copy_network(model).requires_grad_(False) if config.optim.ema else None
     term_weights = TermWeights.initial(config.loss)
     return TrainingState(
         model=model,
@@ -305,25 +310,16 @@ def load_last_checkpoint(run: Path) -> TrainingCheckpoint:
         raise  # The file is intact, so an older checkpoint must not replace it.
     except UNREADABLE as error:
         reason = str(error).removeprefix(f"{last}: ").partition("\n")[0]
-    for older in reversed(checkpoints_of(run, "step")):
+    for older in (*reversed(checkpoints_of(run, "step")), run / BEST):
         try:
             step = load_checkpoint(older)["step"]
         except UNREADABLE:
             continue
         remedy = f"run `{copy_command(older, last)}`, then resume"
         raise DamagedFile(last, f"{reason}: the checkpoint of step {step} is intact; {remedy}")
-    raise DamagedFile(last, f"{reason}: no other checkpoint is intact, so the run must start again")
-
-
-def checkpoint_name(step: int) -> str:
-    """Return the file name of the checkpoint of a validated step."""
-    return f"step-{step:06d}.pt"
-
-
-def checkpoints_of(run: Path, kind: str) -> list[Path]:
-    """List a run's checkpoints named KIND-STEP.pt, sorted by step."""
-    found = (run / directory.CHECKPOINTS).glob(f"{kind}-*.pt")
-    return sorted(found, key=lambda path: int(path.stem.removeprefix(f"{kind}-")))
+    raise DamagedFile(
+        last, f"{reason}: no other checkpoint is intact, so the run must start again in another folder"
+    )
 
 
 def link_checkpoint(path: Path, name: str) -> None:

@@ -19,6 +19,7 @@ from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import Objective, objective
 from semraft.losses.pixel_counts import Counts
 from semraft.models.memory import FrozenRunningStats
+from semraft.models.network import get_class_list
 from semraft.ops.classes import CLASSES
 from semraft.sample import FlowBatch, Prediction, join_predictions
 from semraft.training.auxiliary_passes import add_passes
@@ -83,7 +84,7 @@ def training_step(
         ending=ending,
     )
     if ending is not StopReason.NOT_FINITE:
-        move_weights(state, result, config)
+        update_weights(state, result, config)
     return result
 
 
@@ -122,7 +123,7 @@ def _total_counts(sums: GradientSums, parts: Sequence[FlowBatch], loss_function:
     config = sums.config
     needs_network = counts_need_network(config.loss)
     unwrapped = replace(sums.state, network=sums.state.model)  # This pass exchanges no gradients.
-    num_classes = len(unwrapped.model._class_list or CLASSES)
+    num_classes = len(get_class_list(unwrapped.model) or CLASSES)
 
     def evaluate(part: FlowBatch) -> Objective:
         prediction = (
@@ -178,7 +179,7 @@ def predict(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Predic
     return prediction
 
 
-def move_weights(state: TrainingState, result: StepResult, config: RunConfig) -> None:
+def update_weights(state: TrainingState, result: StepResult, config: RunConfig) -> None:
     """Update the weights with the current gradients."""
     state.term_weights.learn(result.losses, result.weights, config.loss)
     with record_function("optimiser"):

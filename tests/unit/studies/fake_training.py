@@ -32,7 +32,7 @@ def main() -> None:
     listen_for_stop()
     last = run / "checkpoints" / "last.pt"
     if not resume:
-        last.parent.mkdir(parents=True)
+        last.parent.mkdir(parents=True, exist_ok=True)
         (run / "config.json").write_text(json.dumps({**config, "precision": "float32"}))
         shown = 0 if wrong.get("duplicate_seeds") else seed
         prints = {name: f"{name} {shown}" for name in ("initial_weights", "sample_order", "first_batches")}

@@ -19,11 +19,14 @@ import pytest
 from semraft.cli import main, stop
 from semraft.config import LossConfig, OptimConfig, RunConfig, changed, with_terms
 from semraft.experiments.catalog import STUDIES
-from semraft.studies import runner
+from semraft.runs.directory import INTERRUPTED
+from semraft.studies import hardware, runner
+from semraft.studies.folder import load_stored_study, started_variants
 from semraft.studies.job import Job, is_done, is_running, last_step, run_job
 from semraft.studies.lock import lock_study
 from semraft.studies.preflight import StudyStopped
-from semraft.studies.study import Study, load_stored_study, override, started_variants
+from semraft.studies.status import states
+from semraft.studies.study import Study, override
 from tests.helpers import PATIENCE_S
 
 FAKE = (sys.executable, str(Path(__file__).with_name("fake_training.py")))
@@ -38,7 +41,7 @@ STUDY = Study(
 
 
 def engine(jobs: int = 2, gpus: Sequence[str] = ()) -> runner.Engine:
-    return partial(runner.local_engine, jobs, gpus, {"OMP_NUM_THREADS": "3"}, FAKE)
+    return partial(hardware.local_engine, jobs, gpus, {"OMP_NUM_THREADS": "3"}, FAKE)
 
 
 def lines(job: Job) -> list[dict[str, float]]:
@@ -55,24 +58,24 @@ def test_what_is_missing_is_run_and_what_is_done_is_not(tmp_path: Path) -> None:
     assert runner.run_jobs(more, "base", engine()) == {}
     assert [lines(job) for job in jobs] == before
     assert all(is_done(job) for job in more)
-    assert {row["state"] for row in runner.states(tmp_path).values()} == {"done"}
+    assert {row["state"] for row in states(tmp_path).values()} == {"done"}
 
 
 def test_an_extended_run_is_called_so(tmp_path: Path) -> None:
     job, *_ = runner.prepare(STUDY, tmp_path)
     job.run.mkdir(parents=True)
     (job.run / "metrics.jsonl").write_text('{"step": 9, "split": "train"}\n')
-    assert runner.states(tmp_path)[job.name]["state"] == "extended"
+    assert states(tmp_path)[job.name]["state"] == "extended"
 
 
-def test_a_run_is_judged_by_its_last_training(tmp_path: Path) -> None:
+def test_a_job_of_an_earlier_release_is_judged_by_its_log(tmp_path: Path) -> None:
     job, *_ = runner.prepare(STUDY, tmp_path)
     failure = "\n$ python -m semraft train\nsemraft train: loss not finite at step 2\n"
     job.log.write_text(failure)
-    row = runner.states(tmp_path)[job.name]
+    row = states(tmp_path)[job.name]
     assert (row["state"], row["said"]) == ("failed", "semraft train: loss not finite at step 2")
     job.log.write_text(f"{failure}\n$ python -m semraft train --resume it\n 20%|## ")
-    assert runner.states(tmp_path)[job.name]["state"] == "stopped"
+    assert states(tmp_path)[job.name]["state"] == "stopped"
 
 
 @pytest.mark.extended
@@ -89,10 +92,10 @@ def test_cells_share_the_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 
 
 def test_jobs_share_the_cores(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(runner, "usable_cores", lambda: 8)
+    monkeypatch.setattr(hardware, "usable_cores", lambda: 8)
     monkeypatch.delenv("OMP_NUM_THREADS", raising=False)
     for gpus, jobs, cores in ((["0", "1"], 2, "4"), ([], 4, "2")):
-        monkeypatch.setattr(runner, "visible_gpus", lambda gpus=gpus: gpus)
+        monkeypatch.setattr(hardware, "visible_gpus", lambda gpus=gpus: gpus)
         made = runner.engine(STUDY, jobs=None, ray="", launcher=())
         assert isinstance(made, partial)
         assert made.args == (jobs, gpus, {"OMP_NUM_THREADS": cores, "SEMRAFT_CORES": cores}, ())
@@ -103,7 +106,7 @@ def test_jobs_share_the_cores(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize(("asked", "threads"), [("1", "1"), ("16", "4"), ("0", "4"), ("2,1", "4")])
 def test_a_limit_of_threads_is_kept(monkeypatch: pytest.MonkeyPatch, asked: str, threads: str) -> None:
-    monkeypatch.setattr(runner, "usable_cores", lambda: 8)
+    monkeypatch.setattr(hardware, "usable_cores", lambda: 8)
     monkeypatch.setenv("OMP_NUM_THREADS", asked)
     made = runner.engine(STUDY, jobs=2, ray="", launcher=())
     assert isinstance(made, partial)
@@ -113,7 +116,7 @@ def test_a_limit_of_threads_is_kept(monkeypatch: pytest.MonkeyPatch, asked: str,
 def test_a_gpu_that_is_hidden_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
     for chosen, names in (("-1", []), ("", []), ("2, 0", ["2", "0"])):
         monkeypatch.setenv("CUDA_VISIBLE_DEVICES", chosen)
-        assert runner.visible_gpus() == names
+        assert hardware.visible_gpus() == names
 
 
 @pytest.mark.extended
@@ -125,7 +128,7 @@ def test_a_failed_job_is_reported_and_does_not_stop_the_others(
     failed = runner.run_jobs(jobs, "base", engine(1))
     assert failed == {"base-seed1": "semraft train: loss not finite at step 2"}
     assert [is_done(job) for job in jobs] == [True, True, False, True]
-    row = runner.states(tmp_path)["base-seed1"]
+    row = states(tmp_path)["base-seed1"]
     assert (row["state"], row["step"], row["steps"]) == ("failed", 1, 6)
     monkeypatch.delenv("FAKE")
     assert runner.run_jobs(jobs, "base", engine(1)) == {}
@@ -185,7 +188,7 @@ def test_a_stopped_study_leaves_no_training_behind_and_goes_on(ending: str, tmp_
     wait_for(lambda: not any(is_running(job) for job in jobs))
     assert {path.name for path in saved.iterdir()} == {job.name for job in jobs[:2]}
     stopped = [lines(job) for job in jobs[:2]]
-    assert runner.states(tmp_path)["base-seed0"]["state"] == "stopped"
+    assert states(tmp_path)["base-seed0"]["state"] == "stopped"
     assert runner.run_jobs(runner.prepare(STUDY, tmp_path), "base", engine()) == {}
     assert all(is_done(job) for job in jobs)
     for job, found in zip(jobs, stopped, strict=False):
@@ -203,7 +206,7 @@ def test_a_training_that_outlives_its_study_is_waited_for(tmp_path: Path) -> Non
     study.kill()
     study.wait()
     assert all(is_running(job) for job in jobs[:2])
-    assert runner.states(tmp_path)["base-seed0"]["state"] == "running"
+    assert states(tmp_path)["base-seed0"]["state"] == "running"
     go.touch()
     assert runner.run_jobs(runner.prepare(STUDY, tmp_path), "base", engine()) == {}
     for job in jobs[:2]:
@@ -252,8 +255,21 @@ def test_a_run_killed_before_its_first_checkpoint_starts_again(tmp_path: Path) -
     job.run.mkdir(parents=True)
     (job.run / "config.json").write_text("{}")
     (job.run / "metrics.jsonl").write_text('{"step": 1, "split": "train", "epe": 9}\n')
+    (job.run / "notes.txt").touch()
     assert run_job(job, environment={}, directory=tmp_path, launcher=FAKE) == 0
+    assert (job.run / "notes.txt").exists()
     assert [line["step"] for line in lines(job)] == [1, 2, 3, 4, 5, 6]
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_the_state_of_a_job_does_not_depend_on_its_words(tmp_path, monkeypatch, is_interrupted):
+    job = runner.prepare(STUDY, tmp_path)[0]
+    job.run.mkdir(parents=True)
+    written = INTERRUPTED if is_interrupted else "other"
+    code = f"open({written!r}, 'w').close(); exit('semraft train: a.flo is corrupt: stopped after step 3')"
+    monkeypatch.setattr("semraft.studies.job.training_command", lambda _: [sys.executable, "-c", code])
+    assert run_job(job, environment={}, directory=job.run) == 1
+    assert states(tmp_path)[job.name]["state"] == ("stopped" if is_interrupted else "failed")
 
 
 def test_a_cell_is_not_one_of_the_tasks_of_its_allocation(
@@ -310,7 +326,7 @@ def test_the_last_step_of_a_file_that_is_being_written(tmp_path: Path) -> None:
 def test_the_first_seed_is_reported_before_the_rest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     reported: list[list[str]] = []
 
-    def report(folder: Path, study: Study) -> str:
+    def report(folder: Path, study: Study, details: bool) -> str:
         reported.append(sorted(job.name for job in runner.jobs_of(study, folder) if is_done(job)))
         return study.base
 
@@ -330,11 +346,11 @@ def test_some_variants_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ca
         "semantic-v1-seed0",
         "semantic-v1-seed1",
     ]
-    assert [row["state"] for row in runner.states(tmp_path).values()] == ["done", "done"]
+    assert [row["state"] for row in states(tmp_path).values()] == ["done", "done"]
     assert "semantic-v1-seed1: done" in capsys.readouterr().out
     assert main.run(["study", "run", "smoke", "--only", "base,v2", *arguments]) == 2
     runner.prepare(load_stored_study(tmp_path), tmp_path, ["base"])
-    assert [row["state"] for row in runner.states(tmp_path).values()] == ["missing", "done"] * 2
+    assert [row["state"] for row in states(tmp_path).values()] == ["missing", "done"] * 2
 
 
 def test_an_earlier_version_of_a_built_in_study_is_continued(tmp_path, monkeypatch, capsys):
@@ -343,7 +359,7 @@ def test_an_earlier_version_of_a_built_in_study_is_continued(tmp_path, monkeypat
     assert runner.run_jobs([first], "base", engine()) == {}
     assert main.run(["study", "run", "smoke", "--out", str(tmp_path), "--launcher", shlex.join(FAKE)]) == 0
     assert "earlier version" in capsys.readouterr().err
-    assert {name: row["step"] for name, row in runner.states(tmp_path).items()} == {
+    assert {name: row["step"] for name, row in states(tmp_path).items()} == {
         "base-seed0": 6,
         "other-seed0": 6,
     }
@@ -417,7 +433,7 @@ def test_nothing_is_compared_with_a_base_that_is_not_there(tmp_path: Path) -> No
 
 
 def test_a_base_of_an_earlier_command_counts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(runner, "write_report", lambda folders, page: "the page")
+    monkeypatch.setattr(runner, "write_report", lambda folders, page, details: "the page")
     own = [job for job in runner.prepare(STUDY, tmp_path) if job.variant == "base"]
     assert runner.run_jobs(own, "base", engine()) == {}
     assert runner.report(tmp_path, STUDY).startswith("the page\nsummary: ")

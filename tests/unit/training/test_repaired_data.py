@@ -7,7 +7,8 @@ import pytest
 import semraft
 from semraft.cli.main import run
 from semraft.data.mixture import sample_address
-from semraft.training.run_data import data_record, require_same_data
+from semraft.training.data_fingerprints import require_same_data
+from semraft.training.run_data import data_record
 from tests.unit.data.streets import frame, labels, save
 
 

@@ -1,0 +1,60 @@
+"""The settings that may change when a run or a study is resumed."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from semraft.config.architectures import architecture_of
+from semraft.config.run import RunConfig, changed
+from semraft.notices import option
+
+MICRO_BATCH = "optim.micro_batch"
+
+PLACES = ("data.root", "data.workers", "tracker", "clearml_project")
+"""The fields that state where the data is loaded and the curves are sent. They cannot define a variant."""
+
+RESUMABLE_FIELDS = (
+    *PLACES,
+    # These change only the rounding, except for micro-batches with trained batch norm.
+    "device",
+    "kernels",
+    "model.correlation",
+    "model.recompute",
+    MICRO_BATCH,
+    # These apply only to a pair that would otherwise stop the run.
+    "data.damaged",
+    "data.missing",
+    "data.small_frames",
+)
+"""The fields that `semraft train --resume`, `semraft.train` and a started study accept new values for.
+
+An error that can stop a run recommends one of these, or else a new run.
+"""
+
+
+def machine_fields(config: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the fields in which comparable runs may differ.
+
+    These are RESUMABLE_FIELDS, except that micro-batches change the statistics of a trained batch norm.
+    """
+    mode = config.get("model.batch_norm")
+    freezes_by_default = config.get("model.weights") or "flow" in config.get("model.freeze", ())
+    is_frozen = mode == "freeze" or (mode == "auto" and freezes_by_default)
+    has_batch_norm = architecture_of(str(config.get("model.arch"))).has_batch_norm
+    if is_frozen or not has_batch_norm:
+        return RESUMABLE_FIELDS
+    return tuple(name for name in RESUMABLE_FIELDS if name != MICRO_BATCH)
+
+
+def with_settings(config: RunConfig, settings: Mapping[str, Any]) -> RunConfig:
+    """Return a copy of a configuration with new values for some of RESUMABLE_FIELDS."""
+    fields: dict[str, Any] = {}
+    for name, value in settings.items():
+        group, _, field = name.rpartition(".")
+        part = fields.setdefault(group, {}) if group else fields
+        part[field] = value
+    return changed(config, **fields)
+
+
+def list_resumable_options() -> str:
+    """List RESUMABLE_FIELDS for a message."""
+    return ", ".join(map(option, RESUMABLE_FIELDS))

@@ -1,0 +1,100 @@
+"""Checks of a study against its data, before any run starts or resumes.
+
+Data that this process cannot open is left to the runs, because they may see other disks.
+"""
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from semraft.config import DataConfig
+from semraft.config.data import parse_roots
+from semraft.data import needs_root
+from semraft.evaluation.availability import unavailable_on
+from semraft.evaluation.validate import Validation
+from semraft.notices import option, warn
+from semraft.plugins.registry import use_plugins
+from semraft.runs.directory import ENVIRONMENT, has_results
+from semraft.runs.schema import Environment
+from semraft.sample import FlowDataset
+from semraft.storage.records import read_json
+from semraft.studies.job import Job
+from semraft.studies.plan import jobs_of
+from semraft.studies.preflight import started_jobs
+from semraft.studies.study import Study
+from semraft.training import run_data
+from semraft.training.data_fingerprints import find_changes
+from semraft.training.head_training import adapt_to_heads
+from semraft.training.refused_files import read_refused_files
+from semraft.training.release import ReleaseRules, rules_of_study
+
+
+class _Data(NamedTuple):
+    training: list[FlowDataset]
+    validation: Validation
+
+
+def check_data(study: Study, folder: Path, unfinished: Sequence[Job]) -> None:
+    """Check that the unfinished jobs can train, and warn if the deciding metric cannot be measured.
+
+    Raises:
+        ValueError: A variant names a class or needs a field that the data lacks, or the data has changed
+            since a run of the study began.
+    """
+    started = started_jobs(jobs_of(study, folder))
+    new = dict.fromkeys(job.variant for job in unfinished if not has_results(job.run))
+    rules = rules_of_study(folder)
+    with use_plugins(study.plugins):
+        configs = {study.variants[job.variant].data for job in (*started, *unfinished)}
+        opened = {config: data for config in configs if (data := _open(config, rules))}
+        _require_unchanged(study, started, opened, has_new_runs=bool(new))
+        for variant in new:
+            config = study.variants[variant]
+            if config.data in opened:
+                try:
+                    run_data.check_training_data(config, opened[config.data].training)
+                except ValueError as error:
+                    raise ValueError(f"variant {variant}: {error}") from error
+        reasons = set()
+        for used in opened.keys() & {study.variants[variant].data for variant in new}:
+            reasons.update(unavailable_on(study.metric, opened[used].validation).values())
+    for reason in sorted(reasons):
+        warn(f"the study's metric {reason}. The overall EPE will decide there")
+
+
+def _open(config: DataConfig, rules: ReleaseRules) -> _Data | None:
+    try:
+        training, _ = run_data.training_data(config, rules.shares_frames)
+        validation, _ = run_data.validation_data(config)
+    except (ValueError, OSError):
+        return None
+    return _Data(training, {split: (rules.apply(one), draw) for split, (one, draw) in validation.items()})
+
+
+def _require_unchanged(
+    study: Study, started: Sequence[Job], opened: dict[DataConfig, _Data], has_new_runs: bool
+) -> None:
+    refused = {path: file for job in started for path, file in read_refused_files(job.run).items()}
+    checked = []
+    for job in started:
+        config = study.variants[job.variant]
+        recorded = read_json(job.run / ENVIRONMENT, Environment).get("data", {})
+        if config.data not in opened or recorded in checked:
+            continue
+        checked.append(recorded)
+        data = opened[config.data]
+        training = adapt_to_heads(config, data.training)
+        # A new run would record the corrupt files, and could then not be compared with the others.
+        allows_corrupt = config.data.damaged == "skip" and not has_new_runs
+        for change in find_changes(recorded, training, data.validation, refused, allows_corrupt):
+            raise ValueError(
+                f"the data differs from that of {job.run}: {change}; restore its files, or choose another "
+                f"{option('out')} to train all runs on the new data"
+            )
+
+
+def require_roots(variant: str, data: DataConfig) -> None:
+    """Raise a ValueError if a variant trains on a dataset whose folder is not given."""
+    for name, root in parse_roots(data.root, data.training_sets).items():
+        if root is None and needs_root(name):
+            raise ValueError(f"{variant} trains on {name}: pass {option('data.root', f'{name}=FOLDER')}")

@@ -1,0 +1,132 @@
+"""The record of a study in its folder, and the changes that a started study accepts."""
+
+import json
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from semraft.analysis.study_file import RUNS, STUDY, read_study, selected_variants
+from semraft.config import load_config
+from semraft.notices import option
+from semraft.runs.directory import CONFIG, has_results, write_text
+from semraft.runs.study_layout import START
+from semraft.studies.study import JOBS, Study, protocol_changes, settings_of, with_seeds
+from semraft.training.release import rules_of_study
+
+
+def load_stored_study(folder: Path) -> Study:
+    """Rebuild the study that a folder holds from its study.json and the configurations of its jobs."""
+    stored = read_study(folder)
+    seeds = tuple(stored["seeds"])
+    variants = {
+        name: load_config(folder / JOBS / f"{name}-seed{seeds[0]}.json") for name in stored["variants"]
+    }
+    return Study(
+        **{name: stored[name] for name in ("name", "about", "base", "against", "question", "metric")},
+        variants=variants,
+        seeds=seeds,
+        may_differ=tuple(settings_of(variants[stored["base"]])),
+        start=load_stored_study(folder / START) if "start" in stored else None,
+        note=stored.get("note", ""),
+    )
+
+
+def started_runs(folder: Path) -> list[tuple[str, int]]:
+    """Return the variant and the seed of each run that a folder holds, finished or not."""
+    found = []
+    for run in sorted(folder.glob(f"{RUNS}/*-seed*")):
+        variant, _, seed = run.name.rpartition("-seed")
+        if seed.isdecimal() and ((run / CONFIG).exists() or has_results(run)):
+            found.append((variant, int(seed)))
+    return found
+
+
+def started_variants(folder: Path) -> set[str]:
+    """Return the variants of which a folder holds a run."""
+    return {variant for variant, _ in started_runs(folder)}
+
+
+def with_started_seeds(study: Study, folder: Path) -> Study:
+    """Add the seeds that already have a run to a study and its start, because every run must be reported."""
+    if study.start:
+        study = replace(study, start=with_started_seeds(study.start, folder / START))
+    if not (folder / STUDY).exists():
+        return study
+    kept = {*study.seeds, *(seed for _, seed in started_runs(folder))}
+    stored = [seed for seed in read_study(folder)["seeds"] if seed in kept]
+    return with_seeds(study, list(dict.fromkeys((*stored, *study.seeds))))
+
+
+def stored_extensions(folder: Path) -> list[int]:
+    """Return the number of steps that each extension has added to the runs in a folder."""
+    is_started = (folder / STUDY).exists() and started_runs(folder)
+    return list(read_study(folder).get("extensions", [])) if is_started else []
+
+
+def require_same_study(folder: Path, study: Study) -> None:
+    """Raise a ValueError if a study changes or lacks a variant or a seed that has a run in the folder."""
+    started = started_runs(folder)
+    if not (folder / STUDY).exists():
+        for name in () if started else ("summary.json", "report.html"):
+            if (folder / name).exists():
+                raise ValueError(
+                    f"{folder / name} belongs to no study, and would be overwritten: choose another "
+                    f"{option('out')}"
+                )
+        return
+    old = read_study(folder)  # This also refuses another program's file.
+    if not started:
+        return
+    started = [
+        (variant, seed) for variant, seed in started if variant in old["variants"] and seed in old["seeds"]
+    ]
+    for variant, seed in started:
+        job = folder / JOBS / f"{variant}-seed{seed}.json"
+        if variant not in study.variants or not job.exists():
+            continue
+        # Load the stored configuration, so that fields added in later versions get their defaults.
+        was = settings_of(load_config(job))
+        now = settings_of(study.variants[variant])
+        for field in protocol_changes(was, now):
+            from semraft.analysis.variants import short_setting  # It imports NumPy.
+
+            raise ValueError(
+                f"{folder} holds runs with a different protocol ({variant} had {field} "
+                f"{short_setting(was[field])}, now {short_setting(now[field])}): restore the setting, or "
+                f"choose another {option('out')}"
+            )
+    if old["name"] != study.name or old["base"] != study.base:
+        raise ValueError(
+            f"{folder} holds study {old['name']} with base {old['base']}: choose another {option('out')}"
+        )
+    gone = [f"variant {variant}" for variant, _ in started if variant not in study.variants]
+    gone += [f"seed {seed}" for _, seed in started if seed not in study.seeds]
+    if gone:
+        raise ValueError(
+            f"{folder} holds runs of {', '.join(dict.fromkeys(gone))}, which the study no longer has: every "
+            f"run must be reported, so restore them or choose another {option('out')}"
+        )
+
+
+def store_study(
+    folder: Path, study: Study, only: Collection[str] | None = None, extensions: Sequence[int] = ()
+) -> None:
+    """Write study.json, after checking that the folder does not hold a different study.
+
+    Args:
+        only: The selected variants. Those that were never selected are recorded as skipped, so that they do
+            not count as unfinished.
+        extensions: The steps of all extensions. Default: the stored ones.
+    """
+    require_same_study(folder, study)
+    started = started_variants(folder)
+    selected = {*(study.variants if only is None else only), *started}
+    if started and (folder / STUDY).exists() and "skipped" in (old := read_study(folder)):
+        selected.update(selected_variants(old))
+    content = study.to_json()
+    content["skipped"] = [name for name in study.variants if name not in selected]
+    content["release"] = rules_of_study(folder).release
+    if added_steps := list(extensions) or stored_extensions(folder):
+        content["extensions"] = added_steps
+    folder.mkdir(parents=True, exist_ok=True)
+    write_text(folder / STUDY, json.dumps(content, indent=2) + "\n")

@@ -1,0 +1,168 @@
+"""The jobs of a study, and the files that they start from."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from operator import attrgetter
+from pathlib import Path
+from typing import Any
+
+from semraft.analysis.runs import load_run
+from semraft.analysis.study_file import INITIAL, RUNS, start_of
+from semraft.analysis.study_runs import shared_extensions
+from semraft.config import LossConfig, load_config, to_json
+from semraft.config.resumable import RESUMABLE_FIELDS
+from semraft.notices import option, warn
+from semraft.plugins.records import describe_changes, recorded_plugins, require_parts
+from semraft.plugins.registry import active_plugins, use_plugins
+from semraft.runs.directory import CONFIG, has_results, write_text
+from semraft.studies.folder import started_runs, started_variants, store_study, stored_extensions
+from semraft.studies.job import Job, clear_initial_scores, is_running
+from semraft.studies.preflight import check_comparable, started_jobs
+from semraft.studies.study import JOBS, START, Study, protocol_changes, settings_of
+from semraft.training.resuming import find_latest_checkpoint
+
+
+def jobs_of(study: Study, folder: Path) -> list[Job]:
+    """Return all jobs of a study, ordered by seed, so that comparable runs finish early."""
+    folder = folder.resolve()
+    begins = jobs_of(study.start, folder / START) if study.start else []
+    starts = {job.seed: job.last_checkpoint for job in begins}
+    if len(begins) == 1:
+        starts = dict.fromkeys(study.seeds, begins[0].last_checkpoint)
+    return [
+        Job(
+            study=folder,
+            variant=variant,
+            seed=seed,
+            steps=config.optim.steps,
+            start=starts[seed] if variant in study.continuing else None,
+            plugins=tuple(map(str, study.plugins)),
+            micro_batch=config.optim.micro_batch,
+            data_root=config.data.root,
+            settings=tuple((name, attrgetter(name)(config)) for name in RESUMABLE_FIELDS),
+        )
+        for seed in study.seeds
+        for variant, config in study.variants.items()
+    ]
+
+
+def resolve_plugins(study: Study, folder: Path) -> Study:
+    """Add the active plugins to a study's plugins, under names that any process can import.
+
+    A warning is printed for each plugin that has changed since a run in `folder` started.
+
+    Raises:
+        ValueError: A plugin is broken, or a variant names a part that no plugin defines.
+    """
+    with use_plugins(study.plugins):
+        for variant, config in study.variants.items():
+            try:
+                require_parts(config)
+            except ValueError as error:
+                raise ValueError(f"variant {variant}: {error}") from error
+        changes = {
+            change
+            for job in jobs_of(study, folder)
+            for change in describe_changes(study.variants[job.variant], recorded_plugins(job.run))
+        }
+        for change in sorted(changes):
+            warn(change)
+        start = study.start and resolve_plugins(study.start, folder / START)
+        return replace(study, plugins=tuple(plugin.name for plugin in active_plugins()), start=start)
+
+
+def prepare(
+    study: Study, folder: Path, only: Collection[str] | None = None, extensions: Sequence[int] = ()
+) -> list[Job]:
+    """Write study.json and the configuration of every job, and return the jobs of the variants in `only`.
+
+    Raises:
+        ValueError: If a run in the folder has a different protocol.
+        StudyStopped: If the runs in the folder are not comparable.
+    """
+    store_study(folder, study, only, extensions)
+    jobs = jobs_of(study, folder)
+    (folder / JOBS).mkdir(exist_ok=True)
+    for job in jobs:
+        write_text(job.config, to_json(study.job_config(job.variant, job.seed)))
+    check_comparable(jobs, study.base)
+    return [job for job in _with_first_precision(study, jobs) if only is None or job.variant in only]
+
+
+def _with_first_precision(study: Study, jobs: list[Job]) -> list[Job]:
+    """Give the jobs with the precision `auto` the value that a started one of them has chosen."""
+    automatic = [job for job in jobs if study.variants[job.variant].precision == "auto"]
+    if not (started := started_jobs(automatic)):
+        return jobs
+    precision = load_config(started[0].run / CONFIG).precision
+    return [replace(job, precision=precision) if job in automatic else job for job in jobs]
+
+
+def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
+    """Return one job for each distinct start of these jobs, which only scores the initial weights.
+
+    Random initial weights are not scored, and neither is a frozen flow. Earlier scores are deleted if their
+    variant has changed, or if no run has started, because the data may have changed too.
+    """
+
+    def key(job: Job) -> tuple[Any, ...]:
+        config = study.variants[job.variant]
+        data = config.data
+        trained = data.validate_on_train and (data.train, data.train_pairs)
+        return job.start, start_of(settings_of(config)), data.validation, trained
+
+    tuned = [name for name, c in study.variants.items() if c.model.weights and not c.model.has_frozen_flow]
+    needed = {key(job) for job in jobs if job.variant in tuned}
+    every = _with_first_precision(study, jobs_of(study, jobs[0].study))
+    first = {key(job): job for job in reversed(every) if job.variant in tuned}
+    found = [replace(job, study=job.study / INITIAL, steps=0) for k, job in first.items() if k in needed]
+    started = started_variants(jobs[0].study)
+    if not started and not any(map(is_running, found)):
+        for variant, seed in started_runs(jobs[0].study / INITIAL):
+            clear_initial_scores(jobs[0].study / INITIAL / RUNS / f"{variant}-seed{seed}")
+    for job in found:
+        config = study.job_config(job.variant, job.seed)
+        plain = replace(config, loss=LossConfig(), altered=(), tracker="tensorboard", when_worse="go-on")
+        if _is_outdated(job, plain, started) and not is_running(job):
+            clear_initial_scores(job.run)
+        job.config.parent.mkdir(parents=True, exist_ok=True)
+        write_text(job.config, to_json(plain))
+    return found
+
+
+def _is_outdated(job: Job, config: RunConfig, started: Collection[str]) -> bool:
+    """Return whether the scores of initial weights lack a file, or belong to a variant that has changed."""
+    if not started_jobs([job]):
+        return True
+    if job.variant in started or not job.config.exists():
+        return False
+    return bool(protocol_changes(settings_of(load_config(job.config)), settings_of(config)))
+
+
+def plan_extensions(study: Study, folder: Path, total_steps: int | None) -> list[int]:
+    """Return the steps of each extension, with a new one if the stored ones add fewer than `total_steps`.
+
+    Raises:
+        ValueError: The runs cannot all be extended in the same way.
+    """
+    stored = stored_extensions(folder)
+    if total_steps is None or total_steps == sum(stored):
+        return stored
+    if total_steps < sum(stored):
+        raise ValueError(
+            f"{option('extend', total_steps)}: expected {sum(stored)} or more, because it counts all steps "
+            f"that are added to the plan of {folder}"
+        )
+    extensions = [*stored, total_steps - sum(stored)]
+    for job in started_jobs(jobs_of(study, folder)):
+        run = load_run(job.run)
+        if shared_extensions(run, extensions) < min(
+            len(extensions), len(run.environment.get("extensions", []))
+        ):
+            raise ValueError(
+                f"{job.run} was extended in another way, to {run.steps} steps: move its folder away to train "
+                f"it again, or omit {option('extend')}"
+            )
+        if has_results(job.run):
+            find_latest_checkpoint(job.run)
+    return extensions

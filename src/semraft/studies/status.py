@@ -1,0 +1,59 @@
+"""The state of each run of a study."""
+
+from pathlib import Path
+from typing import Literal, TypedDict
+
+from semraft.analysis.study_file import STUDY, read_study, selected_variants
+from semraft.compat.job_logs import attempt_from_log
+from semraft.storage.records import DamagedFile, read_json
+from semraft.studies.job import Attempt, Job, is_done, is_running, last_step
+
+JobState = Literal["done", "extended", "running", "failed", "stopped", "missing"]
+FINISHED: tuple[JobState, ...] = ("done", "extended")
+"""The states of a run that has a result for its study. An extended run has trained further."""
+
+
+class JobStatus(TypedDict):
+    """A row of `semraft study status`."""
+
+    state: JobState
+    step: int
+    steps: int
+    said: str
+    """The error message of a failed run."""
+
+
+def states(folder: Path) -> dict[str, JobStatus]:
+    """Return the status of each run of a study, by run name.
+
+    Raises:
+        ValueError: If the folder does not contain a study.
+    """
+    study = read_study(folder)
+    rows = {}
+    for seed in study["seeds"]:
+        for variant in selected_variants(study):
+            steps = (study["protocol"] | study["differences"].get(variant, {})).get("optim.steps")
+            if steps is None:
+                raise DamagedFile(folder / STUDY, f"has no optim.steps of {variant}")
+            steps += sum(study.get("extensions", []))
+            job = Job(study=folder.resolve(), variant=variant, seed=seed, steps=steps)
+            rows[job.name] = _status_of(job)
+    return rows
+
+
+def _status_of(job: Job) -> JobStatus:
+    status = JobStatus(state="stopped", step=last_step(job), steps=job.steps, said="")
+    if is_done(job):
+        status["state"] = "extended" if status["step"] > job.steps else "done"
+        status["step"] = max(status["step"], job.steps)
+    elif is_running(job):
+        status["state"] = "running"
+    elif job.attempt.exists() or job.log.exists():
+        attempt = read_json(job.attempt, Attempt) if job.attempt.exists() else attempt_from_log(job)
+        if attempt["state"] == "failed":
+            status["state"] = "failed"
+            status["said"] = attempt["error"]
+    elif not job.last_checkpoint.exists():  # The first release kept its logs in another folder.
+        status["state"] = "missing"
+    return status

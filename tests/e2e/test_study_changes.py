@@ -1,0 +1,160 @@
+"""A started study accepts corrections, remedies and more training, and refuses other data."""
+
+import json
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+from operator import attrgetter
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+import semraft
+from semraft.analysis.summary import summarize_study
+from semraft.cli.main import run
+from semraft.config.resumable import RESUMABLE_FIELDS
+from semraft.notices import flag_of
+from semraft.studies.study import load_study
+from semraft.training import loop
+from tests.e2e.small_study import RUN, STUDY, enter, run_study, write_inputs
+
+pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("ignore::semraft.notices.SemraftWarning")]
+
+WEIGHTED = Path("st/runs/weighted-seed0")
+REMEDIES = {
+    "data.root": "./yard",
+    "data.workers": "auto",
+    "tracker": "clearml",
+    "clearml_project": "other",
+    "device": "cpu",
+    "kernels": "plain",
+    "model.correlation": "all-pairs",
+    "model.recompute": "everything",
+    "optim.micro_batch": 1,
+    "data.damaged": "skip",
+    "data.missing": "refuse",
+    "data.small_frames": "refuse",
+}
+
+
+@pytest.fixture(autouse=True)
+def inputs(tmp_path, monkeypatch):
+    enter(tmp_path, monkeypatch)
+    write_inputs()
+
+
+def stop_base(*options):
+    assert run_study("--only", "base", *options) == 0
+    (RUN / "checkpoints/last.pt").unlink()
+    shutil.copy(RUN / "checkpoints/step-000001.pt", RUN / "checkpoints/last.pt")
+
+
+def read(path):
+    return json.loads(Path(path).read_text("utf-8"))
+
+
+def edit_study(name, old, new):
+    Path(name).write_text(STUDY.replace(old, new), "utf-8")
+    return name
+
+
+def test_all_three_entrances_pass_on_the_same_settings(monkeypatch):
+    assert REMEDIES.keys() == set(RESUMABLE_FIELDS)
+    stop_base("--model.batch-norm", "freeze")
+    configs = []
+    monkeypatch.setattr(loop, "train", lambda config, *_: configs.append(config))
+    flags = [f"{flag_of(name)}={value}" for name, value in REMEDIES.items()]
+    keywords = {}
+    for name, value in REMEDIES.items():
+        group, _, field = name.rpartition(".")
+        (keywords.setdefault(group, {}) if group else keywords)[field] = value
+    assert run(["train", "--resume", str(RUN), *flags]) == 0
+    assert run_study("--only", "base", "--model.batch-norm", "freeze", *flags) == 0
+    semraft.train(RUN, resume=True, **keywords)
+    assert [attrgetter(*REMEDIES)(config) for config in configs] == [tuple(REMEDIES.values())] * 3
+
+
+@pytest.mark.slow
+def test_added_seeds_stay_and_may_use_other_kernels():
+    assert run_study("--only", "base") == 0
+    assert run_study("--seeds", "1", "--kernels", "plain") == 0
+    assert run_study() == 0
+    assert read("st/summary.json")["variants"] == {"base": [0, 1], "weighted": [0, 1]}
+
+
+@pytest.mark.parametrize(
+    ("pair", "name"),
+    [pytest.param(2, "training set files", marks=pytest.mark.slow), (5, "validation set files-val")],
+)
+def test_a_changed_sign_in_one_file_stops_the_study_and_the_run(pair, name, capsys):
+    stop_base()
+    file = f"yard/{pair}.npy"
+    pack = ["data", "pack", "yard", "--dataset", "files", "--out"]
+    assert run([*pack, "same"]) == 0
+    np.save(file, -np.load(file))
+    assert run([*pack, "changed"]) == 0
+    capsys.readouterr()
+    assert run_study() == 2
+    assert run_study("--data.root", "changed") == 2
+    assert run_study("--only", "base", "--data.damaged", "skip") == 2
+    assert run(["train", "--resume", str(RUN)]) == 2
+    assert capsys.readouterr().err.count(f"{name} has changed ground truth") == 4
+    assert not WEIGHTED.exists()
+    assert run_study("--data.root", "same") == 0
+
+
+def test_zero_flow_reveals_other_ground_truth_than_a_run_without_checksums_had(capsys):
+    assert run_study("--only", "base") == 0
+    environment = read(RUN / "environment.json")
+    del environment["data"]["validation_truth"]
+    (RUN / "environment.json").write_text(json.dumps(environment), "utf-8")
+    np.save("yard/5.npy", 1.25 * np.load("yard/5.npy"))
+    assert run_study() == 2
+    assert "files-val" in capsys.readouterr().err.splitlines()[-1]
+
+
+def test_a_misspelled_class_is_found_first_and_can_be_corrected_later(capsys):
+    typo = edit_study("typo.py", "=forklift", "=forklifts")
+    assert run_study(file=typo) == 2
+    assert "'forklifts'" in capsys.readouterr().err
+    assert not RUN.exists()
+    assert run_study("--only", "base", file=typo) == 0
+    assert run_study() == 0
+
+
+def test_an_unavailable_metric_is_named_before_the_first_run(capsys, monkeypatch):
+    monkeypatch.setattr("semraft.studies.runner.run_jobs", lambda *_: {})
+    assert run_study(file=edit_study("crane.py", '"epe"', '"epe_crane"')) == 0
+    assert "epe_crane" in capsys.readouterr().err
+
+
+def test_a_study_reports_its_plan_until_all_runs_are_extended():
+    assert run_study() == 0
+    planned = read("st/summary.json")["runs"]
+    semraft.train(WEIGHTED, resume=True, extend=1)
+    assert run_study() == 0
+    assert read("st/summary.json")["runs"] == planned
+    assert run_study("--extend", "2") == 2
+    (RUN / "checkpoints/last.pt").unlink()
+    for options in (["--extend", "1"], ["--extend", "1"], ["--seeds", "1", "--only", "base"]):
+        assert run_study(*options) == 0
+        assert {entry["step"] for entry in read("st/summary.json")["runs"]} == {3}
+    assert {entry["step"] for entry in summarize_study(Path("st"), 2)[1]["runs"]} == {2}
+
+
+def test_a_new_run_follows_the_release_that_began_its_study(monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(semraft, "__version__", "0.7.0")
+        assert run_study("--only", "base", "--model.freeze", "context") == 0
+    assert run_study("--model.freeze", "context") == 0
+    assert read("st/study.json")["release"] == read(WEIGHTED / "environment.json")["release"] == "0.7.0"
+    assert read(WEIGHTED / "config.json")["model"]["batch_norm"] == "freeze"
+    assert "batch_norm_revision" not in torch.load(WEIGHTED / "checkpoints/last.pt", weights_only=True)
+    assert "epe_forklift" not in (WEIGHTED / "metrics.jsonl").read_text("utf-8")
+
+
+def test_training_works_outside_the_main_thread():
+    config = load_study(Path("mine.py")).variants["base"]
+    with ThreadPoolExecutor(1) as thread:
+        assert (thread.submit(semraft.train, config, "run").result() / "checkpoints/last.pt").exists()
