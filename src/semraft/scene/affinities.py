@@ -16,8 +16,6 @@ EDGE_LEVELS = 20.0
 OUTLINE_AFFINITY = 3e-4
 """The factor for neighbors across an object's outline. It is above 0, so that every pixel can be filled."""
 _NEIGHBORS: tuple[tuple[Any, Any], ...] = (np.s_[:, 1:], np.s_[:, :-1]), (np.s_[1:], np.s_[:-1])
-_RIDGE = 1.25
-"""Regularizer of the slope of planes that are fitted to few pixels, in squared steps of the half grid."""
 
 
 class Affinities(NamedTuple):
@@ -57,22 +55,6 @@ def tie_objects(affinities: Affinities, objects: Integer[np.ndarray, "h w"], lea
         return affinities
     inside = ((objects[one] == objects[other]) & (objects[one] > 0) for one, other in _NEIGHBORS)
     return Affinities(*map(np.maximum, affinities, (np.float32(least) * tied for tied in inside)))
-
-
-def fit_local_planes(values: Map, known: Region, px_per_unit: Map, affinities: Affinities) -> Map:
-    """Interpolate the `known` values of the half grid by fitting a robust, edge-aware plane at each point.
-
-    `px_per_unit` is the flow that one unit of the value causes. A residual of 1 px halves a value's weight.
-    """
-    weights = known.astype(np.float32)
-    moments = np.empty((*values.shape, 9))
-    fit = np.empty_like(values)
-    for _ in range(2):
-        scene_numba.weighted_moments(values, weights, moments)
-        scene_numba.spread_along_links(moments, *affinities, (0,) * 9)
-        scene_numba.planes_of_moments(moments, _RIDGE, fit)
-        weights = known / (1 + ((fit - values) * px_per_unit) ** 2)
-    return fit
 
 
 def add_local_offset(

@@ -32,6 +32,8 @@ SLOW_SLOPE = 1.5
 """The gradient that such a flow needs instead."""
 MIN_SINE = 0.3
 """An edge counts only if it crosses that difference. A lane mark runs along it, and matches anywhere."""
+_BRIGHTENED = np.sqrt(255 * np.arange(256)).astype(np.uint8)
+"""A tone curve under which an edge in the shade separates surfaces almost as well as an edge in the sun."""
 
 
 class Matches(NamedTuple):
@@ -65,7 +67,7 @@ def find_matches(
     trusted = usable & ~dilate(~pair.contains(targets) | (cost > MAX_TRUSTED_COST), 3)
     textured = pair.texture > min_texture
     voters = trusted & textured & (objects == 0) & (cost < NEUTRAL_COST)
-    colors = to_half_grid(cv2.GaussianBlur(pair.image1, (0, 0), 1.0))
+    colors = cv2.LUT(to_half_grid(cv2.GaussianBlur(pair.image1, (0, 0), 1.0)), _BRIGHTENED)
     return Matches(targets, usable, trusted, textured, voters, objects, find_affinities(colors, objects))
 
 

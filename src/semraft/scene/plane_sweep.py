@@ -2,7 +2,7 @@
 
 import cv2
 import numpy as np
-from jaxtyping import UInt32
+from jaxtyping import Float32, Int16, UInt32
 
 from semraft.kernels.cpu import sweep_numba
 from semraft.ops.bounds import in_frame
@@ -12,7 +12,7 @@ from semraft.scene.matching import Features, ImagePair, Map, Region
 
 NEAREST = 1.6
 """The upper end of the sweep, as a multiple of the 99th percentile of the known parallax."""
-MAX_LEVELS = 128
+MAX_LEVELS = 80
 """Maximum number of parallax levels. Within this limit, levels are 1 px of flow apart."""
 FEW_LEVELS = 48
 """The limit if the road is known. Only the search for the road needs the finer levels."""
@@ -20,7 +20,10 @@ WIDE_PX = 3.0
 """`FEW_LEVELS` is exceeded if the levels would be farther apart than this."""
 STEP_COST = 0.5
 """The smoothness penalty for a change of one level, in units of the matching cost."""
-JUMP_COST = 3.0
+SLANT = 0.85
+"""The fraction by which that penalty is lower in the direction in which streets come nearer, and higher in
+the opposite direction. Equal penalties would turn a blank wall to face the camera."""
+JUMP_COST = 2.0
 """The penalty for a larger change."""
 PULL_COST = 0.03
 """The penalty for deviating from the trusted flow."""
@@ -32,7 +35,7 @@ MAX_MATCH_COST = 0.55
 """The highest cost of a reliable match."""
 OUTSIDE_COST = 0.52
 """The cost of a level that leaves the image."""
-MIN_PATCH = 80
+MIN_PATCH = 120
 """Minimum size of a consistent region on the half grid. Smaller regions are removed as false matches."""
 
 _CODE_SCALE = 24
@@ -77,7 +80,7 @@ def sweep(
     best = np.empty_like(parallax)
     unoccluded = np.empty_like(parallax)
     jumps = (((STEP_COST + (JUMP_COST - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities)
-    sweep_numba.semi_global_levels(costs, *jumps, np.int16(STEP_COST * _UNIT), best)
+    sweep_numba.semi_global_levels(costs, *jumps, *_step_costs(pair, camera.epipole), best)
 
     found = levels[0] + spacing * best
     targets = camera.targets(found)
@@ -103,6 +106,20 @@ def _choose_levels(known_parallax: np.ndarray, px_per_unit: Map, is_road_known: 
         wanted = max(min(wanted, FEW_LEVELS), wanted / WIDE_PX)
     count = sweep_numba.LANES * int(np.ceil(min(wanted, MAX_LEVELS) / sweep_numba.LANES))
     return np.linspace(bottom, top, count, dtype=np.float32)
+
+
+def _step_costs(pair: ImagePair, epipole: Float32[np.ndarray, " 3"]) -> list[Int16[np.ndarray, "2 _"]]:
+    """Return the penalties for a rise and a fall of the parallax, to the right and downward.
+
+    The ground comes nearer downward, and a wall along the path comes nearer away from the epipole. A camera
+    that looks sideways faces that wall, so the preference fades if the epipole lies far outside the image.
+    """
+    x, _, z = epipole
+    offset = pair.pixels[0, 0] * z - x
+    rightward = (pair.size[1] / 2 * z * offset / (offset**2 + 1e-6)).clip(-1, 1)
+    downward = np.ones(len(pair.texture))
+    factors = (np.stack([1 - SLANT * nearer, 1 + SLANT * nearer]) for nearer in (rightward, downward))
+    return [(STEP_COST * _UNIT * one).astype(np.int16) for one in factors]
 
 
 def _to_codes(features: Features) -> UInt32[np.ndarray, "_ _"]:

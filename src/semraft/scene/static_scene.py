@@ -3,8 +3,9 @@
 import cv2
 import numpy as np
 
-from semraft.scene.affinities import fit_local_planes, spread
+from semraft.scene.affinities import spread
 from semraft.scene.camera import ParallaxModel
+from semraft.scene.local_planes import fit_local_planes
 from semraft.scene.matches import Matches
 from semraft.scene.matching import ImagePair, Map, Positions, Region, length, local_mean
 from semraft.scene.plane_sweep import sweep
@@ -13,15 +14,8 @@ from semraft.scene.two_view import TwoView
 
 BELOW_ROAD_FRAC = 0.05
 """How far a static point may lie below the road, as a fraction of the road's parallax. 1 px is added."""
-SAME_PX = 1.0
-"""A match is kept where the sweep agrees within this distance, because it has more detail."""
 OBJECT_RELIEF_PX = 2.0
 """A match on an object that is farther than this from the local plane is treated as a reflection."""
-LEAVING_FRAC = 0.7
-"""A pixel whose flow leaves the image keeps at least this fraction of its parallax.
-
-No match can confirm such flow, and a plane that is extrapolated to the border can tilt away to any depth.
-"""
 MIN_KNOWN_POINTS = 50
 FLAT_SLOPE = 0.4
 """The gradient along the epipolar lines, in gray levels per pixel, below which a region is flat. Compression
@@ -57,10 +51,8 @@ def solve_static_scene(
         return camera.targets(np.maximum(given, lowest)), known, road
 
     is_road_known = road is not None and not search_road
-    found, reliable = sweep(pair, camera, given, px_per_unit, known, lowest, affinities, is_road_known)
-    confirmed = known & (np.abs(found - given) * px_per_unit < SAME_PX)
-    parallax = np.where(confirmed, given, found)
-    known = confirmed | (reliable & matches.usable)
+    parallax, reliable = sweep(pair, camera, given, px_per_unit, known, lowest, affinities, is_road_known)
+    known = reliable & matches.usable
     targets = camera.targets(parallax)
     measured = known & background & (length(targets - pair.pixels) > 1)
     if search_road:
@@ -81,11 +73,10 @@ def solve_static_scene(
         return camera.targets(np.maximum(parallax, floor)), known, road
 
     # An extrapolated plane may not leave the range of the sweep, nor sink below the road.
-    filled = fit_local_planes(parallax, known, px_per_unit, affinities)
-    filled = np.where(pair.contains(matches.targets), filled, np.maximum(filled, LEAVING_FRAC * given))
-    filled = np.maximum(filled.clip(found.min(), found.max()), floor)
+    filled = fit_local_planes(parallax, known, px_per_unit, affinities, camera.epipole, road)
+    filled = np.maximum(filled.clip(parallax.min(), parallax.max()), floor)
     known &= background | (np.abs(filled - parallax) * px_per_unit < OBJECT_RELIEF_PX)
-    return camera.targets(np.where(known, parallax, filled)), known, road
+    return camera.targets(cv2.medianBlur(np.where(known, parallax, filled), 5)), known, road
 
 
 def _slope_along_lines(pair: ImagePair, camera: ParallaxModel) -> Map:

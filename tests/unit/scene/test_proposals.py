@@ -6,7 +6,6 @@ import pytest
 from semraft.geometry.body import Body
 from semraft.kernels.cpu import scene_numba
 from semraft.scene import CameraMotion, Hints, RoadMotion, SceneOptions
-from semraft.scene.affinities import find_affinities, fit_local_planes
 from semraft.scene.matching import HALF, NEUTRAL_COST, dilate, length, prepare_pair
 from semraft.scene.object_motion import search_affine
 from semraft.scene.proposals import propose
@@ -26,15 +25,6 @@ def test_the_static_scene_is_matched_where_the_flow_is_wrong():
     assert np.percentile(length(found.candidates.static - scene.targets)[:, 20:65], 85) < 1
     assert found.matched[visible].mean() > 0.85
     assert found.matched[~visible].mean() < 0.15
-
-
-def test_planes_fill_a_hole_and_stop_at_an_outline():
-    y, x = np.indices((80, 192), np.float32)
-    objects, hole = (x > 100).astype(np.int32), (np.abs(x - 100) < 12) & (np.abs(y - 40) < 15)
-    values = np.where(objects > 0, 30 - 0.1 * x, 0.2 * y)
-    affinities = find_affinities(np.zeros((80, 192, 3), np.uint8), objects)
-    filled = fit_local_planes(np.where(hole, np.float32(99), values), ~hole, np.ones_like(x), affinities)
-    assert np.abs(filled - values)[hole & (np.abs(x - 100.5) > 1)].max() < 0.1
 
 
 def test_a_labeled_car_gets_its_motion_even_if_the_flow_missed_it():

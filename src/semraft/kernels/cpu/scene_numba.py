@@ -1,4 +1,4 @@
-"""Numba kernels of the scene estimation: edge-aware filtering, local planes and the selection."""
+"""Numba kernels of the scene estimation: edge-aware filtering, parallax and the selection."""
 
 import numpy as np
 
@@ -30,32 +30,6 @@ def spread_along_links(values, row_links, column_links, channels):
                     other = load(values, (before * width + x) * count, channels)
                     here += (other - here) * column_links[np.uint32(min(y, before)), np.uint32(x)]
                 store(values, (y * width + x) * count, here)
-
-
-@kernel
-def weighted_moments(values, weights, moments):
-    """Write the nine weighted products of 1, x, y and the value that the fit of a plane needs."""
-    for y in range(values.shape[0]):
-        for x in range(values.shape[1]):
-            weight, value, out = np.float64(weights[y, x]), values[y, x], moments[y, x]
-            out[0], out[1], out[2], out[3] = weight, weight * x, weight * y, weight * value
-            out[4], out[5], out[6] = out[1] * x, out[1] * y, out[2] * y
-            out[7], out[8] = out[1] * value, out[2] * value
-
-
-@kernel
-def planes_of_moments(moments, ridge, fit):
-    """Solve for each pixel's least-squares plane from its moment sums, and write the plane's value there."""
-    for y in range(fit.shape[0]):
-        for x in range(fit.shape[1]):
-            sums = moments[y, x]
-            scale = 1 / (sums[0] + 1e-200)
-            mean_x, mean_y, mean = sums[1] * scale, sums[2] * scale, sums[3] * scale
-            xx, yy = sums[4] * scale - mean_x**2 + ridge, sums[6] * scale - mean_y**2 + ridge
-            xy = sums[5] * scale - mean_x * mean_y
-            vx, vy = sums[7] * scale - mean * mean_x, sums[8] * scale - mean * mean_y
-            rise = (vx * yy - vy * xy) * (x - mean_x) + (vy * xx - vx * xy) * (y - mean_y)
-            fit[y, x] = mean + rise / (xx * yy - xy * xy)
 
 
 @kernel

@@ -84,11 +84,12 @@ def average_and_add_priors(costs, slope, expected, pull, lowest, below_cost):
 
 
 @kernel
-def semi_global_levels(costs, row_jumps, column_jumps, step, best):
+def semi_global_levels(costs, row_jumps, column_jumps, row_steps, column_steps, best):
     """Write the best level under semi-global matching (Hirschmueller, TPAMI 2008) in four directions.
 
-    A change by one level costs `step`. A larger change between a pixel and the next one in its row or column
-    costs `row_jumps` or `column_jumps` of that pixel, which are below 256. A parabola refines the level.
+    From a pixel to the next one in its row, a rise and a fall by one level cost `row_steps` (`2 w`). To the
+    next one in its column, they cost `column_steps` (`2 h`). Any change costs at most `row_jumps` or
+    `column_jumps` of that pixel, which are below 256. A parabola refines the level.
     """
     height, width, count = costs.shape
     # Each column and the current row hold the last two pixels of their path, between large values.
@@ -99,18 +100,20 @@ def semi_global_levels(costs, row_jumps, column_jumps, step, best):
     for back in range(2):
         for row in range(height):
             y, row_least = height - 1 - row if back else row, np.int16(0)
+            column_step = column_steps[back, y - 1 + back], column_steps[1 - back, y - 1 + back]
             for column in range(width):
                 x = width - 1 - column if back else column
                 at, jump = (y * width + x) * count, column_jumps[y - 1 + back, x] if row else 0
                 row_jump = row_jumps[y, x - 1 + back] if column else 0
+                row_step = row_steps[back, x - 1 + back], row_steps[1 - back, x - 1 + back]
                 above, below = LANES + (2 * x + (row & 1)) * pitch, LANES + (2 * x + 1 - (row & 1)) * pitch
                 before = LANES + (2 * width + (column & 1)) * pitch
                 after, column_least = LANES + (2 * width + 1 - (column & 1)) * pitch, least[x] * (row > 0)
                 lowest = lowest_in_row = lowest_total = (load(levels, 0, LANES) & 0) + _LARGE
                 for k in range(0, count, LANES):
                     cost = convert(load(costs, at + k, LANES), np.int16)
-                    down = _passed_on(paths, above + k, column_least, step, jump)
-                    across = _passed_on(paths, before + k, row_least, step, row_jump)
+                    down = _passed_on(paths, above + k, column_least, column_step, jump)
+                    across = _passed_on(paths, before + k, row_least, row_step, row_jump)
                     store(paths, below + k, down + cost)
                     store(paths, after + k, across + cost)
                     lowest, lowest_in_row = min(lowest, down + cost), min(lowest_in_row, across + cost)
@@ -134,7 +137,8 @@ def semi_global_levels(costs, row_jumps, column_jumps, step, best):
 @expanded
 def _passed_on(paths, at, least, step, jump):
     """Return what reaching these levels from the path's last pixel costs. A jump of 0 starts a path."""
-    near = min(load(paths, at - 1, LANES), load(paths, at + 1, LANES)) + step
+    rise, fall = step
+    near = min(load(paths, at - 1, LANES) + rise, load(paths, at + 1, LANES) + fall)
     return min(min(load(paths, at, LANES), near) - least, jump)
 
 

@@ -41,16 +41,21 @@ def test_semi_global_costs_and_their_minimum(rng):
     best, reference = np.empty((HEIGHT, WIDTH), np.float32), np.zeros(costs.shape, int)
     # The kernel halves a sum of two paths, which is exact for even numbers.
     costs, jumps = costs & 254, [jump & 254 for jump in jumps]
-    sweep_numba.semi_global_levels(costs, *jumps, np.int16(14), best)
-    apart = np.abs(np.arange(LEVELS) - np.arange(LEVELS)[:, None])
+    steps = [2 * rng.integers(1, 20, (2, side), np.int16) for side in (WIDTH, HEIGHT)]
+    sweep_numba.semi_global_levels(costs, *jumps, *steps, best)
+    change = np.arange(LEVELS)[:, None] - np.arange(LEVELS)
     for axis, step in ((1, 1), (1, -1), (0, 1), (0, -1)):
         values, jump, sums = (
             np.moveaxis(array, axis, 0)[::step] for array in (costs, jumps[1 - axis], reference)
         )
+        rise, fall = steps[1 - axis][:, :-1][::step, ::step]
         path = values[0].astype(int)
         sums[0] += path
         for index in range(1, len(values)):
-            penalty = np.where(apart > 1, jump[index - 1, :, None, None], 14 * apart)
+            small = np.select(
+                [change == 0, change == 1, change == -1], [0, rise[index - 1], fall[index - 1]], 999
+            )
+            penalty = np.minimum(jump[index - 1, :, None, None], small)
             path = values[index] + (path[:, None] + penalty).min(axis=2) - path.min(axis=1, keepdims=True)
             sums[index] += path
     level = reference.argmin(axis=2).clip(1, LEVELS - 2)
