@@ -2,10 +2,12 @@
 
 import re
 from dataclasses import replace
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from semraft.config import RunConfig, changed
-from semraft.sample import FlowDataset
+
+if TYPE_CHECKING:  # It imports torch, which `semraft --help` must not.
+    from semraft.sample import FlowDataset
 
 
 class ReleaseRules(NamedTuple):
@@ -32,7 +34,7 @@ class ReleaseRules(NamedTuple):
             return changed(config, model={"batch_norm": "freeze"})
         return config
 
-    def apply(self, dataset: FlowDataset) -> FlowDataset:
+    def apply(self, dataset: "FlowDataset") -> "FlowDataset":
         """Return a dataset that is read, mirrored and scored by these rules."""
         if self.scores_common_classes:
             dataset = replace(dataset, has_native_strata=False)

@@ -9,7 +9,7 @@ from typing import Any
 from semraft.analysis.runs import load_run
 from semraft.analysis.study_file import INITIAL, RUNS, start_of
 from semraft.analysis.study_runs import shared_extensions
-from semraft.config import LossConfig, load_config, to_json
+from semraft.config import LossConfig, RunConfig, load_config, to_json
 from semraft.config.resumable import RESUMABLE_FIELDS
 from semraft.notices import option, warn
 from semraft.plugins.records import describe_changes, recorded_plugins, require_parts
