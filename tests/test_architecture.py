@@ -54,7 +54,6 @@ UPWARD_IMPORTS = {
     ("semraft.training.state", "semraft.compat.optimizer_groups"),
     ("semraft.training.release", "semraft.compat.resumed_data"),
     ("semraft.studies.status", "semraft.compat.job_logs"),
-    ("semraft.models.raft", "semraft.compat.members"),
     ("semraft.sequence.jobs.identity", "semraft.compat.members"),
     ("semraft.sequence.jobs.finished", "semraft.compat.job_keys"),
 }
@@ -171,6 +170,11 @@ def test_the_library_addresses_its_caller_through_notices() -> None:
         if isinstance(node, ast.Call) and ast.unparse(node.func) in ("print", "tqdm.write", "warnings.warn"):
             assert name in WRITES_RESULTS
             assert not re.search("stderr|warn", ast.unparse(node)), name
+
+
+def test_no_code_reads_variable_names_or_intercepts_every_attribute() -> None:
+    hidden = re.compile(r"\b(locals|vars)\(\)|\b(f_locals|co_varnames|co_names)\b|def __getattribute__")
+    assert [module for module, file in MODULES.items() if hidden.search(file.read_text("utf-8"))] == []
 
 
 def test_only_the_system_package_knows_the_system() -> None:

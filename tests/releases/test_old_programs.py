@@ -77,6 +77,13 @@ def test_a_moved_submodule_is_an_attribute_of_its_old_package():
     assert python("-c", code) == "semraft.data.labels.taxonomy\n"
 
 
+def test_a_module_is_found_that_left_its_package_between_two_moves(monkeypatch):
+    for old, new in {"first": "second", "second.part": "elsewhere", "second": "group.second"}.items():
+        monkeypatch.setitem(MOVED_MODULES, f"semraft.{old}", f"semraft.{new}")
+    assert current_path("semraft.first.part") == "semraft.elsewhere"
+    assert current_path("semraft.first.inner.module") == "semraft.group.second.inner.module"
+
+
 def test_resources_of_a_moved_package():
     assert importlib.resources.files("semraft.faults").joinpath("fault_config.py").is_file()
 
