@@ -18,7 +18,7 @@ from semraft.config.purpose import purpose_of
 from semraft.config.superseded import announce_successor
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.studies.folder import started_variants, with_started_seeds
-from semraft.studies.study import load_study, override, with_seeds
+from semraft.studies.study import Study, load_study, override, with_seeds
 from semraft.system.quoting import split_command
 
 
@@ -65,12 +65,7 @@ def run(arguments: Sequence[str]) -> int:
     )
     from semraft.experiments.catalog import STUDIES
     from semraft.studies.plan import resolve_plugins
-    from semraft.studies.runner import Execution, run_study
 
-    try:
-        launcher = split_command(options.launcher)
-    except ValueError as error:
-        raise ValueError(f"--launcher {options.launcher}: {str(error).lower()}") from None
     found = STUDIES.get(options.study) or load_study(Path(options.study))
     folder = Path(options.out or f"studies/{found.name}")
     if options.study in STUDIES and started_variants(folder):
@@ -85,6 +80,20 @@ def run(arguments: Sequence[str]) -> int:
             study = study_as_begun(study, folder)
     announce_successor(f"the study {study.name}", study.superseded_by, study.variants.values())
     study = with_started_seeds(with_seeds(study, options.seeds or study.seeds), folder)
+    failed = _run(resolve_plugins(study, folder), folder, options)
+    if study.next_command and not failed:
+        print(f"next: {study.next_command}")
+    return 1 if failed else 0
+
+
+def _run(study: Study, folder: Path, options: RunOptions) -> dict[str, str]:
+    """Run a study as the options ask, and return the error message of each failed run."""
+    from semraft.studies.runner import Execution, run_study
+
+    try:
+        launcher = split_command(options.launcher)
+    except ValueError as error:
+        raise ValueError(f"--launcher {options.launcher}: {str(error).lower()}") from None
     execution = Execution(
         only=options.only.split(",") if options.only else (),
         jobs=options.jobs,
@@ -94,10 +103,7 @@ def run(arguments: Sequence[str]) -> int:
         extend=options.extend,
         details=options.details,
     )
-    failed = run_study(resolve_plugins(study, folder), folder, execution)
-    if study.next_command and not failed:
-        print(f"next: {study.next_command}")
-    return 1 if failed else 0
+    return run_study(study, folder, execution)
 
 
 def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) -> None:

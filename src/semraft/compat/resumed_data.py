@@ -1,13 +1,9 @@
 """The rules by which earlier releases read data and trained, which their runs and studies keep."""
 
 import re
-from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from semraft.config import RunConfig, changed
-
-if TYPE_CHECKING:  # It imports torch, which `semraft --help` must not.
-    from semraft.sample import FlowDataset
 
 
 class ReleaseRules(NamedTuple):
@@ -33,15 +29,6 @@ class ReleaseRules(NamedTuple):
         if self.has_earlier_batch_norm and model.batch_norm == "auto" and model.is_frozen("context"):
             return changed(config, model={"batch_norm": "freeze"})
         return config
-
-    def apply(self, dataset: "FlowDataset") -> "FlowDataset":
-        """Return a dataset that is read, mirrored and scored by these rules."""
-        if self.scores_common_classes:
-            dataset = replace(dataset, has_native_strata=False)
-        if self.ignores_orientation:
-            pairs = tuple(replace(pair, ignores_orientation=True) for pair in dataset.pairs)
-            dataset = replace(dataset, pairs=pairs)
-        return replace(dataset, mirrored_ids=()) if self.ignores_sides else dataset
 
 
 def release_number(release: str) -> tuple[int, ...]:

@@ -55,7 +55,7 @@ def check_data(study: Study, folder: Path, unfinished: Sequence[Job]) -> None:
                     run_data.check_training_data(config, opened[config.data].training)
                 except ValueError as error:
                     raise ValueError(f"variant {variant}: {error}") from error
-        reasons = set()
+        reasons: set[str] = set()
         for used in opened.keys() & {study.variants[variant].data for variant in new}:
             reasons.update(unavailable_on(study.metric, opened[used].validation).values())
     for reason in sorted(reasons):
@@ -68,7 +68,10 @@ def _open(config: DataConfig, rules: ReleaseRules) -> _Data | None:
         validation, _ = run_data.validation_data(config)
     except (ValueError, OSError):
         return None
-    return _Data(training, {split: (rules.apply(one), draw) for split, (one, draw) in validation.items()})
+    return _Data(
+        [run_data.with_rules(one, rules) for one in training],
+        {split: (run_data.with_rules(one, rules), draw) for split, (one, draw) in validation.items()},
+    )
 
 
 def _require_unchanged(

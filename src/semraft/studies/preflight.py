@@ -14,7 +14,7 @@ from semraft.analysis.comparability import (
     training_set_name,
     without_fingerprints,
 )
-from semraft.analysis.runs import Run, load_run, truth_of
+from semraft.analysis.runs import Run, have_same_truth, load_run, truth_of
 from semraft.analysis.study_file import WITHIN_STUDY
 from semraft.analysis.study_runs import schedule_before
 from semraft.config import load_config
@@ -26,7 +26,15 @@ from semraft.studies.study import protocol_changes, settings_of
 
 SETTLED = ("precision", "model.batch_norm")
 """The fields whose value `auto` is resolved by each run, depending on its machine and weights."""
-CHOOSE_PAIRS = ("data.split", "data.draw_seed", "data.validation_pairs", "data.world.", "data.shapes.")
+CHOOSE_PAIRS = (
+    "data.split",
+    "data.train_split",
+    "data.label_table",
+    "data.draw_seed",
+    "data.validation_pairs",
+    "data.world.",
+    "data.shapes.",
+)
 """The fields, and prefixes of fields, that determine which pairs of a dataset are used."""
 
 
@@ -52,13 +60,7 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
     for job, run in runs.items():
         _same_protocol(job, run, wanted[job])
     for field in SETTLED:
-        values = {run.config[field]: run.name for job, run in runs.items() if wanted[job][field] == "auto"}
-        if len(values) > 1:
-            found = ", ".join(f"{name} with {value}" for value, name in values.items())
-            raise ValueError(
-                f"`{field}` differs between runs ({found}): set it for the study and choose another "
-                f"{option('out')}"
-            )
+        _require_same_choice(field, [run for job, run in runs.items() if wanted[job][field] == "auto"])
     _refuse_other_data(list(runs.values()))
     if bare := without_fingerprints(list(runs.values())):
         raise ValueError(
@@ -77,6 +79,22 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
             raise StudyStopped(
                 f"seed {unpaired.seed}: {unpaired.variant} and {name} differ in their "
                 f"{' and '.join(unpaired.differs)}, although they have the same seed"
+            )
+
+
+def _require_same_choice(field: str, runs: Sequence[Run]) -> None:
+    """Raise a ValueError if `auto` has different values in two runs, without a reason in the variants."""
+
+    def reasons(run: Run) -> tuple[Any, ...]:
+        if field == "model.batch_norm":
+            return bool(run.config["model.weights"]), run.config["model.freeze"]
+        return ()
+
+    for one, other in combinations(runs, 2):
+        if one.config[field] != other.config[field] and reasons(one) == reasons(other):
+            raise ValueError(
+                f"`{field}` differs between runs ({one.name} with {one.config[field]}, {other.name} with "
+                f"{other.config[field]}): set it for the study and choose another {option('out')}"
             )
 
 
@@ -110,13 +128,15 @@ def _refuse_other_data(runs: Sequence[Run]) -> None:
                 fault = f"{one.name} and {run.name} found different data under the name {name}, {what}"
                 raise ValueError(f"{fault}: {_advice(one, run)}")
     for one, run in combinations(runs, 2):
-        for kind in ("training_truth", "validation_truth"):
-            for name in run.environment["data"].get(kind, {}):
-                for pair, _ in changed_truth(truth_of(one, kind, name), truth_of(run, kind, name)):
-                    raise ValueError(
-                        f"{one.name} and {run.name} found different ground truth in {name}, such as for the "
-                        f"pair {pair}: {_advice(one, run)}"
-                    )
+        data = run.environment["data"]
+        names = [name for name in data["validation"] if not have_same_truth([one, run], name)]
+        for name, truth in data.get("training_truth", {}).items():
+            if changed_truth(truth_of(one, "training_truth", name), truth):
+                names.append(name)
+        if names:
+            raise ValueError(
+                f"{one.name} and {run.name} found different ground truth in {names[0]}: {_advice(one, run)}"
+            )
 
 
 def _advice(one: Run, other: Run) -> str:

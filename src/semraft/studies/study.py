@@ -100,6 +100,8 @@ class Study:
             )
         if not self.seeds or len(set(self.seeds)) != len(self.seeds):
             raise ValueError(f"study {self.name}: expected one or more distinct seeds, got {self.seeds}")
+        if min(self.seeds) < 0:
+            raise ValueError(f"study {self.name}: expected seeds of 0 or more, got {min(self.seeds)}")
         tables = {variant: settings_of(config) for variant, config in self.variants.items()}
         groups = tuple(f"{group}." for group in self.may_differ)
         if all(c.model.has_plugin_weights or not c.model.weights for c in self.variants.values()):

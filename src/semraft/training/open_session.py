@@ -166,8 +166,10 @@ def _prepare(
         state.forget_terms(term.name for term in asked.loss.terms if term not in config.loss.terms)
         _require_finished_extension(run, asked, state.step)
     training = settle_classes(state, config, training, resume, processes.is_main)
-    training = [rules.apply(dataset) for dataset in training]
-    validation = {split: (rules.apply(dataset), draw) for split, (dataset, draw) in validation.items()}
+    training = [run_data.with_rules(dataset, rules) for dataset in training]
+    validation = {
+        split: (run_data.with_rules(dataset, rules), draw) for split, (dataset, draw) in validation.items()
+    }
     if processes.is_main and not resume:
         record = runtime.environment_record(device, config.precision, processes)
         if rules.release != record["semraft"]:

@@ -3,6 +3,7 @@
 import functools
 import os
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Literal
 
@@ -39,6 +40,7 @@ from semraft.runs.schema import TRAIN_SUFFIX, RunData, condition_of
 from semraft.sample import DamagedFile, FlowDataset, Pair, required
 from semraft.training.data_fingerprints import fingerprint, sampled_pairs, truth_checksums
 from semraft.training.head_training import adapt_to_heads, check_head_training
+from semraft.training.release import ReleaseRules
 from semraft.training.weighted_classes import check_weighted_classes
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
@@ -204,6 +206,16 @@ def checked_validation_data(config: RunConfig) -> tuple[Validation, list[str]]:
     validation, left_out = validation_data(config.data)
     require_labels(config.model.conditioning, (dataset for dataset, _ in validation.values()))
     return validation, left_out
+
+
+def with_rules(dataset: FlowDataset, rules: ReleaseRules) -> FlowDataset:
+    """Return a dataset that is read, mirrored and scored by the rules of a release."""
+    if rules.scores_common_classes:
+        dataset = replace(dataset, has_native_strata=False)
+    if rules.ignores_orientation:
+        pairs = tuple(replace(pair, ignores_orientation=True) for pair in dataset.pairs)
+        dataset = replace(dataset, pairs=pairs)
+    return replace(dataset, mirrored_ids=()) if rules.ignores_sides else dataset
 
 
 def training_draws(config: DataConfig, training: list[FlowDataset]) -> Validation:

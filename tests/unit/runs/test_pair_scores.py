@@ -4,7 +4,6 @@ import math
 
 import numpy as np
 
-from semraft.runs.directory import create_run
 from semraft.runs.pair_scores import forget_pair_scores, read_pair_scores, scored_steps, write_pair_scores
 
 ROWS = [
@@ -27,5 +26,5 @@ def test_repeated_steps_are_forgotten(tmp_path):
         write_pair_scores(tmp_path, step, ROWS)
     forget_pair_scores(tmp_path, 200_000)
     assert scored_steps(tmp_path) == [0, 200_000]
-    create_run(tmp_path, "{}")
+    forget_pair_scores(tmp_path)
     assert scored_steps(tmp_path) == []

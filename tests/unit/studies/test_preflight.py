@@ -65,12 +65,21 @@ def test_runs_as_they_should_be(good: Sequence[Job]) -> None:
     check_comparable(good, "base")
 
 
-def test_an_extended_run_is_none_of_its_study(good: Sequence[Job], tmp_path: Path) -> None:
-    entry = {"after_step": 9, "steps": 12, "started": "2026-03-04T05:06:07+00:00"}
-    ran = settled(replace(BASE, optim=replace(BASE.optim, steps=12)))
-    longer = begin(tmp_path, "base", 2, ran=ran, extensions=[entry])
-    with pytest.raises(ValueError, match=r"base-seed2.*extended.* 9 .* 12"):
-        check_comparable([*good, longer], "base")
+def test_an_extended_run_keeps_its_protocol(good: Sequence[Job], tmp_path: Path) -> None:
+    ran = settled(replace(BASE, optim=BASE.optim.extended(3)))
+    entry = {"after_step": BASE.optim.steps, "steps": ran.optim.steps, "started": "2026-03-04T05:06:07+00:00"}
+    check_comparable([*good, begin(tmp_path, "base", 2, ran=ran, extensions=[entry])], "base")
+
+
+@pytest.mark.parametrize(("kind", "name"), [("training_truth", "viper"), ("validation_truth", "kitti")])
+def test_other_checksums_are_refused(kind: str, name: str, good: Sequence[Job], tmp_path: Path) -> None:
+    one, other = (
+        begin(tmp_path, "base", seed, data=DATA | {kind: {name: {"1": {"flow": str(seed)}}}})
+        for seed in (2, 3)
+    )
+    check_comparable([*good, one], "base")  # The runs of earlier releases have none.
+    with pytest.raises(ValueError, match=f"ground truth in {name}"):
+        check_comparable([*good, one, other], "base")
 
 
 @pytest.mark.parametrize("name", ["initial_weights", "sample_order", "first_batches"])
@@ -198,3 +207,16 @@ def test_other_pairs_by_an_option_are_not_blamed_on_files(good: Sequence[Job], t
     data = DATA | {"train": [{"name": "viper", "fingerprint": "b"}]}
     with pytest.raises(ValueError, match=r"same data\.split"):
         check_comparable([*good, begin(tmp_path, "held", 0, held, data=data)], "base")
+
+
+def test_a_pretrained_variant_may_freeze_the_batch_norm_that_a_random_one_trains(good, tmp_path):
+    tuned = replace(BASE, model=ModelConfig(arch="large", weights="raft-things"))
+    ran = replace(settled(tuned), model=replace(tuned.model, batch_norm="freeze"))
+    check_comparable([*good, begin(tmp_path, "tuned", 0, tuned, ran)], "base")
+
+
+def test_another_training_split_is_not_blamed_on_files(good, tmp_path):
+    whole = replace(BASE, data=replace(BASE.data, train_split="all", validation=("kitti",)))
+    data = DATA | {"train": [{"name": "viper", "fingerprint": "b"}]}
+    with pytest.raises(ValueError, match=r"same data\.train_split"):
+        check_comparable([*good, begin(tmp_path, "whole", 0, whole, data=data)], "base")

@@ -5,14 +5,16 @@ from pathlib import Path
 
 import pytest
 
+import semraft
 from semraft.analysis.study_file import read_study
 from semraft.config import LossConfig, RunConfig, TermConfig
 from semraft.config.recipes import RECIPES
 from semraft.experiments.catalog import STUDIES
 from semraft.losses.terms import check_terms
 from semraft.models.heads import given_by
+from semraft.studies.folder import store_study
 from semraft.studies.runner import prepare
-from semraft.studies.study import Study, load_study, override, settle
+from semraft.studies.study import Study, load_study, override
 from semraft.training.run_data import training_data
 
 BASE = RunConfig()
@@ -40,6 +42,7 @@ def test_variants_differ_in_what_the_study_is_about() -> None:
         ({"base": "v2"}, "base, v1"),
         ({"against": {"v1": "other"}}, "names 'other'"),
         ({"seeds": (0, 1, 0)}, "distinct seeds"),
+        ({"seeds": (0, -1)}, "0 or more"),
         ({"seeds": ()}, "one or more"),
         ({"name": "../elsewhere"}, "invalid .*name"),
         ({"variants": {"base": BASE, "v/1": V1}}, "invalid .*name"),
@@ -77,21 +80,29 @@ def test_a_folder_takes_more_seeds_and_variants_of_its_protocol_only(tmp_path: P
     job, *_ = prepare(STUDY, tmp_path)  # No run has started, so the steps may change.
     job.run.mkdir(parents=True)
     (job.run / "config.json").write_text(job.config.read_text("utf-8"))
-    settle(tmp_path, override(STUDY, lambda config: replace(config, data=replace(config.data, root="/b"))))
+    store_study(
+        tmp_path, override(STUDY, lambda config: replace(config, data=replace(config.data, root="/b")))
+    )
     v2 = replace(BASE, loss=LossConfig(gamma=0.9))
     more = replace(STUDY, seeds=(0, 42, 7), variants={"base": BASE, "v1": V1, "v2": v2})
     prepare(more, tmp_path)
     assert read_study(tmp_path)["seeds"] == [0, 42, 7]
     with pytest.raises(ValueError, match=r"base had optim\.steps 100000, now 60\)"):
-        settle(tmp_path, override(more, lambda config: with_steps(config, 60)))
+        store_study(tmp_path, override(more, lambda config: with_steps(config, 60)))
     changed = replace(V1, loss=LossConfig(terms=(TermConfig(name="semantic-v1", weight=0.4),)))
+    store_study(
+        tmp_path, replace(more, variants={"base": BASE, "v1": changed}, seeds=(0,))
+    )  # They have no run.
+    prepare(more, tmp_path)
+    (tmp_path / "runs/v1-seed7/checkpoints").mkdir(parents=True)
+    (tmp_path / "runs/v1-seed7/checkpoints/best.pt").touch()
     with pytest.raises(ValueError, match=r"v1 had loss\.terms"):
-        settle(tmp_path, replace(more, variants={**more.variants, "v1": changed}))
+        store_study(tmp_path, replace(more, variants={**more.variants, "v1": changed}))
     with pytest.raises(ValueError, match="seed 7"):
-        settle(tmp_path, replace(more, seeds=(0, 42)))
+        store_study(tmp_path, replace(more, seeds=(0, 42)))
     with pytest.raises(ValueError, match="study tried with base base"):
-        settle(tmp_path, replace(more, base="v1"))
-    assert read_study(tmp_path) == more.to_json() | {"skipped": []}
+        store_study(tmp_path, replace(more, base="v1"))
+    assert read_study(tmp_path) == more.to_json() | {"skipped": [], "release": semraft.__version__}
 
 
 def test_an_override_reaches_every_variant_and_no_name() -> None:
@@ -180,3 +191,10 @@ def test_the_world_has_what_its_recipes_need(name: str) -> None:
     datasets, _ = training_data(config.data)
     provides = {dataset.name: dataset.provides for dataset in datasets}
     check_terms(config.loss, provides, given_by(config.model.heads))
+
+
+@pytest.mark.parametrize("name", ["study.json", "summary.json", "report.html"])
+def test_a_new_study_overwrites_no_file(name: str, tmp_path: Path) -> None:
+    (tmp_path / name).write_text("{}", "utf-8")
+    with pytest.raises(ValueError, match=name):
+        prepare(STUDY, tmp_path)
