@@ -1,5 +1,6 @@
 """Fast checksums of the ground truth's files, which reveal an edit that keeps a file's size."""
 
+import os
 import zlib
 from pathlib import Path
 
@@ -15,10 +16,10 @@ def file_checksum(path: Path) -> str:
 
     A cryptographic hash would take several times as long, and only accidental changes matter.
     """
-    blocks = -(-path.stat().st_size // BLOCK_BYTES)
-    count = min(blocks, MAX_BLOCKS)
     checksum = 0
     with open(path, "rb") as file:
+        blocks = -(-file.seek(0, os.SEEK_END) // BLOCK_BYTES)
+        count = min(blocks, MAX_BLOCKS)
         for number in range(count):
             file.seek(number * blocks // count * BLOCK_BYTES)
             checksum = zlib.crc32(file.read(BLOCK_BYTES), checksum)
