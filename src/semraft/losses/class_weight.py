@@ -79,7 +79,7 @@ def _weights_by_id(classes: object) -> dict[int, Any]:
         raise _wrong_classes(classes)
     weights: dict[int, Any] = {}
     for class_id, weight in entries:
-        is_id = isinstance(class_id, Integral) and not isinstance(class_id, bool) and int(class_id) >= 0
+        is_id = not isinstance(class_id, bool) and isinstance(class_id, Integral) and int(class_id) >= 0
         is_number = isinstance(weight, Real) or (isinstance(weight, Tensor) and not weight.ndim)
         if not (is_id and is_number and 0 <= weight < math.inf) or class_id in weights:
             raise _wrong_classes(classes)
