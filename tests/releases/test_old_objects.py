@@ -16,7 +16,7 @@ from tests.releases.history import RELEASES
 from tests.releases.stored import assert_same_losses, files_of, last_checkpoint, read_json
 from tests.releases.write_classes import LANES, PLACES, photograph
 from tests.releases.write_files import run
-from tests.releases.write_objects import RUNS, SEGMENT
+from tests.releases.write_objects import MIRRORED_IDS, RUNS, SEGMENT
 
 pytestmark = [files_of("objects", RELEASES[8:]), pytest.mark.usefixtures("in_a_copy")]
 
@@ -44,7 +44,7 @@ def test_the_settings_keep_their_meaning():
 def test_a_study_of_the_objects_repeats_no_run_and_keeps_its_results(monkeypatch):
     run_jobs_in_this_process(monkeypatch)
     assert list(Path("study/jobs").glob("study-*.lock"))
-    assert "epe_objects" in read_pair_scores(Path("study/runs/objects-seed0")).names
+    assert "epe_objects" in read_pair_scores(Path("study/runs/objects-seed0"), 1).names
     done = {file: file.read_bytes() for file in Path("study").rglob("metrics.jsonl")}
     before = read_json("study/summary.json")["verdict"]["results"]
     run("study run objects.py --out study")
@@ -85,7 +85,7 @@ def test_a_photograph_is_segmented_again_into_its_folder():
 def test_a_pickled_dataset_keeps_the_sides_of_its_classes():
     old = pickle.loads(Path("sided.pickle").read_bytes())
     new = semraft.open_dataset("files", "embedded")
-    assert old.mirrored_ids == new.mirrored_ids != ()
+    assert old.mirrored_ids == MIRRORED_IDS
     assert not old.pairs[0].ignores_orientation
     np.testing.assert_array_equal(old[0].class_ids1, new[0].class_ids1)
 

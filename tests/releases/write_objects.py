@@ -6,6 +6,7 @@
 import base64
 import json
 import pickle
+from dataclasses import replace
 from pathlib import Path
 
 import cv2
@@ -52,6 +53,7 @@ study = Study(
     metric="epe_objects",
 )
 """
+MIRRORED_IDS = (0, 2, 1, 3)
 SEGMENT = "predict photograph.png --weights sided-whole"
 
 
@@ -76,7 +78,8 @@ def write_escaped_pack() -> None:
 
 def write_pickles() -> None:
     """Pickle a dataset whose classes have sides, and a network with a frozen encoder."""
-    Path("sided.pickle").write_bytes(pickle.dumps(semraft.open_dataset("files", "embedded")))
+    dataset = replace(semraft.open_dataset("files", "embedded"), mirrored_ids=MIRRORED_IDS)
+    Path("sided.pickle").write_bytes(pickle.dumps(dataset))
     model = semraft.raft_large()
     model.freeze_encoder("context")
     Path("frozen.pickle").write_bytes(pickle.dumps(model))
