@@ -17,7 +17,6 @@ import argparse
 import json
 import math
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -73,7 +72,8 @@ def next_command(out: Path, stages: list[str], first: str, weights: str, options
         if not following:
             return []
         first, weights = following[0], str(last_checkpoint(out / latest))
-    shutil.rmtree(out / first, ignore_errors=True)  # Remove a run that ended before its first checkpoint.
+    if (out / first / directory.CONFIG).exists() and not directory.has_results(out / first):
+        directory.clear_records(out / first)  # The run ended before its first checkpoint.
     start = ["--model.weights", weights] if weights else []
     return ["train", first, *start, "--output", str(out / first), *options]
 

@@ -33,6 +33,7 @@ import torch._dynamo  # Import what every training run needs once, so that all t
 
 from semraft.cli import main as command_line
 from semraft.data.synthetic.world.textures import texture_bank
+from semraft.runs.directory import has_results
 from semraft.training import loop as loop
 
 STEPS = 16
@@ -124,8 +125,7 @@ def train(run: Path, workers: int) -> list[str]:
 
 def go_on(run: Path, workers: int) -> list[str]:
     """Return the arguments that resume a run, or that restart it if it has no checkpoint."""
-    saved = (run / "checkpoints" / "last.pt").exists()
-    return ["train", "--resume", str(run)] if saved else train(run, workers)
+    return ["train", "--resume", str(run)] if has_results(run) else train(run, workers)
 
 
 def lines(path: Path) -> int:

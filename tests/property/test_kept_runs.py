@@ -58,7 +58,10 @@ def contents():
 
 @pytest.mark.parametrize(
     "seed",
-    [pytest.param(seed, marks=pytest.mark.extended if seed < 8 else pytest.mark.slow) for seed in range(40)],
+    [
+        pytest.param(seed, marks=pytest.mark.extended if seed % 7 == 0 else pytest.mark.slow)
+        for seed in range(40)
+    ],
 )
 def test_no_command_loses_a_file(seed):
     rng = random.Random(seed)

@@ -371,3 +371,8 @@ def _record_extension(
         f"{run} is extended from {planned} to {config.optim.steps} steps: after step {planned} the learning "
         f"rate rises again, to {rate}{lowered}"
     )
+    if study := study_of(run):
+        inform(
+            f"the study {study} keeps comparing the scores of its planned step; `semraft study run` with "
+            f"{option('extend')} extends all its runs"
+        )

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Literal
 
 from semraft.config import RunConfig
-from semraft.notices import inform, option
+from semraft.notices import inform
 from semraft.runs.checkpoints import (
     BEST,
     CHECKPOINTS,
@@ -97,15 +97,10 @@ def extend_run(run: Path, config: RunConfig, steps: int, peak: float | None) -> 
     if not has_results(run):
         start = shell_command("semraft", "train", "--resume", run)
         raise ValueError(f"{run} has no checkpoint to extend: start it with `{start}`")
-    if study := study_of(run):
-        if outermost_study(study) != study:
-            raise ValueError(
-                f"{run} holds the initial weights of the study {study.parent}: copy its folder, and extend "
-                "the copy"
-            )
-        inform(
-            f"the study {study} keeps comparing the scores of its planned step; `semraft study run` with "
-            f"{option('extend')} extends all its runs"
+    if (study := study_of(run)) and outermost_study(study) != study:
+        raise ValueError(
+            f"{run} holds the initial weights of the study {study.parent}: copy its folder, and extend "
+            "the copy"
         )
     return replace(config, optim=config.optim.extended(steps, peak))
 

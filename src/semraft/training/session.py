@@ -20,7 +20,7 @@ from semraft.distributed import OutOfTime, StopReason, TrainingFailed, TrainingS
 from semraft.evaluation.validate import Validation, validate, write_validation
 from semraft.notices import inform, option, warn
 from semraft.runs import directory
-from semraft.runs.checkpoints import LAST, checkpoint_name, is_last_validated
+from semraft.runs.checkpoints import LAST, checkpoint_name
 from semraft.runs.scores import DECODER_FROZEN, FLOW_FROZEN, read_scores
 from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.user_code import PluginError, plugin_options
@@ -198,7 +198,9 @@ class Session:
                 score = write_validation(scored, self.run, state.step, self.tracker, frozen, with_table)
                 improved, state.best = score < state.best, min(score, state.best)
                 path = self.run / directory.CHECKPOINTS / checkpoint_name(state.step)
-                if not is_last_validated(self.run, state.step):  # Otherwise only its scores were missing.
+                if state.step == self.saved_step and not improved and (self.run / LAST).exists():
+                    link_checkpoint(self.run / LAST, path.name)  # Only its scores were missing.
+                else:
                     state.save(path, config)
                 if improved:
                     link_checkpoint(path, "best.pt")
