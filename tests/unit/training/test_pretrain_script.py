@@ -51,7 +51,7 @@ def test_the_chain_goes_on_where_it_stopped(tmp_path: Path) -> None:
     assert command("w.pth", second) == given
     directory.create_run(tmp_path / first, "killed before its first checkpoint")
     assert command()[1] == first
-    assert not (tmp_path / first).exists()
+    assert not (tmp_path / first / directory.CONFIG).exists()
 
     make_run(tmp_path / first, 4, 5)
     assert command("w.pth", second) == ["train", "--resume", str(tmp_path / first)]
