@@ -109,9 +109,10 @@ def test_the_built_in_studies_have_the_same_protocols(monkeypatch):
     """A study rejects a folder whose variants have other settings, so it could not be resumed."""
     started = {file.parent.name for file in Path("built-in").glob("*/study.json")}
     assert {"smoke", "answer", "movers-start"} <= started
-    for name in started:  # A study without any run accepts all changes.
-        Path("built-in", name, "runs", "any-seed0").mkdir(parents=True)
-        Path("built-in", name, "runs", "any-seed0", "config.json").touch()
+    for job in Path("built-in").glob("*/jobs/*.json"):  # A variant without a run accepts all changes.
+        folder = job.parent.parent / "runs" / job.stem
+        folder.mkdir(parents=True)
+        (folder / "config.json").touch()
     # `study run` continues the stored variants of a study that has other variants today.
     for name in started & STUDIES.keys():
         monkeypatch.setitem(STUDIES, name, with_begun_variants(STUDIES[name], Path("built-in", name), ""))
