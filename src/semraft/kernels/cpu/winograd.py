@@ -14,6 +14,7 @@ are channels_last.
 
 import math
 from collections.abc import Callable, Iterator, Sequence
+from functools import cache
 from typing import Any
 
 import numpy as np
@@ -56,10 +57,15 @@ def evaluation(taps: int) -> Float[Tensor, "points taps"]:
     return torch.from_numpy(np.vstack([rows, np.eye(taps)[-1:]]))
 
 
+@cache
+def _evaluation_2d(height: int, width: int) -> np.ndarray:
+    """Return `evaluation` for both axes. A cached tensor could belong to inference mode, unlike an array."""
+    return np.kron(evaluation(height).numpy(), evaluation(width).numpy())
+
+
 def spectrum(weight: Float[Tensor, "K C kh kw"]) -> Float[Tensor, "points C K"]:
     """Transform a kernel to the interpolation points for `convolve`. The transform is differentiable."""
-    rows, columns = (evaluation(taps) for taps in weight.shape[2:])
-    both = torch.kron(rows, columns).to(weight)
+    both = torch.from_numpy(_evaluation_2d(*weight.shape[2:])).to(weight)
     taps = weight.permute(2, 3, 1, 0).reshape(both.shape[1], -1)
     return (both @ taps).view(-1, weight.shape[1], weight.shape[0])
 
