@@ -72,6 +72,10 @@ class RAFT(IterativeNetwork):
     @replaceable
     def refine(self, pair: EncodedPair) -> Iterator[Refinement]:
         """Yield the kept iterations of `refinements`."""
+        return self._refine(pair)
+
+    def _refine(self, pair: EncodedPair) -> Iterator[Refinement]:
+        # This method has its own name, because torch.compile cannot trace a call of `RAFT.refine`.
         for pixels in self.refinements(
             pair.image1,
             pair.features1,
@@ -86,7 +90,7 @@ class RAFT(IterativeNetwork):
 
     def _call_refine(self, pair: EncodedPair) -> Iterable[Refinement]:
         if type(self) is RAFT and "refine" not in self.__dict__ and "refine" not in self._modules:
-            return RAFT.refine(self, pair)
+            return self._refine(pair)
         results = call_as_refine(self.refine, pair)
         if results is not None:
             return results
@@ -95,7 +99,7 @@ class RAFT(IterativeNetwork):
                 f"{type(self).__name__}.refine is not a method that takes an EncodedPair and yields "
                 "Refinements, so RAFT's own iterations run instead: rename it if it has another purpose"
             )
-        return RAFT.refine(self, pair)
+        return self._refine(pair)
 
     def refinements(
         self,

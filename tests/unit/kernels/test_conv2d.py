@@ -154,7 +154,8 @@ def test_the_module_is_a_conv2d(stride: int) -> None:
     layer = Convolution(4, 6, 3, stride)
     x = torch.randn(2, 4, 9, 12)
     torch.testing.assert_close(layer(x), F.conv2d(x, layer.weight, layer.bias, stride, padding=1))
-    assert prepare_all(torch.nn.Sequential(layer, torch.nn.ReLU()), x).keys() == {layer}
+    prepared = prepare_all(torch.nn.Sequential(layer, torch.nn.ReLU()), x)
+    assert prepared.keys() == ({layer} if stride == 1 else set())  # `convolve` has no stride.
 
 
 def test_gradients_accumulate_over_uses_of_one_kernel() -> None:
