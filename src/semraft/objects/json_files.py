@@ -264,7 +264,8 @@ def _shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection | None:
     if shape.shape_type in _STROKES:
         return None
     points = np.array(shape.points).reshape(-1, 2)
-    if _is_unfinished(shape):
+    is_box = shape.shape_type is None and len(points) == 2  # A detector's script may omit the type.
+    if _is_unfinished(shape) and not is_box:
         return Detection(NO_BOX)
     left, top, right, bottom = box_around(points)
     if shape.mask:
