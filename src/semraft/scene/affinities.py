@@ -67,9 +67,9 @@ def add_local_offset(
 
 
 def spread(
-    values: Float32[np.ndarray, "C h w"], known: Region, affinities: Affinities
+    values: Float32[np.ndarray, "C h w"], weights: Region | Map, affinities: Affinities
 ) -> Float32[np.ndarray, "C h w"]:
-    """Return the edge-aware local mean of the known values. It fades to 0 where they are far away."""
-    sums = np.dstack([*(values * known), known]).astype(np.float64)
+    """Return the edge-aware weighted mean of the values. It fades to 0 far from any weight."""
+    sums = np.dstack([*(values * weights), weights]).astype(np.float64)
     scene_numba.spread_along_links(sums, *affinities, (0,) * sums.shape[2])
     return np.ascontiguousarray((sums[..., :-1] / (sums[..., -1:] + 0.02)).transpose(2, 0, 1), np.float32)

@@ -12,7 +12,7 @@ from semraft.kernels.cpu import planes_numba, scene_numba
 from semraft.scene.affinities import Affinities
 from semraft.scene.matching import Map, Region
 
-ALONG_PATH = 32.0
+ALONG_PATH = 50.0
 """The weight of the prior that a plane runs along the path, per squared pixel of its matches' scatter.
 
 A prior counts as much as matches whose positions have that variance, in squared steps of the half grid.

@@ -24,6 +24,8 @@ LEAVING_BONUS = 0.3
 For such points, any wrong motion within the image finds a better match."""
 GOOD_COST = 0.3
 """No other motion is tried if the track's has less than this cost."""
+MIN_INSIDE_FRAC = 0.8
+"""The fraction of a parked car that must stay in the image for it to take the shape of the static scene."""
 _FIT_PX = 2.0
 _MIN_MATCHES = 10
 _MAX_POINTS = 2000
@@ -80,9 +82,22 @@ def move_objects(
             if motion.base is None or is_stationary:
                 curved = align(curved, _thin(pair.pixels[:, *box][:, mask]), scales)
             proposed = fit_rigid_body(pair, camera, box, mask & matches.usable[box], curved, is_stationary)
+            may_be_parked = body is None or is_stationary
+            if may_be_parked and _is_static_better(pair, box, mask, proposed, static[:, *box]):
+                proposed = static[:, *box]
         np.copyto(found.near[:, *box], proposed, where=whole)
         found.has_motion[box] |= whole
     return found
+
+
+def _is_static_better(pair: ImagePair, box: Box, mask: Region, rigid: Positions, static: Positions) -> bool:
+    """Return whether the static scene describes an object better than its rigid body does.
+
+    The static scene has the corners of a parked car, but the smooth body extrapolates better.
+    """
+    if pair.contains(static)[mask].mean() < MIN_INSIDE_FRAC:
+        return False
+    return bool(pair.cost(static, box)[mask].mean() < pair.cost(rigid, box)[mask].mean())
 
 
 def _fit_motion(

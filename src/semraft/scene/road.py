@@ -85,15 +85,26 @@ def verify_road(pair: ImagePair, camera: ParallaxModel, road: Map, marks: Region
         return road
     some = some[:: 1 + len(some) // 600]
     factors = np.geomspace(1, 4, 48, dtype=np.float32) * road[-1].mean()
-    parallax = np.vstack([road.ravel()[some].clip(0), factors[:, None] * level.ravel()[some]])
-    far = camera.at_infinity.reshape(3, 1, -1)[..., some].repeat(len(parallax), axis=1)
-    targets = camera._replace(at_infinity=far).targets(parallax)
-    points = pair.pixels.reshape(2, 1, -1)[..., some].repeat(len(parallax), axis=1)
-    support = (NEUTRAL_COST - pair.cost_of_points(points, targets)).clip(0).sum(axis=1)
+    planes = np.vstack([road.ravel()[some].clip(0), factors[:, None] * level.ravel()[some]])
+    support = _rate_planes(pair, camera, some, planes)
     best = support[1:].argmax()
     # An oncoming car also gives a peak, so a road that has support of its own is kept.
-    is_better = support[0] < 1.1 * np.median(support) < 0.7 * support[1 + best]
-    return np.asarray(factors[best] * level) if is_better else road
+    if not support[0] < 1.1 * np.median(support) < 0.7 * support[1 + best]:
+        return road
+    # The factors are 3 % apart, which is more than a pixel of the near road's flow.
+    factors = factors[best] * np.linspace(0.97, 1.03, 13, dtype=np.float32)
+    support = _rate_planes(pair, camera, some, factors[:, None] * level.ravel()[some])
+    return np.asarray(factors[support.argmax()] * level)
+
+
+def _rate_planes(
+    pair: ImagePair, camera: ParallaxModel, indices: np.ndarray, parallax: Float[np.ndarray, "planes N"]
+) -> Float[np.ndarray, " planes"]:
+    """Return how well the points with these flat indices on the half grid match under each plane."""
+    far = camera.at_infinity.reshape(3, 1, -1)[..., indices].repeat(len(parallax), axis=1)
+    targets = camera._replace(at_infinity=far).targets(parallax)
+    points = pair.pixels.reshape(2, 1, -1)[..., indices].repeat(len(parallax), axis=1)
+    return np.asarray((NEUTRAL_COST - pair.cost_of_points(points, targets)).clip(0).sum(axis=1))
 
 
 def _below_frac(

@@ -3,7 +3,7 @@
 import cv2
 import numpy as np
 
-from semraft.scene.affinities import spread
+from semraft.scene.affinities import Affinities, spread
 from semraft.scene.camera import ParallaxModel
 from semraft.scene.local_planes import fit_local_planes
 from semraft.scene.matches import Matches
@@ -16,12 +16,20 @@ BELOW_ROAD_FRAC = 0.05
 """How far a static point may lie below the road, as a fraction of the road's parallax. 1 px is added."""
 OBJECT_RELIEF_PX = 2.0
 """A match on an object that is farther than this from the local plane is treated as a reflection."""
+HALO_SIDE = 15
+"""The side of the window on the half grid within which an object's outline attracts background matches."""
+HALO_FRAC = 0.15
+"""A match whose parallax is within this fraction of the object's has been attracted."""
+ABOVE_ROAD_FRAC = 0.1
+"""A match that exceeds the road's parallax by less than this fraction is the ground under the object."""
 MIN_KNOWN_POINTS = 50
 FLAT_SLOPE = 0.4
 """The gradient along the epipolar lines, in gray levels per pixel, below which a region is flat. Compression
 makes it match at zero flow."""
 MEASURED_SLOPE = 0.7
 """The gradient above which a match is evidence for lower ground."""
+FLAT_VOTE = 0.3
+"""The weight with which a flat point counts against lower ground, so stray matches cannot dent a road."""
 MARK_SLOPE = 3.0
 """The gradient above which a point can confirm the road by itself."""
 
@@ -53,6 +61,8 @@ def solve_static_scene(
     is_road_known = road is not None and not search_road
     parallax, reliable = sweep(pair, camera, given, px_per_unit, known, lowest, affinities, is_road_known)
     known = reliable & matches.usable
+    if not background.all():
+        known &= ~_find_halos(parallax, known, background, road)
     targets = camera.targets(parallax)
     measured = known & background & (length(targets - pair.pixels) > 1)
     if search_road:
@@ -64,10 +74,8 @@ def solve_static_scene(
 
     floor = np.full_like(given, -1e3)
     if road is not None:
-        # The ground beside the road may be lower. Much lower matches are reflections or traffic.
-        lower = measured & (slope > MEASURED_SLOPE) & (road > 0) & (parallax > road / 4)
-        drop = spread((1 - parallax / np.maximum(road, 1e-6)).clip(0, 1)[None], lower, affinities)[0]
-        floor = np.where(background & (road > 0), road * (1 - drop), floor)
+        ground = _lower_ground(road, parallax, measured, slope, affinities)
+        floor = np.where(background & (road > 0), ground, floor)
         known &= parallax > floor * (1 - BELOW_ROAD_FRAC) - 1 / px_per_unit
     if known.sum() < MIN_KNOWN_POINTS:
         return camera.targets(np.maximum(parallax, floor)), known, road
@@ -77,6 +85,26 @@ def solve_static_scene(
     filled = np.maximum(filled.clip(parallax.min(), parallax.max()), floor)
     known &= background | (np.abs(filled - parallax) * px_per_unit < OBJECT_RELIEF_PX)
     return camera.targets(cv2.medianBlur(np.where(known, parallax, filled), 5)), known, road
+
+
+def _find_halos(parallax: Map, known: Region, background: Region, road: Map | None) -> Region:
+    """Return the background that has matched at the depth of a labeled object beside it.
+
+    Such matches would carry the object's depth into all the background that it hides in image 2.
+    """
+    of_objects = np.where(known & ~background, parallax, 0)
+    nearest = cv2.dilate(of_objects, np.ones((HALO_SIDE, HALO_SIDE), np.uint8))
+    halos: Region = background & (np.abs(parallax - nearest) < HALO_FRAC * nearest)
+    return halos if road is None else halos & (parallax > (1 + ABOVE_ROAD_FRAC) * road)
+
+
+def _lower_ground(road: Map, parallax: Map, measured: Region, slope: Map, affinities: Affinities) -> Map:
+    """Return the road's parallax, reduced where the matches show that the ground is lower."""
+    # Much lower matches are reflections or traffic.
+    is_evidence = measured & (slope > MEASURED_SLOPE) & (road > 0) & (parallax > road / 4)
+    drop = is_evidence * (1 - parallax / np.maximum(road, 1e-6)).clip(0, 1)
+    votes = is_evidence + np.float32(FLAT_VOTE) * (slope < FLAT_SLOPE)
+    return np.asarray(road * (1 - spread(drop[None], votes, affinities)[0]))
 
 
 def _slope_along_lines(pair: ImagePair, camera: ParallaxModel) -> Map:

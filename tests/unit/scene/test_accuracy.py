@@ -94,7 +94,7 @@ def stage_case(stage):
         flat = [image.copy() for image in scene[:2]]
         for image in flat:
             image[-35:] = 90
-        flow = scene.flow.copy()
+        flow = degraded(scene)  # In an otherwise exact flow, a flat band without flow is a hood.
         flow[-45:] = 0
         return scene._replace(image1=flat[0], image2=flat[1]), flow, None, np.arange(HEIGHT) > HEIGHT - 30, {}
     if stage == "static_scene":
@@ -167,3 +167,15 @@ def test_real_kitti_pairs_gain_and_their_ground_truth_is_kept():
     given, without, labeled, kept = np.mean(scores, axis=0)
     assert labeled < 0.8 * without < 0.4 * given
     assert kept < 2
+
+
+@pytest.mark.extended
+@needs_real_data
+def test_real_streets_have_few_outliers():
+    streets = semraft.open_dataset("kitti-2012", REAL_DATA / "kitti2012_rebuilt", "val")
+    scores = []
+    for index in range(0, len(streets), 4):
+        one = streets[index]
+        flow = semraft.estimate_scene(one.image1, one.image2, None).flow
+        scores.append(semraft.evaluate_flow(flow, one.flow, one.valid)["fl"])
+    assert np.mean(scores) < 4.9

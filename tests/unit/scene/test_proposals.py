@@ -41,6 +41,23 @@ def test_the_side_of_a_near_car_needs_a_rigid_body():
     assert near < 0.5 * affine
 
 
+def test_the_background_beside_a_parked_car_does_not_take_its_depth():
+    scene = street(is_near=True)
+    found = proposals_of(scene, scene.flow, scene.objects)
+    car = scene.objects[HALF] == 1
+    is_wrong = length(found.candidates.static - scene.targets) > 3
+    assert (is_wrong & found.matched)[dilate(car, 9) & ~car].mean() < 0.005
+
+
+def test_a_parked_object_keeps_the_corners_that_a_smooth_body_lacks():
+    scene = street()
+    stepped = (scene.objects == 2) | np.isclose(scene.depth_m, 13) | (scene.depth_m > 79)
+    stepped[:, :230] = False
+    stepped[:, 340:] = False
+    found = proposals_of(scene, scene.flow, stepped.astype(np.int32))
+    assert np.median(length(found.candidates.near - scene.targets)[stepped[HALF]]) < 0.3
+
+
 def test_a_small_object_does_not_jump_to_a_distant_copy_of_itself():
     image1, image2 = street().image1, np.full_like(street().image1, 128)
     box = np.s_[60:76, 60:76]
