@@ -105,7 +105,12 @@ def test_a_point_before_three_digits_is_ambiguous_between_semicolons(tmp_path):
 
 
 def test_pair_ids_in_the_scores_are_not_formulas(tmp_path):
-    scored = Mock(native_classes=(), Evaluation, per_sample=[{"id": "=1+1", "scene": "@a", "epe": -1.5}], metrics={"epe": 0})
+    scored = Mock(
+        Evaluation,
+        native_classes=(),
+        per_sample=[{"id": "=1+1", "scene": "@a", "epe": -1.5}],
+        metrics={"epe": 0},
+    )
     write_per_sample(tmp_path / "per_sample.csv", {"val": scored})
     with (tmp_path / "per_sample.csv").open(newline="") as file:
         assert list(csv.reader(file))[1] == ["val", "'=1+1", "'@a", "-1.5"]
