@@ -1,4 +1,4 @@
-"""The study `streets`, which trains on synthetic scenes and is judged on real ones, as the original study was.
+"""The study `streets`, which trains on synthetic scenes and is judged on real ones, like the original.
 
 docs/answer.md has its results.
 """
