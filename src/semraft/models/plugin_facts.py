@@ -12,7 +12,7 @@ from semraft.models.batch_norm import batch_norms, has_statistics
 from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork, unwrap_module
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, get_architecture, get_flow_loss
-from semraft.notices import inform
+from semraft.notices import inform, warn
 
 
 @dataclass(frozen=True, kw_only=True, slots=True, eq=False)
@@ -47,17 +47,8 @@ def inspect_network(arch: str) -> NetworkFacts:
 
 
 def starts_pretrained(arch: str) -> bool:
-    """Return whether training should fine-tune a plugin's network, and report an inferred answer.
-
-    Raises:
-        ValueError: The network does not state the answer, and it cannot be inferred.
-    """
+    """Return whether training should fine-tune a plugin's network, and report an inferred answer."""
     facts = inspect_network(arch)
-    if facts.is_undecided:
-        raise ValueError(
-            f"the plugin returns the same weights for every network {arch!r}, so it is unknown whether "
-            "they are pretrained: build a new network in its function, or set its attribute `is_pretrained`"
-        )
     if facts.stated is None:
         _report_inference(arch, facts)
     return facts.is_pretrained
@@ -65,6 +56,12 @@ def starts_pretrained(arch: str) -> bool:
 
 @lru_cache(maxsize=8)  # A study asks once for each variant.
 def _report_inference(arch: str, facts: NetworkFacts) -> None:
+    if facts.is_undecided:
+        warn(
+            f"the plugin returns the same network {arch!r} every time, which is assumed to be pretrained: "
+            "give it the attribute `is_pretrained = True` or `False`"
+        )
+        return
     if facts.is_pretrained:
         finding = "seems pretrained, because most of its weights ignore the seed, so it is fine-tuned"
     else:
@@ -99,7 +96,7 @@ def _inspect(build: Callable[[], FlowNetwork]) -> NetworkFacts:
         sizes={name: value.numel() for name, value in parameters.items()},
         random=frozenset(random),
         stated=stated,
-        is_undecided=is_shared and stated is None and not shows_training,
+        is_undecided=is_shared and stated is None and not norms and not shows_training,
     )
 
 

@@ -24,7 +24,6 @@ def select_own_weights(recipe: RunConfig, config: RunConfig, is_stored: bool = F
 
     Raises:
         ValueError: The weights name a plugin's network that is not pretrained, or not the requested one.
-            Also raised if it cannot be inferred whether the network is pretrained.
     """
     before = recipe.model
     model = config.model

@@ -101,11 +101,16 @@ def test_a_network_states_whether_it_is_pretrained_or_the_inference_is_reported(
 
 def test_one_random_network_is_not_taken_for_a_pretrained_one():
     network = networks.WithBatchNorm()
-    with pytest.raises(ValueError, match="is_pretrained"):
-        weights_of(lambda: network)
+    assert weights_of(lambda: network) == ""
     assert weights_of(lambda: copy.deepcopy(network)) == ""
     networks.loaded(network)
     assert weights_of(lambda: network) == "plugin:mine"
+
+
+def test_one_network_without_batch_norm_is_fine_tuned_with_a_warning():
+    network = semraft.raft_small()
+    with pytest.warns(semraft.SemraftWarning, match="is_pretrained"):
+        assert weights_of(lambda: network) == "plugin:mine"
 
 
 def test_a_frozen_random_feature_encoder_is_reported_beside_a_loaded_context_encoder():
