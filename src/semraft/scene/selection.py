@@ -35,7 +35,7 @@ The geometry fails more often on the synthetic scenes than on real streets, so t
 KNOWN_ROAD_PRIOR = 2.5
 """Added to the logit of a road from a sequence, which is more reliable than one pair's matches."""
 RAISED_PRIOR = 4.0
-"""Subtracted from the road's logit where the static scene was matched above it, as on sidewalks and verges."""
+"""Subtracted from the road's logit where the static scene was matched above it, as on a sidewalk."""
 RAISED_PX = 0.5
 """The flow by which such a match exceeds the road's."""
 RAISED_TEXTURE = 2.0
@@ -120,7 +120,9 @@ def _add_priors(logits: Float32[Tensor, "proposals h w"], proposals: Proposals) 
         for_road += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0)
     logits[Candidates._fields.index("road")] += torch.from_numpy(for_road)
     given = Candidates._fields.index("given")
-    logits[given] += GIVEN_PRIOR * _rate_given_flow(proposals, logits.softmax(dim=0)[given].numpy())
+    rating = _rate_given_flow(proposals, logits.softmax(dim=0)[given].numpy())
+    # A flow that beats the static scene may still miss a labeled object, so it gains nothing there.
+    logits[given] += GIVEN_PRIOR * torch.from_numpy(np.minimum(rating, to_cells(proposals.objects == 0)))
 
 
 def _rate_raised_ground(proposals: Proposals, road: Map) -> Map:
