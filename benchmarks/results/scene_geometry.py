@@ -8,25 +8,6 @@ pixels of all pairs, and the others are means over pairs.
 
 The part `speed` needs the git history. `detected` and `headline`, which gives the times, run only on
 request, because they download two models.
-
-With the included weights, the part `ablation` gives:
-
-| stage turned off    | KITTI       | 17 synthetic pairs | the same with labels |
-| none                | 1.46 / 6.0  | 4.78 / 14.5        | 3.93 / 11.2          |
-| `dis`               | 1.75 / 7.3  | 4.87 / 14.9        | 4.17 / 11.6          |
-| `static_scene`      | 2.02 / 9.8  | 4.78 / 16.8        | 4.25 / 13.9          |
-| `road`              | 1.56 / 6.9  | 4.67 / 15.8        | 4.23 / 13.6          |
-| `object_motion`     | 1.92 / 7.2  | 5.31 / 16.5        | 4.59 / 14.5          |
-| `unlabeled_objects` | 1.92 / 7.2  | 5.31 / 16.5        | 4.00 / 11.3          |
-| `subpixel`          | 1.49 / 6.1  | 4.81 / 14.6        | 3.95 / 11.3          |
-| all                 | 3.87 / 26.1 | 5.23 / 21.9        |                      |
-
-`near_objects` gains nothing on these pairs, but helps on the moving vehicles of `benchmarks.results.objects`.
-The gain from labels on the synthetic pairs has a 95 % interval of -0.2 to 6.8 points of Fl.
-
-On KITTI, the least confident fifth of the pixels holds 84 % of the outliers. On DDAD, `--objects detect`
-gives 3.19 / 12.6. On one Middlebury pair, the default has 1.5 times the EPE of `fused`. In one of the
-highway's pairs, rounding can decide whether the default finds the road.
 """
 
 import argparse

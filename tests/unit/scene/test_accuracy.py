@@ -172,7 +172,8 @@ def test_real_kitti_pairs_gain_and_their_ground_truth_is_kept():
 @pytest.mark.extended
 @needs_real_data
 def test_real_streets_have_few_outliers():
-    streets = semraft.open_dataset("kitti-2012", REAL_DATA / "kitti2012_rebuilt", "val")
+    with pytest.warns(semraft.SemraftWarning, match="gray"):
+        streets = semraft.open_dataset("kitti-2012", REAL_DATA / "kitti2012_rebuilt", "val")
     scores = []
     for index in range(0, len(streets), 4):
         one = streets[index]

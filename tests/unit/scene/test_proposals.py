@@ -9,6 +9,7 @@ from semraft.scene import CameraMotion, Hints, RoadMotion, SceneOptions
 from semraft.scene.matching import HALF, NEUTRAL_COST, dilate, length, prepare_pair
 from semraft.scene.object_motion import search_affine
 from semraft.scene.proposals import propose
+from semraft.scene.static_scene import _find_halos
 from tests.unit.scene.street import CAMERA_HEIGHT_M, CROSSING, LENS, street
 
 
@@ -41,12 +42,14 @@ def test_the_side_of_a_near_car_needs_a_rigid_body():
     assert near < 0.5 * affine
 
 
-def test_the_background_beside_a_parked_car_does_not_take_its_depth():
-    scene = street(is_near=True)
-    found = proposals_of(scene, scene.flow, scene.objects)
-    car = scene.objects[HALF] == 1
-    is_wrong = length(found.candidates.static - scene.targets) > 3
-    assert (is_wrong & found.matched)[dilate(car, 9) & ~car].mean() < 0.005
+def test_only_raised_background_at_the_depth_of_a_nearby_car_is_its_halo():
+    parallax = np.full((3, 30), 10, np.float32)
+    parallax[1, 10:] = 5
+    road = np.zeros_like(parallax)
+    road[2] = 9.5
+    background = np.indices(parallax.shape)[1] >= 10
+    halos = _find_halos(parallax, np.ones_like(background), background, road)
+    assert np.argwhere(halos).tolist() == [[0, column] for column in range(10, 17)]
 
 
 def test_a_parked_object_keeps_the_corners_that_a_smooth_body_lacks():
