@@ -47,11 +47,13 @@ def finished_runs(study: Path) -> list[Run]:
     Raises:
         ValueError: There is no study.json, or a file of a run is corrupt.
     """
-    return [
-        run
-        for run in _begun_runs(study)
-        if run.last_step >= run.steps and all(run.final(split)[0] >= run.steps for split in run.splits)
-    ]
+    return [run for run in _begun_runs(study) if _is_finished(run)]
+
+
+def _is_finished(run: Run) -> bool:
+    if run.environment.get("data", {}).get("validation") and not run.splits:
+        return False
+    return run.last_step >= run.steps and all(run.final(split)[0] >= run.steps for split in run.splits)
 
 
 def _begun_runs(study: Path) -> list[Run]:

@@ -133,3 +133,9 @@ def test_the_setup_follows_the_configurations(tmp_path):
 def test_a_study_rejects_a_metric_that_cannot_decide(metric):
     with pytest.raises(ValueError, match=f"study mine: '{metric}'.*epe_moving"):
         Study(name="mine", about="", variants={"base": WORLD}, base="base", seeds=(0,), metric=metric)
+
+
+def test_a_run_that_is_still_in_its_only_validation_is_unfinished(tmp_path):
+    study = make_study(tmp_path, {"base": (0.0,), "v1": (-0.3,)})
+    (study / "runs" / "v1-seed0" / "metrics.jsonl").write_bytes(b'{"step": 400, "split": "train"}\n')
+    assert summarize(study)["missing"] == ["v1-seed0"]
