@@ -57,8 +57,9 @@ class DecoderSource:
         self._common = common_lookup(get_class_list(network))
         things = np.flatnonzero(np.isin(self._common, THINGS)).tolist()
         if not things:
+            names = quote_names(get_class_list(network))
             raise ValueError(
-                f"{option('objects', 'decoder')}: none of the classes {quote_names(get_class_list(network))} is "
+                f"{option('objects', 'decoder')}: none of the classes {names} is "
                 f"a person or a vehicle; use {option('objects', 'detect')}, or train with one of "
                 f"{', '.join(CLASSES[thing].name for thing in THINGS)} in the column `common` of classes.csv"
             )
