@@ -26,8 +26,6 @@ import numpy as np
 import safetensors.torch
 import torch
 
-from semraft.analysis.runs import load_pair, load_run
-from semraft.analysis.study_file import read_study
 from semraft.config import RunConfig, load_config, to_json
 from semraft.data.datasets.virtual_kitti import read_moving_tracks
 from semraft.data.files import packed
@@ -43,10 +41,12 @@ from semraft.data.files.pictures import (
     write_palette,
 )
 from semraft.data.files.png import join_png, split_png
-from semraft.diagnosis.record import read_record
-from semraft.diagnosis.rollback import read_rollbacks
 from semraft.models.raft import ARCHITECTURES
 from semraft.models.weights import load_model
+from semraft.results.analysis.runs import load_pair, load_run
+from semraft.results.analysis.study_file import read_study
+from semraft.results.diagnosis.record import read_record
+from semraft.results.diagnosis.rollback import read_rollbacks
 from semraft.sample import Window
 from semraft.training.state import initial_state, load_checkpoint
 

@@ -37,9 +37,9 @@ from torch.utils.backend_registration import (
 )
 
 from semraft.cli import main
-from semraft.kernels.cpu import correlation_numba
-from semraft.kernels.gpu import correlation_triton
 from semraft.models import correlation
+from semraft.ops.kernels.cpu import correlation_numba
+from semraft.ops.kernels.gpu import correlation_triton
 
 NAME = "standin"
 MATRICES = ("conv2d", "linear", "matmul", "mm", "bmm", "addmm", "baddbmm")

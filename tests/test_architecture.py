@@ -26,49 +26,59 @@ LAYERS = [
     ["extras"],
     ["storage"],
     ["shipped", "geometry"],
-    ["kernels", "sample", "distributed"],
+    ["sample", "distributed"],
     ["config"],
     ["ops", "engine"],
     ["metrics"],
     ["runs"],
     ["data", "models", "losses"],
     ["runtime", "plugins"],
-    ["objects", "scene"],
-    ["inference", "diagnosis", "describe"],
-    ["analysis"],
-    ["report", "drive"],
-    ["sequence"],
+    ["inference", "results"],
+    ["describe"],
     ["evaluation", "export"],
     ["training"],
     ["studies"],
-    ["experiments"],
-    ["compat"],
     ["api"],
-    ["adaptation"],
+    ["video"],
+    ["compat"],
     ["cli"],
 ]
 """From bottom to top. A package imports from lower layers only, and never from its own layer."""
+INNER_ORDER = [
+    ["ops.kernels", "ops"],
+    ["inference.objects", "inference.scene", "inference"],
+    ["results.diagnosis", "results.analysis", "results.report"],
+    ["studies", "studies.experiments"],
+    ["video.drive", "video.sequence", "video.adaptation"],
+]
+"""The parts of the larger packages, from bottom to top."""
 UPWARD_IMPORTS = {
+    ("semraft.api", "semraft.compat.stored_runs"),
+    ("semraft.video.adaptation.request", "semraft.compat.adaptation"),
     ("semraft.config.run", "semraft.compat.configs"),
-    ("semraft.analysis.runs", "semraft.compat.object_scores"),
+    ("semraft.results.analysis.runs", "semraft.compat.object_scores"),
     ("semraft.training.state", "semraft.compat.optimizer_groups"),
     ("semraft.training.release", "semraft.compat.resumed_data"),
     ("semraft.studies.status", "semraft.compat.job_logs"),
-    ("semraft.sequence.jobs.identity", "semraft.compat.members"),
-    ("semraft.sequence.jobs.finished", "semraft.compat.job_keys"),
+    ("semraft.video.sequence.jobs.identity", "semraft.compat.members"),
+    ("semraft.video.sequence.jobs.finished", "semraft.compat.job_keys"),
 }
 """The only exceptions: the readers of stored files ask `compat` about those of earlier releases."""
 READS_FILES_ONLY = {
-    "analysis": {"analysis", "config", "metrics", "runs", "storage"},
-    "report": {"report", "analysis", "diagnosis", "config", "data", "metrics", "ops", "runs", "storage"},
+    "results.analysis": {"results", "config", "metrics", "runs", "storage"},
+    "results.report": {"results", "config", "data", "metrics", "ops", "runs", "storage"},
 }
 """Packages that may not import the code that trains or evaluates."""
 TEXT_OF_COMMANDS = (
     "semraft.cli",
     "semraft.compat.options",
-    *("semraft.config.recipes", "semraft.experiments"),  # The listings of recipes and studies.
+    *("semraft.config.recipes", "semraft.studies.experiments"),  # The listings of recipes and studies.
     *("semraft.describe", "semraft.data.labels.label_images"),
-    *("semraft.diagnosis", "semraft.report.caveats", "semraft.report.diagnosis_section"),
+    *(
+        "semraft.results.diagnosis",
+        "semraft.results.report.caveats",
+        "semraft.results.report.diagnosis_section",
+    ),
     "semraft.evaluation.evaluate_command",
     "semraft.evaluation.score_table",
     "semraft.studies.exit_with_parent",
@@ -93,6 +103,12 @@ def package_of(module: str) -> str:
     return module.removeprefix("semraft.").split(".")[0]
 
 
+def part_of(module: str) -> str:
+    """Return the entry of INNER_ORDER that a module belongs to, or else its package."""
+    part = ".".join(module.split(".")[1:3])
+    return part if any(part in parts for parts in INNER_ORDER) else package_of(module)
+
+
 @cache
 def imports_of(file: Path) -> set[str]:
     """Return the semraft modules that a file imports, at the top or inside a function."""
@@ -113,7 +129,7 @@ def forbidden_imports(module: str) -> set[str]:
     package = package_of(module)
     layer = next(index for index, packages in enumerate(LAYERS) if package in packages)
     below = {name for packages in LAYERS[:layer] for name in packages} | {package}
-    allowed = READS_FILES_ONLY.get(package, below) | {"notices", "system"}
+    allowed = READS_FILES_ONLY.get(part_of(module), below) | {"notices", "system"}
     imported = imports_of(MODULES[module])
     return {name for name in imported if name not in MODULES or package_of(name) not in allowed}
 
@@ -122,6 +138,25 @@ def test_imports_go_down() -> None:
     modules = MODULES.keys() - {"semraft", "semraft.__main__"}
     found = {(module, name) for module in modules for name in forbidden_imports(module)}
     assert found - UPWARD_IMPORTS == set()
+
+
+@pytest.mark.parametrize("parts", INNER_ORDER, ids=lambda parts: package_of(parts[0]))
+def test_imports_go_down_inside_a_package(parts: list[str]) -> None:
+    for module, file in MODULES.items():
+        if part_of(module) in parts:
+            above = parts[parts.index(part_of(module)) + 1 :]
+            assert [name for name in imports_of(file) if part_of(name) in above] == [], module
+
+
+def test_every_package_has_a_docstring() -> None:
+    files = SOURCE.rglob("__init__.py")
+    assert [file for file in files if not ast.get_docstring(ast.parse(file.read_text("utf-8")))] == []
+
+
+def test_the_design_lists_the_packages_in_their_order() -> None:
+    page = (ROOT / "docs" / "design.md").read_text("utf-8")
+    listed = re.findall(r"(?m)^\| `(\w+)(?:\.py)?` \|", page)
+    assert listed == [package for layer in reversed(LAYERS) for package in layer]
 
 
 def test_no_internal_class_has_a_public_name() -> None:
@@ -195,11 +230,11 @@ def test_there_is_no_import_cycle() -> None:
 def test_training_does_not_import_what_reads_its_files() -> None:
     for module, file in MODULES.items():
         if package_of(module) in ("training", "evaluation"):
-            assert not {package_of(name) for name in imports_of(file)} & {"analysis", "report"}, module
+            assert not set(map(part_of, imports_of(file))) & READS_FILES_ONLY.keys(), module
 
 
 def test_the_step_imports_nothing_that_observes_it() -> None:
-    observers = ("semraft.training.monitor", "semraft.diagnosis", "semraft.runs")
+    observers = ("semraft.training.monitor", "semraft.results.diagnosis", "semraft.runs")
     assert [name for name in imports_of(MODULES["semraft.training.step"]) if name.startswith(observers)] == []
 
 
@@ -210,7 +245,7 @@ def run_python(code: str) -> str:
 
 
 @pytest.mark.parametrize(
-    "module", ["semraft", "semraft.cli.main", "semraft.config.recipes", "semraft.report.report"]
+    "module", ["semraft", "semraft.cli.main", "semraft.config.recipes", "semraft.results.report.report"]
 )
 def test_light_modules_do_not_import_torch(module: str) -> None:
     """`semraft --help` must answer within a second, and importing torch takes longer."""

@@ -7,8 +7,8 @@ import pytest
 from semraft.cli import main, study_commands
 from semraft.config.recipes import RECIPES
 from semraft.config.superseded import HEAD_SUCCESSORS
-from semraft.experiments.catalog import STUDIES
-from semraft.experiments.original import VIPER
+from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.experiments.original import VIPER
 from tests.test_docs import DOCS, PAGES, ROOT, commands_of, mentioned_in
 
 SUPERSEDED = DOCS / "reference" / "superseded.md"
@@ -44,7 +44,7 @@ def test_no_other_page_names_them(page):
 
 @pytest.mark.extended
 def test_every_command_of_the_guide_gives_v1_its_original_strength(monkeypatch):
-    """tests/unit/experiments/test_original.py compares these variants of `viper` with the original code."""
+    """test_original.py compares these variants of `viper` with the original code."""
 
     def strength(config):
         terms = [term for term in config.loss.terms if term.name == "semantic-v1"]

@@ -24,8 +24,8 @@ from semraft.data import DATASETS
 from semraft.models.weights import build_model
 from semraft.studies import Study
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.unit.analysis.page import Page
-from tests.unit.objects.labeling.tiny_models import save_tiny_models
+from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models
+from tests.unit.results.analysis.page import Page
 
 ROOT = Path(__file__).parents[1]
 DOCS = ROOT / "docs"

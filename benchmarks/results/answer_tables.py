@@ -14,8 +14,8 @@ from typing import Any
 import numpy as np
 from benchmarks.results.answer import REGIMES, WORLD, markdown
 
-from semraft.analysis.statistics import paired_t
-from semraft.experiments.answer import ANSWER, REAL
+from semraft.results.analysis.statistics import paired_t
+from semraft.studies.experiments.answer import ANSWER, REAL
 
 RESULTS = Path(__file__).parents[2] / "docs" / "results" / "answer.json"
 STARTS = {"raft-small.pth": "public", "small": "included"}

@@ -42,10 +42,10 @@ import semraft
 from semraft.data.datasets.kitti_raw import RawDrive
 from semraft.data.files.pictures import write_image
 from semraft.data.frames import Cut
-from semraft.drive.calibration.camera_file import read_camera, write_camera
 from semraft.geometry.sizes import resize, scaling
 from semraft.sample import Image
-from semraft.sequence.jobs import job
+from semraft.video.drive.calibration.camera_file import read_camera, write_camera
+from semraft.video.sequence.jobs import job
 
 WHEELBASE_M, STEERING_RATIO = 2.85, 14.8
 """The car that recorded `hills`."""

@@ -38,7 +38,7 @@ import semraft
 from semraft.data.datasets.kitti_raw import IMAGES, RawDrive
 from semraft.data.frames import WHOLE, Cut
 from semraft.geometry.sizes import scaling, shrink
-from semraft.objects.tracker import MIN_REGION_FRAC
+from semraft.inference.objects.tracker import MIN_REGION_FRAC
 from semraft.sample import Image
 
 SHADOW_FRAC = 0.25

@@ -13,8 +13,8 @@ test. Its constant weight keeps the bias while the flow loss falls. `--loss.comb
 and `schedule=learning-rate` seem to remove most of the harm. `--loss.combine project` removes little, because
 the two gradients are nearly orthogonal.
 
-`AS_IT_WAS` in src/semraft/experiments/faults/fault_config.py lists the bugs of the original code. None makes
-V1 significantly worse, although `broadcast-flow-mask` harms even without V1. Their combination and
+`AS_IT_WAS` in src/semraft/studies/experiments/faults/fault_config.py lists the bugs of the original code.
+None makes V1 significantly worse, although `broadcast-flow-mask` harms even without V1. Their combination and
 `v1-mean-all` ran at V1's original strength, and the others at half of it.
 
 The replacement loss of the study `divergence-cured` gave no significant gain. The runs of 6,000 steps are
@@ -32,8 +32,8 @@ import numpy as np
 import tyro
 from jaxtyping import Float64
 
-from semraft.analysis.statistics import paired_t
-from semraft.diagnosis.record import Record, read_record
+from semraft.results.analysis.statistics import paired_t
+from semraft.results.diagnosis.record import Record, read_record
 
 HARMED = "v1-5"
 """The harmful variant, with which the suspected causes and the safeguards are compared."""

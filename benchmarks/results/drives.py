@@ -29,13 +29,13 @@ from semraft import runtime
 from semraft.data.files.pictures import read_image
 from semraft.data.frames import FramePair
 from semraft.data.synthetic.world.dashcam import draw_cockpit
-from semraft.drive.camera.follower import ENOUGH_PAIRS
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Scene
 from semraft.sample import FlowSample, Image, Mask
-from semraft.sequence.options import StreamOptions
-from semraft.sequence.pairs.steps import Steps
-from semraft.sequence.pairs.tasks import Handover
+from semraft.video.drive.camera.follower import ENOUGH_PAIRS
+from semraft.video.sequence.options import StreamOptions
+from semraft.video.sequence.pairs.steps import Steps
+from semraft.video.sequence.pairs.tasks import Handover
 
 HIGHWAY_RATE, CAMERAS_RATE = 25.0, 10.0
 

@@ -31,16 +31,16 @@ from benchmarks.results.fault_data import Layout, data_root
 
 from semraft.config import ModelConfig, RunConfig, load_config, parse_term
 from semraft.config.recipes import RECIPES
-from semraft.diagnosis.ranking import ranked_causes
-from semraft.diagnosis.record import Record, read_record
-from semraft.diagnosis.verdict import judge
 from semraft.distributed import TrainingStopped
-from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
-from semraft.experiments.faults.altered_training import train
-from semraft.experiments.faults.fault_config import FAULTS, Fault, FaultConfig, fault_of
+from semraft.results.diagnosis.ranking import ranked_causes
+from semraft.results.diagnosis.record import Record, read_record
+from semraft.results.diagnosis.verdict import judge
 from semraft.runs.directory import HEALTH, VERDICT
 from semraft.runs.schema import StepLine
 from semraft.storage.records import read_lines
+from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
+from semraft.studies.experiments.faults.altered_training import train
+from semraft.studies.experiments.faults.fault_config import FAULTS, Fault, FaultConfig, fault_of
 
 NAMED = {"v1-weight": ("term-too-heavy", "term-biased"), "v1-constant": ("term-biased",)}
 """The accepted causes, where they differ from the fault's name. V1 is biased at any high weight."""

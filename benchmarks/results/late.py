@@ -14,10 +14,10 @@ import numpy as np
 import tyro
 from tyro.conf import Positional
 
-from semraft.analysis.runs import Run
-from semraft.analysis.statistics import paired_t
-from semraft.analysis.summary import finished_runs
-from semraft.analysis.variants import variants
+from semraft.results.analysis.runs import Run
+from semraft.results.analysis.statistics import paired_t
+from semraft.results.analysis.summary import finished_runs
+from semraft.results.analysis.variants import variants
 
 CURVES = {"validation EPE": ("world-val", "epe"), "flow loss of training": ("train", "flow_loss")}
 PARTS = 12

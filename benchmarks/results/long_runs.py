@@ -15,8 +15,8 @@ import numpy as np
 import tyro
 
 from semraft.config import OptimConfig, RunConfig, with_terms
-from semraft.diagnosis.record import Record, Series, series
-from semraft.diagnosis.verdict import judge
+from semraft.results.diagnosis.record import Record, Series, series
+from semraft.results.diagnosis.verdict import judge
 from semraft.training.monitor.gradient_stats import STEPS_PER_TERM
 
 STEPS, TERM = 100_000, "semantic-v1"

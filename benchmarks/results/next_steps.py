@@ -9,7 +9,7 @@ The results are in docs/head-results.md.
 from dataclasses import replace
 
 from semraft.config import RunConfig, changed
-from semraft.experiments.original import VIPER_NEXT
+from semraft.studies.experiments.original import VIPER_NEXT
 
 STEPS = 200
 VARIANTS = ("base", "segmentation", "warp-flow", "warp-backward", "warp-predicted")

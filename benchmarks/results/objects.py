@@ -39,12 +39,12 @@ from semraft import runtime
 from semraft.data.datasets.kitti_raw import IMAGES, RawDrive
 from semraft.data.frames import Cut
 from semraft.data.lidar import transform
-from semraft.objects import InputFrames, Instances, open_objects
-from semraft.objects.instances import box_overlaps
-from semraft.objects.sources import objects_of_sample
+from semraft.inference.objects import InputFrames, Instances, open_objects
+from semraft.inference.objects.instances import box_overlaps
+from semraft.inference.objects.sources import objects_of_sample
 from semraft.sample import FlowSample
-from semraft.sequence.calibration.automatic import find_camera
-from semraft.sequence.stream import StreamResult
+from semraft.video.sequence.calibration.automatic import find_camera
+from semraft.video.sequence.stream import StreamResult
 
 KITTI_LENS = np.array([[721.5, 0, 609.6], [0, 721.5, 172.9], [0, 0, 1]])
 PARKED_M_S, MOVING_M_S, MIN_HEIGHT_PX, MAX_TIME_S = 0.7, 3.0, 25, 6.0
@@ -188,7 +188,7 @@ def timed_calibration() -> Iterator[list[float]]:
         return camera
 
     times_s: list[float] = []
-    with mock.patch("semraft.sequence.jobs.job.find_camera", find_timed):
+    with mock.patch("semraft.video.sequence.jobs.job.find_camera", find_timed):
         yield times_s
 
 
@@ -304,7 +304,7 @@ def main() -> None:
     parser.add_argument("--without-rigid-bodies", action="store_true", help="give near objects a polynomial")
     options = parser.parse_args()
     if options.without_rigid_bodies:
-        mock.patch("semraft.scene.objects.fit_rigid_body", keep_polynomial).start()
+        mock.patch("semraft.inference.scene.objects.fit_rigid_body", keep_polynomial).start()
     warnings.simplefilter("ignore", semraft.SemraftWarning)
     cv2.setNumThreads(1)
     torch.set_num_threads(1)

@@ -34,10 +34,10 @@ from pathlib import Path
 import numpy as np
 from scipy import special
 
-from semraft.analysis.statistics import Sums, crossed_interval, half_width
-from semraft.experiments.real_drives import REAL_DRIVES
 from semraft.metrics import evaluate_flow
 from semraft.ops.classes import THINGS
+from semraft.results.analysis.statistics import Sums, crossed_interval, half_width
+from semraft.studies.experiments.real_drives import REAL_DRIVES
 
 REGIONS = ("nine pairs", "objects", "the rest")
 START = "before training"

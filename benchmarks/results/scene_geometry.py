@@ -37,10 +37,10 @@ from semraft import SceneOptions, runtime
 from semraft.inference import EARLY_UPDATES, estimate
 from semraft.inference.classical import fuse_with_classical
 from semraft.inference.finishing import run_network
+from semraft.inference.objects.sources import objects_of_sample
+from semraft.inference.scene.dense import opencv_flow
 from semraft.inference.settings import resolve_settings
-from semraft.objects.sources import objects_of_sample
 from semraft.sample import Estimate, FlowSample
-from semraft.scene.dense import opencv_flow
 
 ROOT, RELEASE = Path(__file__).parents[2], "a4455f6"
 FIRST_SCENE = 5000

@@ -191,7 +191,7 @@ def compare_with_dis(video: Path, pairs: int = 100) -> None:
 
     import semraft
     from semraft.data.frames import Cut, frame_pairs
-    from semraft.scene.dense import opencv_flow
+    from semraft.inference.scene.dense import opencv_flow
 
     model, frames = semraft.load(), list(frame_pairs([video], Cut(0, pairs)).pairs)
     cv2.setNumThreads(1)

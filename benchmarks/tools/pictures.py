@@ -22,10 +22,10 @@ from benchmarks.tools.wheel_check import readme_commands
 
 import semraft
 from semraft.cli.main import run
-from semraft.objects.sources import objects_of_sample
+from semraft.inference.objects.sources import objects_of_sample
+from semraft.inference.scene import Hints, SceneOptions
+from semraft.inference.scene.proposals import propose
 from semraft.sample import FlowSample
-from semraft.scene import Hints, SceneOptions
-from semraft.scene.proposals import propose
 
 PICTURES = Path(__file__).parents[2] / "docs" / "pictures"
 TILE_PX = 440

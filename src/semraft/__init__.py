@@ -9,7 +9,6 @@ from semraft.compat.table import MOVED_MODULES as _MOVED_MODULES
 if TYPE_CHECKING:
     from semraft import losses as losses
     from semraft import metrics as metrics
-    from semraft.adaptation.adapt import adapt as adapt
     from semraft.api import evaluate as evaluate
     from semraft.api import open_dataset as open_dataset
     from semraft.api import train as train
@@ -30,6 +29,7 @@ if TYPE_CHECKING:
     from semraft.inference import refine_flow as refine_flow
     from semraft.inference import segment as segment
     from semraft.inference.label import label as label
+    from semraft.inference.objects import Instances as Instances
     from semraft.losses.auxiliary_term import Term as Term
     from semraft.metrics import evaluate_flow as evaluate_flow
     from semraft.models.iterative import IterativeNetwork as IterativeNetwork
@@ -40,16 +40,16 @@ if TYPE_CHECKING:
     from semraft.models.sea_raft import sea_raft_m as sea_raft_m
     from semraft.models.sea_raft import sea_raft_s as sea_raft_s
     from semraft.notices import SemraftWarning as SemraftWarning
-    from semraft.objects import Instances as Instances
     from semraft.ops.user_arrays import flow_to_image as flow_to_image
     from semraft.ops.user_arrays import warp as warp
     from semraft.sample import FlowDataset as FlowDataset
     from semraft.sample import FlowSample as FlowSample
     from semraft.sample import Pair as Pair
     from semraft.sample import Prediction as Prediction
-    from semraft.sequence.calibration.calibrate import calibrate as calibrate
-    from semraft.sequence.predict_files import predict_files as predict_files
-    from semraft.sequence.stream import Stream as Stream
+    from semraft.video.adaptation.adapt import adapt as adapt
+    from semraft.video.sequence.calibration.calibrate import calibrate as calibrate
+    from semraft.video.sequence.predict_files import predict_files as predict_files
+    from semraft.video.sequence.stream import Stream as Stream
 
 install_finder()
 
@@ -60,7 +60,7 @@ _HOMES = {
     "Camera": "semraft.geometry.camera",
     "FlowDataset": "semraft.sample",
     "FlowSample": "semraft.sample",
-    "Instances": "semraft.objects",
+    "Instances": "semraft.inference.objects",
     "IterativeNetwork": "semraft.models.iterative",
     "ObjectOptions": "semraft.config.label_models",
     "Pair": "semraft.sample",
@@ -69,10 +69,10 @@ _HOMES = {
     "Scene": "semraft.geometry.types",
     "SceneOptions": "semraft.geometry.types",
     "SemraftWarning": "semraft.notices",
-    "Stream": "semraft.sequence.stream",
+    "Stream": "semraft.video.sequence.stream",
     "Term": "semraft.losses.auxiliary_term",
-    "adapt": "semraft.adaptation.adapt",
-    "calibrate": "semraft.sequence.calibration.calibrate",
+    "adapt": "semraft.video.adaptation.adapt",
+    "calibrate": "semraft.video.sequence.calibration.calibrate",
     "collate": "semraft.data.torch_data",
     "estimate": "semraft.inference",
     "estimate_scene": "semraft.inference",
@@ -84,7 +84,7 @@ _HOMES = {
     "load": "semraft.inference",
     "open_dataset": "semraft.api",
     "predict": "semraft.inference",
-    "predict_files": "semraft.sequence.predict_files",
+    "predict_files": "semraft.video.sequence.predict_files",
     "raft_large": "semraft.models.raft",
     "raft_small": "semraft.models.raft",
     "raft_tiny": "semraft.models.raft",

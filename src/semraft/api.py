@@ -30,8 +30,6 @@ from semraft.config.superseded import announce_successor
 from semraft.data.checks.requirements import refuse_doubtful_table
 from semraft.data.torch_data import Transform, with_transform
 from semraft.evaluation import evaluate_command
-from semraft.experiments.faults import altered_training
-from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.kernel_choice import use_kernels
 from semraft.models.weights import resolve_arch
@@ -44,6 +42,8 @@ from semraft.plugins.registry import use_plugins
 from semraft.runs.directory import CONFIG
 from semraft.sample import FlowDataset
 from semraft.storage.records import DamagedFile, validate_schema
+from semraft.studies.experiments.faults import altered_training
+from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.studies.study import differing_fields, settings_of
 from semraft.training import loop
 from semraft.training.resuming import Resumption, extend_run, plan_resumption

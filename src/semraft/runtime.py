@@ -23,11 +23,11 @@ import semraft
 from semraft.config import ModelConfig, Precision
 from semraft.config.data import CORES
 from semraft.distributed import Processes
-from semraft.kernels.conv2d import exact_float32
-from semraft.kernels.gpu.hardware import advise_older_build, unusable_gpu
 from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
 from semraft.notices import inform, option, warn
+from semraft.ops.kernels.conv2d import exact_float32
+from semraft.ops.kernels.gpu.hardware import advise_older_build, unusable_gpu
 from semraft.storage.versions import FORMAT_VERSIONS
 from semraft.system.limits import usable_cores, usable_memory
 from semraft.system.memory import keep_freed_memory as keep_freed_memory

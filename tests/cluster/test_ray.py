@@ -8,7 +8,7 @@ from semraft.cli import main
 from tests.cluster.hosts import ADDRESSES, wait_for
 from tests.e2e.test_studies import lines, mine
 from tests.unit.data.frames.clips import frame, write_clip
-from tests.unit.sequence.test_parallel import results_in
+from tests.unit.video.sequence.test_parallel import results_in
 
 pytestmark = pytest.mark.slow
 

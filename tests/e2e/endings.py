@@ -29,9 +29,9 @@ from semraft.config import (
     WorldConfig,
 )
 from semraft.data.loader import TrainingBatch, training_batches
-from semraft.diagnosis.symptoms import Finding
-from semraft.diagnosis.verdict import Verdict
 from semraft.losses.objective import MEASURED_STEPS, Objective, objective
+from semraft.results.diagnosis.symptoms import Finding
+from semraft.results.diagnosis.verdict import Verdict
 from semraft.sample import DamagedFile
 from semraft.training import loop, run_data, step
 from semraft.training.monitor import monitor

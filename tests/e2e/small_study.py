@@ -5,8 +5,8 @@ from pathlib import Path
 import cv2
 import numpy as np
 
-from semraft.analysis.summary import summarize_study
 from semraft.cli.main import run
+from semraft.results.analysis.summary import summarize_study
 from semraft.studies import runner
 from tests.e2e.jobs import run_jobs_in_this_process
 

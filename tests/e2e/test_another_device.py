@@ -23,7 +23,7 @@ from semraft.models.weights import build_model
 from tests.e2e.needs import needs_stand_in
 from tests.e2e.test_training import ONE_THREAD, lines, semraft, weights
 from tests.releases.write_files import small_adaptation
-from tests.unit.sequence.drives import drive_frames, write_folder
+from tests.unit.video.sequence.drives import drive_frames, write_folder
 
 pytestmark = [pytest.mark.extended, needs_stand_in]
 SMALL = (
@@ -422,8 +422,8 @@ def test_adapt_trains_there_and_takes_the_targets_of_a_cpu(told: Told, tmp_path:
     command = ("adapt", str(root / "frames"), "--out", str(root / "here"), "--steps", "0")
     with (
         small_adaptation(),
-        patch("semraft.adaptation.adapt.CPU_PAIRS", 5),
-        patch("semraft.adaptation.frames.STRETCH_PAIRS", 5),
+        patch("semraft.video.adaptation.adapt.CPU_PAIRS", 5),
+        patch("semraft.video.adaptation.frames.STRETCH_PAIRS", 5),
     ):
         semraft(*command, "--device", "cpu")
     code = told(

@@ -11,8 +11,6 @@ import numpy as np
 import pytest
 
 from semraft import open_dataset
-from semraft.analysis.conclusion import MIN_SEEDS
-from semraft.analysis.statistics import MIN_SCENES
 from semraft.cli import data_commands, demo_command, demo_drive
 from semraft.cli.main import run
 from semraft.config import changed, load_config
@@ -20,8 +18,10 @@ from semraft.config.recipes import RECIPES
 from semraft.data.frames import frame_pairs
 from semraft.data.synthetic.world.drive import video_flows
 from semraft.engine.local import share_cores
-from semraft.experiments.catalog import STUDIES
+from semraft.results.analysis.conclusion import MIN_SEEDS
+from semraft.results.analysis.statistics import MIN_SCENES
 from semraft.studies import runner
+from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.study import override
 from tests.e2e.jobs import run_jobs_in_this_process
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from semraft.experiments.faults.fault_config import FAULTS, fault_of
+from semraft.studies.experiments.faults.fault_config import FAULTS, fault_of
 from tests.e2e.test_training import lines, on_two_processes, semraft
 
 pytestmark = pytest.mark.extended

@@ -13,9 +13,9 @@ from semraft.cli import study_commands
 from semraft.cli.options import run_config
 from semraft.config.recipes import RECIPES
 from semraft.data.files.pictures import write_image
-from semraft.experiments.catalog import STUDIES
 from semraft.export.conversion import made_pair
 from semraft.plugins.registry import use_plugins
+from semraft.studies.experiments.catalog import STUDIES
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.e2e.test_plugins import EXAMPLES, SHORT, assert_same_weights, call  # noqa: F401
 

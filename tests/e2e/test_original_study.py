@@ -14,14 +14,14 @@ from pathlib import Path
 import pytest
 import torch
 
-from semraft.analysis.runs import load_run
 from semraft.cli import main
 from semraft.config import ModelConfig
-from semraft.experiments.catalog import STUDIES
 from semraft.models.weights import build_model
+from semraft.results.analysis.runs import load_run
+from semraft.studies.experiments.catalog import STUDIES
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.test_docs import DOCS, commands_of
-from tests.unit.sequence.drives import drive_frames, write_folder
+from tests.unit.video.sequence.drives import drive_frames, write_folder
 
 pytestmark = pytest.mark.extended
 

@@ -180,8 +180,8 @@ def test_invalid_arguments_give_a_one_line_error(
 def test_status_of_a_study_that_has_not_begun(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    from semraft.experiments.catalog import STUDIES
     from semraft.studies import runner
+    from semraft.studies.experiments.catalog import STUDIES
 
     monkeypatch.chdir(tmp_path)
     assert call("study", "status") == 0

@@ -11,10 +11,10 @@ import pytest
 import torch
 
 import semraft
-from semraft.analysis.summary import summarize_study
 from semraft.cli.main import run
 from semraft.config.resumable import RESUMABLE_FIELDS
 from semraft.notices import flag_of
+from semraft.results.analysis.summary import summarize_study
 from semraft.studies.study import load_study
 from semraft.training import loop
 from tests.e2e.small_study import RUN, STUDY, enter, run_study, write_inputs

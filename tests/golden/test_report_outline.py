@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from semraft.report.report import write_report
-from tests.unit.analysis.fake_runs import make_run
-from tests.unit.analysis.page import Page
+from semraft.results.report.report import write_report
+from tests.unit.results.analysis.fake_runs import make_run
+from tests.unit.results.analysis.page import Page
 
 GOLDEN = Path(__file__).with_name("report_outline.json")
 

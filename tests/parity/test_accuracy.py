@@ -12,9 +12,9 @@ import pytest
 import torch
 from torch import Tensor, nn
 
-from semraft.kernels.cpu import winograd
 from semraft.models.raft import RAFT
 from semraft.models.weights import revert
+from semraft.ops.kernels.cpu import winograd
 from tests.helpers import combinations_of
 from tests.parity import torchvision_shim
 from tests.parity.test_torchvision_raft import TORCHVISION, make_pair, real_frames, run_theirs, textures

@@ -6,8 +6,8 @@ import warnings
 import numpy as np
 import pytest
 
-from semraft.objects import to_instances
-from tests.unit.objects.drawn import FRAME, HEIGHT, SIZE, WIDTH, open_for_video
+from semraft.inference.objects import to_instances
+from tests.unit.inference.objects.drawn import FRAME, HEIGHT, SIZE, WIDTH, open_for_video
 
 FRAMES, NAMES = 3, ["person", "car", "van, parked"]
 CORNERS = [0, 1, 2, 1, 2, 3, 0, 3]

@@ -14,10 +14,10 @@ import semraft
 from semraft.compat.stored_runs import with_begun_variants
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
-from semraft.drive.calibration.camera_file import read_camera
-from semraft.experiments.catalog import STUDIES
-from semraft.report.drive_index import read_summary
+from semraft.results.report.drive_index import read_summary
 from semraft.runs.pair_scores import read_pair_scores
+from semraft.studies.experiments.catalog import STUDIES
+from semraft.video.drive.calibration.camera_file import read_camera
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.releases.documented import stable_table, value_of
 from tests.releases.history import RELEASES, ROOT

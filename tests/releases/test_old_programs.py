@@ -13,7 +13,7 @@ from semraft.cli.options import run_config
 from semraft.compat.modules import current_path
 from semraft.compat.table import MOVED_MODULES, OLD_NAMES
 from semraft.config.recipes import RECIPES
-from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
+from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 from tests.e2e.test_training import semraft
 from tests.helpers import PATIENCE_S
 

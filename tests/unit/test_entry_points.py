@@ -21,9 +21,9 @@ from semraft.cli.main import COMMANDS, GROUPS, main
 from semraft.config import ModelConfig
 from semraft.inference.conversions import FlowArray
 from semraft.models.weights import build_model
-from semraft.report.viewer import Pages, make_server
+from semraft.results.report.viewer import Pages, make_server
 from tests.systems import needs_shell, needs_symlinks
-from tests.unit.analysis.fake_runs import make_run
+from tests.unit.results.analysis.fake_runs import make_run
 
 ROOT = Path(__file__).parents[2]
 

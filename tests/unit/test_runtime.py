@@ -15,8 +15,8 @@ import torch
 from torch.utils._python_dispatch import TorchDispatchMode
 
 from semraft import distributed, runtime
-from semraft.kernels.conv2d import autocast
 from semraft.notices import SemraftWarning
+from semraft.ops.kernels.conv2d import autocast
 from semraft.sample import Prediction
 from tests.systems import needs_symlinks
 

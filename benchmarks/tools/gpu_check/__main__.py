@@ -198,7 +198,7 @@ def run_part(options: argparse.Namespace) -> None:
         if options.device == "standin":
             from tests import stand_in
 
-            from semraft.kernels.cpu import correlation_numba
+            from semraft.ops.kernels.cpu import correlation_numba
 
             # The Numba kernels are faster than Triton's interpreter, which `lookups` selects itself.
             stack.enter_context(stand_in.pretended(correlation_numba))

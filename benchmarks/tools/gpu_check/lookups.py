@@ -98,7 +98,7 @@ def measure(setting: Setting) -> Iterator[Row]:
     full_float32()
     correlation.kernels_work = lambda *_: True  # A fallback would hide the faults that this part looks for.
     if not setting.is_cuda:  # Triton's interpreter runs the kernels, although slowly.
-        from semraft.kernels.gpu import correlation_triton
+        from semraft.ops.kernels.gpu import correlation_triton
 
         setting = replace(setting, device=torch.device("cpu"))
         correlation.correlation_kernels = lambda features: correlation_triton
@@ -311,7 +311,7 @@ def other_blocks(
     shape: Shape, features1: Tensor, features2: Tensor, points: Tensor, setting: Setting
 ) -> Iterator[Row]:
     """Time the kernels with the alternative block sizes in BLOCKS."""
-    from semraft.kernels.gpu import correlation_triton as kernels
+    from semraft.ops.kernels.gpu import correlation_triton as kernels
 
     calls = kernel_calls(shape, features1, features2, points)
     for cells, warps, channels in BLOCKS[:1] if setting.small else BLOCKS:
@@ -329,7 +329,7 @@ def other_blocks(
 
 
 def kernel_calls(shape: Shape, features1: Tensor, features2: Tensor, points: Tensor) -> dict[str, Call]:
-    from semraft.kernels.gpu import correlation_triton as kernels
+    from semraft.ops.kernels.gpu import correlation_triton as kernels
 
     cells, radius = shape.height * shape.width, shape.radius
     flat = points.permute(0, 2, 3, 1).reshape(shape.batch, cells, 2).contiguous()

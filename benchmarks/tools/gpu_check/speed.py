@@ -20,10 +20,10 @@ from benchmarks.tools.gpu_check.setting import (
 )
 from torch import Tensor, nn
 
-from semraft.kernels import conv2d
 from semraft.losses import sequence_loss
 from semraft.models.raft import ARCHITECTURES
 from semraft.models.weights import convert
+from semraft.ops.kernels import conv2d
 
 Flows = Callable[[Tensor, Tensor], list[Tensor]]
 

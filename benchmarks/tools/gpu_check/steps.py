@@ -31,8 +31,8 @@ from semraft.config import (
     parse_term,
 )
 from semraft.data.loader import training_batches
-from semraft.kernels.conv2d import autocast
 from semraft.losses import sequence_loss
+from semraft.ops.kernels.conv2d import autocast
 from semraft.sample import FlowBatch
 from semraft.training import run_data
 from semraft.training.state import initial_state, resolve_config

@@ -1,4 +1,4 @@
-"""The command-line interface.
+"""The command line: each command's options, help and messages. The work is done by the other packages.
 
 Ctrl-C during an import ends the process at once with one line. An exception at that point would either print
 a traceback from another package or be swallowed by it, as happens in torch.

@@ -70,8 +70,8 @@ def adapt(
             and in the loss.
     """
     with fast_imports():
-        from semraft.adaptation.adapt import TARGETS
-        from semraft.adaptation.adapt import adapt as adapt_network
+        from semraft.video.adaptation.adapt import TARGETS
+        from semraft.video.adaptation.adapt import adapt as adapt_network
 
     require_output_folder(out)
     source = "detect" if "detect" in objects else max(objects, default="")

@@ -57,7 +57,7 @@ def calibrate(
     """
     with fast_imports():
         from semraft import runtime
-        from semraft.sequence.calibration.calibrate import calibrate as measure
+        from semraft.video.sequence.calibration.calibrate import calibrate as measure
 
     require_writable(out)
     found = measure(

@@ -46,7 +46,7 @@ def _parser_words(command: str, function: Callable[..., object]) -> list[str]:
         from semraft.cli.train_help import options_of
         from semraft.config import RunConfig
         from semraft.config.recipes import RECIPES
-        from semraft.experiments.catalog import STUDIES
+        from semraft.studies.experiments.catalog import STUDIES
 
         names = [name for name, recipe in RECIPES.items() if not recipe.superseded_by]
         own = [

@@ -52,8 +52,8 @@ def synthesize(
 
 def _synthesize_drive(video: Path, frames: int, size: tuple[int, int], seed: int) -> None:
     from semraft.data.synthetic.world.drive import write_video
-    from semraft.drive.calibration.camera_file import format_camera
-    from semraft.sequence.writers.overlay import ENCODER_OPTIONS, choose_codec
+    from semraft.video.drive.calibration.camera_file import format_camera
+    from semraft.video.sequence.writers.overlay import ENCODER_OPTIONS, choose_codec
 
     codec = choose_codec(video)
     truth = write_video(video, codec, ENCODER_OPTIONS[codec], frames=frames, size=size, seed=seed)

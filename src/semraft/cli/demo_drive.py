@@ -31,7 +31,7 @@ class DriveScores(TypedDict):
 def predict_drive(folder: Path, device: str) -> None:
     """Write a drive, its overlay and its scores to a folder, which appears only when it is complete."""
     from semraft.inference.loading import choose_network
-    from semraft.sequence.predict_files import predict_files
+    from semraft.video.sequence.predict_files import predict_files
 
     network = choose_network(device=device)
     folder.parent.mkdir(parents=True, exist_ok=True)
@@ -58,8 +58,8 @@ def _score(video: Path, flows: Path) -> DriveScores:
     from semraft.data.files.formats import read_flow
     from semraft.data.frames import frame_pairs
     from semraft.data.synthetic.world.drive import video_flows
+    from semraft.inference.scene.dense import opencv_flow
     from semraft.metrics import measure, pool
-    from semraft.scene.dense import opencv_flow
 
     predicted = []
     classical = []

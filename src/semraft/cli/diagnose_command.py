@@ -11,7 +11,7 @@ from tyro.conf import Positional
 from semraft.cli.options import Json, require_writable
 
 if TYPE_CHECKING:
-    from semraft.diagnosis.diagnose import Diagnosis
+    from semraft.results.diagnosis.diagnose import Diagnosis
 
 
 def diagnose(
@@ -30,7 +30,7 @@ def diagnose(
         out: The HTML page to write. Default: RUN/diagnosis.html.
         checks: Also list the causes that were ruled out and the causes that could not be checked.
     """
-    from semraft.report.diagnosis_section import as_text
+    from semraft.results.report.diagnosis_section import as_text
     from semraft.runs.find import find_runs
 
     if out is not None:
@@ -50,8 +50,8 @@ def diagnose(
 
 def _diagnose_one(run: Path, against: Path | None, out: Path | None = None) -> tuple["Diagnosis", Path]:
     """Diagnose a run, write its page, and return both."""
-    from semraft.diagnosis import diagnose
-    from semraft.report.diagnosis_section import write_page
+    from semraft.results.diagnosis import diagnose
+    from semraft.results.report.diagnosis_section import write_page
 
     found, page = diagnose.diagnose(run, against), out or run / "diagnosis.html"
     require_writable(page)
@@ -61,8 +61,8 @@ def _diagnose_one(run: Path, against: Path | None, out: Path | None = None) -> t
 
 def _diagnose_all(folder: Path, runs: list[Path], against: Path | None, json: bool, checks: bool) -> int:
     """Diagnose every run of a folder. A corrupt run is reported and skipped, and the exit code is then 1."""
-    from semraft.diagnosis.record import read_record
-    from semraft.report.diagnosis_section import as_text, overview
+    from semraft.results.diagnosis.record import read_record
+    from semraft.results.report.diagnosis_section import as_text, overview
     from semraft.storage.records import DamagedFile
 
     if against is not None:

@@ -163,7 +163,7 @@ def view(folder: Positional[Path], /, port: int = 8000) -> None:
         folder: A run, a study, a folder of runs, or a folder of flow files, images, videos and drives' pages.
         port: Port on 127.0.0.1, which other machines cannot reach. 0 selects a free port.
     """
-    from semraft.report.viewer import make_server
+    from semraft.results.report.viewer import make_server
 
     with make_server(folder, port) as server:
         print(f"view: http://127.0.0.1:{server.server_address[1]}/ (press Ctrl-C to stop)", flush=True)

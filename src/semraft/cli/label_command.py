@@ -36,8 +36,8 @@ def label(
     with fast_imports():
         from semraft import runtime
         from semraft.data.frames import single_frames
-        from semraft.objects.labeling.files import write_labels
-        from semraft.objects.labeling.labeler import Labeler
+        from semraft.inference.objects.labeling.files import write_labels
+        from semraft.inference.objects.labeling.labeler import Labeler
 
     found = single_frames(inputs, video_cut(frames, every))
     require_output_folder(out)

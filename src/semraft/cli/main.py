@@ -61,7 +61,7 @@ def report(
         step: Compare the validations at this step instead of the last ones. A step that was chosen after
             looking at the curves is not a fair test.
     """
-    from semraft.report.report import write_report
+    from semraft.results.report.report import write_report
 
     require_writable(out)
     print(write_report(list(runs), out, without_pictures, metric or None, step))

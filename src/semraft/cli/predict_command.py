@@ -53,7 +53,7 @@ from semraft.runs.find import is_run
 from semraft.system.limits import usable_cores, usable_memory
 
 if TYPE_CHECKING:
-    from semraft.sequence.jobs.summary import JobResult
+    from semraft.video.sequence.jobs.summary import JobResult
 
 MAX_GUESSED_FILES = 2000
 """The number of files of a folder from which the number of jobs is guessed."""
@@ -149,13 +149,13 @@ def predict(
         average_classes: A decoder's class probabilities are averaged along the flow, which reduces flicker.
             --no-average-classes segments each frame independently.
     """
-    with start_early(0 if ray else _guess_jobs(inputs, jobs), "semraft.sequence.scheduling.parallel"):
+    with start_early(0 if ray else _guess_jobs(inputs, jobs), "semraft.video.sequence.scheduling.parallel"):
         with fast_imports():
             from semraft.inference.loading import choose_network, describe_network
             from semraft.models.kernel_choice import use_kernels
-            from semraft.sequence.jobs.job_options import JobOptions
-            from semraft.sequence.options import read_fixed_mask, to_camera, to_matrix
-            from semraft.sequence.predict_files import run_jobs
+            from semraft.video.sequence.jobs.job_options import JobOptions
+            from semraft.video.sequence.options import read_fixed_mask, to_camera, to_matrix
+            from semraft.video.sequence.predict_files import run_jobs
 
         if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):
             if weights:

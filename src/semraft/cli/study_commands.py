@@ -9,7 +9,6 @@ from typing import Annotated
 import tyro
 from tyro.conf import Positional
 
-from semraft.analysis.study_file import STUDY
 from semraft.cli.listings import All, Entry, print_groups
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
@@ -17,6 +16,7 @@ from semraft.compat.stored_runs import study_as_begun, with_begun_variants
 from semraft.config.purpose import purpose_of
 from semraft.config.superseded import announce_successor
 from semraft.plugins.registry import active_plugins, use_plugins
+from semraft.results.analysis.study_file import STUDY
 from semraft.studies.folder import started_variants, with_started_seeds
 from semraft.studies.study import Study, load_study, override, with_seeds
 from semraft.system.quoting import split_command
@@ -63,7 +63,7 @@ def run(arguments: Sequence[str]) -> int:
         return_unknown_args=True,
         registry=plain_metavars(),
     )
-    from semraft.experiments.catalog import STUDIES
+    from semraft.studies.experiments.catalog import STUDIES
     from semraft.studies.plan import resolve_plugins
 
     found = STUDIES.get(options.study) or load_study(Path(options.study))
@@ -134,9 +134,9 @@ def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) ->
 
 def shipped(json: Json = False, all: All = False) -> None:
     """List the built-in studies, grouped by purpose."""
-    from semraft.analysis.conclusion import counted
-    from semraft.experiments.catalog import SMOKE, STUDIES
-    from semraft.experiments.original import ORIGINAL_STUDIES
+    from semraft.results.analysis.conclusion import counted
+    from semraft.studies.experiments.catalog import SMOKE, STUDIES
+    from semraft.studies.experiments.original import ORIGINAL_STUDIES
 
     rows = {
         name: {

@@ -28,7 +28,7 @@ WEIGHTS_SUFFIXES = (".pt", ".pth", ".ckpt", ".safetensors")
 def train(arguments: Sequence[str]) -> None:
     """Train a recipe, repeat a run (--from RUN), or resume a run (--resume RUN)."""
     from semraft.config.recipes import RECIPES
-    from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
+    from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 
     is_main = os.environ.get("RANK", "0") == "0"
     if not arguments or arguments[0] in ("-h", "--help"):
@@ -112,7 +112,7 @@ def train(arguments: Sequence[str]) -> None:
         loop.train(config, run, validate_only=True)
         return
     if config.altered:
-        from semraft.experiments.faults import altered_training
+        from semraft.studies.experiments.faults import altered_training
 
         altered_training.train(config, run, resume, max_minutes)
     else:

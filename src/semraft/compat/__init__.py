@@ -1,1 +1,1 @@
-"""Compatibility with earlier releases: their import paths, entry points and command-line options."""
+"""Compatibility with earlier releases: their import paths, names, options and stored files."""

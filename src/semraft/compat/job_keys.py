@@ -13,13 +13,13 @@ from typing import Any, NamedTuple
 
 import torch
 
+from semraft.inference.objects import ObjectOptions, ObjectSource
+from semraft.inference.objects.file_source import FileSource
 from semraft.inference.settings import Settings
-from semraft.objects import ObjectOptions, ObjectSource
-from semraft.objects.file_source import FileSource
-from semraft.sequence.jobs.clips import Clip
-from semraft.sequence.jobs.identity import Description, JobKey, NetworkIdentity, digest
-from semraft.sequence.jobs.job_options import JobOptions
 from semraft.storage.hashes import hash_file
+from semraft.video.sequence.jobs.clips import Clip
+from semraft.video.sequence.jobs.identity import Description, JobKey, NetworkIdentity, digest
+from semraft.video.sequence.jobs.job_options import JobOptions
 
 _BOTH_SOURCES = {
     "conditioning.py": "ab266ecbc861a1dfe9033d5ca2f8f6798107a0e2adc067f988b20a81ac2870fa",

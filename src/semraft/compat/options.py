@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from semraft.compat.configs import OF_V1, RETIRED
 from semraft.config import RunConfig, changed
-from semraft.experiments.faults.fault_config import FAULTS, FaultConfig, fault_of
+from semraft.studies.experiments.faults.fault_config import FAULTS, FaultConfig, fault_of
 
 _ALTERATIONS = {"--" + ".".join(path).replace("_", "-"): meanings for path, meanings in RETIRED.items()}
 """The equivalent alteration for each option and value."""

@@ -2,7 +2,7 @@
 
 from semraft.config import recipes
 from semraft.config.recipes import Recipe
-from semraft.experiments.faults.altered_recipes import ALTERED_RECIPES
+from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 
 __all__ = ["RECIPES", "Recipe"]
 

@@ -7,8 +7,6 @@ from typing import Any
 
 import numpy as np
 
-from semraft.analysis.conclusion import describe_evidence, describe_relation
-from semraft.analysis.records import Comparison
 from semraft.config.formats import formats_that_need
 from semraft.data.datasets.pairs import SamplePart
 from semraft.data.file_names import series_name
@@ -24,10 +22,12 @@ from semraft.inference.settings import Finish, resolve_finish
 from semraft.metrics import Ratio
 from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import unwrap_state_dict
+from semraft.results.analysis.conclusion import describe_evidence, describe_relation
+from semraft.results.analysis.records import Comparison
 from semraft.sample import Estimate, Flow, FlowSample, Image, Mask
-from semraft.sequence.writers.outputs import PairOutput, write_files
-from semraft.sequence.writers.overlay import Overlay
 from semraft.storage.output_folder import OutputFolder, written_before
+from semraft.video.sequence.writers.outputs import PairOutput, write_files
+from semraft.video.sequence.writers.overlay import Overlay
 
 BOTH_WAYS = formats_that_need("backward")
 CHOICES = {"encoding": FLOW_ENCODINGS, "sparse": ("yes", "no"), "split": ("train", "val", "test")}

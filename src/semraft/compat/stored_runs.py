@@ -4,11 +4,11 @@ import fnmatch
 from dataclasses import replace
 from pathlib import Path
 
-from semraft.analysis.study_file import STUDY, read_study
 from semraft.config import RunConfig, changed
 from semraft.notices import warn
 from semraft.plugins.other_networks import without_feature_terms
 from semraft.plugins.registry import defines_network
+from semraft.results.analysis.study_file import STUDY, read_study
 from semraft.studies.folder import load_stored_study, started_variants
 from semraft.studies.study import START, Study
 from semraft.training.release import rules_of_study

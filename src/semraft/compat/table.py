@@ -1,6 +1,16 @@
 """The module paths and names of earlier releases, and where each of them is in this version."""
 
 MOVED_MODULES: dict[str, str] = {
+    "semraft.sequence": "semraft.video.sequence",
+    "semraft.drive": "semraft.video.drive",
+    "semraft.adaptation": "semraft.video.adaptation",
+    "semraft.analysis": "semraft.results.analysis",
+    "semraft.report": "semraft.results.report",
+    "semraft.diagnosis": "semraft.results.diagnosis",
+    "semraft.scene": "semraft.inference.scene",
+    "semraft.objects": "semraft.inference.objects",
+    "semraft.experiments": "semraft.studies.experiments",
+    "semraft.kernels": "semraft.ops.kernels",
     "semraft.records": "semraft.storage.records",
     "semraft.npz": "semraft.storage.npz",
     "semraft.writing": "semraft.storage.atomic",
@@ -11,15 +21,15 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.storage.locks": "semraft.system.locks",
     "semraft.storage.quoting": "semraft.system.quoting",
     "semraft.agreement": "semraft.distributed",
-    "semraft.prediction": "semraft.sequence.writers.outputs",
-    "semraft.overlay": "semraft.sequence.writers.overlay",
-    "semraft.inference.outputs": "semraft.sequence.writers.outputs",
-    "semraft.inference.overlay": "semraft.sequence.writers.overlay",
-    "semraft.inference.contact_sheet": "semraft.sequence.writers.contact_sheet",
-    "semraft.inference.predict_files": "semraft.sequence.predict_files",
+    "semraft.prediction": "semraft.video.sequence.writers.outputs",
+    "semraft.overlay": "semraft.video.sequence.writers.overlay",
+    "semraft.inference.outputs": "semraft.video.sequence.writers.outputs",
+    "semraft.inference.overlay": "semraft.video.sequence.writers.overlay",
+    "semraft.inference.contact_sheet": "semraft.video.sequence.writers.contact_sheet",
+    "semraft.inference.predict_files": "semraft.video.sequence.predict_files",
     "semraft.inference.output_folder": "semraft.storage.output_folder",
     "semraft.classical": "semraft.inference.classical",
-    "semraft.inference.labeling": "semraft.objects.labeling",
+    "semraft.inference.labeling": "semraft.inference.objects.labeling",
     "semraft.products": "semraft.export",
     "semraft.cli.product_commands": "semraft.cli.export_commands",
     "semraft.frames": "semraft.data.frames",
@@ -29,11 +39,11 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.monitor": "semraft.training.monitor",
     "semraft.clearml_session": "semraft.training.clearml_tracker",
     "semraft.step_result": "semraft.training.step_result",
-    "semraft.faults": "semraft.experiments.faults",
+    "semraft.faults": "semraft.studies.experiments.faults",
     "semraft.studies.ray_cluster": "semraft.engine.ray_cluster",
-    "semraft.studies.catalog": "semraft.experiments.catalog",
-    "semraft.studies.answer": "semraft.experiments.answer",
-    "semraft.studies.divergence": "semraft.experiments.divergence",
+    "semraft.studies.catalog": "semraft.studies.experiments.catalog",
+    "semraft.studies.answer": "semraft.studies.experiments.answer",
+    "semraft.studies.divergence": "semraft.studies.experiments.divergence",
     "semraft.data.taxonomy": "semraft.data.labels.taxonomy",
     "semraft.data.public_classes": "semraft.data.labels.public_classes",
     "semraft.data.class_table": "semraft.data.labels.class_table",
@@ -48,9 +58,9 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.data.world": "semraft.data.synthetic.world",
     "semraft.data.shapes": "semraft.data.synthetic.shapes",
     "semraft.scene_types": "semraft.geometry.types",
-    "semraft.sequence.motions": "semraft.drive.objects.motions",
-    "semraft.drive.motions": "semraft.drive.objects.motions",
-    "semraft.sequence.overlay": "semraft.sequence.writers.overlay",
+    "semraft.sequence.motions": "semraft.video.drive.objects.motions",
+    "semraft.drive.motions": "semraft.video.drive.objects.motions",
+    "semraft.sequence.overlay": "semraft.video.sequence.writers.overlay",
     "semraft.config.earlier_versions": "semraft.compat.configs",
     # Paths of the first release.
     "semraft.recipes": "semraft.compat.recipes",
@@ -60,13 +70,13 @@ MOVED_MODULES: dict[str, str] = {
 """Maps each old module path to its current path. An entry for a package also covers its submodules."""
 
 OLD_NAMES: dict[str, dict[str, str]] = {
-    "semraft.analysis.conclusion": {
+    "semraft.results.analysis.conclusion": {
         "FEWEST_SEEDS": "MIN_SEEDS",
         "doubt": "explain_undecided",
         "sentence": "semraft.compat.retired:sentence",
-        "verdict": "semraft.analysis.verdict:verdict",
+        "verdict": "semraft.results.analysis.verdict:verdict",
     },
-    "semraft.analysis.statistics": {
+    "semraft.results.analysis.statistics": {
         "FEWEST_SCENES": "MIN_SCENES",
         "MOST_SEEDS": "MAX_SEEDS",
         "Estimate": "IntervalEstimate",
@@ -133,16 +143,16 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.data.synthetic.world.bodies": {"dimmed": "scale_color", "Scene": "SceneBuilder"},
     "semraft.data.synthetic.world.geometry": {"View": "Projection", "Camera": "RenderCamera"},
     "semraft.data.synthetic.world.layout": {"after": "rescale_motion"},
-    "semraft.diagnosis.evidence": {
+    "semraft.results.diagnosis.evidence": {
         "around": "medians_around",
         "comes_back": "recovery",
         "numbers": "numeric_precision",
         "of_steps": "step_statistics",
     },
-    "semraft.diagnosis.invariants": {"MOST_PULLS": "MAX_PULLS"},
-    "semraft.diagnosis.record": {"LEAST_TRUTH_FRAC": "MIN_TRUTH_FRAC"},
-    "semraft.diagnosis.symptoms": {"LEAST_MOTION_PX": "MIN_MOTION_PX"},
-    "semraft.diagnosis.validation_symptoms": {
+    "semraft.results.diagnosis.invariants": {"MOST_PULLS": "MAX_PULLS"},
+    "semraft.results.diagnosis.record": {"LEAST_TRUTH_FRAC": "MIN_TRUTH_FRAC"},
+    "semraft.results.diagnosis.symptoms": {"LEAST_MOTION_PX": "MIN_MOTION_PX"},
+    "semraft.results.diagnosis.validation_symptoms": {
         "LEAST_CHANGE": "MIN_CHANGE",
         "MOST_AVERAGED": "MAX_AVERAGED",
         "MOST_LUCK": "MAX_LUCK",
@@ -191,10 +201,10 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.inference.classical": {"fused": "fuse_with_classical"},
     "semraft.inference.finishing": {"finished": "semraft.compat.retired:finished"},
     "semraft.inference.object_sources": {
-        "INSTANCES_FOLDER": "semraft.objects.file_source:INSTANCES_FOLDER",
-        "objects_of_sample": "semraft.objects.sources:objects_of_sample",
+        "INSTANCES_FOLDER": "semraft.inference.objects.file_source:INSTANCES_FOLDER",
+        "objects_of_sample": "semraft.inference.objects.sources:objects_of_sample",
     },
-    "semraft.kernels.cpu.winograd": {"mirrored": "flip_kernel"},
+    "semraft.ops.kernels.cpu.winograd": {"mirrored": "flip_kernel"},
     "semraft.losses.objective": {
         "MEASURED_STEPS": "semraft.losses.schedules:MEASURED_STEPS",
         "FOLLOWED_STEPS": "semraft.losses.schedules:FOLLOWED_STEPS",
@@ -245,12 +255,12 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.ops.labels": {"present": "unique_labels"},
     "semraft.ops.occlusion": {"predicted": "occlusion_mask", "same_label": "label_mismatch"},
     "semraft.ops.warp": {"Positions": "semraft.ops.bounds:Positions"},
-    "semraft.report.caveats": {"MOST_NAMED": "MAX_NAMED"},
-    "semraft.report.diagnosis_section": {"MOST_DIFFERENCES": "MAX_DIFFERENCES"},
-    "semraft.report.viewer": {
-        "MOST": "semraft.report.gallery:MAX_FILES",
-        "PICTURES": "semraft.report.gallery:PICTURES",
-        "VIDEOS": "semraft.report.gallery:VIDEOS",
+    "semraft.results.report.caveats": {"MOST_NAMED": "MAX_NAMED"},
+    "semraft.results.report.diagnosis_section": {"MOST_DIFFERENCES": "MAX_DIFFERENCES"},
+    "semraft.results.report.viewer": {
+        "MOST": "semraft.results.report.gallery:MAX_FILES",
+        "PICTURES": "semraft.results.report.gallery:PICTURES",
+        "VIDEOS": "semraft.results.report.gallery:VIDEOS",
     },
     "semraft.runs.directory": {
         "atomic_write": "semraft.storage.atomic:atomic_write",
@@ -266,14 +276,14 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "MOST_WORKERS": "MAX_WORKERS",
         "MOST_WORKERS_ON_CPU": "MAX_WORKERS_ON_CPU",
     },
-    "semraft.sequence.writers.outputs": {
+    "semraft.video.sequence.writers.outputs": {
         "BOTH_WAYS": "semraft.compat.retired:BOTH_WAYS",
         "Format": "semraft.config.formats:Format",
         "fastest_px": "semraft.compat.retired:fastest_px",
         "predict_pairs": "semraft.compat.retired:predict_pairs",
         "write_prediction": "semraft.compat.retired:write_prediction",
         "written_before": "semraft.storage.output_folder:written_before",
-        "SHEET_WIDTH_PX": "semraft.sequence.writers.contact_sheet:SHEET_WIDTH_PX",
+        "SHEET_WIDTH_PX": "semraft.video.sequence.writers.contact_sheet:SHEET_WIDTH_PX",
         "RECORD": "semraft.storage.output_folder:RECORD",
         "WrittenFile": "semraft.storage.output_folder:WrittenFile",
     },

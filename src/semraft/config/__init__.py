@@ -1,4 +1,4 @@
-"""The configuration of a run, as nested frozen dataclasses. This package does not import torch."""
+"""The settings of a run as frozen dataclasses, and the named recipes. This package does not import torch."""
 
 from semraft.config.data import AugmentConfig as AugmentConfig
 from semraft.config.data import DataConfig as DataConfig

@@ -1,4 +1,4 @@
-"""The datasets for training and evaluation, by name."""
+"""Datasets and their loading: file formats, video decoding, label tables, synthetic scenes, augmentation."""
 
 import functools
 import os

@@ -7,8 +7,8 @@ import numpy as np
 from jaxtyping import Float32
 
 from semraft.evaluation.evaluate import Predict, readable
+from semraft.inference.scene.dense import opencv_flow
 from semraft.sample import FlowDataset, FlowSample
-from semraft.scene.dense import opencv_flow
 
 BASELINES = ("zero", "constant", "farneback", "dis")
 """The names of the predictors that use no network."""

@@ -12,14 +12,14 @@ import torch
 from semraft.evaluation.evaluate import Evaluation, Predict
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.finishing import apply_finish
+from semraft.inference.objects import InputFrames, ObjectOptions, ObjectSource, open_objects
+from semraft.inference.objects.sources import objects_of_sample
+from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.settings import Finish, Settings, resolve_finish
 from semraft.models.network import FlowNetwork
 from semraft.notices import option
-from semraft.objects import InputFrames, ObjectOptions, ObjectSource, open_objects
-from semraft.objects.sources import objects_of_sample
 from semraft.sample import Estimate, FlowDataset, FlowSample
 from semraft.sample.datasets import is_still
-from semraft.scene.matches import ObjectIds
 
 
 class SampleObjects(NamedTuple):

@@ -24,12 +24,12 @@ from semraft.export.benchmark_files import (
 from semraft.inference.api import predict
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.network import carried_forward
+from semraft.inference.objects import InputFrames, ObjectOptions
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Finish, Start, resolve_finish, resolve_settings
 from semraft.models.network import FlowNetwork
 from semraft.models.tensor_files import digest_of
 from semraft.notices import inform, option, warn
-from semraft.objects import InputFrames, ObjectOptions
 from semraft.sample import Flow
 from semraft.storage.atomic import atomic_write, write_text
 from semraft.system.files import remove_file, remove_folder

@@ -1,1 +1,1 @@
-"""The types of scene geometry, the lens, and the sizes of images."""
+"""The types of a camera, a lens and a scene. Their estimators are in `inference` and `video`."""

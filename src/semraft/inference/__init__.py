@@ -1,4 +1,8 @@
-"""Inference: load a network, predict the flow of two images, and post-process it."""
+"""The flow of one pair of images: loading a network, predicting, and post-processing.
+
+- `scene` refines the flow with the geometry of the static scene and of each object.
+- `objects` reads or detects the people and vehicles that guide this refinement.
+"""
 
 from semraft.inference.api import estimate, estimate_scene, predict, refine_flow, segment
 from semraft.inference.conversions import FlowArray

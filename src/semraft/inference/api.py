@@ -22,15 +22,15 @@ from semraft.inference.conversions import (
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.finishing import Keep, estimate_pair
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
+from semraft.inference.objects import AnyObjects, to_instances, to_instances_per_pair
+from semraft.inference.scene.pipeline import refine_scene
 from semraft.inference.segmentation import class_probabilities, require_decoder, to_labels, to_probabilities
 from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, require_one_of, resolve_settings
 from semraft.models.custom import as_network
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import get_class_list
 from semraft.notices import warn
-from semraft.objects import AnyObjects, to_instances, to_instances_per_pair
 from semraft.sample import Estimate, Image
-from semraft.scene.pipeline import refine_scene
 
 ASPECT_TOLERANCE = 0.05
 """The relative difference of aspect ratios that rounding the sides of a reduced image can explain."""

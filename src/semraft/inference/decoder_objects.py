@@ -5,6 +5,11 @@ from pathlib import Path
 import numpy as np
 
 from semraft.geometry.sizes import resize_mask
+from semraft.inference.objects import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
+from semraft.inference.objects.instances import split_into_parts
+from semraft.inference.objects.labeling.class_names import VEHICLES, common_class
+from semraft.inference.objects.matching import FrameKey
+from semraft.inference.objects.own_vehicle import without_own_vehicle
 from semraft.inference.segmentation import (
     ClassScores,
     class_probabilities,
@@ -15,11 +20,6 @@ from semraft.inference.segmentation import (
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, get_class_list, reference_tensor
 from semraft.notices import option
-from semraft.objects import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
-from semraft.objects.instances import split_into_parts
-from semraft.objects.labeling.class_names import VEHICLES, common_class
-from semraft.objects.matching import FrameKey
-from semraft.objects.own_vehicle import without_own_vehicle
 from semraft.ops.class_lists import common_lookup, find_class, quote_names
 from semraft.ops.classes import CLASSES, THINGS
 from semraft.sample import ClassList, Image, Mask

@@ -17,6 +17,9 @@ from semraft.inference.network import (
     run_model,
     to_estimate,
 )
+from semraft.inference.scene.bars import find_picture
+from semraft.inference.scene.matches import ObjectIds
+from semraft.inference.scene.pipeline import refine_scene
 from semraft.inference.segmentation import (
     has_decoder,
     has_occlusion_head,
@@ -26,9 +29,6 @@ from semraft.inference.segmentation import (
 from semraft.inference.settings import Finish, Settings, TopPadding, working_size
 from semraft.models.network import FlowNetwork, get_class_list
 from semraft.sample import Estimate, Flow, Image, Labels
-from semraft.scene.bars import find_picture
-from semraft.scene.matches import ObjectIds
-from semraft.scene.pipeline import refine_scene
 
 Keep = Literal["all", "last"]
 """Whether to return the flows of all iterations or only the last one."""

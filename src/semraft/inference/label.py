@@ -7,8 +7,8 @@ import torch
 from semraft import runtime
 from semraft.config.label_models import DETECTOR, MASK_MODEL
 from semraft.inference.conversions import AnyImage, to_image_pairs
-from semraft.objects import Instances
-from semraft.objects.labeling.labeler import shared_labeler
+from semraft.inference.objects import Instances
+from semraft.inference.objects.labeling.labeler import shared_labeler
 
 
 def label(

@@ -15,7 +15,6 @@ from semraft.config import Precision
 from semraft.geometry.sizes import resize
 from semraft.inference.settings import Start, TopPadding, resolve_start
 from semraft.inference.shared_features import shared_features
-from semraft.kernels.conv2d import autocast
 from semraft.models.custom import unwrap_module
 from semraft.models.encoder import STRIDE
 from semraft.models.inputs import MIN_SIZE_PX, accepts_keywords, even_padding, size_multiple_of
@@ -23,6 +22,7 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.notices import warn
 from semraft.ops.bounds import in_frame
+from semraft.ops.kernels.conv2d import autocast
 from semraft.ops.occlusion import occlusion_mask
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
 

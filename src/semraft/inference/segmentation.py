@@ -8,15 +8,15 @@ from torch.nn import functional as F
 
 from semraft.geometry.sizes import interpolate, reduced_size, shrink
 from semraft.inference.network import network_turn, padding_of
+from semraft.inference.scene.bars import find_picture
 from semraft.inference.settings import Settings, working_size
-from semraft.kernels.conv2d import autocast
 from semraft.models.custom import unwrap_module
 from semraft.models.inputs import size_multiple_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.notices import option
+from semraft.ops.kernels.conv2d import autocast
 from semraft.sample import IGNORE_LABEL, Image, Labels
-from semraft.scene.bars import find_picture
 
 ClassScores = Float32[np.ndarray, "_ _ _"]
 """One map (h, w) per class, and a last one for black bars. The maps span the frame at any resolution."""

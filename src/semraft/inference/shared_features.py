@@ -12,9 +12,9 @@ import torch
 from torch import Tensor
 
 from semraft.geometry.derived import cache_of
-from semraft.kernels.plain_layers import has_hooks
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork
+from semraft.ops.kernels.plain_layers import has_hooks
 from semraft.sample import Image
 
 

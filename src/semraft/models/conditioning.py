@@ -14,10 +14,10 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.config import Conditioning
-from semraft.kernels.conv2d import Convolution
 from semraft.models.encoder import STRIDE, pad_to_multiple
 from semraft.ops.class_lists import has_other_ids
 from semraft.ops.classes import CLASSES
+from semraft.ops.kernels.conv2d import Convolution
 from semraft.sample import ClassList
 
 PREFIX = "label_conditioning."

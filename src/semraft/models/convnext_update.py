@@ -9,7 +9,8 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.kernels.conv2d import (
+from semraft.models.update import Kernels, MotionEncoder
+from semraft.ops.kernels.conv2d import (
     Convolution,
     Kernel,
     convolve,
@@ -19,9 +20,8 @@ from semraft.kernels.conv2d import (
     prepare,
     prepare_all,
 )
-from semraft.kernels.cpu import convnext_numba
-from semraft.kernels.plain_layers import is_plain
-from semraft.models.update import Kernels, MotionEncoder
+from semraft.ops.kernels.cpu import convnext_numba
+from semraft.ops.kernels.plain_layers import is_plain
 
 INITIAL_SCALE = 1e-6
 

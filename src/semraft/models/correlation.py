@@ -23,10 +23,10 @@ from torch.autograd.function import once_differentiable
 from torch.nn import functional as F
 
 from semraft.config import CorrelationKind
-from semraft.kernels.compiled import has_cpu_kernel, require_triton_cache
-from semraft.kernels.conv2d import in_fast_format
 from semraft.models.kernel_choice import describe_error, kernels_work, prefers_plain, reject_kernels
 from semraft.models.memory import volumes_fit
+from semraft.ops.kernels.compiled import has_cpu_kernel, require_triton_cache
+from semraft.ops.kernels.conv2d import in_fast_format
 from semraft.system import linux_needed
 
 CHEAPER_ON_DEMAND_CELLS = {"inference": 150, "training": 400}
@@ -223,7 +223,7 @@ _read_once: Callable[..., Tensor] = _ReadOnce.apply
 def correlation_kernels(features: Tensor) -> ModuleType | None:
     """Return the module with the kernels for these features (Numba or Triton), or None."""
     if has_cpu_kernel(features):
-        from semraft.kernels.cpu import correlation_numba
+        from semraft.ops.kernels.cpu import correlation_numba
 
         return correlation_numba
     is_supported = features.device.type == "cuda" and features.dtype == torch.float32
@@ -239,7 +239,7 @@ def _import_triton_kernels(device: torch.device) -> ModuleType | None:
         return None
     try:
         require_triton_cache()
-        return import_module("semraft.kernels.gpu.correlation_triton")
+        return import_module("semraft.ops.kernels.gpu.correlation_triton")
     except Exception as error:  # Triton is missing, or its version does not accept the kernels.
         reject_kernels(device, describe_error(error))
         return None

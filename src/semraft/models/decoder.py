@@ -7,10 +7,10 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.kernels.conv2d import Convolution
 from semraft.models.backbone import Backbone
 from semraft.models.class_outputs import Decoder
 from semraft.ops.classes import CLASSES
+from semraft.ops.kernels.conv2d import Convolution
 
 WIDTH = 64
 """Number of channels at 1/8 resolution and below."""

@@ -8,11 +8,11 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.kernels.compiled import has_cpu_kernel
-from semraft.kernels.conv2d import Convolution, Kernel, convolve, direct, is_plain_convolution
-from semraft.kernels.cpu import fused_winograd
-from semraft.kernels.cpu.normalization import normalize
-from semraft.kernels.plain_layers import is_plain
+from semraft.ops.kernels.compiled import has_cpu_kernel
+from semraft.ops.kernels.conv2d import Convolution, Kernel, convolve, direct, is_plain_convolution
+from semraft.ops.kernels.cpu import fused_winograd
+from semraft.ops.kernels.cpu.normalization import normalize
+from semraft.ops.kernels.plain_layers import is_plain
 
 STRIDE = 8
 """Image pixels per feature-map location, in each direction."""

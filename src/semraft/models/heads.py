@@ -13,7 +13,6 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.config import DECODERS, HEADS, Head
-from semraft.kernels.conv2d import Convolution
 from semraft.models import conditioning
 from semraft.models.backbone import Backbone
 from semraft.models.class_outputs import CLASS_DESCRIPTION, Decoder
@@ -21,6 +20,7 @@ from semraft.models.decoder import UNetDecoder
 from semraft.models.encoder import STRIDE, ResidualBlock
 from semraft.models.occlusion_head import WarpOcclusionHead
 from semraft.ops.classes import CLASSES
+from semraft.ops.kernels.conv2d import Convolution
 
 MAX_WIDTH = 128
 """Maximum number of channels of a head. A head is never wider than its input."""

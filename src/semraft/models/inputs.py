@@ -8,8 +8,8 @@ from typing import Any
 import torch
 from torch import Tensor
 
-from semraft.kernels.conv2d import computed_in
 from semraft.models.encoder import STRIDE
+from semraft.ops.kernels.conv2d import computed_in
 
 MIN_SIZE_PX = 64
 """Minimum height and width. For smaller images, the coarsest of the four pyramid levels is empty."""

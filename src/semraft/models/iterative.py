@@ -13,7 +13,6 @@ from torch.nn import functional as F
 from semraft.config import Conditioning, CorrelationKind, Head, Recompute
 from semraft.config.architectures import Architecture, architecture_of
 from semraft.config.run import Encoder
-from semraft.kernels.conv2d import in_fast_format
 from semraft.models.backbone import Backbone
 from semraft.models.conditioning import LabelConditioning, classes_of_labels, classes_of_logits
 from semraft.models.correlation import in_full_precision
@@ -42,6 +41,7 @@ from semraft.models.with_heads import NetworkWithHeads
 from semraft.notices import option, warn
 from semraft.ops.class_lists import COMMON_LIST
 from semraft.ops.image_range import describe_range, normalized_range
+from semraft.ops.kernels.conv2d import in_fast_format
 from semraft.ops.mixture import expected_error
 from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import locate, report_errors

@@ -12,7 +12,7 @@ from torch.utils.checkpoint import checkpoint
 
 from semraft.config import Recompute
 from semraft.config.architectures import architecture_of
-from semraft.kernels.conv2d import computed_in
+from semraft.ops.kernels.conv2d import computed_in
 
 RecomputeMode = Literal["nothing", "ends", "everything"]
 """The activations that are recomputed in the backward pass: `config.Recompute` without `auto`."""

@@ -6,8 +6,8 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.kernels.conv2d import in_fast_format
 from semraft.models.correlation import in_full_precision
+from semraft.ops.kernels.conv2d import in_fast_format
 from semraft.ops.occlusion_evidence import (
     COARSE_CHANNELS,
     FINE_CHANNELS,

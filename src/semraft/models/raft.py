@@ -10,7 +10,6 @@ from torch import Tensor
 from torch.nn import functional as F
 
 from semraft.config import CorrelationKind, Recompute
-from semraft.kernels.conv2d import in_fast_format, prepare_all
 from semraft.models.correlation import in_full_precision, make_lookup
 from semraft.models.encoder import STRIDE, BottleneckBlock, Encoder, ResidualBlock, output_channels
 from semraft.models.heads import OcclusionHead
@@ -27,6 +26,7 @@ from semraft.models.update import (
     upsample_convex,
 )
 from semraft.notices import warn
+from semraft.ops.kernels.conv2d import in_fast_format, prepare_all
 
 
 class RAFT(IterativeNetwork):

@@ -8,7 +8,6 @@ from jaxtyping import Float
 from torch import Tensor, nn
 
 from semraft.config import CorrelationKind
-from semraft.kernels.conv2d import Convolution, in_fast_format, prepare_all
 from semraft.models.convnext_update import ConvNeXtUpdate
 from semraft.models.correlation import in_full_precision
 from semraft.models.encoder import STRIDE, Encoder, ResidualBlock, output_channels
@@ -17,6 +16,7 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.memory import maybe_checkpoint
 from semraft.models.refinement import EncodedPair, Refinement
 from semraft.models.update import Kernels, MaskHead, MotionEncoder, run, upsample_convex
+from semraft.ops.kernels.conv2d import Convolution, in_fast_format, prepare_all
 
 WIDTH = 128
 """Number of channels of the hidden state, of the context and of the motion features."""

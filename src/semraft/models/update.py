@@ -13,8 +13,9 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from semraft.kernels.compiled import has_cpu_kernel
-from semraft.kernels.conv2d import (
+from semraft.models.encoder import STRIDE
+from semraft.ops.kernels.compiled import has_cpu_kernel
+from semraft.ops.kernels.conv2d import (
     Convolution,
     Kernel,
     convolve,
@@ -25,9 +26,8 @@ from semraft.kernels.conv2d import (
     prepare,
     prepare_all,
 )
-from semraft.kernels.cpu import upsampling_numba
-from semraft.kernels.plain_layers import is_plain
-from semraft.models.encoder import STRIDE
+from semraft.ops.kernels.cpu import upsampling_numba
+from semraft.ops.kernels.plain_layers import is_plain
 
 Kernels = Mapping[nn.Module, Kernel]
 """Maps each plain convolution to its prepared weights (see `prepare_all`)."""

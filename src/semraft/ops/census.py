@@ -9,9 +9,9 @@ from torch import Tensor
 from torch.autograd.function import once_differentiable
 from torch.nn import functional as F
 
-from semraft.kernels.compiled import has_cpu_kernel
-from semraft.kernels.cpu import census_numba
-from semraft.kernels.cpu.census_numba import CENSUS_RADIUS_PX, CENSUS_SOFTNESS, HAMMING_SOFTNESS, PATCH_PX
+from semraft.ops.kernels.compiled import has_cpu_kernel
+from semraft.ops.kernels.cpu import census_numba
+from semraft.ops.kernels.cpu.census_numba import CENSUS_RADIUS_PX, CENSUS_SOFTNESS, HAMMING_SOFTNESS, PATCH_PX
 
 WINDOWS_BYTES = 2**30
 """Memory budget for one row of all patches, enough for 12 x 6 images of 288 x 960 at once."""

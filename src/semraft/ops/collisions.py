@@ -8,7 +8,7 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float32, Int32
 
-from semraft.kernels.cpu import collisions_numba
+from semraft.ops.kernels.cpu import collisions_numba
 from semraft.sample.samples import Flow, Image, Mask
 
 Pixels = Int32[np.ndarray, " N"]

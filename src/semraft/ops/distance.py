@@ -7,8 +7,8 @@ from jaxtyping import Bool, Float, Int16, Int64
 from torch import Tensor
 from torch.nn import functional as F
 
-from semraft.kernels.compiled import has_cpu_kernel
-from semraft.kernels.cpu import distance_numba
+from semraft.ops.kernels.compiled import has_cpu_kernel
+from semraft.ops.kernels.cpu import distance_numba
 from semraft.sample import IGNORE_LABEL
 
 MAX_RADIUS_PX = 127

@@ -5,8 +5,8 @@ import torch
 from jaxtyping import Int32, Int64
 from torch import Tensor
 
-from semraft.kernels.cpu.segments_numba import first_pixels
 from semraft.ops.classes import THINGS
+from semraft.ops.kernels.cpu.segments_numba import first_pixels
 from semraft.sample import IGNORE_LABEL
 
 INSTANCE_STEP = 256

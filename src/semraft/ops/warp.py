@@ -9,9 +9,9 @@ from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 from torch.nn import functional as F
 
-from semraft.kernels.compiled import has_cpu_kernel
-from semraft.kernels.cpu import warp_numba
 from semraft.ops.bounds import in_frame
+from semraft.ops.kernels.compiled import has_cpu_kernel
+from semraft.ops.kernels.cpu import warp_numba
 
 
 def warp(

@@ -1,4 +1,7 @@
-"""Studies: several variants trained with several seeds under one protocol, locally or on a cluster."""
+"""Studies: several variants trained with several seeds under one protocol, locally or on a cluster.
+
+`experiments` defines the built-in studies.
+"""
 
 from semraft.studies.study import Study
 

@@ -5,9 +5,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from semraft.analysis.study_file import RUNS, STUDY, read_study, selected_variants
 from semraft.config import load_config
 from semraft.notices import option
+from semraft.results.analysis.study_file import RUNS, STUDY, read_study, selected_variants
 from semraft.runs.directory import CONFIG, has_results, write_text
 from semraft.runs.study_layout import START
 from semraft.studies.study import JOBS, Study, protocol_changes, settings_of, with_seeds
@@ -88,7 +88,7 @@ def require_same_study(folder: Path, study: Study) -> None:
         was = settings_of(load_config(job))
         now = settings_of(study.variants[variant])
         for field in protocol_changes(was, now):
-            from semraft.analysis.variants import short_setting  # It imports NumPy.
+            from semraft.results.analysis.variants import short_setting  # It imports NumPy.
 
             raise ValueError(
                 f"{folder} holds runs with a different protocol ({variant} had {field} "

@@ -15,11 +15,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Literal, TypedDict
 
-from semraft.analysis.study_file import RUNS
 from semraft.config import RunConfig, load_config
 from semraft.engine.tasks import Slot
 from semraft.engine.worker import GRACE_S
 from semraft.notices import flag_of
+from semraft.results.analysis.study_file import RUNS
 from semraft.runs.checkpoints import BEST, LAST, checkpoint_name
 from semraft.runs.directory import (
     CHECKPOINTS,

@@ -6,14 +6,14 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
-from semraft.analysis.runs import load_run
-from semraft.analysis.study_file import INITIAL, RUNS, start_of
-from semraft.analysis.study_runs import shared_extensions
 from semraft.config import LossConfig, RunConfig, load_config, to_json
 from semraft.config.resumable import RESUMABLE_FIELDS
 from semraft.notices import option, warn
 from semraft.plugins.records import describe_changes, recorded_plugins, require_parts
 from semraft.plugins.registry import active_plugins, use_plugins
+from semraft.results.analysis.runs import load_run
+from semraft.results.analysis.study_file import INITIAL, RUNS, start_of
+from semraft.results.analysis.study_runs import shared_extensions
 from semraft.runs.directory import CONFIG, has_results, write_text
 from semraft.studies.folder import started_runs, started_variants, store_study, stored_extensions
 from semraft.studies.job import Job, clear_initial_scores, is_running

@@ -8,17 +8,17 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any
 
-from semraft.analysis.comparability import (
+from semraft.config import load_config
+from semraft.notices import option
+from semraft.results.analysis.comparability import (
     find_duplicate_seeds,
     find_unpaired_runs,
     training_set_name,
     without_fingerprints,
 )
-from semraft.analysis.runs import Run, have_same_truth, load_run, truth_of
-from semraft.analysis.study_file import WITHIN_STUDY
-from semraft.analysis.study_runs import schedule_before
-from semraft.config import load_config
-from semraft.notices import option
+from semraft.results.analysis.runs import Run, have_same_truth, load_run, truth_of
+from semraft.results.analysis.study_file import WITHIN_STUDY
+from semraft.results.analysis.study_runs import schedule_before
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.schema import changed_truth
 from semraft.studies.job import Job

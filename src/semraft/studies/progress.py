@@ -6,9 +6,9 @@ from concurrent.futures import FIRST_COMPLETED, Future, wait
 
 from tqdm import tqdm
 
-from semraft.analysis.initial import NAME
-from semraft.analysis.study_file import INITIAL
 from semraft.engine.tasks import Engine
+from semraft.results.analysis.initial import NAME
+from semraft.results.analysis.study_file import INITIAL
 from semraft.runs.scores import error_text, read_scores
 from semraft.studies.job import Job, is_done, last_error, last_step
 from semraft.studies.preflight import check_comparable, started_jobs

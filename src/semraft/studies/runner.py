@@ -9,11 +9,11 @@ from dataclasses import dataclass, replace
 from itertools import accumulate
 from pathlib import Path
 
-from semraft.analysis.summary import SUMMARY
 from semraft.config import RunConfig
 from semraft.engine.tasks import Engine
 from semraft.notices import inform, option, warn
-from semraft.report.report import write_report
+from semraft.results.analysis.summary import SUMMARY
+from semraft.results.report.report import write_report
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
 from semraft.studies.folder import require_same_study
 from semraft.studies.hardware import engine

@@ -3,8 +3,8 @@
 from pathlib import Path
 from typing import Literal, TypedDict
 
-from semraft.analysis.study_file import STUDY, read_study, selected_variants
 from semraft.compat.job_logs import attempt_from_log
+from semraft.results.analysis.study_file import STUDY, read_study, selected_variants
 from semraft.storage.records import DamagedFile, read_json
 from semraft.studies.job import Attempt, Job, is_done, is_running, last_step
 

@@ -9,12 +9,12 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any
 
-from semraft.analysis.study_file import DEFAULT_METRIC, VARIANT, machine_fields
 from semraft.config import RunConfig, changed, flat, to_json
 from semraft.config.resumable import PLACES
 from semraft.notices import option
 from semraft.plugins.loading import as_sources, import_plugin
 from semraft.plugins.registry import has_parts
+from semraft.results.analysis.study_file import DEFAULT_METRIC, VARIANT, machine_fields
 from semraft.runs.study_layout import START as START
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.versions import FORMAT_VERSIONS
@@ -79,7 +79,7 @@ class Study:
                     f"invalid study or variant name {name!r}: use only letters, digits and - _ . +"
                 )
         if self.metric != DEFAULT_METRIC:
-            from semraft.analysis.metric_names import require_deciding_metric  # It imports NumPy.
+            from semraft.results.analysis.metric_names import require_deciding_metric  # It imports NumPy.
 
             require_deciding_metric(self.metric, f"study {self.name}")
         if self.base not in self.variants:

@@ -5,11 +5,11 @@ from torch import nn
 from torch.profiler import record_function
 
 from semraft.config import RunConfig
-from semraft.kernels.conv2d import autocast
 from semraft.losses.terms import needed_passes
 from semraft.models.memory import FrozenRunningStats
 from semraft.models.network import FlowNetwork
 from semraft.ops.crops import draw_view, view_image, view_labels
+from semraft.ops.kernels.conv2d import autocast
 from semraft.sample import FlowBatch, Prediction, Viewed
 
 UPDATES = 4

@@ -14,7 +14,6 @@ from tqdm import tqdm
 from semraft import distributed, runtime
 from semraft.config import RunConfig, load_config, to_json
 from semraft.data.loader import TrainingBatch, usable_workers
-from semraft.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.distributed import TrainingStopped, by_all
 from semraft.evaluation.training_overlap import scene_records
 from semraft.evaluation.validate import Validation
@@ -27,6 +26,7 @@ from semraft.models.network import get_architecture, get_class_list
 from semraft.notices import inform, option, warn
 from semraft.ops.class_lists import class_records, has_other_ids
 from semraft.plugins.records import recorded_plugins, require_parts
+from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.runs import directory
 from semraft.runs.checkpoints import LAST, checkpoint_name
 from semraft.runs.lock import LOCK, lock_run

@@ -6,7 +6,9 @@ from pathlib import Path
 import torch
 
 from semraft.config import RunConfig
-from semraft.diagnosis.rollback import (
+from semraft.distributed import TrainingFailed, largest_over_processes
+from semraft.notices import option, warn
+from semraft.results.diagnosis.rollback import (
     GOES_BACK,
     MAX_ROLLBACKS,
     acted_on,
@@ -14,9 +16,7 @@ from semraft.diagnosis.rollback import (
     read_rollbacks,
     sound_checkpoints,
 )
-from semraft.diagnosis.symptoms import Finding
-from semraft.distributed import TrainingFailed, largest_over_processes
-from semraft.notices import option, warn
+from semraft.results.diagnosis.symptoms import Finding
 from semraft.runs import directory
 from semraft.runs.checkpoints import BEST, LAST, UNTRAINED, checkpoints_of
 from semraft.runs.scores import best_score, read_scores

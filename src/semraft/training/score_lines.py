@@ -6,8 +6,8 @@ from pathlib import Path
 
 from semraft.config import DECODERS, RunConfig
 from semraft.config.formats import IMAGE_FORMATS
-from semraft.diagnosis.commands import evaluate_command
 from semraft.plugins.records import plugin_options_of
+from semraft.results.diagnosis.commands import evaluate_command
 from semraft.runs.directory import CHECKPOINTS, VERDICT
 from semraft.runs.schema import TRAIN_SUFFIX, VerdictFile
 from semraft.runs.scores import (

@@ -14,13 +14,13 @@ from torch.profiler import record_function
 
 from semraft.config import RunConfig
 from semraft.distributed import StopReason, largest_over_processes, process_count
-from semraft.kernels.conv2d import autocast, exact_float32, one_size
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import Objective, objective
 from semraft.losses.pixel_counts import Counts
 from semraft.models.memory import FrozenRunningStats
 from semraft.models.network import get_class_list
 from semraft.ops.classes import CLASSES
+from semraft.ops.kernels.conv2d import autocast, exact_float32, one_size
 from semraft.sample import FlowBatch, Prediction, join_predictions
 from semraft.training.auxiliary_passes import add_passes
 from semraft.training.gradient_sums import GradientSums

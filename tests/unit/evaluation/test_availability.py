@@ -1,7 +1,7 @@
 """A deciding metric is checked against the validation data."""
 
-from semraft.analysis.metric_names import weighted_metrics
 from semraft.evaluation.availability import unavailable_on
+from semraft.results.analysis.metric_names import weighted_metrics
 from tests.unit.data.yard import open_yard
 
 

@@ -22,7 +22,7 @@ from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.evaluate import Evaluation, evaluate
 from semraft.evaluation.evaluate_command import score, table, write_json
 from semraft.evaluation.validate import network_predictor
-from semraft.objects.sources import objects_of_sample
+from semraft.inference.objects.sources import objects_of_sample
 from semraft.sample import DamagedFile
 from semraft.training.state import initial_state
 

@@ -8,9 +8,9 @@ import pytest
 import torch
 
 from semraft import inference, predict, raft_tiny
-from semraft.analysis.runs import load_pair
 from semraft.evaluation.evaluate import evaluate
 from semraft.evaluation.validate import keep_pair, network_predictor
+from semraft.results.analysis.runs import load_pair
 from semraft.sample import Estimate, FlowSample
 from tests.helpers import make_sample
 from tests.unit.evaluation.test_evaluate import make_dataset

@@ -14,9 +14,9 @@ import semraft
 from semraft.geometry import types
 from semraft.geometry.derived import share, to_gray
 from semraft.geometry.sizes import resize, shrink
-from semraft.scene import matching
-from semraft.sequence.pairs import pinhole, steps
-from tests.unit.sequence.drives import SIZE, drive_pairs, turning_pairs
+from semraft.inference.scene import matching
+from semraft.video.sequence.pairs import pinhole, steps
+from tests.unit.video.sequence.drives import SIZE, drive_pairs, turning_pairs
 
 
 def test_only_a_shared_image_keeps_what_is_derived_from_it_and_only_while_it_lives():

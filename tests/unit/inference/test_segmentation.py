@@ -10,7 +10,7 @@ from semraft.inference import settings
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.ops.classes import class_ids
 from tests.unit.inference.decoders import color_network, random_network
-from tests.unit.sequence.drives import drive_frames
+from tests.unit.video.sequence.drives import drive_frames
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*no rigid scene")
 

@@ -12,9 +12,9 @@ import pytest
 import torch
 
 from semraft.config import CorrelationKind
-from semraft.kernels import compiled
-from semraft.kernels.cpu import correlation_numba
 from semraft.models import correlation, kernel_choice, memory
+from semraft.ops.kernels import compiled
+from semraft.ops.kernels.cpu import correlation_numba
 
 KERNELS = ("look_up", "look_up_backward", "correlate", "correlate_backward")
 CPU = torch.device("cpu")
@@ -104,7 +104,7 @@ def test_triton_that_cannot_be_imported_is_reported(
 ) -> None:
     monkeypatch.setattr("semraft.system.IS_LINUX", is_linux)
     monkeypatch.setenv("TRITON_CACHE_DIR", str(tmp_path))
-    monkeypatch.setitem(sys.modules, "semraft.kernels.gpu.correlation_triton", None)
+    monkeypatch.setitem(sys.modules, "semraft.ops.kernels.gpu.correlation_triton", None)
     device = torch.device("cuda", 98 + is_linux)
     assert correlation._import_triton_kernels(device) is None
     assert kernel_choice.prefers_plain(device)

@@ -12,10 +12,10 @@ from torch.nn.utils import parametrize, prune
 
 import semraft
 from semraft.config.architectures import ARCHITECTURES
-from semraft.kernels.conv2d import Convolution
 from semraft.models import network
 from semraft.models.encoder import ResidualBlock
 from semraft.models.layouts import build_empty_model
+from semraft.ops.kernels.conv2d import Convolution
 
 # torch warns of backward hooks on a module whose inputs or outputs are not tensors with gradients.
 pytestmark = pytest.mark.filterwarnings("ignore:.*backward hook")

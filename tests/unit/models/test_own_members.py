@@ -14,7 +14,7 @@ from semraft.inference.loading import describe_network
 from semraft.models.raft import RAFT
 from semraft.models.weights import load_model
 from semraft.plugins.registry import use_plugins
-from semraft.sequence.jobs.identity import identify_network
+from semraft.video.sequence.jobs.identity import identify_network
 from tests.unit.plugins.made import plugin_of
 
 

@@ -5,9 +5,9 @@ import torch
 from torch import Tensor
 from torch.nn import functional as F
 
-from semraft.kernels.conv2d import prepare_all
 from semraft.models.raft import raft_tiny
 from semraft.models.update import ConvGRU, MaskHead, upsample_bilinear, upsample_convex
+from semraft.ops.kernels.conv2d import prepare_all
 
 
 @pytest.mark.parametrize("kernel", [(3, 3), (1, 5), (5, 1)])

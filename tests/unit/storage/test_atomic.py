@@ -16,10 +16,10 @@ from semraft.data.labels.class_table import write_classes
 from semraft.data.labels.taxonomy import VIPER_CLASSES
 from semraft.describe import folder as described
 from semraft.export.submission import write_archive
-from semraft.sequence.writers.overlay import Overlay
 from semraft.storage import atomic
 from semraft.storage.atomic import append_line, atomic_write, write_bytes, write_text
 from semraft.system import IS_WINDOWS
+from semraft.video.sequence.writers.overlay import Overlay
 from tests.systems import limit_files
 
 FLOW = np.arange(40 * 60 * 2, dtype=np.float32).reshape(40, 60, 2)

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from semraft.analysis.comparability import require_one_protocol
-from semraft.analysis.runs import load_run
 from semraft.config import DataConfig, LossConfig, ModelConfig, RunConfig, to_json
-from semraft.experiments.catalog import STUDIES
+from semraft.results.analysis.comparability import require_one_protocol
+from semraft.results.analysis.runs import load_run
+from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.job import Job
 from semraft.studies.preflight import StudyStopped, begun, check_comparable
 from semraft.studies.study import START

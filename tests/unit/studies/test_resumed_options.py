@@ -5,14 +5,14 @@ from dataclasses import replace
 
 import pytest
 
-from semraft.analysis.summary import summarize_study
 from semraft.cli.main import run
 from semraft.config import changed
-from semraft.experiments.catalog import STUDIES
+from semraft.results.analysis.summary import summarize_study
 from semraft.studies import runner
+from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.job import training_command
 from semraft.studies.study import override
-from tests.unit.analysis.fake_runs import make_study
+from tests.unit.results.analysis.fake_runs import make_study
 from tests.unit.studies.test_runner import STUDY, engine
 
 

@@ -18,9 +18,9 @@ import pytest
 
 from semraft.cli import main, stop
 from semraft.config import LossConfig, OptimConfig, RunConfig, changed, with_terms
-from semraft.experiments.catalog import STUDIES
 from semraft.runs.directory import INTERRUPTED
 from semraft.studies import hardware, runner
+from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.folder import load_stored_study, started_variants
 from semraft.studies.job import Job, is_done, is_running, last_step, run_job
 from semraft.studies.lock import lock_study

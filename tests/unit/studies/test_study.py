@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 import semraft
-from semraft.analysis.study_file import read_study
 from semraft.config import LossConfig, RunConfig, TermConfig
 from semraft.config.recipes import RECIPES
-from semraft.experiments.catalog import STUDIES
 from semraft.losses.terms import check_terms
 from semraft.models.heads import given_by
+from semraft.results.analysis.study_file import read_study
+from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.folder import store_study
 from semraft.studies.runner import prepare
 from semraft.studies.study import Study, load_study, override

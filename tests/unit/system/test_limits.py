@@ -10,8 +10,8 @@ import torch
 import semraft
 from semraft import runtime
 from semraft.notices import SemraftWarning
-from semraft.sequence.scheduling.workers import choose_workers
 from semraft.system import limits
+from semraft.video.sequence.scheduling.workers import choose_workers
 
 GB = 2**30
 NO_LIMIT_V1 = "9223372036854771712"

@@ -15,10 +15,10 @@ import semraft
 from semraft.cli import main
 from semraft.config import RunConfig, changed, with_terms
 from semraft.data.loader import TrainingBatch, training_batches
-from semraft.diagnosis.record import RecordReader
-from semraft.diagnosis.symptoms import dead_term
 from semraft.losses.terms import TERMS
 from semraft.models.raft import RAFT
+from semraft.results.diagnosis.record import RecordReader
+from semraft.results.diagnosis.symptoms import dead_term
 from semraft.sample import FlowBatch
 from semraft.training import loop
 from semraft.training.monitor.gradient_stats import ActivationRanges

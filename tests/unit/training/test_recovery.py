@@ -11,10 +11,10 @@ from typing import Literal
 import pytest
 
 from semraft.config import LossConfig, parse_term
-from semraft.diagnosis.rollback import Rollback
-from semraft.diagnosis.symptoms import Finding
-from semraft.diagnosis.verdict import Verdict
 from semraft.distributed import OutOfTime, TrainingStopped
+from semraft.results.diagnosis.rollback import Rollback
+from semraft.results.diagnosis.symptoms import Finding
+from semraft.results.diagnosis.verdict import Verdict
 from semraft.runs import directory
 from semraft.training import loop
 from semraft.training.monitor.monitor import Monitor

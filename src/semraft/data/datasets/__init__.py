@@ -1,0 +1,1 @@
+"""One reader for each public dataset, and one for the user's own files."""

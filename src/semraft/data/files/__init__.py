@@ -1,0 +1,1 @@
+"""Readers and writers of single files: images, flow, arrays, tables and packs."""

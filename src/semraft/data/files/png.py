@@ -15,7 +15,7 @@ import numpy as np
 from isal import isal_zlib
 from jaxtyping import UInt8, UInt16
 
-from semraft.kernels.compiled import exact_checked_kernel, exact_kernel
+from semraft.ops.kernels.compiled import exact_checked_kernel, exact_kernel
 from semraft.sample import DamagedFile, Window
 from semraft.storage.npz import MAX_INFLATED, require_size
 

@@ -12,8 +12,8 @@ from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 from torch.nn import functional as F
 
-from semraft.kernels.compiled import exact_checked_kernel
 from semraft.ops.bounds import in_frame
+from semraft.ops.kernels.compiled import exact_checked_kernel
 
 STRIDE_PX = 4
 """The horizontal and vertical spacing of the grid points."""

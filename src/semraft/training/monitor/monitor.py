@@ -7,12 +7,12 @@ from pathlib import Path
 import torch
 
 from semraft.config import RunConfig
-from semraft.diagnosis.record import RecordReader
-from semraft.diagnosis.rollback import VALIDATED_STEPS, is_acted_on, read_rollbacks
-from semraft.diagnosis.verdict import Verdict, judge, write_verdict
 from semraft.distributed import StopReason
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
+from semraft.results.diagnosis.record import RecordReader
+from semraft.results.diagnosis.rollback import VALIDATED_STEPS, is_acted_on, read_rollbacks
+from semraft.results.diagnosis.verdict import Verdict, judge, write_verdict
 from semraft.runs import directory
 from semraft.sample import FlowBatch
 from semraft.system.quoting import shell_command

@@ -6,8 +6,8 @@ import pytest
 
 from semraft.data.frames import Cut, frame_pairs, single_frames
 from semraft.data.frames.reading import open_pairs, pairs_at
-from semraft.sequence.jobs.clips import Clip
-from semraft.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.jobs.clips import Clip
+from semraft.video.sequence.jobs.job_options import JobOptions
 from tests.unit.data.frames.clips import frame, number_of, write_clip
 
 FRAMES = [frame(number) for number in range(12)]

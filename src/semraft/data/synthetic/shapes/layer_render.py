@@ -16,7 +16,7 @@ from semraft.data.synthetic.shapes.layer_textures import SIDE as TEXTURE_SIDE
 from semraft.data.synthetic.shapes.layered_scene import Layers
 from semraft.data.synthetic.shapes.outlines import EVERYWHERE, OutlineBank
 from semraft.data.synthetic.shapes.points import distances, onto_surface, slopes
-from semraft.kernels.compiled import exact_kernel, inlined
+from semraft.ops.kernels.compiled import exact_kernel, inlined
 
 NEAR_PX = 0.75
 """A pixel counts as near a border if the border is closer than this."""

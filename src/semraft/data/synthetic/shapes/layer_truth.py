@@ -7,7 +7,7 @@ from semraft.data.synthetic.shapes.layer_render import Rendered
 from semraft.data.synthetic.shapes.layered_scene import Layers
 from semraft.data.synthetic.shapes.outlines import OutlineBank
 from semraft.data.synthetic.shapes.points import distances, move, onto_surface, project
-from semraft.kernels.compiled import exact_kernel
+from semraft.ops.kernels.compiled import exact_kernel
 
 
 def flow_and_occlusion(

@@ -8,7 +8,7 @@ import numpy as np
 from jaxtyping import Float32, UInt8
 
 from semraft.data.synthetic.shapes.palettes import Light
-from semraft.kernels.compiled import exact_kernel
+from semraft.ops.kernels.compiled import exact_kernel
 
 _NOISE_LENGTH = 1 << 19
 

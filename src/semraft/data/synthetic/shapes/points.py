@@ -6,7 +6,7 @@ They take arrays so that their loops are vectorized. A point's result does not d
 import numpy as np
 
 from semraft.data.synthetic.shapes.outlines import BARS, EVERYWHERE, SIDE
-from semraft.kernels.compiled import inlined
+from semraft.ops.kernels.compiled import inlined
 
 
 @inlined

@@ -14,7 +14,7 @@ from jaxtyping import Float32, Float64, Int64
 from semraft.data.synthetic.shapes import layer_motion
 from semraft.data.synthetic.shapes.outlines import REACH, SIDE, OutlineBank
 from semraft.data.synthetic.shapes.points import distances, project
-from semraft.kernels.compiled import exact_kernel
+from semraft.ops.kernels.compiled import exact_kernel
 
 
 class Shadows(NamedTuple):

@@ -1,0 +1,1 @@
+"""The procedural driving world, with its exact flow, labels and occlusion."""

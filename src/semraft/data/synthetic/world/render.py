@@ -6,7 +6,7 @@ from jaxtyping import Float32, Shaped
 
 from semraft.data.synthetic.world.geometry import Projection, centred_axes
 from semraft.data.synthetic.world.textures import LEVELS, SIDE, TextureBank
-from semraft.kernels.compiled import exact_kernel
+from semraft.ops.kernels.compiled import exact_kernel
 
 
 def shade(

@@ -5,7 +5,7 @@ The kernels do not use `fastmath`, so every processor computes the same scene.
 
 import numpy as np
 
-from semraft.kernels.compiled import exact_kernel
+from semraft.ops.kernels.compiled import exact_kernel
 
 EDGE_BAND = 1.02
 """A pixel outside a patch is uncertain within this distance of an edge, because the edge may then cross a

@@ -1,0 +1,1 @@
+from semraft.video.adaptation.adapt import *  # noqa: F403

@@ -1,0 +1,1 @@
+from semraft.video.drive.objects.motions import *  # noqa: F403

@@ -1,0 +1,1 @@
+from semraft.ops.kernels.conv2d import *  # noqa: F403

@@ -1,0 +1,1 @@
+from semraft.inference.objects import *  # noqa: F403

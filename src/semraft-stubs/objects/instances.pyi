@@ -1,0 +1,1 @@
+from semraft.inference.objects.instances import *  # noqa: F403

@@ -1,0 +1,1 @@
+from semraft.inference.scene import *  # noqa: F403

@@ -1,0 +1,1 @@
+from semraft.video.sequence.calibration.calibrate import *  # noqa: F403

@@ -1,0 +1,1 @@
+from semraft.video.sequence.predict_files import *  # noqa: F403

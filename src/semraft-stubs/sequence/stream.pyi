@@ -1,0 +1,1 @@
+from semraft.video.sequence.stream import *  # noqa: F403

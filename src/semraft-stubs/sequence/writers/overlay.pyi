@@ -1,0 +1,1 @@
+from semraft.video.sequence.writers.overlay import *  # noqa: F403

@@ -1,1 +1,0 @@
-"""The named studies and fault injection. Only the command line imports this package."""

@@ -1,0 +1,114 @@
+"""The rows of tables with a header, and of MOT, MOTS and KITTI."""
+
+import re
+from collections.abc import Sequence
+
+from semraft.data.files.table_rows import keyword
+from semraft.inference.objects.detections import Detection, make_box
+from semraft.inference.objects.run_lengths import run_length_detection
+
+NUMBER = re.compile(r"[-+]?(\d+[.,]?\d*|[.,]\d+)([eE][-+]?\d+)?")
+_COLUMNS = {
+    "frame": "frame frameid frameidx frameindex framenumber framenum frameno",
+    "track": "trackid trackerid id track objectid identity",
+    "left": "left bbleft bboxleft x1 xmin",
+    "top": "top bbtop bboxtop y1 ymin",
+    "center_x": "xcenter centerx xcentre centrex cx xc",
+    "center_y": "ycenter centery ycentre centrey cy yc",
+    "x": "x",
+    "y": "y",
+    "width": "width bbwidth bboxwidth w",
+    "height": "height bbheight bboxheight h",
+    "right": "right bboxright x2 xmax",
+    "bottom": "bottom bboxbottom y2 ymax",
+    "score": "score conf confidence",
+    "name": "classname name label type category class classid cls",
+    "number": "classid cls class",
+}
+"""The titles that each column of a table with a header may have. Earlier titles are preferred."""
+_STARTS = ("left", "top"), ("center_x", "center_y"), ("x", "y")
+_SIZES = ("right", "bottom"), ("width", "height")
+_DETAILS = "name", "number", "score", "track"
+_MOT_COLUMNS = "frame", "track", "left", "top", "width", "height", "score", "name"
+_MOT_CLASSES = (
+    "pedestrian, person on vehicle, car, bicycle, motorbike, non-motorized vehicle, static person, "
+    "distractor, occluder, occluder on ground, occluder full, reflection, crowd"
+)
+MOT_TRUTHS = {"MOT ground truth": [], "MOTChallenge's ground truth": _MOT_CLASSES.split(", ")}
+"""The kinds of MOT files that have a flag in place of the score, and their classes from 1."""
+Row = tuple[int | None, Detection]
+"""The number of a frame, if the row has one, and an object in it."""
+
+
+def find_columns(titles: Sequence[str]) -> dict[str, int]:
+    """Return the index of each known column, or an empty dict if the titles lack the columns of a box.
+
+    The columns "x" and "y" remain only if nothing shows whether they are the corner or the center.
+    """
+    words = [keyword(title.strip("<>")) for title in titles]
+    present = {
+        name: [words.index(w) for w in known.split() if w in words] for name, known in _COLUMNS.items()
+    }
+    at = {name: places[0] for name, places in present.items() if places}
+    starts, sizes = ([pair for pair in pairs if at.keys() >= set(pair)] for pairs in (_STARTS, _SIZES))
+    chosen = (*starts[0], *sizes[0], "frame", *_DETAILS) if starts and sizes else ()
+    return {name: at[name] for name in chosen if name in at}
+
+
+def parse_whole(text: str, what: str, least: int) -> int:
+    """Parse an integer that may be written as a float."""
+    number = float(text)
+    if not (least <= number < 2**53 and number.is_integer()):
+        raise ValueError(f"the {what} is {text}: expected an integer of at least {least}")
+    return int(number)
+
+
+def parse_score(text: str) -> float | None:
+    """Parse a score. An empty cell and -1 give None."""
+    score = float(text or -1)
+    if not abs(score) < 1e9:
+        raise ValueError(f"the score is {text}: expected a number")
+    return None if score == -1 else score
+
+
+def parse_row(row: Sequence[str], at: dict[str, int]) -> Row:
+    """Parse a row with the columns of `find_columns`. The columns "x" and "y" are taken for the corner."""
+    x, y, *ends = (float(row[at[key]]) for pair in (*_STARTS, *_SIZES) for key in pair if key in at)
+    if "center_x" in at:
+        x, y = (2 * x - ends[0], 2 * y - ends[1]) if "right" in at else (x - ends[0] / 2, y - ends[1] / 2)
+    box = make_box(x, y, *ends) if "right" in at else make_box(x, y, x + ends[0], y + ends[1])
+    name, number, score, track = (row[at[k]] if at.get(k, len(row)) < len(row) else "" for k in _DETAILS)
+    name, number = (re.sub(r"^-1(\.0*)?$|\.0+$", "", text) for text in (name or number, number))
+    track_id = parse_whole(track or "-1", "track id", -1)
+    detection = Detection(box, name, parse_score(score), track_id, number=number)
+    return parse_whole(row[at["frame"]], "frame", 0) if "frame" in at else None, detection
+
+
+def parse_mots(row: Sequence[str]) -> Row:
+    """Parse a frame, a track id, a class, and the size and run lengths of a mask."""
+    name = {"1": "car", "2": "pedestrian", "10": "ignore"}.get(row[2], row[2])
+    found = run_length_detection(parse_whole(row[3], "height", 1), parse_whole(row[4], "width", 1), row[5])
+    found = found._replace(name=name, track=parse_whole(row[1], "track id", -1))
+    return parse_whole(row[0], "frame", 0), found
+
+
+def mot_columns(rows: Sequence[Sequence[str]]) -> tuple[str, dict[str, int]]:
+    """Return the kind and the columns of a MOT file, whose seventh column is a score, a flag or a class."""
+    width = len(rows[0])
+    at = {name: column for column, name in enumerate(_MOT_COLUMNS[:width])}
+    rows = [row for row in rows if len(row) == width > 6 and all(map(NUMBER.fullmatch, (row[1], *row[6:8])))]
+    seventh, eighth = ({float(row[column]) for row in rows if column < width} for column in (6, 7))
+    has_classes = bool(eighth) and all(value >= 0 and value.is_integer() for value in eighth)
+    if eighth and not has_classes:
+        del at["name"]  # It is -1 there, or in MOT15 a position in the world.
+    if width == 9 and has_classes and seventh <= {0, 1}:
+        del at["score"]  # MOTChallenge clears the flag of everything but pedestrians.
+        return list(MOT_TRUTHS)[0 in seventh and eighth <= set(range(1, 14))], at
+    by_track = {(float(row[1]), float(row[6])) for row in rows if float(row[1]) >= 0}
+    # Scores in percent are whole numbers too, but they are never 0, and they vary along a track.
+    is_class = 0 in seventh or 0 < len(by_track) == len(dict(by_track))
+    if is_class and not has_classes and seventh - {1} and all(v >= 0 and v.is_integer() for v in seventh):
+        at["name"] = at.pop("score")
+        has_scores = bool(eighth) and all(0 <= value <= 1 for value in eighth)
+        return "MOT with the class in column 7", at | ({"score": 7} if has_scores else {})
+    return "MOT", at

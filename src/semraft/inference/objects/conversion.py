@@ -1,0 +1,254 @@
+"""Conversion of the argument `objects` to `Instances`.
+
+The results of supervision, Ultralytics, torchvision and transformers are recognized by their attributes and
+keys, so that none of these libraries is imported.
+"""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from torch import Tensor
+
+from semraft.config.label_models import ObjectOptions
+from semraft.inference.objects.detections import (
+    MIN_LABEL_WIDTH,
+    MIN_SCORE,
+    Detection,
+    box_around,
+    has_same_aspect,
+    is_wanted,
+    make_box,
+    mask_detection,
+    paint,
+    remove_repeats,
+    require_ordered,
+    resize_labels,
+)
+from semraft.inference.objects.encodings import decode_array
+from semraft.inference.objects.file_source import FileSource
+from semraft.inference.objects.instances import Instances, Size
+from semraft.inference.objects.matching import InputFrames
+from semraft.notices import warn
+
+AnyObjects = Any
+"""The input of `to_instances`. It is `Any` because detection objects are recognized by their attributes."""
+_COLUMNS_AFTER_BOX = {
+    4: [""],
+    5: ["scores", "tracks"],
+    6: ["scores classes"],
+    7: ["tracks scores classes", "tracks classes scores"],
+    8: ["tracks scores classes"],
+}
+"""What the matrices of detectors and trackers hold after the box, by their number of columns."""
+
+
+def to_instances(objects: AnyObjects, size: Size) -> Instances:
+    """Convert the objects of one frame.
+
+    Args:
+        objects: `Instances`; an image (H, W) or (H, W, C) of object numbers, or a mask; masks (N, H, W);
+            boxes (N, 4) as left, top, right and bottom in pixels, optionally followed by the score and the
+            class, or by the track id, the score and the class; the path of a label file; or a result of
+            supervision, Ultralytics or torchvision. Arrays may be tensors or lists, and images may have
+            another resolution of the same aspect ratio.
+        size: The height and width of the frame.
+
+    Raises:
+        ValueError: The objects have an unsupported type, or do not fit the frame.
+    """
+    if isinstance(objects, str | os.PathLike):
+        if not Path(objects).is_file():
+            hint = "pass semraft.label(image1) to detect them" if objects == "detect" else "pass a label file"
+            raise ValueError(f"objects: {objects} is not a file; {hint}")
+        source = FileSource(Path(objects), InputFrames([0], [0], size), ObjectOptions())
+        return source.instances(0, np.empty(size[:2], np.uint8))
+    try:
+        found = _convert(objects, size)
+        if found.ids.shape == size[:2]:
+            return found
+        return replace(found, ids=resize_labels(found.ids, size)).select()
+    except ValueError as error:
+        raise ValueError(f"objects: {error}") from error
+
+
+def to_instances_per_pair(objects: AnyObjects, sizes: Sequence[Size]) -> list[Instances | None]:
+    """Convert the objects of a batch of image pairs.
+
+    A batch takes a list with an entry for each pair, or a tensor (B, H, W) or (B, N, H, W). Anything else
+    applies to all pairs.
+    """
+    is_list = isinstance(objects, list | tuple) and not any(map(_is_row, objects))
+    is_stack = isinstance(objects, np.ndarray | Tensor) and objects.ndim >= 3
+    is_batch = is_stack or (is_list and (len(sizes) > 1 or (len(objects) == 1 and objects[0] is None)))
+    each = list(objects) if is_batch and len(objects) == len(sizes) else [objects] * len(sizes)
+    return [None if one is None else to_instances(one, size) for one, size in zip(each, sizes, strict=True)]
+
+
+def _is_row(value: Any) -> bool:
+    return isinstance(value, list | tuple) and np.ndim(value) == 1 and len(value) > 0
+
+
+def _array(value: Any) -> np.ndarray:
+    if isinstance(value, Tensor):
+        value = value.detach().cpu()
+        return np.asarray((value.float() if value.is_floating_point() else value).numpy())
+    if isinstance(value, list | tuple) and value and isinstance(value[0], Tensor):
+        return np.stack([_array(one) for one in value])
+    return np.asarray(value)
+
+
+def _convert(objects: Any, size: Size) -> Instances:
+    if isinstance(objects, Instances):
+        ids = objects.ids
+        if ids.ndim != 2 or ids.dtype.kind not in "biu" or not 0 <= ids.min() <= ids.max() <= ids.size:
+            raise ValueError("`ids` must be an integer array (H, W) that numbers the objects from 1")
+        details = objects.classes, objects.scores, objects.track_ids
+        if any(field is not None and len(field) < objects.count for field in details):
+            raise ValueError(
+                f"`classes`, `scores` and `track_ids` need an entry for each of {objects.count} objects"
+            )
+        return replace(objects, ids=ids.astype(np.int32, copy=False)).select()
+    if isinstance(objects, list | tuple) and len(objects) == 1 and _fields(objects[0], size) is not None:
+        objects = objects[0]  # Detectors return a list with a result for each image.
+    if (fields := _fields(objects, size)) is not None:
+        return _from_fields(size, **fields)
+    array = _array(objects)
+    if array.dtype.kind not in "biuf" or (
+        array.size and not 2 <= array.ndim <= 4 and len(array.flat) not in _COLUMNS_AFTER_BOX
+    ):
+        found = f"{array.dtype} of shape {array.shape}" if array.dtype != object else type(objects).__name__
+        raise ValueError(
+            f"expected object numbers (H, W), masks (N, H, W), boxes (N, 4) or detections, got {found}"
+        )
+    if not array.size:
+        return Instances.empty(size)
+    if array.ndim == 3 and len(array) == 1:
+        array = array[0]
+    if array.ndim <= 2 and array.shape[-1] in _COLUMNS_AFTER_BOX:
+        rows = np.atleast_2d(array)
+        return _from_fields(size, **_boxes(objects, rows[:, :4]), **_name_columns(rows))
+    if array.ndim == 2 and array.shape[1] < min(MIN_LABEL_WIDTH, size[1]):
+        raise ValueError(f"has {array.shape[1]} columns: pass left, top, right, bottom, id, score and class")
+    if array.ndim > 2 and array.shape[-1] > 4:
+        return _from_fields(size, masks=array)
+    return decode_array(array)
+
+
+def _name_columns(rows: np.ndarray) -> dict[str, Any]:
+    """Name the columns that follow the box, by the first layout that their values fit."""
+    for layout in _COLUMNS_AFTER_BOX[rows.shape[1]]:
+        columns = dict(zip(layout.split(), rows.T[4:], strict=False))
+        scores = columns.get("scores", rows[:0, 0])
+        are_whole = all((column % 1 == 0).all() for name, column in columns.items() if name != "scores")
+        # Some detectors give margins or percentages, but only ids are all whole numbers.
+        if are_whole and ((scores <= 1).all() or (scores % 1 != 0).any()):
+            return columns
+    warn(
+        f"objects: only the boxes are used, because the other {rows.shape[1] - 4} columns are neither the "
+        "score and the class, nor the track id, the score and the class"
+    )
+    return {}
+
+
+def _fields(found: Any, size: Size) -> dict[str, Any] | None:
+    """Return the arguments of `_from_fields` for the result of a library, or None for anything else."""
+    if isinstance(found, Mapping):  # torchvision's and transformers' detectors.
+        if not {"boxes", "masks"} & found.keys():
+            raise ValueError(f"expected a dictionary with `boxes` or `masks`, got the keys {list(found)}")
+        corners = _boxes(found["boxes"], _array(found["boxes"])) if "boxes" in found else {}
+        given = {"masks": found.get("masks"), "scores": found.get("scores"), "classes": found.get("labels")}
+        return given | corners | {"min_score": MIN_SCORE}
+    if hasattr(found, "class_id") and hasattr(found, "xyxy"):  # supervision's Detections.
+        names = (getattr(found, "data", None) or {}).get("class_name", found.class_id)
+        given = {"masks": getattr(found, "mask", None), "scores": getattr(found, "confidence", None)}
+        return given | {"boxes": found.xyxy, "classes": names, "tracks": getattr(found, "tracker_id", None)}
+    boxes = found if hasattr(found, "xyxy") else getattr(found, "boxes", None)
+    boxes = getattr(found, "obb", None) if boxes is None else boxes
+    masks = found if hasattr(found, "xy") else getattr(found, "masks", None)
+    if not hasattr(boxes, "xyxy") and not hasattr(masks, "xy"):
+        if hasattr(found, "orig_shape"):
+            raise ValueError("the result has no boxes or masks: use a model that detects or segments objects")
+        return None
+    # Ultralytics' Results, Boxes or Masks. Only its masks are padded like the network's input.
+    classes, names = getattr(boxes, "cls", None), getattr(found, "names", None)
+    is_padded = masks is not None and tuple(masks.data.shape[1:]) != size[:2] and hasattr(masks, "xy")
+    return {
+        "boxes": getattr(boxes, "xyxy", None),
+        "masks": None if masks is None or is_padded else masks.data,
+        "polygons": masks.xy if masks is not None and is_padded else getattr(boxes, "xyxyxyxy", None),
+        "scores": getattr(boxes, "conf", None),
+        "classes": [names[int(key)] for key in classes] if names and classes is not None else classes,
+        "tracks": getattr(boxes, "id", None),
+        "canvas": getattr(found, "orig_shape", None),
+    }
+
+
+def _boxes(source: Any, boxes: np.ndarray) -> dict[str, Any]:
+    """Return the corners and the canvas of boxes. torchvision's `BoundingBoxes` state both."""
+    kind = getattr(getattr(source, "format", None), "name", "XYXY")
+    if kind not in ("XYXY", "XYWH", "CXCYWH"):
+        raise ValueError(f"boxes of the format {kind} are not supported: convert them to XYXY")
+    if kind != "XYXY":
+        starts = boxes[:, :2] - (kind == "CXCYWH") * boxes[:, 2:] / 2
+        boxes = np.hstack([starts, starts + boxes[:, 2:]])
+    return {"boxes": boxes, "canvas": getattr(source, "canvas_size", None)}
+
+
+def _from_fields(
+    size: Size,
+    boxes: Any = None,
+    masks: Any = None,
+    polygons: Any = None,
+    scores: Any = None,
+    classes: Any = None,
+    tracks: Any = None,
+    canvas: tuple[int, int] | None = None,
+    min_score: float = -np.inf,
+) -> Instances:
+    """Draw objects that are given as one array for each property."""
+    if masks is not None:
+        stack = _array(masks)
+        stack = stack[:, 0] if stack.ndim == 4 and stack.shape[1] == 1 else stack
+        if len(stack) and (stack.ndim != 3 or not has_same_aspect(stack.shape[1:], size)):
+            raise ValueError(f"expected masks (N, {size[0]}, {size[1]}), got shape {stack.shape}")
+        # Logits are cut at 0, and probabilities and gray levels in the middle.
+        cut = 0 if stack.min(initial=0) < 0 else 127 if stack.max(initial=0) == 255 else 0.5
+        found = [mask_detection(mask) for mask in stack > cut]
+    elif polygons is not None:
+        shapes = [
+            _array(points).reshape(-1, 2) * 1.0 if len(points) else np.zeros((1, 2)) for points in polygons
+        ]
+        found = [Detection(box_around(points), outline=[points], canvas=canvas) for points in shapes]
+    else:
+        rows = _array(boxes).reshape(-1, 4).astype(float)
+        if len(rows) and rows.max() <= 1.5:
+            raise ValueError(
+                f"the boxes are fractions of the frame: multiply them by its size, {size[1]}x{size[0]}"
+            )
+        try:
+            found = [Detection(make_box(*row), canvas=canvas) for row in rows.tolist()]
+            require_ordered(sum(one.is_reversed for one in found), len(found))
+        except ValueError as error:
+            raise ValueError(f"{error} (left, top, right, bottom)") from error
+    details = ("score", scores, float), ("name", classes, _class_name), ("track", tracks, int)
+    for field, values, convert in details:
+        if values is not None:
+            if len(values) != len(found):
+                raise ValueError(f"has {len(found)} objects, but {len(values)} values of their {field}")
+            changes: list[Any] = [{field: convert(value)} for value in _array(values).tolist()]
+            found = [one._replace(**change) for one, change in zip(found, changes, strict=True)]
+    if any(one.is_reversed for one in found):
+        warn("objects: a box with a negative width or height is left out")
+    found = [one for one in found if one.has_area and (one.score is None or one.score >= min_score)]
+    found, shared = remove_repeats([one for one in found if is_wanted(one.name)])
+    if shared:
+        warn(f"objects: several objects have the track id {shared[0]}, so it is not used for them")
+    return paint(found, size)
+
+
+def _class_name(value: object) -> str:
+    return value if isinstance(value, str) else f"{value:.0f}"

@@ -1,0 +1,213 @@
+"""A set of text or JSON files of detections, and the decisions that need all of them."""
+
+import os
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+import numpy as np
+import yaml
+
+from semraft.config.label_models import ObjectOptions
+from semraft.data.frames import IMAGES
+from semraft.inference.objects.box_rows import MOT_TRUTHS
+from semraft.inference.objects.detections import (
+    MAX_OBJECTS,
+    MIN_SCORE,
+    Detection,
+    boxes_in_frame,
+    is_wanted,
+    paint,
+    remove_repeats,
+    require_ordered,
+)
+from semraft.inference.objects.instances import Instances, Size
+from semraft.inference.objects.json_files import is_nested_table, read_json_file, read_nested_table
+from semraft.inference.objects.matching import FrameKey, LabelNames
+from semraft.inference.objects.text_files import (
+    DetectionFile,
+    find_yolo_layout,
+    read_text_file,
+    read_user_text,
+)
+from semraft.notices import option, warn
+from semraft.sample import DamagedFile, spread
+
+CLASS_LISTS = ("classes.txt", "obj.names", "labels.txt", "class_names.txt", "data.yaml", "dataset.yaml")
+SAMPLED_FRAMES = 8
+"""The number of frames, spread over the input, from which the encoding is recognized."""
+MAX_UNGROUPED_FRAC = 0.1
+"""labelme's groups join the parts of an object. They are track ids only if nearly every object has one."""
+
+
+@contextmanager
+def naming(path: Path) -> Iterator[None]:
+    """Add a path to the message of a ValueError."""
+    try:
+        yield
+    except DamagedFile:
+        raise
+    except ValueError as error:
+        raise ValueError(f"{option('objects')} {path}: {error}") from error
+
+
+class DetectionFiles:
+    """Text or JSON files, each for one frame or for a whole sequence."""
+
+    def __init__(self, folder: Path, files: list[Path], options: ObjectOptions, size: Size | None) -> None:
+        self.options, self.formats, self.classes = options, dict[str, None](), _read_classes(folder, files)
+        self.yolo = find_yolo_layout(files, options.objects_format)
+        self.files: dict[str, Path] = {}
+        self.held: dict[str, list[Detection]] = {}
+        """The detections of files that hold many frames. Other files are read again when they are needed."""
+        self.counts: dict[str, tuple[int, int]] = {}
+        """The number of detections under each name, before and after filtering by score and class."""
+        self.found_classes = Counter[str]()
+        empty, shared, tally = list[str](), list[str](), Counter[str]()
+        are_rows, first_number, plain = False, None, []
+        for file in files:
+            content, stem = self._read(file), file.relative_to(folder).with_suffix("").as_posix()
+            self.formats[content.format] = None
+            for key, found in content.frames.items():
+                name = stem if key is None else f"{stem}/{key}"
+                if isinstance(key, str):
+                    name = key.replace("\\", "/").lstrip("/")
+                    name = name[: name.rfind(".")] if name.lower().endswith(IMAGES) else name
+                elif key is not None:
+                    are_rows, first_number = True, content.first_number
+                if len(found) > MAX_OBJECTS:
+                    raise DamagedFile(
+                        file, f"frame {key or stem} has {len(found)} objects, but the limit is {MAX_OBJECTS}"
+                    )
+                if name in self.files:
+                    raise ValueError(
+                        f"both {self.files[name]} and {file} have the frame {name}: pass one of them"
+                    )
+                kept, place = self._select(found), file.name if key is None else f"frame {key} of {file.name}"
+                self.files[name], self.counts[name] = file, (sum(one.has_area for one in found), len(kept))
+                self.found_classes.update(one.name for one in found)
+                tally["reversed"] += sum(one.is_reversed for one in found)
+                tally["untracked"] += sum(one.track < 0 for one in found)
+                empty += [place for one in found if not one.has_area]
+                shared += [place] * len(remove_repeats(kept)[1])
+                plain += [one.box for one in kept if content.has_plain_xy]
+                if key is not None:
+                    self.held[name] = kept
+        self.names = LabelNames(list(self.files), are_rows, first_number)
+        require_ordered(tally["reversed"], total := self.found_classes.total())
+        self.are_centers = bool(plain) and _are_centers(np.array(plain), size, options, files[0])
+        self.has_tracks = "labelme" not in self.formats or tally["untracked"] <= MAX_UNGROUPED_FRAC * total
+        if empty:
+            warn(f"detections without area are left out: {len(empty)} of {total}, first in {empty[0]}")
+        if shared and self.has_tracks:
+            warn(f"objects with the same track id get new ids: {len(shared)} times, first in {shared[0]}")
+
+    def _read(self, file: Path) -> DetectionFile:
+        """Read a file, and name the classes that it only numbers."""
+        if file.suffix.lower() == ".json":
+            return read_json_file(file)
+        if is_nested_table(file):
+            return read_nested_table(file)
+        content, names = read_text_file(file, self.options.objects_format, self.yolo), dict[str, str]()
+        if content.format in MOT_TRUTHS:  # CVAT lists its classes, and MOTChallenge's are fixed.
+            listed = self.classes.values() or MOT_TRUTHS[content.format]
+            has_zero = any(one.name == "0" for found in content.frames.values() for one in found)
+            names = {str(number): name for number, name in enumerate(listed, 0 if has_zero else 1)}
+        elif content.format.startswith(("YOLO", "MOT with")):
+            names = self.classes
+        for found in content.frames.values() if names else ():
+            found[:] = [one._replace(name=names.get(one.name, one.name), number=one.name) for one in found]
+        return content
+
+    def _select(self, found: list[Detection]) -> list[Detection]:
+        least = MIN_SCORE if self.options.min_score is None else self.options.min_score
+        classes = self.options.object_classes
+        found = [one for one in found if one.has_area and (one.score is None or one.score >= least)]
+        return [one for one in found if is_wanted(one.name, classes) or one.number in classes]
+
+    def prepare(self, labels: dict[FrameKey, list[str]]) -> tuple[list[FrameKey], str]:
+        """Return the frames to sample and a description."""
+        for frame, names in labels.items():
+            if len(names) > 1:
+                raise ValueError(f"both {names[0]} and {names[1]} fit the frame {frame}: remove one of them")
+        total, kept = np.sum([self.counts[names[0]] for names in labels.values()], axis=0)
+        description = " and ".join(filter(None, self.formats)) or "empty files"
+        if kept < total:
+            flags = f"{option('min_score')} or {option('object_classes')}"
+            classes = ", ".join(name or "none" for name, _ in self.found_classes.most_common(12))
+            description += f" ({total - kept} of {total} left out by {flags}; all classes: {classes})"
+        filled = [frame for frame, names in labels.items() if self.counts[names[0]][1]]
+        return spread(filled, SAMPLED_FRAMES), description
+
+    def detections(self, name: str) -> list[Detection]:
+        """Return the detections under a name that the options keep."""
+        if (found := self.held.get(name)) is None:
+            found = self._select(self._read(self.files[name]).frames[None])
+        if self.are_centers:
+            found = [one._replace(box=tuple(_centered(np.array([one.box]))[0])) for one in found]
+        return remove_repeats(found)[0] if self.has_tracks else [one._replace(track=-1) for one in found]
+
+    def read(self, names: Sequence[str], size: Size) -> Instances:
+        """Return the objects of one frame."""
+        with naming(self.files[names[0]]):
+            return paint(self.detections(names[0]), size)
+
+
+def _read_classes(folder: Path, files: Sequence[Path]) -> dict[str, str]:
+    """Return the name of each class number from a list beside the files, or from a YOLO dataset's YAML."""
+    whole = Path(os.path.abspath(folder))
+    lists = [place / name for place in (folder, files[0].parent, whole.parent) for name in CLASS_LISTS]
+    lists += [whole.parent.parent / "data.yaml"] * ("labels" in whole.parts[-2:])  # As in train/labels.
+    if (path := next((path for path in lists if path.is_file() and path not in files), None)) is None:
+        return {}
+    if path.suffix != ".yaml":
+        return {str(number): line.strip() for number, line in enumerate(read_user_text(path).splitlines())}
+    try:
+        names = yaml.load(read_user_text(path), yaml.BaseLoader)["names"]
+        pairs = enumerate(names) if isinstance(names, list) else names.items()
+        return {str(number): str.strip(name) for number, name in pairs}
+    except (yaml.YAMLError, RecursionError, TypeError, KeyError, AttributeError):
+        warn(f"{path} has no valid `names`, so the classes stay numbers")
+        return {}
+
+
+def _centered(boxes: np.ndarray) -> np.ndarray:
+    """Move boxes (N, 4) so that their centers lie where their first corners were."""
+    return np.asarray(boxes - np.tile(boxes[:, 2:] - boxes[:, :2], 2) / 2)
+
+
+def _are_centers(boxes: np.ndarray, size: Size | None, options: ObjectOptions, file: Path) -> bool:
+    """Decide whether the columns x and y are centers, and report the reading unless it is stated."""
+    if options.objects_format in ("corners", "centers"):
+        return options.objects_format == "centers"
+    moved = _centered(boxes)
+    # Only the right reading gives whole pixels, or boxes that a detector has clipped at the frame's edge.
+    are_centers = abs(moved - moved.round()).max() < 0.01 < abs(boxes - boxes.round()).max()
+    if size is not None and moved.min() > -0.6 and (beyond := moved[:, 2:] - size[1::-1]).max() < 0.6:
+        are_centers |= np.sum(beyond > -0.6) >= 2
+    other = "corners" if are_centers else "centers"
+    warn(
+        f"{file}: x and y are taken for the {'centers' if are_centers else 'top left corners'} of the boxes. "
+        f"Are they the {other}? Then pass {option('objects_format', other)}"
+    )
+    return bool(are_centers)
+
+
+def check_boxes(samples: Sequence[tuple[list[Detection], Size]]) -> None:
+    """Raise a ValueError if the boxes are not in the pixels of the frames."""
+    if not samples:
+        return
+    boxes = np.vstack([boxes_in_frame(found, size) / ((size[1], size[0]) * 2) for found, size in samples])
+    areas, inside = ((edges[:, 2:] - edges[:, :2]).prod(axis=1) for edges in (boxes, boxes.clip(0, 1)))
+    height, width = samples[0][1][:2]
+    if boxes.max() * min(height, width) <= 2:
+        raise ValueError(f"the boxes are fractions of the frame: multiply them by {width} and {height}")
+    if (outside := np.mean(inside < 0.7 * areas)) > 0.25:
+        message = (
+            f"{outside:.0%} of the boxes reach far outside the frames ({width}x{height}): check that they "
+            "were made at this resolution, and that corners and sizes are not confused"
+        )
+        if np.mean(inside < 0.1 * areas) > 0.25:
+            raise ValueError(message)
+        warn(message)

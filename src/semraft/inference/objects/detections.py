@@ -1,0 +1,217 @@
+"""Detections (boxes, polygons or masks), and their conversion to one image of object ids."""
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.inference.objects.instances import Instances, Size, box_overlaps
+from semraft.inference.objects.labeling.class_names import is_scenery
+from semraft.sample import Mask
+
+MIN_SCORE = 0.25
+"""The default minimum score of a user's detections. Files for benchmarks list candidates down to 0.001."""
+MAX_OBJECTS = 5000
+"""Maximum number of objects in a frame."""
+MAX_COORDINATE = 1e6
+DUPLICATE_OVERLAP = 0.9
+"""Boxes with a larger intersection over union show one object, which a detector gave two classes."""
+MIN_VISIBLE_FRAC = 0.4
+"""An object with a smaller visible fraction is drawn on top, because it was detected and so is visible."""
+MIN_LABEL_WIDTH = 16
+"""A narrower array is a table of numbers, and is never enlarged to a frame."""
+RELATIVE = (1, 1)
+"""The canvas of coordinates that are fractions of the frame."""
+Box = tuple[float, float, float, float]
+NO_BOX: Box = (0, 0, 0, 0)
+
+
+class Detection(NamedTuple):
+    """One object of a frame."""
+
+    box: Box
+    """The left, top, right and bottom edge."""
+    name: str = ""
+    score: float | None = None
+    track: int = -1
+    outline: list[np.ndarray] | Callable[[], Mask] | None = None
+    """Polygons (K, 2), a function that returns a mask of the whole frame, or None for a plain box."""
+    canvas: tuple[int, int] | None = None
+    """The height and width of the image that the coordinates refer to. Default: the frame."""
+    number: str = ""
+    """The number of the class, if the file has it beside the name."""
+    shape_type: str = ""
+    """For a shape of Labelme that was read as it was drawn, the meaning of the points in `outline`."""
+
+    @property
+    def has_area(self) -> bool:
+        """Whether the width and the height are positive."""
+        return self.box[0] < self.box[2] and self.box[1] < self.box[3]
+
+    @property
+    def is_reversed(self) -> bool:
+        """Whether the width or the height is negative."""
+        return self.box[2] < self.box[0] or self.box[3] < self.box[1]
+
+
+def make_box(left: float, top: float, right: float, bottom: float) -> Box:
+    """Return a box, or raise a ValueError that states what is wrong with it."""
+    if not abs(left) + abs(top) + abs(right) + abs(bottom) < MAX_COORDINATE:
+        raise ValueError("a coordinate is far beyond any frame, or is not a number")
+    return left, top, right, bottom
+
+
+def require_ordered(reversed_boxes: int, total: int) -> None:
+    """Raise a ValueError if more boxes have a negative size than a tracker's extrapolation explains."""
+    if reversed_boxes > max(total / 10, total > 1):
+        raise ValueError(
+            f"{reversed_boxes} of {total} boxes have a negative width or height: check the order of their "
+            "four numbers"
+        )
+
+
+def remove_repeats(detections: list[Detection]) -> tuple[list[Detection], list[int]]:
+    """Keep one of the rows that repeat a track's box. Also return the ids that several objects still share.
+
+    Those objects lose their id, and all others keep theirs.
+    """
+    seen: dict[int, list[Box]] = {}
+    kept = []
+    for one in detections:
+        earlier = seen.setdefault(one.track, []) if one.track >= 0 else []
+        overlaps = box_overlaps(np.array([one.box], float), np.array(earlier, float)) if earlier else 0
+        if np.max(overlaps) <= DUPLICATE_OVERLAP:
+            earlier.append(one.box)
+            kept.append(one)
+    shared = [track for track, boxes in seen.items() if len(boxes) > 1]
+    return [one._replace(track=-1) if one.track in shared else one for one in kept], shared
+
+
+def box_around(points: np.ndarray) -> Box:
+    """Return the bounding box of points (K, 2)."""
+    return make_box(*points.min(axis=0).tolist(), *points.max(axis=0).tolist())
+
+
+def box_of_mask(mask: Mask) -> Box:
+    """Return the bounding box of a mask."""
+    left, top, width, height = map(float, cv2.boundingRect(mask.astype(np.uint8, order="C")))
+    return left, top, left + width, top + height
+
+
+def mask_detection(mask: Mask) -> Detection:
+    """Return the detection of a mask that covers the whole frame."""
+    return Detection(box_of_mask(mask), outline=lambda: mask, canvas=mask.shape)
+
+
+def has_same_aspect(own: Size, size: Size) -> bool:
+    """Return whether one size is the other one scaled, up to rounding."""
+    return abs(own[1] * size[0] / size[1] - own[0]) <= max(0.02 * own[0], 1)
+
+
+def require_same_aspect(own: Size, size: Size) -> None:
+    """Raise a ValueError if labels of the size `own` cannot be scaled to a frame."""
+    if not has_same_aspect(own, size):
+        raise ValueError(
+            f"is {own[1]}x{own[0]} (width x height), but the frame is {size[1]}x{size[0]}, which has a "
+            "different aspect ratio: undo the cropping, padding or stretching of the labels"
+        )
+
+
+def resize_labels(labels: np.ndarray, size: Size) -> np.ndarray:
+    """Scale an image of ids or a mask to a frame of the same aspect ratio, without mixing its values."""
+    if labels.shape == size[:2]:
+        return labels
+    if labels.shape[1] < MIN_LABEL_WIDTH:
+        raise ValueError(f"has only {labels.shape[1]} columns, so it is not an image of labels")
+    require_same_aspect(labels.shape, size)
+    rows, columns = ((2 * np.arange(size[at]) + 1) * labels.shape[at] // (2 * size[at]) for at in (0, 1))
+    return np.asarray(labels[rows[:, None], columns])
+
+
+def is_wanted(name: str, classes: Sequence[str] = ()) -> bool:
+    """Return whether a class is in `classes`, or, if `classes` is empty, whether it is not scenery."""
+    if classes:
+        return name.casefold() in map(str.casefold, classes)
+    return not is_scenery(name) and not name.startswith(("occluder", "reflection"))  # MOT labels these too.
+
+
+def boxes_in_frame(detections: Sequence[Detection], size: Size) -> np.ndarray:
+    """Return the boxes (N, 4) in the pixels of a frame."""
+    boxes = np.array([found.box for found in detections], float).reshape(-1, 4)
+    return np.asarray(boxes * np.array([scale_of(found, size) * 2 for found in detections]).reshape(-1, 4))
+
+
+def paint(detections: Sequence[Detection], size: Size) -> Instances:
+    """Draw detections, which are not reversed, into one image. Objects that keep no pixel are left out.
+
+    Raises:
+        ValueError: There are too many objects, or their canvas and the frame differ in aspect ratio.
+    """
+    if len(detections) > MAX_OBJECTS:
+        raise ValueError(f"has {len(detections)} objects in one frame, but the limit is {MAX_OBJECTS}")
+    boxes, ids = boxes_in_frame(detections, size), np.zeros(size[:2], np.int32)
+    scores = np.array([np.nan if found.score is None else found.score for found in detections])
+    repeated = (box_overlaps(boxes, boxes) > DUPLICATE_OVERLAP) & (scores[:, None] < scores)
+    # On a road, the object whose box ends lower is nearer and covers the others.
+    order = [at for at in np.argsort(boxes[:, 3], kind="stable").tolist() if not repeated[at].any()]
+    regions = {at: _draw(detections[at], boxes[at], size) for at in order}
+    for at, (window, mask) in regions.items():
+        ids[window][mask] = at + 1
+    for at, (window, mask) in sorted(regions.items(), key=lambda item: -item[1][1].sum()):
+        if np.count_nonzero(ids[window] == at + 1) < MIN_VISIBLE_FRAC * mask.sum():
+            ids[window][mask] = at + 1
+    names, tracks = tuple(found.name for found in detections), [found.track for found in detections]
+    return Instances(
+        ids,
+        names if any(names) else None,
+        None if np.isnan(scores).all() else scores,
+        np.array(tracks, np.int64) if max(tracks, default=-1) >= 0 else None,
+    ).select()
+
+
+def exact_region(found: Detection, size: Size) -> tuple[tuple[slice, slice], Mask]:
+    """Return the window of an object and its mask there, which has the pixels whose centers lie inside it.
+
+    `paint` also covers the pixels that an outline touches, which would widen thin objects in ground truth.
+    """
+    (box,) = boxes_in_frame([found], size)
+    if not isinstance(found.outline, list):
+        return _draw(found, box, size)
+    left, top, right, bottom = np.floor(box + 0.5).astype(int).clip(0, (size[1], size[0]) * 2).tolist()
+    mask = np.zeros((bottom - top, right - left), bool)
+    for polygon in found.outline:
+        start = polygon * scale_of(found, size) - (left + 0.5, top + 0.5)
+        end = np.roll(start, 1, axis=0)
+        heights = np.arange(len(mask))[:, None]
+        rows, edges = np.nonzero((start[:, 1] < heights) != (end[:, 1] < heights))
+        run, rise = (end - start)[edges].T
+        columns = np.floor(start[edges, 0] + (rows - start[edges, 1]) * run / rise).astype(int) + 1
+        # A pixel is inside if an odd number of edges cross its row to its left.
+        crossings = np.zeros((bottom - top, right - left + 1), bool)
+        np.logical_xor.at(crossings, (rows, columns.clip(0, right - left)), True)
+        mask |= np.logical_xor.accumulate(crossings, axis=1)[:, :-1]
+    return (slice(top, bottom), slice(left, right)), mask
+
+
+def scale_of(found: Detection, size: Size) -> tuple[float, float]:
+    """Return the factors from the x and y of a detection to the pixels of a frame."""
+    canvas = found.canvas or size
+    if canvas != RELATIVE:
+        require_same_aspect(canvas, size)
+    return size[1] / canvas[1], size[0] / canvas[0]
+
+
+def _draw(found: Detection, box: np.ndarray, size: Size) -> tuple[tuple[slice, slice], Mask]:
+    """Return the window of the frame that holds an object, and its mask there."""
+    mask = None
+    if callable(found.outline):
+        mask = resize_labels(found.outline(), size)
+        box = np.array(box_of_mask(mask))
+    left, top, right, bottom = np.rint(box).astype(int).clip(0, (size[1], size[0]) * 2).tolist()
+    window = slice(top, bottom), slice(left, right)
+    drawn = np.full((bottom - top, right - left), not isinstance(found.outline, list), np.uint8)
+    for polygon in found.outline if isinstance(found.outline, list) and drawn.size else ():
+        corners = polygon * scale_of(found, size) - (left + 0.5, top + 0.5)
+        cv2.fillPoly(drawn, [np.rint(corners).astype(np.int32)], [1])
+    return window, drawn > 0 if mask is None else mask[window].copy()

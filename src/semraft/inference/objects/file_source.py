@@ -1,0 +1,232 @@
+"""Objects from the user's files. All files are matched and checked before the first prediction."""
+
+import hashlib
+import re
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import get_args
+
+import numpy as np
+
+from semraft.config.label_models import MaskFormat, ObjectOptions, TextFormat
+from semraft.data.files import png
+from semraft.data.files.pictures import read_full_depth
+from semraft.data.frames import IMAGES, files_below, single_frames
+from semraft.inference.objects.detection_files import SAMPLED_FRAMES, DetectionFiles, check_boxes, naming
+from semraft.inference.objects.detections import Detection, is_wanted, mask_detection, paint, resize_labels
+from semraft.inference.objects.encodings import choose_reader, read_own_instances
+from semraft.inference.objects.instances import Instances, Size
+from semraft.inference.objects.masks import NotAMask, read_pixels, to_values
+from semraft.inference.objects.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
+from semraft.inference.objects.text_files import NOT_XML
+from semraft.notices import option, warn
+from semraft.sample import DamagedFile, spread
+from semraft.storage.output_folder import written_before
+from semraft.storage.records import read_bytes
+
+INSTANCES_FOLDER = "instances"
+"""The folder in which `semraft label` writes the instance images."""
+MASK_SUFFIXES, TEXT_SUFFIXES = (*IMAGES, ".pgm", ".npy"), (".json", ".txt", ".csv", ".tsv")
+_OTHER_FILES = re.compile(
+    r"(?i)readme|metadata|notes|class(es|_names)|label_?(map|col)|(train|val|pairs|labels)\.[tc]"
+)
+"""Matches the names of other files that tools write beside labels."""
+
+
+class MaskFiles:
+    """Label images, one for each frame or one for each object."""
+
+    def __init__(self, folder: Path, files: Sequence[Path], options: ObjectOptions) -> None:
+        self.options, self.was_resized = options, False
+        self.files = {file.relative_to(folder).with_suffix("").as_posix(): file for file in files}
+        own = f"{INSTANCES_FOLDER}/{files[0].relative_to(folder).as_posix()}"
+        is_own = folder.name == INSTANCES_FOLDER and own in written_before(folder.parent)
+        self.names = LabelNames(list(self.files), are_exact=is_own)
+        self.reader: Callable[[Path], Instances] | None = None
+
+    def prepare(self, labels: dict[FrameKey, list[str]]) -> tuple[list[FrameKey], str]:
+        """Check the files and recognize their encoding. Return the frames to sample and a description."""
+        for file in (self.files[name] for names in labels.values() for name in names):
+            if (content := read_bytes(file)).startswith(png.SIGNATURE):
+                png.split_png(file, content)
+        # The largest file is the likeliest to show objects if most frames have none.
+        largest = max(labels, key=lambda frame: self.files[labels[frame][0]].stat().st_size)
+        sample = list(dict.fromkeys([*spread(list(labels), SAMPLED_FRAMES), largest]))
+        if any(len(names) > 1 for names in labels.values()):
+            return sample, "one mask for each object"
+        if self.names.are_exact:
+            self.reader = read_own_instances
+            return sample, "one number for each object"
+        files = [self.files[labels[frame][0]] for frame in sample]
+        with naming(files[0]):
+            self.reader, description = choose_reader(files, self.options)
+        return sample, description
+
+    def read(self, names: Sequence[str], size: Size) -> Instances:
+        """Return the objects in the files of one frame."""
+        file = self.files[names[0]]
+        with naming(file):
+            if self.reader is None:
+                return paint([self._one_object(self.files[name]) for name in names], size)
+            found = self.reader(file)
+            resized = replace(found, ids=resize_labels(found.ids, size))
+        if found.ids.shape != size[:2] and not self.was_resized:
+            self.was_resized, (height, width) = True, found.ids.shape
+            warn(f"{file} is {width}x{height}, so the masks are resized to the frames, {size[1]}x{size[0]}")
+        wanted = [is_wanted(name, self.options.object_classes) for name in found.classes or ()]
+        return resized.select(np.array(wanted) if wanted else None)
+
+    def _one_object(self, file: Path) -> Detection:
+        values = to_values(read_pixels(file))[0]
+        mask = values == 0 if self.options.objects_format == "inverted-mask" else values != 0
+        if len(np.unique(values)) > 2:
+            raise ValueError(
+                f"several files fit its frame, but {file.name} is not the mask of one object: pass a folder "
+                "with one label image for each frame"
+            )
+        return mask_detection(mask)
+
+
+class FileSource:
+    """The objects in a file or a folder. See `open_objects`."""
+
+    every = 1
+
+    def __init__(self, path: Path, frames: InputFrames, options: ObjectOptions) -> None:
+        with naming(path):
+            folder, files = _list_files(path, frames, options.objects_format)
+            self.files: MaskFiles | DetectionFiles
+            if files[0].suffix.lower() in MASK_SUFFIXES:
+                self.files = MaskFiles(folder, files, options)
+            else:
+                self.files = DetectionFiles(folder, files, options, frames.size)
+            self.labels, how, self.skipped = self._match(path, frames, options)
+        sample, encoding = self.files.prepare(self.labels)
+        sizes = {frame: _size_of(frame, frames) for frame in sample}
+        found = [self.files.read(self.labels[frame], size) for frame, size in sizes.items()]
+        if isinstance(self.files, DetectionFiles):
+            with naming(path):
+                check_boxes(
+                    [(self.files.detections(self.labels[frame][0]), size) for frame, size in sizes.items()]
+                )
+        self.description = f"{path}, read as {encoding}"
+        if len(frames.used) > 1:
+            self.description += f", for {len(self.labels)} of {len(frames.used)} frames ({how})"
+        self.description += f": {_check_objects(found, self.description)}"
+        self.fingerprint = self.digest_labels(options)
+
+    def digest_labels(self, options: object = None) -> str:
+        """Return a hash of the files of each frame, and of the options with which they are read."""
+        digest = hashlib.sha256(
+            repr((options, list(self.labels.values()), getattr(self.files, "classes", 0))).encode()
+        )
+        for file in dict.fromkeys(self.files.files[name] for names in self.labels.values() for name in names):
+            digest.update(file.read_bytes())
+        return digest.hexdigest()
+
+    def _match(self, path: Path, frames: InputFrames, options: ObjectOptions) -> Match:
+        names = self.files.names
+        is_single = len(names.names) == len(frames.used) == 1 and not (names.are_rows and frames.video)
+        if path.is_file() and is_single:
+            return Match({frames.used[0]: list(names.names)}, "")
+        if path.is_file() and path.suffix.lower() in MASK_SUFFIXES:
+            raise ValueError("is one image, but there are several pairs: pass a folder")
+        if frames.video is None and not all(isinstance(frame, Path) for frame in frames.used):
+            raise ValueError("holds several frames: pass it to predict_files, or pass the objects of one")
+        labels, how, skipped = match = match_frames(
+            frames, names, options.objects_start, options.objects_step
+        )
+        missing = [frame for frame in frames.used if frame not in labels and frame not in skipped]
+        if not labels and not missing:
+            raise ValueError(
+                f"no label fits a frame that is used ({how}): choose others with {option('cut')}"
+            )
+        if not labels and isinstance(self.files, DetectionFiles) and not any(self.files.formats):
+            raise ValueError("is empty: it holds no detections")
+        if not labels:
+            raise ValueError(
+                f"no label fits a frame: the labels begin with {names.names[0]}, and the frames with "
+                f"{next(iter(missing), 'none')}. Name them after the frames, give each row a `frame`, "
+                f"or pass {option('objects_start')}"
+            )
+        if len(missing) > (len(labels) if names.are_rows else 0):
+            warn(
+                f"{path} has no labels for {len(missing)} of {len(frames.used)} frames, such as frame "
+                f"{missing[0]}: they are assumed to have no objects"
+            )
+        return match
+
+    def instances(self, frame: FrameKey, image: np.ndarray) -> Instances:
+        """Return the objects of a frame."""
+        names = self.labels.get(frame)
+        return self.files.read(names, image.shape) if names else Instances.empty(image.shape)
+
+    def finish(self) -> None:
+        """Do nothing: files are checked when they are opened."""
+
+
+def _list_files(path: Path, frames: InputFrames, stated: str) -> tuple[Path, list[Path]]:
+    """Return the folder to which names are relative, and the label files, which are all of one kind."""
+    if path.is_file():
+        return path.parent, [path]
+    folder = path / INSTANCES_FOLDER if (path / INSTANCES_FOLDER).is_dir() else path
+    suffixes = (MASK_SUFFIXES if stated not in get_args(TextFormat) else ()) + (
+        TEXT_SUFFIXES if stated not in get_args(MaskFormat) else ()
+    )
+    # The frames may lie among their labels.
+    images = [frame for frame in frames.all if isinstance(frame, Path)] if frames.video is None else []
+    places = {image.parent for image in images}
+    are_among = any(place.resolve().is_relative_to(folder.resolve()) for place in places)
+    own = {image.resolve() for image in images if are_among}
+    by_suffix = defaultdict(list)
+    for file in (folder / name for name in files_below(folder)):
+        suffix = file.suffix.lower()
+        is_other = suffix in TEXT_SUFFIXES and _OTHER_FILES.match(file.name)
+        if suffix in suffixes and not is_other and not (own and file.resolve() in own):
+            by_suffix[suffix].append(file)
+    kinds = sorted(by_suffix, key=lambda key: (-len(by_suffix[key]), suffixes.index(key)))
+    if not kinds:
+        hint = f". {NOT_XML}" if any(folder.rglob("*.xml")) else ""
+        raise ValueError(f"holds no label files ({', '.join(suffixes)}){hint}")
+    labels = (key for key in kinds if len(kinds) > 1 and not _is_photograph(by_suffix[key][0]))
+    files = by_suffix[next(labels, kinds[0])]
+    # Cityscapes keeps three label images of each frame in one folder.
+    return folder, [file for file in files if file.stem.endswith("_instanceIds")] or files
+
+
+def _is_photograph(file: Path) -> bool:
+    try:
+        if file.suffix.lower() in MASK_SUFFIXES:
+            to_values(read_pixels(file))
+    except NotAMask:
+        return True
+    return False
+
+
+def _size_of(frame: FrameKey, frames: InputFrames) -> Size:
+    """Return the size of a frame. The images of a dataset can differ in it."""
+    if isinstance(frame, Path):
+        with suppress(DamagedFile, OSError):
+            return read_full_depth(frame, upright=True).shape[:2]
+    return frames.size or next(single_frames([frames.video or Path(str(frame))]).frames).image.shape[:2]
+
+
+def _check_objects(found: Sequence[Instances], source: str) -> str:
+    """Describe the objects of some frames, and warn if they are implausible."""
+    count = np.mean([objects.count for objects in found] or 0)
+    share = np.mean([np.mean(objects.ids > 0) for objects in found] or 0)
+    if not count:
+        flags = ", ".join(map(option, ("label_table", "object_classes", "min_score")))
+        warn(
+            f"{source}: found no object, so the flow is refined without labels. Check the files, and {flags}"
+        )
+    elif share > 0.5 or count > 100:
+        warn(
+            f"{source}: {count:.0f} objects cover {share:.0%} of a frame, which is unusual for traffic. "
+            f"Label only what may move, or pass {option('objects_format')} or {option('object_classes')}"
+        )
+    where = "an average labeled frame" if len(found) > 1 else "the frame"
+    return f"{count:.3g} {'object covers' if count == 1 else 'objects cover'} {share:.1%} of {where}"

@@ -1,0 +1,290 @@
+"""Matching of the files and frame numbers of a source to the frames of an input.
+
+Labels that are off by one frame make the flow worse without any sign. Only the whole set of names shows where
+the numbers start, so all frames are matched at once.
+"""
+
+import os
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+from semraft.inference.objects.instances import Size
+from semraft.inference.objects.label_files import LabelFiles
+from semraft.notices import option, warn
+
+_DIGITS = re.compile(r"(\d+)")
+_EXPORT_MARKS = re.compile(r"_(jpe?g|png)\.rf\.\w+$|\.(jpe?g|png)$|(?<![^/])[0-9a-f]{8}-(?![0-9a-f]{8})")
+"""Matches the tags that Roboflow, Label Studio and other tools add to the name of a frame."""
+FrameKey = int | Path
+"""The number of a frame in its video, or the path of its image."""
+
+
+@dataclass(frozen=True)
+class InputFrames:
+    """The frames of one input."""
+
+    all: Sequence[FrameKey]
+    """Every frame, in order."""
+    used: Sequence[FrameKey]
+    """The frames whose objects are needed."""
+    size: Size | None
+    """The height and width of one of the frames, if known."""
+    video: Path | None = None
+
+    @classmethod
+    def of_video(
+        cls, path: Path, count: int, size: Size | None, used: Sequence[int] | None = None
+    ) -> "InputFrames":
+        """Describe a video of `count` frames. By default all but the last are used."""
+        return cls(range(count), range(count - 1) if used is None else used, size, path)
+
+    @classmethod
+    def of_images(
+        cls, paths: Iterable[Path], size: Size | None, used: Iterable[Path] | None = None
+    ) -> "InputFrames":
+        """Describe image files. By default all are used."""
+        every = list(paths)
+        return cls(every, every if used is None else list(used), size)
+
+
+class LabelNames(NamedTuple):
+    """The names of a source's labels: relative paths without an extension."""
+
+    names: Sequence[str]
+    are_rows: bool = False
+    """Whether they are the frames of tables, so that each name ends in a frame number."""
+    first_number: int | None = None
+    """The number of the first frame, if their format defines it."""
+    are_exact: bool = False
+    """Whether semraft wrote them, so that they have exactly the names of their frames."""
+
+
+class Match(NamedTuple):
+    """The labels of each labeled frame, and a description of how they were matched."""
+
+    labels: dict[FrameKey, list[str]]
+    how: str
+    skipped: frozenset[FrameKey] = frozenset()
+    """The frames between those that labels with a step were made for."""
+
+
+class _Sequence(NamedTuple):
+    folders: list[str]
+    """The folders of the frames, and for a video its name."""
+    prefix: str
+    """The text before the number in a frame's name."""
+    frames: dict[int, FrameKey]
+    digits: set[str]
+    """The frame numbers as they are written in the names of images."""
+
+
+def match_frames(
+    frames: InputFrames, labels: LabelNames, start: int | None = None, step: int | None = None
+) -> Match:
+    """Find the labels of each frame. A frame has several if each object has its own file.
+
+    Args:
+        start: The number that the labels give to the first frame, if the user has stated it.
+        step: The number of frames from one label to the next, if the user has stated it.
+
+    Raises:
+        ValueError: The labels fit the frames in several ways.
+    """
+    paths = {frame: _path_of(frames, frame) for frame in frames.used}
+    groups = _group_by_frame(labels, list(paths.values()))
+    sequences = [] if labels.are_exact and start is None and step is None else _sequences(frames)
+    match = None
+    if len(sequences) == 1 and (frames.video or len(sequences[0].frames) >= len(frames.all)):
+        match = _match_numbers(sequences[0], list(groups), labels, start, step)
+    if match is None:
+        files = LabelFiles([Path(f"{name}.png") for name in groups], labels.are_exact)
+        by_name = {frame: files.of(path) for frame, path in paths.items()}
+        found = {frame: [file.as_posix()[:-4]] for frame, file in by_name.items() if file}
+        # A sequence that has a folder of labels to itself may be numbered differently there.
+        homes = [
+            {os.path.dirname(found[key][0]) for key in one.frames.values() if key in found}
+            for one in sequences
+        ]
+        users, in_folder = Counter(folder for home in homes for folder in home), defaultdict(list)
+        for name in groups:
+            in_folder[os.path.dirname(name)].append(name)
+        skipped = frozenset[FrameKey]()
+        for sequence, home in zip(sequences, homes, strict=True):
+            is_own = len(home) == 1 and min(home) and users[min(home)] == 1 and len(sequence.frames) > 2
+            if is_own and (own := _match_numbers(sequence, in_folder[min(home)], labels, start, step)):
+                skipped |= own.skipped
+                found |= {frame: own.labels.get(frame, []) for frame in sequence.frames.values()}
+        match = Match(found, "by name", skipped)
+    chosen = {
+        frame: [name for group in match.labels.get(frame, ()) for name in groups[group]] for frame in paths
+    }
+    return match._replace(labels={frame: names for frame, names in chosen.items() if names})
+
+
+def _path_of(frames: InputFrames, frame: FrameKey) -> str:
+    """Return the absolute path of a frame without its extension. A video's frames are named as in outputs."""
+    if frames.video is None:
+        return os.path.splitext(os.path.abspath(str(frame)))[0]
+    return f"{os.path.splitext(os.path.abspath(frames.video))[0]}_{frame:06d}"
+
+
+def _group_by_frame(labels: LabelNames, paths: Sequence[str]) -> dict[str, list[str]]:
+    """Group the labels by frame name, without export tags. A folder named after a frame is one group."""
+    folders = {part for path in paths for part in path.split(os.sep)[:-1]}
+    stems = set(map(os.path.basename, paths))
+    is_marked = any(map(_EXPORT_MARKS.search, stems))
+    groups = defaultdict(list)
+    for name in labels.names:
+        folder, stem = os.path.split(name)
+        last = os.path.basename(folder)
+        is_frame = last in stems or (last.isdigit() and len(last) > max(len(stem), 4))
+        if is_frame and last not in folders and not labels.are_rows:
+            groups[folder].append(name)
+        else:
+            groups[name if is_marked else _EXPORT_MARKS.sub("", name)].append(name)
+    return groups
+
+
+def _sequences(frames: InputFrames) -> list[_Sequence]:
+    """Split the frames into sequences by the last number that varies in their names."""
+    if frames.video is not None:
+        folders = [*Path(os.path.abspath(frames.video)).parent.parts, frames.video.stem]
+        return [_Sequence(folders, frames.video.stem, dict(enumerate(frames.all)), set())]
+    paths = [Path(str(frame)) for frame in frames.all]
+    if len(paths) == 2 and paths[0].parent.is_dir():  # The neighbors of two images show their position.
+        paths += sorted(set(paths[0].parent.glob(f"*{paths[0].suffix}")) - set(paths))
+    series = defaultdict(list)
+    for path in paths:
+        pieces = _DIGITS.split(path.stem)
+        series[path.parent, *pieces[::2]].append((pieces, path))
+    found: dict[tuple[Path | str, str, str], _Sequence] = {}
+    for (folder, *texts), members in series.items():
+        columns = range(1, 2 * len(texts) - 1, 2)
+        varying = [at for at in columns if any(pieces[at] != members[0][0][at] for pieces, _ in members)]
+        for at in (varying or columns)[-1:]:
+            for pieces, path in members:
+                key = folder, "".join(pieces[:at]), "".join(pieces[at + 1 :])
+                if key not in found:
+                    found[key] = _Sequence(os.path.abspath(folder).split(os.sep), key[1], {}, set())
+                found[key].frames[int(pieces[at])] = path
+                found[key].digits.add(pieces[at])
+    used = set(frames.used)
+    return [sequence for sequence in found.values() if not used.isdisjoint(sequence.frames.values())]
+
+
+def _match_numbers(
+    sequence: _Sequence, names: list[str], labels: LabelNames, start: int | None, step: int | None
+) -> Match | None:
+    """Match labels to one sequence by their numbers. Return None if they are not numbered like a sequence."""
+    for folder in reversed(sequence.folders):
+        names = [name for name in names if f"/{folder}/" in f"/{name}"] or names
+    prefix = sequence.prefix.rstrip("_- .")
+    own = re.compile(
+        rf"(?<![^/]){re.escape(prefix)}(?![^\W_]{'' if prefix[-1:].isdigit() else '(?<![0-9])'})(?=[^/]*$)"
+    )
+    rests = {name: own.sub("", name) for name in names if prefix and own.search(name)}
+    rests = {name: rest for name, rest in rests.items() if _DIGITS.search(os.path.basename(rest))}
+    pieces = {
+        name: _DIGITS.split(rest) for name, rest in (rests or dict(zip(names, names, strict=True))).items()
+    }
+    lengths = Counter(len(parts) for parts in pieces.values() if len(parts) > 1)
+    if not lengths or (
+        not rests and _DIGITS.search(prefix) and sequence.digits and len(sequence.frames) <= 2
+    ):
+        return None
+    length = min(lengths) if rests else lengths.most_common(1)[0][0]
+    pieces = {name: parts for name, parts in pieces.items() if len(parts) == length}
+    at = length - 2
+    if not labels.are_rows:
+        columns = list(zip(*pieces.values(), strict=True))
+        at = max(range(at, 0, -2), key=lambda at: _rate_column(columns[at], sequence))
+    # Labels of other sequences have other words before the frame number, or for tables anything else.
+    series = {"".join(parts[: at : 1 if labels.are_rows else 2]): name for name, parts in pieces.items()}
+    if len(series) > 1:
+        one, other, *_ = series.values()
+        raise ValueError(
+            f"holds labels of several sequences, such as {one} and {other}: pass the folder or file of one, "
+            f"or name it like the input ({sequence.folders[-1]})"
+        )
+    by_number = defaultdict(list)
+    for name, parts in pieces.items():
+        by_number[int(parts[at])].append(name)
+    first = labels.first_number
+    if rests and not sequence.digits and length == 3:
+        # semraft names frame 0 NAME_000000, and Ultralytics names it NAME_1.
+        widths = {len(parts[at]) for parts in pieces.values() if parts[at][0] == "0"}
+        first = {(): 1, (6,): 0}.get(tuple(widths)) if first is None else first
+    frames = every = sorted(sequence.frames)
+    # The rows of a table may count from 1 although the images count from 0.
+    has_names = bool(sequence.digits) and not (labels.are_rows and frames[0] == 0)
+    if step and step > 1:
+        # Ultralytics keeps the last frame of each group, and other tools the first.
+        is_last = first == 1 and not labels.are_rows and start is None
+        frames = every[(step - 1) * is_last :: step] or every[:1]
+        numbers = _label_numbers(list(range(len(frames))), set(by_number), first, start, has_names=False)
+        how = f"number {numbers[0]} is frame {frames[0]}, with a step of {step}"
+    else:
+        numbers = _label_numbers(frames, set(by_number), first, start, has_names)
+        how = "by name" if sequence.digits and numbers == frames else f"numbered from {numbers[0]}"
+    found = {
+        sequence.frames[frame]: by_number.get(number, [])
+        for frame, number in zip(frames, numbers, strict=True)
+    }
+    count, reach = len(frames), sum(number <= max(by_number) for number in numbers)
+    counts_frames = labels.are_rows or not sequence.digits
+    if max(by_number) > numbers[-1] and (not sequence.digits or frames != every):
+        warn(
+            f"the objects are numbered up to {max(by_number)}, but the input has only {count} frames"
+            f"{' at this step' * (frames != every)}: check that they were made for it, at its frame rate"
+        )
+    elif step is None and counts_frames and count > 5 and 1 < reach <= (count + 1) // 2:
+        warn(
+            f"the labels end after {reach} of {count} frames. If their numbers skip frames, as with "
+            f"vid_stride, they lie on the wrong frames: pass {option('objects_step', round(count / reach))}"
+        )
+    return Match(found, how, frozenset(sequence.frames.values()) - found.keys())
+
+
+def _rate_column(digits: Sequence[str], sequence: _Sequence) -> tuple[bool, bool, bool, int, int]:
+    """Rate how much one of the numbers in the names looks like a frame's, unlike a date or an object's."""
+    distinct, last = set(digits), max(sequence.frames) + 1
+    is_named = 2 * len(distinct & sequence.digits) > len(distinct)
+    is_in_range = 2 * sum(int(text) <= last for text in distinct) >= len(distinct)
+    return is_named, len(distinct) > 1, is_in_range, min(map(len, distinct)), len(distinct)
+
+
+def _label_numbers(
+    frames: list[int], labels: set[int], first: int | None, start: int | None, has_names: bool
+) -> list[int]:
+    """Return the number that the labels give to each frame of a sequence.
+
+    Args:
+        frames: The numbers of the frames, in order.
+        labels: The numbers that the labels have.
+        first: The number that their format gives to the first frame.
+        start: The same, as the user has stated it.
+        has_names: Whether the labels may repeat the numbers in the names of the frames.
+    """
+    is_dense = frames[-1] - frames[0] < 2 * len(frames)
+    places = [frame - frames[0] for frame in frames] if is_dense else list(range(len(frames)))
+    if start is None:
+        fits = [at for at in (0, 1) if labels <= {place + at for place in places}]
+        if has_names and (first is None or frames[0] > 1) and (labels <= set(frames) or not fits):
+            return frames
+        usual = 0 if 0 in labels else 1 if first is None and not fits and 1 in labels else first
+        start = fits[0] if len(fits) == 1 else usual
+        if start is None:
+            raise ValueError(
+                f"the labels are numbered from {min(labels)} to {max(labels)}, which does not show "
+                f"whether the first of {len(frames)} frames is 0 or 1: pass that as {option('objects_start')}"
+            )
+        if has_names and first is None and start != frames[0]:
+            warn(
+                f"the labels are numbered from {start} and the frames from {frames[0]}, so they are matched "
+                f"in order. If equal numbers belong together, pass {option('objects_start')} {frames[0]}"
+            )
+    return [place + start for place in places]

@@ -1,0 +1,46 @@
+"""The camera's own vehicle, which a detector sees as a car, a bus or a train."""
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from semraft.inference.objects.instances import Instances, Size
+from semraft.inference.objects.labeling.class_names import VEHICLES, common_class
+from semraft.sample import Mask
+
+MAX_FIXED_FRAC = 0.5
+"""A box of which this fraction is fixed to the camera shows the own vehicle."""
+LOW_FRAC = 0.85
+"""A windshield or a hood reaches below this fraction of the frame's height."""
+WINDSHIELD_FRAC = 0.9
+"""A windshield spans this fraction of the frame's width."""
+HOOD_FRAC = 0.5
+"""A hood or a dashboard spans this fraction of the frame's width."""
+HOOD_TOP_FRAC = 0.6
+"""It begins below this fraction of the frame's height. A vehicle that is as near reaches higher."""
+
+
+def without_own_vehicle(objects: Instances, fixed: Mask | None) -> Instances:
+    """Remove the camera's own vehicle from objects that have classes."""
+    named = zip(objects.boxes.tolist(), objects.classes or (), strict=True)
+    is_own = [is_own_vehicle(tuple(box), name, objects.ids.shape, fixed) for box, name in named]
+    return objects.select(~np.array(is_own, bool))
+
+
+def is_own_vehicle(box: Sequence[float], name: str, size: Size, fixed: Mask | None = None) -> bool:
+    """Return whether a detection shows the hood, the dashboard or the windshield.
+
+    Args:
+        name: The detection's class.
+        size: The frame's height and width.
+        fixed: The pixels that are known to be fixed to the camera.
+    """
+    height, width = size[:2]
+    left, top, right, bottom = np.rint(box).astype(int).clip(0, (width, height) * 2).tolist()
+    area = (bottom - top) * (right - left)
+    if fixed is not None and fixed[top:bottom, left:right].sum() > MAX_FIXED_FRAC * area:
+        return True
+    if common_class(name) not in VEHICLES or bottom < LOW_FRAC * height:
+        return False
+    is_hood = right - left > HOOD_FRAC * width and top > HOOD_TOP_FRAC * height
+    return bool(is_hood or right - left > WINDSHIELD_FRAC * width)

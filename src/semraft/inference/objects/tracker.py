@@ -1,0 +1,260 @@
+"""Stable ids for the objects of a sequence, and their masks between the frames on which a detector runs."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.geometry.body import Body
+from semraft.geometry.camera import Camera
+from semraft.geometry.derived import to_gray
+from semraft.inference.objects.instances import Instances, box_overlaps, match_greedily, number_parts
+from semraft.inference.objects.matching import FrameKey
+from semraft.inference.objects.sources import ObjectSource
+from semraft.sample import Flow, Image, Mask
+
+FIRST_DISCOVERED_ID = 1_000_001
+"""The first track id of moving regions that no label covers, which keeps them apart from labeled objects."""
+MIN_REGION_FRAC = 0.0005
+"""Minimum size of a discovered object, as a fraction of the frame."""
+MIN_OVERLAP = 0.2
+"""Minimum intersection over union of the boxes of a detection and of the track that it continues."""
+MAX_MISSES = 3
+"""A track ends when it is missing from more than this many detected frames in a row."""
+FLOW_PIXELS = 480 * 270
+"""The tracker's own flow is computed at about this many pixels."""
+FLOW_MARGIN_FRAC = 0.1
+"""It covers the objects that need it, and this fraction of the frame's width around them."""
+_GRID = 12
+_MIN_POINTS = 6
+_NOTHING: Any = None  # OpenCV's type annotations do not allow None for an optional array.
+
+
+class _Track(NamedTuple):
+    number: int
+    name: str
+    score: float
+    misses: int
+    mask: np.ndarray
+    """The mask within its box, as it was last detected. It is never resampled twice, so it does not erode."""
+    motion: np.ndarray
+    """The affine map (2, 3) from the pixels of `mask` to those of the latest frame."""
+    step: np.ndarray = np.zeros((0, 3))
+    """The affine map from the latest frame to the next. It is empty unless `Tracker.expect` has set it."""
+
+    @property
+    def box(self) -> np.ndarray:
+        height, width = self.mask.shape
+        corners = np.array([[0, 0], [width, 0], [0, height], [width, height]]) - 0.5
+        moved = corners @ self.motion[:, :2].T + self.motion[:, 2] + 0.5
+        return np.concatenate([moved.min(axis=0), moved.max(axis=0)])
+
+
+class Tracker:
+    """Follows the objects of one sequence, whose frames it must be given in order.
+
+    It keeps only the latest frame and the present objects, and its result depends on nothing else.
+
+    Args:
+        first_id: The track id of the first new object.
+    """
+
+    def __init__(self, first_id: int = 1) -> None:
+        self.next_id = first_id
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget the objects, as after a cut. Their ids are not used again."""
+        self.gray: np.ndarray = np.zeros((0, 0), np.uint8)
+        self.tracks: list[_Track] = []
+        self.carried = 0
+        """The number of frames since the last detections."""
+        self.outlined: set[int] = set()
+        """The ids whose outline in the latest frame was detected, and not carried."""
+
+    def follow(self, source: ObjectSource, frame: FrameKey, image: Image) -> Instances:
+        """Return the objects of the next frame, and ask the source for them only if it is a key frame."""
+        is_key = self.gray.shape != image.shape[:2] or self.carried + 1 >= source.every
+        is_key &= frame not in source.skipped
+        return self.update(image, source.instances(frame, image) if is_key else None)
+
+    def update(self, image: Image, detections: Instances | None, flow: np.ndarray | None = None) -> Instances:
+        """Return the objects of the next frame with their track ids.
+
+        Args:
+            image: The frame.
+            detections: Its objects, whose own track ids are kept. With None, the objects of the preceding
+                frame are carried along the flow.
+            flow: The flow from the preceding frame to this one, in its pixels, on a grid of any size. Without
+                it, the tracker computes its own.
+        """
+        gray = to_gray(image)
+        if gray.shape != self.gray.shape:
+            self.reset()
+        given = None if detections is None else detections.track_ids
+        if given is not None and (np.asarray(given) >= 0).all():
+            self.tracks = []
+        if self.tracks:
+            self._carry(gray, flow)
+        self.gray = gray
+        self.carried += 1
+        self.outlined = set()
+        return self._paint() if detections is None else self.assign(detections.select())
+
+    def expect(self, bodies: Mapping[int, Body], camera: Camera) -> None:
+        """Carry the objects of these ids to the camera's next frame by a known motion, not by the flow."""
+        for at, track in enumerate(self.tracks):
+            if track.number in bodies and len(starts := _sample(track, self.gray.shape)):
+                ends = _move_points(starts, bodies[track.number], camera).astype(np.float32, order="C")
+                self.tracks[at] = track._replace(step=_fit_step(track, starts, ends, self.gray.shape))
+
+    def _carry(self, gray: np.ndarray, flow: Flow | None) -> None:
+        """Move the tracks to the next frame, and end those that have left it."""
+        points = [_sample(track, gray.shape) for track in self.tracks]
+        present = [(track, starts) for track, starts in zip(self.tracks, points, strict=True) if len(starts)]
+        unknown = [starts for track, starts in present if not track.step.size]
+        window = np.array([0, 0, *gray.shape[::-1]])
+        if flow is None and unknown:
+            window = _window_around(np.concatenate(unknown), gray.shape)
+            part = np.s_[window[1] : window[3], window[0] : window[2]]
+            flow = _coarse_flow(self.gray[part], gray[part], min((FLOW_PIXELS / gray.size) ** 0.5, 1.0))
+        self.tracks = []
+        for track, starts in present:
+            step = track.step
+            if not step.size:
+                assert flow is not None
+                x, y = ((starts - window[:2]) * flow.shape[1::-1] / (window[2:] - window[:2])).astype(int).T
+                step = _fit_step(track, starts, starts + flow[y, x], gray.shape)
+            motion = step @ np.vstack([track.motion, [0, 0, 1]])
+            self.tracks.append(track._replace(motion=motion, step=np.zeros((0, 3))))
+
+    def state(self) -> dict[str, np.ndarray]:
+        """Return all that the tracker knows, as arrays that `numpy.savez` stores without pickling."""
+        state = {"gray": self.gray, "counts": np.array([self.next_id, self.carried, len(self.tracks)])}
+        for at, track in enumerate(self.tracks):
+            state |= {f"{field}_{at}": np.asarray(value) for field, value in track._asdict().items()}
+        return state
+
+    @classmethod
+    def from_state(cls, state: Mapping[str, np.ndarray]) -> "Tracker":
+        """Return a tracker that continues exactly as the one that gave this state."""
+        tracker = cls()
+        tracker.gray, (tracker.next_id, tracker.carried, count) = state["gray"], state["counts"].tolist()
+        for at in range(count):
+            values: list[Any] = [state[f"{field}_{at}"] for field in _Track._fields]
+            tracker.tracks.append(_Track._make(value if value.ndim else value.item() for value in values))
+        return tracker
+
+    def assign(self, found: Instances, carried: Collection[int] = ()) -> Instances:
+        """Give each detection of the latest frame the id of the track that it overlaps most, or a new one.
+
+        `carried` are the ids whose outlines were taken over from earlier frames.
+        """
+        numbers = np.full(found.count, -1) if found.track_ids is None else found.track_ids.astype(np.int64)
+        boxes = np.array([track.box for track in self.tracks]).reshape(-1, 4)
+        overlaps = box_overlaps(found.boxes.astype(float), boxes.clip(0, self.gray.shape[::-1] * 2))
+        overlaps[numbers >= 0] = 0
+        overlaps[:, np.isin([track.number for track in self.tracks], numbers)] = 0
+        for at, partner in match_greedily(overlaps, MIN_OVERLAP):
+            numbers[at] = self.tracks[partner].number
+        taken = set(numbers.tolist())
+        self.next_id = max(self.next_id, int(numbers.max(initial=-1)) + 1)
+        new = np.flatnonzero(numbers < 0)
+        numbers[new] = self.next_id + np.arange(len(new))
+        self.next_id += len(new)
+        missed = [track for track in self.tracks if track.number not in taken and track.misses < MAX_MISSES]
+        self.tracks = [track._replace(misses=track.misses + 1) for track in missed]
+        for at, (left, top, right, bottom) in enumerate(found.boxes):
+            name = found.classes[at] if found.classes else ""
+            score = np.nan if found.scores is None else float(found.scores[at])
+            mask = found.ids[top:bottom, left:right] == at + 1
+            motion = np.array([[1.0, 0, left], [0, 1, top]])
+            self.tracks.append(_Track(int(numbers[at]), name, score, 0, mask, motion))
+        self.carried = 0
+        self.outlined = set(numbers.tolist()) - set(carried)
+        return replace(found, track_ids=numbers)
+
+    def _paint(self) -> Instances:
+        """Draw the objects of the last detections where they are now, from far to near."""
+        tracks = sorted((track for track in self.tracks if not track.misses), key=lambda track: track.box[3])
+        ids = np.zeros(self.gray.shape, np.int32)
+        for number, track in enumerate(tracks, 1):
+            left, top, right, bottom = np.rint(track.box).astype(int).clip(0, ids.shape[::-1] * 2).tolist()
+            if left < right and top < bottom:
+                motion = track.motion - [[0, 0, left], [0, 0, top]]
+                mask = cv2.warpAffine(track.mask * np.uint8(255), motion, (right - left, bottom - top))
+                ids[top:bottom, left:right][mask > 127] = number
+        names, scores = tuple(track.name for track in tracks), np.array([track.score for track in tracks])
+        numbers = np.array([track.number for track in tracks], np.int64)
+        return Instances(
+            ids, names if any(names) else None, None if np.isnan(scores).all() else scores, numbers
+        ).select()
+
+
+def moving_regions(moving: Mask, labeled: Instances | None = None) -> Instances:
+    """Return the connected parts of a mask of moving pixels that lie mostly outside the labeled objects."""
+    left, top, width, height = cv2.boundingRect(moving.astype(np.uint8, order="C"))
+    box, ids = (
+        np.s_[top : top + max(height, 1), left : left + max(width, 1)],
+        np.zeros(moving.shape, np.int32),
+    )
+    numbers = number_parts(moving[box])[moving[box]]
+    sizes = np.bincount(numbers, minlength=1)
+    if labeled is not None:
+        numbers[labeled.ids[box][moving[box]] > 0] = 0
+    own = np.bincount(numbers, minlength=len(sizes))
+    is_kept = (2 * own > sizes) & (own >= MIN_REGION_FRAC * moving.size) & (sizes > 0)
+    ids[box][moving[box]] = (np.cumsum(is_kept) * is_kept)[numbers]
+    return Instances(ids)
+
+
+def _window_around(points: np.ndarray, shape: tuple[int, ...]) -> np.ndarray:
+    """Return the left, top, right and bottom edge of the part of a frame whose flow some points need."""
+    # A large object may move far, and DIS reaches only a fraction of its image's size.
+    margin = FLOW_MARGIN_FRAC * shape[1] + np.ptp(points[:, 1])
+    corners = np.r_[points.min(axis=0) - margin, points.max(axis=0) + margin + 1]
+    return np.asarray(corners.astype(int).clip(0, shape[::-1] * 2))
+
+
+def _coarse_flow(gray1: np.ndarray, gray2: np.ndarray, scale: float) -> np.ndarray:
+    """Return DIS flow at a reduced size, in the pixels of the full size."""
+    size = [max(round(side * scale), 32) for side in gray1.shape[::-1]]
+    small1, small2 = (cv2.resize(gray, size, interpolation=cv2.INTER_AREA) for gray in (gray1, gray2))
+    dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_FAST)
+    dis.setFinestScale(1)
+    return np.asarray(dis.calc(small1, small2, _NOTHING) * np.divide(gray1.shape[::-1], size), np.float32)
+
+
+def _sample(track: _Track, shape: tuple[int, ...]) -> np.ndarray:
+    """Return the x and y of a grid of points on a track's mask, as far as they lie in the frame."""
+    steps = np.maximum(np.array(track.mask.shape) // _GRID, 1)
+    grid = track.mask[steps[0] // 2 :: steps[0], steps[1] // 2 :: steps[1]]
+    starts = (np.argwhere(grid) * steps + steps // 2)[:, ::-1] @ track.motion[:, :2].T + track.motion[:, 2]
+    size = np.array(shape[::-1])
+    return np.ascontiguousarray(starts[((starts >= 0) & (starts <= size - 1)).all(axis=1)], np.float32)
+
+
+def _move_points(starts: np.ndarray, body: Body, camera: Camera) -> np.ndarray:
+    """Return where a body's motion, which is given for the camera's pinhole, takes points of a frame."""
+    if camera.is_pinhole:
+        return body.targets(*starts.T).T
+    focal_px = body.intrinsics.diagonal()[:2]
+    center = body.intrinsics[:2, 2]
+    ends = body.targets(*(camera.to_rays(starts.astype(float)) * focal_px + center).T).T
+    return camera.to_pixels((ends - center) / focal_px)
+
+
+def _fit_step(track: _Track, starts: np.ndarray, ends: np.ndarray, shape: tuple[int, ...]) -> np.ndarray:
+    """Return the affine map (2, 3) that fits the motion of a track's points."""
+    step = np.hstack([np.eye(2), np.median(ends - starts, axis=0)[:, None]])
+    if len(starts) >= _MIN_POINTS:
+        tolerance_px = 1 + 0.02 * max(track.mask.shape)
+        # The side of a near vehicle stretches, but a small object has too little flow for six parameters.
+        is_large = min(track.mask.shape) > shape[1] / 10 and len(starts) > 3 * _MIN_POINTS
+        fit = cv2.estimateAffine2D if is_large else cv2.estimateAffinePartial2D
+        fitted, _ = fit(starts, ends, ransacReprojThreshold=tolerance_px)
+        if fitted is not None and (abs(np.linalg.svd(fitted[:, :2], compute_uv=False) - 1.1) < 0.45).all():
+            step = np.asarray(fitted)
+    return step

@@ -1,0 +1,101 @@
+"""Detection of textureless road that has wrongly received the flow of something else.
+
+Any flow matches flat asphalt, so it easily gets the flow of a nearby car or the zero flow of a watermark. If
+the road is known from a sequence, a point keeps a non-static flow only if it belongs to an object whose
+texture contradicts the road's flow.
+"""
+
+import cv2
+import numpy as np
+
+from semraft.inference.scene.affinities import spread
+from semraft.inference.scene.matches import can_distinguish
+from semraft.inference.scene.matching import (
+    Box,
+    ImagePair,
+    Map,
+    Positions,
+    Region,
+    dilate,
+    length,
+    local_mean,
+    sample,
+)
+from semraft.inference.scene.moving import is_not_static
+from semraft.inference.scene.objects import object_masks
+from semraft.inference.scene.proposals import Proposals
+
+MIN_GAIN = 2.0
+"""The gray levels by which a point's own flow must match better than the road's."""
+MIN_DENSITY = 0.25
+"""The fraction of a point's neighbors that must be evidence too. It excludes noise and thin cracks."""
+MAX_GAP_HEIGHTS = 1.0
+"""The largest flat part of a vehicle, such as a door, as a multiple of the camera's height."""
+MIN_OBJECT_FRAC = 0.25
+"""A flat point belongs to an object if this fraction of its similar neighbors does."""
+STILL_PX = 1.5
+"""Drops on the windshield have less flow than this."""
+DROP_GAP = 9
+"""The largest distance between the drops of a wet windshield, in steps of the half grid."""
+MIN_WET_AREA_FRAC = 0.5
+"""Still texture is on the windshield if it covers this fraction of the visible road."""
+MIN_WET_WIDTH_FRAC = 0.85
+"""It must also span this fraction of the road's columns, which a truck ahead does not."""
+
+
+def find_bare_road(proposals: Proposals, road: Map, targets: Positions) -> Region:
+    """Find the unlabeled points below the horizon that have non-static flow but belong to no object."""
+    unlabeled = proposals.objects == 0
+    suspect = is_not_static(proposals, targets) & unlabeled
+    if not (suspect & (road > 0)).any():
+        return np.zeros_like(suspect)
+    evidence = suspect & _contradicts(proposals.pair, targets, proposals.candidates.road)
+    evidence &= local_mean(evidence.astype(np.float32), 5) > MIN_DENSITY
+    evidence &= ~_find_drops(proposals.pair, targets, evidence, road > 0)
+    _, parts = cv2.connectedComponents(suspect.view(np.uint8))
+    has_evidence = np.bincount(parts[evidence], minlength=parts.max() + 1) > 0
+    per_row = float(road[-1].mean() - road[-2].mean())
+    on_object = np.zeros_like(suspect)
+    for box, mask in object_masks(np.where(has_evidence[parts], parts, 0)):
+        own = evidence[box] & mask
+        # At the bottom of an object, the camera's height spans the rows up to the horizon.
+        height = max(float(road[box][own].max()), 0) / max(per_row, 1e-9)
+        on_object[box] |= _close_gaps(own, min(MAX_GAP_HEIGHTS * height, len(road)), box, road.shape)
+    inner = ~dilate(~on_object, 3)
+    on_object = dilate(on_object, 3)
+    if inner.any():  # A flat part at an object's edge has the object's color, and not the road's.
+        share = spread(inner[None].astype(np.float32), np.ones_like(inner), proposals.affinities)[0]
+        on_object |= share > MIN_OBJECT_FRAC
+    return np.asarray(suspect & (road > 0) & ~on_object)
+
+
+def _find_drops(pair: ImagePair, targets: Positions, evidence: Region, ground: Region) -> Region:
+    """Return the evidence with zero flow, if it covers most of the road."""
+    still = evidence & (length(targets - pair.pixels) < STILL_PX)
+    visible = ground & pair.contains(pair.pixels)
+    covered = dilate(still, DROP_GAP) & visible
+    is_large = covered.sum() > MIN_WET_AREA_FRAC * visible.sum()
+    is_wide = covered.any(axis=0).sum() > MIN_WET_WIDTH_FRAC * visible.any(axis=0).sum()
+    return np.asarray(still & is_large & is_wide)
+
+
+def _contradicts(pair: ImagePair, targets: Positions, others: Positions) -> Region:
+    """Return the points whose own texture matches at their targets, and clearly worse at the others."""
+    gray1 = np.ascontiguousarray(pair.sources[..., 3])
+    gray2 = np.ascontiguousarray(pair.features[1][..., 3])
+    own, other = (_mismatch(sample(gray2, one) - gray1) for one in (targets, others))
+    return np.asarray(can_distinguish(pair, targets, others) & (other - own > MIN_GAIN))
+
+
+def _mismatch(difference: Map) -> Map:
+    return local_mean(np.abs(difference - local_mean(difference, 7)), 3)
+
+
+def _close_gaps(mask: Region, gap: float, box: Box, size: tuple[int, ...]) -> Region:
+    """Fill the gaps of a mask in a box of the grid. An object may continue beyond the grid's border."""
+    reach = int(gap / 2) + 1
+    margins = [
+        (reach * (part.start > 0), reach * (part.stop < side)) for part, side in zip(box, size, strict=True)
+    ]
+    closed = ~dilate(~dilate(np.pad(mask, margins), 2 * reach + 1), 2 * reach + 1)
+    return closed[margins[0][0] :, margins[1][0] :][: mask.shape[0], : mask.shape[1]]

@@ -1,0 +1,48 @@
+"""Detection of the black bars of a letterboxed or pillarboxed video."""
+
+from functools import reduce
+
+import numpy as np
+
+from semraft.geometry.derived import once_per_frame
+from semraft.inference.scene.matching import Box
+from semraft.sample import Image
+
+BLACK_LEVEL = 24
+"""The brightest value of a bar. Video black is 16, and compression adds some noise."""
+MIN_BAR_PX = 4
+MIN_PICTURE_PX = 64
+
+
+def find_picture(image1: Image, image2: Image) -> Box:
+    """Return the rows and columns of two images that lie between their black bars.
+
+    Flow into a bar leaves the image, but without cropping it would look like a bad match.
+    """
+    rows = _between_bars(_brightest(image1[:, ::16], image2[:, ::16]))
+    return rows, _between_bars(_brightest(image1[rows][::16], image2[rows][::16]).T)
+
+
+@once_per_frame
+def crop(image: Image, rows: tuple[int, int], columns: tuple[int, int]) -> np.ndarray:
+    """Return a contiguous image of these ranges, which is the image itself if it has no bars."""
+    picture = image[slice(*rows), slice(*columns)]
+    return np.ascontiguousarray(image) if picture.shape == image.shape else picture.copy()
+
+
+def _brightest(image1: Image, image2: Image) -> np.ndarray:
+    """Return the largest value of each pixel. A maximum along the short last axis is many times slower."""
+    channels = (image[..., channel] for image in (image1, image2) for channel in range(3))
+    return np.asarray(reduce(np.maximum, channels))
+
+
+def _between_bars(lines: np.ndarray) -> slice:
+    """Return the range of the lines without the black ones at both ends."""
+    lit = np.flatnonzero(lines.max(axis=1) > BLACK_LEVEL)
+    if len(lit) < MIN_PICTURE_PX:
+        return slice(0, len(lines))
+    # A bar ends at an edge along much of its length, which a night sky does not.
+    first, last = (np.mean(lines[line] > BLACK_LEVEL) > 0.3 for line in (lit[0] + 3, lit[-1] - 3))
+    start = int(lit[0]) if first and lit[0] >= MIN_BAR_PX else 0
+    stop = int(lit[-1]) + 1 if last and len(lines) - lit[-1] > MIN_BAR_PX else len(lines)
+    return slice(start, stop)

@@ -1,0 +1,82 @@
+"""The dense matches from which the geometry and the motions of objects are estimated."""
+
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+from jaxtyping import Int32
+
+from semraft.inference.scene.affinities import Affinities, find_affinities
+from semraft.inference.scene.matching import (
+    EVERYWHERE,
+    NEUTRAL_COST,
+    Box,
+    ImagePair,
+    Positions,
+    Region,
+    dilate,
+    length,
+    to_half_grid,
+)
+
+ObjectIds = Int32[np.ndarray, "_ _"]
+"""An instance map with 0 for the background and 1 to N for the objects."""
+
+MAX_TRUSTED_COST = 0.7
+"""A match is trusted if its target is inside the image and its local matching cost is below this value."""
+MIN_SLOPE = 0.6
+"""The gradient along the difference of two flows, in gray levels per pixel, that distinguishes them."""
+SLOW_PX = 6.0
+"""Dirt and compression blocks match at a flow below this length."""
+SLOW_SLOPE = 1.5
+"""The gradient that such a flow needs instead."""
+MIN_SINE = 0.3
+"""An edge counts only if it crosses that difference. A lane mark runs along it, and matches anywhere."""
+_BRIGHTENED = np.sqrt(255 * np.arange(256)).astype(np.uint8)
+"""A tone curve under which an edge in the shade separates surfaces almost as well as an edge in the sun."""
+
+
+class Matches(NamedTuple):
+    """A match for each point of the half grid, with its reliability."""
+
+    targets: Positions
+    usable: Region
+    """The points that are neither fixed to the camera nor next to an outline, where matches mix surfaces."""
+    trusted: Region
+    """The usable points whose match is plausible."""
+    textured: Region
+    voters: Region
+    """The trusted background points that match well and have texture, without which any flow matches."""
+    objects: ObjectIds
+    affinities: Affinities
+
+
+def find_matches(
+    pair: ImagePair, given: Positions, dis: Positions, objects: ObjectIds, fixed: Region, min_texture: float
+) -> Matches:
+    """Take the better of two flows at each point. DIS cannot track a pixel that leaves the image."""
+    targets = given
+    cost = pair.local_cost(given)
+    if dis is not given:
+        other_cost = pair.local_cost(dis)
+        is_better = pair.contains(given) & (other_cost < cost)
+        targets = np.where(is_better, dis, given)
+        cost = np.where(is_better, other_cost, cost)
+    outlines = cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8)) > 0
+    usable = ~outlines & ~dilate(fixed, 5)
+    trusted = usable & ~dilate(~pair.contains(targets) | (cost > MAX_TRUSTED_COST), 3)
+    textured = pair.texture > min_texture
+    voters = trusted & textured & (objects == 0) & (cost < NEUTRAL_COST)
+    colors = cv2.LUT(to_half_grid(cv2.GaussianBlur(pair.image1, (0, 0), 1.0)), _BRIGHTENED)
+    return Matches(targets, usable, trusted, textured, voters, objects, find_affinities(colors, objects))
+
+
+def can_distinguish(pair: ImagePair, targets: Positions, others: Positions, box: Box = EVERYWHERE) -> Region:
+    """Return the points of a box whose texture can distinguish their targets from the other targets."""
+    gray = np.ascontiguousarray(pair.sources[box][..., 3])
+    gradient = np.stack([cv2.Sobel(gray, -1, x, 1 - x, scale=1 / 16) for x in (1, 0)])
+    apart = targets - others
+    slope = np.abs((gradient * apart).sum(axis=0)) / (length(apart) + np.float32(1e-3))
+    is_slow = length(targets - pair.pixels[:, *box]) < SLOW_PX
+    least = np.where(is_slow, np.float32(SLOW_SLOPE), np.float32(MIN_SLOPE))
+    return np.asarray((slope > least) & (slope > MIN_SINE * length(gradient)))

@@ -1,0 +1,165 @@
+"""The scene estimation, which runs the stages of this package in order."""
+
+from dataclasses import replace
+
+import cv2
+import numpy as np
+
+from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask, scaling
+from semraft.geometry.types import Hints, Scene, SceneOptions
+from semraft.inference.scene.bare_road import find_bare_road
+from semraft.inference.scene.bars import crop, find_picture
+from semraft.inference.scene.dense import refine_variationally
+from semraft.inference.scene.matches import ObjectIds
+from semraft.inference.scene.matching import Box, ImagePair, Positions, Region
+from semraft.inference.scene.moving import find_moving, static_parallax
+from semraft.inference.scene.proposals import Proposals, propose
+from semraft.inference.scene.selection import Selection, select
+from semraft.sample import Flow, Image, required
+
+
+def refine_scene(
+    image1: Image,
+    image2: Image,
+    flow: Flow | None,
+    objects: ObjectIds | None = None,
+    options: SceneOptions = SceneOptions(),
+    hints: Hints = Hints(),
+    stays_reduced: bool = False,
+) -> Scene:
+    """Refine a finite flow, or DIS if it is None. `semraft.estimate_scene` checks the arguments.
+
+    With `stays_reduced`, a scene that has less detail than the images keeps its smaller size.
+    """
+    size = image1.shape[:2]
+    box = find_picture(image1, image2)
+    first, second = (crop(image, *((part.start, part.stop) for part in box)) for image in (image1, image2))
+    flow, objects = (None if array is None else np.ascontiguousarray(array[box]) for array in (flow, objects))
+    scene = _refine(first, second, flow, objects, options, hints.cropped(*box))
+    if first.shape[:2] != size:
+        scene = _with_bars(scene.resized(first.shape[:2]), box, size)
+    size = scene.moving.shape if stays_reduced else size
+    return scene.resized(
+        size, None if hints.fixed is None else resize_mask(hints.fixed, size), on_demand=True
+    )
+
+
+def _refine(
+    image1: Image,
+    image2: Image,
+    flow: Flow | None,
+    objects: ObjectIds | None,
+    options: SceneOptions,
+    hints: Hints,
+) -> Scene:
+    size = image1.shape[:2]
+    small = reduced_size(size, options.max_pixels)
+    if flow is not None:  # No match lies farther away than this, and the limit keeps all products finite.
+        flow = np.ascontiguousarray(flow.clip(-4 * max(size), 4 * max(size)), np.float32)
+    proposals, start = propose(
+        resize(image1, small),
+        resize(image2, small),
+        None if flow is None else resize_flow(flow, small),
+        None if objects is None else resize_mask(objects, small),
+        hints.resized(size, small),
+        options,
+    )
+    if flow is None and objects is None and proposals.is_road_known:
+        # No proposal has more detail than the half grid, and a median does most of what the refinement would.
+        selection = select(proposals, resize_flow(start, (small[0] // 2, small[1] // 2)), None)
+        refined = np.asarray(cv2.medianBlur(selection.flow, 5))
+    else:
+        selection = select(proposals, resize_flow(start, size) if flow is None else flow, objects)
+        refined = selection.flow
+        if options.subpixel:
+            refined = _add_subpixel_detail(image1, image2, selection, proposals, keeps_given=flow is not None)
+    if proposals.is_road_known:
+        _restore_road(refined, proposals, hints.veiled, objects)
+    return _describe(refined, proposals, selection, objects)
+
+
+def _add_subpixel_detail(
+    image1: Image, image2: Image, selection: Selection, proposals: Proposals, keeps_given: bool
+) -> Flow:
+    """Refine the selected flow. A network's flow that the selector prefers has its own detail."""
+    # On a road, occlusions and reflections make further iterations useless.
+    iterations = 5 if proposals.geometry.road is None else 2
+    refined = refine_variationally(image1, image2, selection.flow.copy(), iterations)
+    if keeps_given:
+        refined += (selection.flow - refined) * cv2.merge([selection.given_share] * 2)
+    return refined
+
+
+def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objects: ObjectIds | None) -> None:
+    """Give the road's flow to bare road, and to the pixels that show mainly reflections."""
+    pair = proposals.pair
+    size = flow.shape[:2]
+    targets = pair.targets_of(resize_flow(flow, pair.size))
+    bare = find_bare_road(proposals, required(proposals.geometry.road), targets)
+    is_road = _from_half_grid(np.uint8(255) * bare, pair, size) > 50
+    if veiled is not None:
+        is_road |= resize_mask(veiled, size)
+    if objects is not None:
+        is_road &= (objects == 0) | resize_mask(proposals.behind, size)
+    if is_road.any():
+        cv2.copyTo(_flow_to(proposals.candidates.road, pair, size), is_road.view(np.uint8), flow)
+
+
+def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: ObjectIds | None) -> Scene:
+    """Compute the moving mask and the depth from the final flow, and return both at the flow's size."""
+    pair = proposals.pair
+    geometry = proposals.geometry
+    size = flow.shape[:2]
+    targets = pair.targets_of(resize_flow(flow, pair.size))
+    moving = np.zeros(pair.texture.shape, bool)
+    if geometry.motion is not None:
+        moving = find_moving(proposals, targets, selection.moving)
+    parallax = static_parallax(proposals, targets, moving)
+    static_flow = _flow_to(geometry.camera.targets(parallax), pair, size) if geometry.motion else flow.copy()
+    is_unlabeled = (proposals.objects == 0) | proposals.added
+    scene = Scene(
+        flow=flow,
+        confidence=_from_half_grid(selection.confidence, pair, size),
+        moving=_from_half_grid(np.uint8(255) * (moving & is_unlabeled), pair, size) > 100,
+        status=geometry.status,
+        reason=geometry.reason,
+        has_road=geometry.road is not None,
+        camera=geometry.motion and geometry.motion.warped(scaling(pair.size, size)),
+        inverse_depth=_from_half_grid(parallax, pair, size) if geometry.status == "driving" else None,
+        static_flow=static_flow,
+    )
+    if objects is not None:  # A labeled object keeps its exact outline.
+        is_moving = np.bincount(proposals.objects[moving], minlength=objects.max() + 1) > 0
+        np.copyto(scene.moving, is_moving[objects], where=objects > 0)
+        if proposals.behind.any():
+            scene.moving[resize_mask(proposals.behind, objects.shape)] = False
+    return scene
+
+
+def _from_half_grid(values: np.ndarray, pair: ImagePair, size: tuple[int, ...]) -> np.ndarray:
+    """Interpolate values on the half grid bilinearly at the pixels of an image of any size."""
+    to_grid = scaling(size, pair.size)[:2] / 2
+    flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
+    return np.asarray(cv2.warpAffine(values, to_grid, (size[1], size[0]), None, flags, cv2.BORDER_REPLICATE))
+
+
+def _flow_to(targets: Positions, pair: ImagePair, size: tuple[int, ...]) -> Flow:
+    """Return the flow to the targets of the half grid, for images of any size."""
+    factors = scaling(pair.size, size).diagonal()[:2, None, None].astype(np.float32)
+    flow = (targets - pair.pixels) * factors
+    return np.asarray(cv2.merge([_from_half_grid(axis, pair, size) for axis in flow]))
+
+
+def _with_bars(scene: Scene, box: Box, size: tuple[int, ...]) -> Scene:
+    """Pad a scene with the black bars that were cropped, which are fixed to the camera."""
+    margins = [(part.start, side - part.stop) for part, side in zip(box, size, strict=True)]
+    shift = np.array([[1.0, 0, box[1].start], [0, 1, box[0].start], [0, 0, 1]])
+    return replace(
+        scene,
+        flow=np.pad(scene.flow, [*margins, (0, 0)]),
+        confidence=np.pad(scene.confidence, margins, constant_values=1),
+        moving=np.pad(scene.moving, margins),
+        camera=scene.camera and scene.camera.warped(shift),
+        inverse_depth=None if scene.inverse_depth is None else np.pad(scene.inverse_depth, margins),
+        static_flow=np.pad(scene.static_flow, [*margins, (0, 0)]),
+    )

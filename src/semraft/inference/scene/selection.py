@@ -1,0 +1,156 @@
+"""The choice among the proposals.
+
+A U-Net of 80,000 parameters chooses among the proposals, and predicts the confidence and the moving pixels.
+It reads the labels, a small gray image, and evidence such as matching costs, occlusion and distances from the
+epipolar lines. Where there is a road, priors that were chosen on real pairs favor the geometry, and a given
+flow that proves accurate. Matching costs, colors and outlines then decide the borders.
+
+`python -m benchmarks.tools.train_selector` trains the U-Net in 21 minutes on one core. It uses only synthetic
+scenes, with input flows whose quality ranges from DIS to the ground truth.
+"""
+
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+import torch
+from jaxtyping import Float32
+from torch import Tensor
+
+from semraft.geometry.sizes import scaling
+from semraft.inference.scene.affinities import tie_objects
+from semraft.inference.scene.evidence import COUNT, collect_evidence, to_cells
+from semraft.inference.scene.matches import ObjectIds
+from semraft.inference.scene.matching import Map, length, local_mean
+from semraft.inference.scene.proposals import Candidates, Proposals
+from semraft.inference.scene.selector import CONFIDENCE, MOVING, load_selector
+from semraft.ops.kernels.cpu import scene_numba
+from semraft.sample import Flow
+
+ROAD_PRIOR = 0.0, 0.0, 0.5, 0.0, 0.5, 1.5
+"""Added to the logits of the proposals if there is a road. These values were chosen on real pairs.
+
+The geometry fails more often on the synthetic scenes than on real streets, so the selector underrates it.
+"""
+KNOWN_ROAD_PRIOR = 2.5
+"""Added to the logit of a road from a sequence, which is more reliable than one pair's matches."""
+RAISED_PRIOR = 4.0
+"""Subtracted from the road's logit where the static scene was matched above it, as on a sidewalk."""
+RAISED_PX = 0.5
+"""The flow by which such a match exceeds the road's."""
+RAISED_TEXTURE = 2.0
+"""The standard deviation of the gray levels that it needs, because flat ground matches at any height."""
+RAISED_SIDE = 25
+"""The side of a window, in cells. The prior is full if such matches cover a quarter of the window."""
+GIVEN_PRIOR = 2.0
+"""The most that the given flow's logit gains or loses by its record in the whole image."""
+DISPUTE_PX = 3.0
+"""That record counts the points at which the given flow is farther than this from the static scene."""
+DISPUTE_TEXTURE = 3.0
+"""The standard deviation of the gray levels that such a point needs."""
+EVEN_RECORD = 0.25
+"""The fraction of those points that the given flow must win to keep its logit."""
+COST_WEIGHT = 8.0
+"""The selector sees cells of 4 x 4 pixels. A point's own matching cost, times this, decides their borders."""
+OBJECT_AFFINITY = 0.95
+"""The minimum affinity of neighbors in a labeled object, which propagates the choice to its edge."""
+
+
+class Selection(NamedTuple):
+    """The selected flow at the size of the given flow, and the selector's ratings on the half grid."""
+
+    flow: Flow
+    given_share: Map
+    """The weight of the given flow in each pixel of `flow`."""
+    confidence: Map
+    moving: Map
+    """The probability that a point moves independently."""
+
+
+def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Selection:
+    """Choose a proposal for each pixel of the given flow, which may be larger than the pair."""
+    pair = proposals.pair
+    evidence, costs = collect_evidence(proposals)
+    with torch.inference_mode(), torch.autocast("cpu", enabled=False):
+        logits = load_selector()(torch.from_numpy(evidence)[None])[0].contiguous()
+        _add_priors(logits[:COUNT], proposals)
+        cells = _to_lanes(list(logits[:COUNT].softmax(dim=0).numpy()))
+        ratings = [
+            _to_half_grid(logits[one].sigmoid().numpy(), pair.texture.shape) for one in (CONFIDENCE, MOVING)
+        ]
+    fits = {id(cost): cost for cost in costs}  # Several proposals may be the same.
+    fits = {key: np.exp(-COST_WEIGHT * local_mean(cost, 3)) for key, cost in fits.items()}
+    weights = _to_lanes([fits[id(cost)] for cost in costs])
+    scene_numba.weigh_proposals(cells, weights, weights)
+    affinities = tie_objects(proposals.affinities, proposals.objects, OBJECT_AFFINITY)
+    scene_numba.spread_along_links(weights, *affinities, (0,) * scene_numba.LANES)
+
+    to_pair = scaling(given.shape, pair.size).astype(np.float32)
+    x, y = (np.arange(side, dtype=np.float32) for side in given.shape[1::-1])
+    columns = ((x * to_pair[0, 0] + to_pair[0, 2]) / 2).clip(0, weights.shape[1] - 1)
+    rows = ((y * to_pair[1, 1] + to_pair[1, 2]) / 2).clip(0, weights.shape[0] - 1)
+    xs, ys = (_to_lanes([targets[axis] for targets in proposals.candidates]) for axis in (0, 1))
+    flow = np.empty_like(given)
+    given_share = np.empty(given.shape[:2], np.float32)
+    ids = np.zeros((0, 0), np.int32) if objects is None else np.ascontiguousarray(objects)
+    scene_numba.blend_proposals(
+        given,
+        xs,
+        ys,
+        weights,
+        columns,
+        rows,
+        1 / to_pair.diagonal(),
+        ids,
+        proposals.objects,
+        flow,
+        given_share,
+    )
+    return Selection(flow, given_share, *ratings)
+
+
+def _add_priors(logits: Float32[Tensor, "proposals h w"], proposals: Proposals) -> None:
+    """Add to the selector's logits what synthetic scenes do not show, in place."""
+    geometry = proposals.geometry
+    if geometry.road is None:
+        return
+    logits += logits.new_tensor(ROAD_PRIOR)[:, None, None]
+    for_road = -RAISED_PRIOR * _rate_raised_ground(proposals, geometry.road)
+    if proposals.is_road_known:  # Above the horizon, this proposal is only a guess of infinite depth.
+        for_road += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0)
+    logits[Candidates._fields.index("road")] += torch.from_numpy(for_road)
+    given = Candidates._fields.index("given")
+    rating = _rate_given_flow(proposals, logits.softmax(dim=0)[given].numpy())
+    # A flow that beats the static scene may still miss a labeled object, so it gains nothing there.
+    logits[given] += GIVEN_PRIOR * torch.from_numpy(np.minimum(rating, to_cells(proposals.objects == 0)))
+
+
+def _rate_raised_ground(proposals: Proposals, road: Map) -> Map:
+    """Rate the evidence, from 0 to 1, that each cell below the horizon is higher than the road."""
+    parallax, px_per_unit = proposals.geometry.camera.parallax(proposals.candidates.static)
+    is_raised = (road > 0) & ((parallax - road) * px_per_unit > RAISED_PX)
+    is_measured = is_raised & proposals.matched & (proposals.pair.texture > RAISED_TEXTURE)
+    support = np.minimum(4 * local_mean(to_cells(is_measured), RAISED_SIDE), 1)
+    return np.asarray(support * to_cells(is_raised))
+
+
+def _rate_given_flow(proposals: Proposals, probability: Map) -> float:
+    """Rate the given flow from -1 to 1 by its `probability` where it contradicts the static scene on texture.
+
+    A flow that wins there is also likely to be right where the images cannot decide.
+    """
+    apart_px = length(proposals.candidates.given - proposals.candidates.static)
+    disputed = to_cells((apart_px > DISPUTE_PX) & (proposals.pair.texture > DISPUTE_TEXTURE))
+    # One more cell with an even record keeps a flow without any dispute at 0.
+    record = ((probability * disputed).sum() + EVEN_RECORD) / (disputed.sum() + 1)
+    return min(float(record) / EVEN_RECORD - 1, 1.0)
+
+
+def _to_lanes(maps: list[Map]) -> Float32[np.ndarray, "_ _ lanes"]:
+    """Put the values of all proposals at a point next to each other, and pad them with zeros."""
+    return np.asarray(cv2.merge(maps + [np.zeros_like(maps[0])] * (scene_numba.LANES - len(maps))))
+
+
+def _to_half_grid(cells: Map, size: tuple[int, ...]) -> Map:
+    values = cv2.resize(cells, None, fx=2, fy=2)
+    return np.asarray(cv2.copyMakeBorder(values, 0, size[0] % 2, 0, size[1] % 2, cv2.BORDER_REPLICATE))

@@ -1,0 +1,115 @@
+"""Estimation of the flow that each pixel would have if it were static."""
+
+import cv2
+import numpy as np
+
+from semraft.inference.scene.affinities import Affinities, spread
+from semraft.inference.scene.camera import ParallaxModel
+from semraft.inference.scene.local_planes import fit_local_planes
+from semraft.inference.scene.matches import Matches
+from semraft.inference.scene.matching import ImagePair, Map, Positions, Region, length, local_mean
+from semraft.inference.scene.plane_sweep import sweep
+from semraft.inference.scene.road import find_road, static_matches, verify_road
+from semraft.inference.scene.two_view import TwoView
+
+BELOW_ROAD_FRAC = 0.05
+"""How far a static point may lie below the road, as a fraction of the road's parallax. 1 px is added."""
+OBJECT_RELIEF_PX = 2.0
+"""A match on an object that is farther than this from the local plane is treated as a reflection."""
+HALO_SIDE = 15
+"""The side of the window on the half grid within which an object's outline attracts background matches."""
+HALO_FRAC = 0.15
+"""A match whose parallax is within this fraction of the object's has been attracted."""
+ABOVE_ROAD_FRAC = 0.1
+"""A match that exceeds the road's parallax by less than this fraction is the ground under the object."""
+MIN_KNOWN_POINTS = 50
+FLAT_SLOPE = 0.4
+"""The gradient along the epipolar lines, in gray levels per pixel, below which a region is flat. Compression
+makes it match at zero flow."""
+MEASURED_SLOPE = 0.7
+"""The gradient above which a match is evidence for lower ground."""
+FLAT_VOTE = 0.3
+"""The weight with which a flat point counts against lower ground, so stray matches cannot dent a road."""
+MARK_SLOPE = 3.0
+"""The gradient above which a point can confirm the road by itself."""
+
+
+def solve_static_scene(
+    pair: ImagePair, geometry: TwoView, matches: Matches, search_road: bool
+) -> tuple[Positions, Region, Map | None]:
+    """Find the parallax of every point from the matches, a plane sweep and local planes.
+
+    With `search_road`, the road is searched for again, because the sweep also matches what the flow missed.
+
+    Returns:
+        The target that each point would have if it were static, the mask of the matched points, and the road.
+    """
+    camera = geometry.camera
+    road = geometry.road
+    background = matches.objects == 0
+    affinities = matches.affinities
+    given, px_per_unit, on_line = static_matches(pair.pixels, camera, matches.targets)
+    slope = _slope_along_lines(pair, camera)
+    lowest = np.full_like(given, -1e3)
+    if road is not None:
+        is_flat = background & (road > 0) & (slope < FLAT_SLOPE)
+        lowest = np.where(is_flat, road * (1 - BELOW_ROAD_FRAC) - 1 / px_per_unit, lowest)
+    known = matches.trusted & on_line & (given > lowest)
+    if known.sum() < MIN_KNOWN_POINTS:
+        return camera.targets(np.maximum(given, lowest)), known, road
+
+    is_road_known = road is not None and not search_road
+    parallax, reliable = sweep(pair, camera, given, px_per_unit, known, lowest, affinities, is_road_known)
+    known = reliable & matches.usable
+    if not background.all():
+        known &= ~_find_halos(parallax, known, background, road)
+    targets = camera.targets(parallax)
+    measured = known & background & (length(targets - pair.pixels) > 1)
+    if search_road:
+        better = find_road(pair, camera, targets, measured & matches.textured)
+        if better is not None:
+            road = better
+        if road is not None:
+            road = verify_road(pair, camera, road, background & matches.usable & (slope > MARK_SLOPE))
+
+    floor = np.full_like(given, -1e3)
+    if road is not None:
+        ground = _lower_ground(road, parallax, measured, slope, affinities)
+        floor = np.where(background & (road > 0), ground, floor)
+        known &= parallax > floor * (1 - BELOW_ROAD_FRAC) - 1 / px_per_unit
+    if known.sum() < MIN_KNOWN_POINTS:
+        return camera.targets(np.maximum(parallax, floor)), known, road
+
+    # An extrapolated plane may not leave the range of the sweep, nor sink below the road.
+    filled = fit_local_planes(parallax, known, px_per_unit, affinities, camera.epipole, road)
+    filled = np.maximum(filled.clip(parallax.min(), parallax.max()), floor)
+    known &= background | (np.abs(filled - parallax) * px_per_unit < OBJECT_RELIEF_PX)
+    return camera.targets(cv2.medianBlur(np.where(known, parallax, filled), 5)), known, road
+
+
+def _find_halos(parallax: Map, known: Region, background: Region, road: Map | None) -> Region:
+    """Return the background that has matched at the depth of a labeled object beside it.
+
+    Such matches would carry the object's depth into all the background that it hides in image 2.
+    """
+    of_objects = np.where(known & ~background, parallax, 0)
+    nearest = cv2.dilate(of_objects, np.ones((HALO_SIDE, HALO_SIDE), np.uint8))
+    halos: Region = background & (np.abs(parallax - nearest) < HALO_FRAC * nearest)
+    return halos if road is None else halos & (parallax > (1 + ABOVE_ROAD_FRAC) * road)
+
+
+def _lower_ground(road: Map, parallax: Map, measured: Region, slope: Map, affinities: Affinities) -> Map:
+    """Return the road's parallax, reduced where the matches show that the ground is lower."""
+    # Much lower matches are reflections or traffic.
+    is_evidence = measured & (slope > MEASURED_SLOPE) & (road > 0) & (parallax > road / 4)
+    drop = is_evidence * (1 - parallax / np.maximum(road, 1e-6)).clip(0, 1)
+    votes = is_evidence + np.float32(FLAT_VOTE) * (slope < FLAT_SLOPE)
+    return np.asarray(road * (1 - spread(drop[None], votes, affinities)[0]))
+
+
+def _slope_along_lines(pair: ImagePair, camera: ParallaxModel) -> Map:
+    """Return the local gradient along the epipolar lines, without which depth cannot be measured."""
+    along = pair.pixels * camera.epipole[2] - camera.epipole[:2, None, None]
+    gray = np.ascontiguousarray(pair.sources[..., 3])
+    slope = cv2.Sobel(gray, -1, 1, 0) * along[0] + cv2.Sobel(gray, -1, 0, 1) * along[1]
+    return local_mean(np.abs(slope) / (16 * length(along) + np.float32(1e-3)), 5)

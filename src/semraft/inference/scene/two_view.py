@@ -1,0 +1,155 @@
+"""The geometry of two views: whether the scene is rigid, how the camera moves, and where the road is.
+
+A fundamental matrix, a homography and the road's plane are fitted to the matches that lie on texture. Labeled
+objects, black bars and pixels that are fixed to the camera, such as the hood, are excluded. A match that ends
+behind a fixed pixel is treated as leaving the image. No calibration is needed.
+"""
+
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.geometry.lens import centered_intrinsics
+from semraft.geometry.sizes import Matrix
+from semraft.geometry.types import CameraMotion, Hints, RoadMotion, SceneOptions, Status
+from semraft.inference.scene.camera import (
+    HYPOTHESES,
+    ParallaxModel,
+    fit_motion,
+    nearest_rotation,
+    to_parallax_model,
+)
+from semraft.inference.scene.matching import ImagePair, Map, Positions, Region, length, transform
+from semraft.inference.scene.road import find_road
+
+MIN_POINTS = 60
+MAX_POINTS = 2000
+PLANE_PX = 1.0
+"""Maximum reprojection error of an inlier of a homography."""
+STATIONARY_FRAC = 0.85
+"""The camera counts as stationary if a homography has this fraction of the fundamental matrix's inliers."""
+MIN_DRIVE_FRAC = 0.35
+"""Minimum fraction of the matches that must fit the camera's motion if a road confirms that motion."""
+ROCKING_PX = 4.0
+"""The largest flow of the background of a camera that is known to be stationary."""
+STILL_PX = 0.5
+"""The flow below which a match may be fixed to the camera."""
+MIN_FLOWING_FRAC = 0.15
+"""The fraction of the matches that must have more flow in a drive."""
+
+
+class TwoView(NamedTuple):
+    """The result of `estimate_two_view`. A rejected pair has no motion, and its model gives zero flow."""
+
+    status: Status
+    reason: str
+    camera: ParallaxModel
+    motion: CameraMotion | None = None
+    road: Map | None = None
+    """The parallax of the road's plane, which is negative above the horizon."""
+
+
+def estimate_two_view(
+    pair: ImagePair, matches: Positions, voters: Region, hints: Hints, options: SceneOptions
+) -> TwoView:
+    """Estimate the camera's motion and the road from the matches of the points in `voters`."""
+    intrinsics = _intrinsics(pair.size, hints, options)
+    known = hints.road if options.road and hints.road and hints.road.camera.translation.any() else None
+    if hints.is_stationary:
+        # Traffic may outvote the background, which a stationary camera moves by very little.
+        resting = voters & (length(matches - pair.pixels) < ROCKING_PX)
+        stationary, _ = _fit_stationary(pair, matches, resting, intrinsics)
+        return stationary._replace(reason="the sequence shows that the camera is stationary")
+    # A hood, text and reflections have no flow and can outvote the scene, so a drive is tried without them.
+    flowing = voters & (length(matches - pair.pixels) > STILL_PX)
+    if known or flowing.sum() > MIN_FLOWING_FRAC * voters.sum():
+        drive, inlier_frac = _fit_drive(pair, matches, flowing, intrinsics, known)
+        if known:
+            return _with_known_road(pair, drive if inlier_frac > MIN_DRIVE_FRAC else None, known)
+        if drive and options.road and inlier_frac > MIN_DRIVE_FRAC:
+            road = find_road(pair, drive.camera, matches, flowing)
+            if road is not None:
+                return drive._replace(road=road)
+
+    still = to_parallax_model(intrinsics, np.eye(3), np.zeros(3), pair.pixels)
+    drive, inlier_frac = _fit_drive(pair, matches, voters, intrinsics, None)
+    if drive is None:
+        return TwoView("no texture", "too few textured pixels match between the images", still)
+    if inlier_frac < options.min_rigid_frac:
+        return TwoView("not rigid", f"only {inlier_frac:.0%} of the matches fit one camera motion", still)
+    stationary, plane_frac = _fit_stationary(pair, matches, voters, intrinsics)
+    return drive if plane_frac < STATIONARY_FRAC * inlier_frac else stationary
+
+
+def _fit_stationary(
+    pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix
+) -> tuple[TwoView, float]:
+    """Fit a camera that only rotates, and return it with the fraction of the matches that fit it."""
+    points = _sample_matches(pair, matches, use)
+    plane_frac = 0.0
+    homography: Matrix = np.eye(3)
+    if len(points[0]) >= MIN_POINTS:
+        found, on_plane = cv2.findHomography(*points, cv2.RANSAC, PLANE_PX, maxIters=HYPOTHESES)
+        if found is not None:
+            homography = found
+            plane_frac = float(on_plane.mean())
+    rotation = nearest_rotation(np.linalg.solve(intrinsics, homography @ intrinsics))
+    camera = ParallaxModel(transform(homography, pair.pixels), np.zeros(3, np.float32))
+    reason = f"{plane_frac:.0%} of the matches fit one homography"
+    return TwoView("standing", reason, camera, CameraMotion(intrinsics, rotation, np.zeros(3))), plane_frac
+
+
+def _intrinsics(size: tuple[int, int], hints: Hints, options: SceneOptions) -> Matrix:
+    if hints.intrinsics is not None:
+        return hints.intrinsics
+    if hints.road is not None:
+        return hints.road.camera.intrinsics
+    return centered_intrinsics(size, options.field_of_view_deg)
+
+
+def _sample_matches(
+    pair: ImagePair, matches: Positions, use: Region, count: int = MAX_POINTS
+) -> tuple[np.ndarray, np.ndarray]:
+    """Return at most about `count` of the points in `use` and their matches, as arrays (N, 2)."""
+    step = max(1, round((np.count_nonzero(use) / count) ** 0.5))
+    grid = np.s_[step // 2 :: step, step // 2 :: step]
+    first, second = (points[:, *grid][:, use[grid]].T.copy() for points in (pair.pixels, matches))
+    return first, second
+
+
+def _fit_drive(
+    pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix, known: RoadMotion | None
+) -> tuple[TwoView | None, float]:
+    """Fit a translating camera, and return it with the fraction of the matches that fit it."""
+    points = _sample_matches(pair, matches, use, MAX_POINTS // 2 if known else MAX_POINTS)
+    if len(points[0]) < MIN_POINTS:
+        return None, 0.0
+    first, second = (np.linalg.solve(intrinsics, np.c_[xy, np.ones(len(xy))].T) for xy in points)
+    start = known.camera if known else None
+    homography, translation, inlier_frac = fit_motion(first, second, intrinsics, start)
+    found = TwoView(
+        "driving",
+        f"{inlier_frac:.0%} of the matches fit the camera's motion",
+        to_parallax_model(intrinsics, homography, translation, pair.pixels),
+        CameraMotion(intrinsics, nearest_rotation(homography), translation),
+    )
+    return found, inlier_frac
+
+
+def _with_known_road(pair: ImagePair, drive: TwoView | None, known: RoadMotion) -> TwoView:
+    """Add a road from the hints to the pair's own camera if the two agree, or else take the hint's camera."""
+    motion = known.camera
+    camera = to_parallax_model(motion.intrinsics, motion.rotation, motion.translation, pair.pixels)
+    plane = transform(np.linalg.solve(motion.intrinsics.T, known.plane)[None], pair.pixels)[0]
+    some = np.s_[::4, ::4]
+    if drive is not None and (is_road := plane[some] > 0).any():
+        targets = camera.targets(plane)
+        parallax, _ = drive.camera.parallax(targets)
+        targets = targets[:, *some]
+        pixels = pair.pixels[:, *some]
+        apart_px = length(drive.camera.at(*some).targets(parallax[some]) - targets)
+        apart = apart_px / (1 + 0.05 * length(targets - pixels))
+        if np.percentile(apart[is_road], 80) < 1 and np.median(parallax[some][is_road]) > 0:
+            return drive._replace(road=np.where(plane > 0, parallax, plane))
+    return TwoView("driving", "the camera's motion is known from the sequence", camera, motion, plane)

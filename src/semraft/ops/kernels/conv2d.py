@@ -1,0 +1,268 @@
+"""Convolutions that use the fastest algorithm for the device, and control of their precision.
+
+The results are equivalent to `conv2d`. `prepare` converts the weights for the algorithm once, and all flow
+update iterations reuse them.
+"""
+
+import contextlib
+import math
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple, TypeGuard
+
+import torch
+from jaxtyping import Float
+from torch import Tensor, nn
+from torch.nn import functional as F
+
+from semraft.ops.kernels.compiled import has_cpu_kernel
+from semraft.ops.kernels.cpu import fused_winograd, winograd
+from semraft.ops.kernels.plain_layers import is_plain
+
+MIN_CHANNELS = 32
+MIN_TILES = 24
+"""Below these sizes Winograd's transforms cost more than they save, so a direct convolution is used."""
+CONTIGUOUS_IS_FASTER = torch.backends.cpu.get_cpu_capability() in ("DEFAULT", "AVX2")
+"""Without AVX-512, the backward pass of a channels_last convolution takes up to three times as long as a
+contiguous one. With AVX-512 it takes half as long, and a fifth as long in bfloat16."""
+
+
+class Kernel(NamedTuple):
+    """The weights of a convolution, and their Winograd transforms if that algorithm is used."""
+
+    weight: Float[Tensor, "K C kh kw"]
+    bias: Float[Tensor, " K"] | None
+    spectrum: Float[Tensor, "points C K"] | None = None
+    mirrored_spectrum: Float[Tensor, "points K C"] | None = None
+
+
+class FusedKernel(Kernel):
+    """The weights of a convolution that `fused_winograd` computes."""
+
+
+def prepare(
+    weight: Float[Tensor, "K C kh kw"], bias: Float[Tensor, " K"] | None, like: Float[Tensor, "B _ H W"]
+) -> Kernel:
+    """Prepare the weights for inputs with the batch size, image size, dtype and device of `like`.
+
+    Under autocast, the weights are cast here once for all iterations. PyTorch caches the cast only for
+    parameters, and the weights of the ConvGRU are a concatenation of several parameters.
+    """
+    if not _suits_winograd(weight, like):
+        dtype = computed_in(like)
+        # On the CPU, oneDNN reorders the weights into its internal format.
+        laid_out = torch.preserve_format if like.device.type == "cpu" else fast_format(like)
+        weight = weight.to(dtype, memory_format=laid_out)
+        return Kernel(weight, None if bias is None else bias.to(dtype))
+    mirrored = winograd.spectrum(winograd.flip_kernel(weight.detach())) if torch.is_grad_enabled() else None
+    return Kernel(weight, bias, winograd.spectrum(weight), mirrored)
+
+
+def convolve(
+    x: Float[Tensor, "B C H W"] | Sequence[Float[Tensor, "B _ H W"]], kernel: Kernel
+) -> Float[Tensor, "B K H W"]:
+    """Apply `conv2d` with stride 1 and same padding. Several inputs are concatenated along the channels."""
+    weight, bias, spectrum, mirrored = kernel
+    size = (weight.shape[2], weight.shape[3])
+    if spectrum is not None:
+        return winograd.convolve([x] if isinstance(x, Tensor) else x, size, spectrum, mirrored, bias)
+    x = x if isinstance(x, Tensor) else torch.cat(list(x), dim=1)
+    if isinstance(kernel, FusedKernel):
+        return fused_winograd.convolve_with_gradients(x, weight, bias)
+    if size == (1, 1) and x.device.type == "cpu":
+        # Use a matrix product over the pixels, which PyTorch does not do for a batch of one image.
+        return F.linear(x.permute(0, 2, 3, 1), weight.flatten(1), bias).permute(0, 3, 1, 2)
+    return direct(x, kernel)
+
+
+def direct(x: Float[Tensor, "B C H W"], kernel: Kernel, stride: int = 1) -> Float[Tensor, "B K h w"]:
+    """Apply PyTorch's `conv2d`, padded so that a stride of 1 preserves the size."""
+    padding = (kernel.weight.shape[2] // 2, kernel.weight.shape[3] // 2)
+    if x.device.type != "cpu" or not torch.is_grad_enabled() or not CONTIGUOUS_IS_FASTER:
+        return F.conv2d(x, kernel.weight, kernel.bias, stride, padding)
+    y = F.conv2d(x.contiguous(), kernel.weight, kernel.bias, stride, padding)
+    return y.contiguous(memory_format=torch.channels_last)
+
+
+def autocast(device: torch.device, precision: str) -> contextlib.AbstractContextManager[Any]:
+    """Return the context manager for a forward pass in this precision. For float32 it disables TF32."""
+    if precision == "float32":
+        return exact_float32(device)
+    return torch.autocast(device.type, dtype=getattr(torch, precision))
+
+
+@contextlib.contextmanager
+def exact_float32(device: torch.device) -> Iterator[None]:
+    """Keep a CUDA device from rounding float32 to the 10 bits of TF32, as cuDNN does by default."""
+    with contextlib.ExitStack() as stack:
+        if device.type == "cuda":
+            # torch has two sets of switches, and reading an older one raises an error if the sets disagree.
+            # The older ones come first, so that they stay readable for a custom network.
+            with contextlib.suppress(RuntimeError):
+                stack.enter_context(_switch(torch.backends.cudnn, "allow_tf32", False))
+            with contextlib.suppress(RuntimeError):
+                if (before := torch.get_float32_matmul_precision()) != "highest":
+                    torch.set_float32_matmul_precision("highest")
+                    stack.callback(torch.set_float32_matmul_precision, before)
+            for backend in (getattr(torch.backends.cudnn, "conv", None), torch.backends.cuda.matmul):
+                if getattr(backend, "fp32_precision", "") == "tf32":  # Since torch 2.9.
+                    stack.enter_context(_switch(backend, "fp32_precision", "ieee"))
+        yield
+
+
+@contextlib.contextmanager
+def one_size() -> Iterator[None]:
+    """Enable cuDNN's benchmark mode, which suits training because all crops have the same size.
+
+    cuDNN then times its algorithms once per input size and uses the fastest. The mode stays off when
+    deterministic algorithms are requested, because another process could select another algorithm.
+    """
+    with _switch(torch.backends.cudnn, "benchmark", not torch.are_deterministic_algorithms_enabled()):
+        yield
+
+
+@contextlib.contextmanager
+def _switch(backend: object, name: str, value: object) -> Iterator[None]:
+    """Set an attribute of one of `torch.backends` for the duration of the context."""
+    before = getattr(backend, name)
+    setattr(backend, name, value)
+    try:
+        yield
+    finally:
+        setattr(backend, name, before)
+
+
+def computed_in(x: Tensor) -> torch.dtype:
+    """Return the dtype in which `x` is convolved: the autocast dtype if enabled, otherwise `x.dtype`."""
+    device = x.device.type
+    return torch.get_autocast_dtype(device) if torch.is_autocast_enabled(device) else x.dtype
+
+
+def fast_format(x: Tensor) -> torch.memory_format:
+    """Return the fastest memory format for convolving `x`.
+
+    This is channels_last on the CPU, and on a GPU in half precision, where the tensor cores require it. The
+    float32 GPU kernels are faster with the contiguous format.
+    """
+    together = x.device.type == "cpu" or computed_in(x).itemsize == 2
+    return torch.channels_last if together else torch.contiguous_format
+
+
+def in_fast_format(x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C H W"]:
+    """Convert `x` to the fastest memory format, which subsequent operations preserve."""
+    return x.contiguous(memory_format=fast_format(x))
+
+
+def has_float32_kernels(weight: Tensor) -> bool:
+    """Return whether a layer with this weight computes in float32 and can use the Numba kernels."""
+    return has_cpu_kernel(weight) and not torch.is_autocast_enabled("cpu")
+
+
+def _suits_winograd(weight: Tensor, like: Tensor) -> bool:
+    size = (weight.shape[2], weight.shape[3])
+    return (
+        size in winograd.KERNELS
+        and min(weight.shape[:2]) >= MIN_CHANNELS
+        and has_float32_kernels(weight)
+        and like.shape[0] * math.prod(winograd.count_tiles(like.shape, size)) >= MIN_TILES
+    )
+
+
+class Convolution(nn.Conv2d):
+    """A convolution layer that preserves the spatial size, or halves it with a stride of 2.
+
+    If `reads_parts` is true, the layer splits its input with `in_parts`, and its prepared weights expect that
+    split. If `is_fused` is set, it prefers `fused_winograd` to `winograd`.
+    """
+
+    is_fused = False
+
+    def __init__(
+        self,
+        in_channels: int,
+        out_channels: int,
+        kernel: int | tuple[int, int],
+        stride: int = 1,
+        reads_parts: bool = False,
+    ) -> None:
+        height, width = (kernel, kernel) if isinstance(kernel, int) else kernel
+        super().__init__(in_channels, out_channels, (height, width), stride, (height // 2, width // 2))
+        self.reads_parts = reads_parts
+
+    def prepare(self, like: Float[Tensor, "B _ H W"]) -> Kernel:
+        weight = for_parts(self.weight, like) if self.reads_parts else self.weight
+        return self.prepare_weights(weight, self.bias, like)
+
+    def prepare_weights(self, weight: Tensor, bias: Tensor | None, like: Float[Tensor, "B _ H W"]) -> Kernel:
+        """Prepare weights that were derived from the layer's own."""
+        if self.stride != (1, 1):
+            return Kernel(weight, bias)
+        return FusedKernel(weight, bias) if self.fuses() else prepare(weight, bias, like)
+
+    def fuses(self) -> bool:
+        """Return whether `fused_winograd` computes the layer."""
+        suits = self.is_fused and self.kernel_size == (3, 3) and self.stride == (1, 1)
+        return suits and has_float32_kernels(self.weight)
+
+    def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B K h w"]:
+        if not has_same_padding(self) or self.groups != 1:
+            return super().forward(x)
+        if self.stride != (1, 1):
+            return direct(x, Kernel(self.weight, self.bias), self.stride[0])
+        if self.reads_parts and x.shape[1] == self.in_channels:
+            x = in_parts(x)
+        return convolve(x, self.prepare(x))
+
+
+def has_same_padding(layer: nn.Conv2d) -> bool:
+    """Return whether a layer pads half its kernel with zeros, has no dilation, and has a square stride."""
+    height, width = layer.kernel_size
+    return (
+        layer.padding == (height // 2, width // 2)
+        and layer.padding_mode == "zeros"
+        and layer.dilation == (1, 1)
+        and layer.stride[0] == layer.stride[1]
+    )
+
+
+def is_plain_convolution(layer: nn.Module) -> TypeGuard[Convolution]:
+    """Return whether a layer is a plain `Convolution` with the settings and the bias of a new one."""
+    return (
+        is_plain(layer, Convolution)
+        and has_same_padding(layer)
+        and layer.groups == 1
+        and layer.bias is not None
+    )
+
+
+def prepare_all(module: nn.Module, like: Float[Tensor, "B _ H W"]) -> dict[nn.Module, Kernel]:
+    """Prepare every plain convolution of stride 1 in `module` for inputs shaped like `like`."""
+    return {
+        part: part.prepare(like)
+        for part in module.modules()
+        if is_plain_convolution(part) and part.stride == (1, 1)
+    }
+
+
+def in_parts(x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D H W"]:
+    """Split `x` into rounded value and remainder for half precision. In full precision, return it as is.
+
+    The result has three times the channels: the rounded value, the remainder, and the rounded value again.
+    With weights from `for_parts`, a convolution computes x w = near_x w + rest_x w + near_x rest_w and omits
+    only the product of the two remainders. Because it accumulates in float32, this keeps 16 bits of both
+    factors in bfloat16, and 22 bits in float16.
+    """
+    dtype = computed_in(x)
+    if dtype.itemsize > 2:
+        return x
+    near = x.to(dtype)
+    return torch.cat([near, (x - near).to(dtype), near], dim=1)
+
+
+def for_parts(weight: Float[Tensor, "K C kh kw"], like: Tensor) -> Float[Tensor, "K D kh kw"]:
+    """Expand the weights to match the channels that `in_parts` produces."""
+    dtype = computed_in(like)
+    if dtype.itemsize > 2:
+        return weight
+    with torch.no_grad():  # The first two copies already give the weight its full gradient.
+        rest = weight - weight.to(dtype)
+    return torch.cat([weight, weight, rest], dim=1)

@@ -1,0 +1,1 @@
+"""The Triton kernels, and the check that torch can use the GPU."""

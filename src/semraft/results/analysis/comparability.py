@@ -1,0 +1,153 @@
+"""Check that runs are comparable: they share a protocol, their seeds differ, and their variants are paired.
+
+A bug can make runs with different seeds identical, as happened in the original study. The environment.json of
+each run therefore has fingerprints of its initial weights, sample order and first batches. Runs without
+fingerprints are still compared, and the report lists them.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from semraft.results.analysis.runs import Run, truth_of
+from semraft.results.analysis.study_file import machine_fields
+from semraft.results.analysis.variants import comparable, differences
+from semraft.runs.schema import TruthChecksums, changed_truth
+
+FINGERPRINTS = {
+    "initial_weights": "initial weights",
+    "sample_order": "sample order",
+    "first_batches": "first batches",
+}
+"""The label in the report for each fingerprint in environment.json."""
+
+
+class DuplicateSeed(NamedTuple):
+    """A run that duplicates an earlier seed. `of` is that seed, and `same` lists the equal fingerprints."""
+
+    variant: str
+    seed: int
+    of: int
+    same: tuple[str, ...]
+
+
+class UnpairedRun(NamedTuple):
+    """A run that is not paired with its reference run, because the fingerprints in `differs` do not match."""
+
+    variant: str
+    seed: int
+    differs: tuple[str, ...]
+
+
+def find_duplicate_seeds(groups: Mapping[str, Sequence[Run]]) -> Iterator[DuplicateSeed]:
+    """Yield the runs of each variant that fully or partly duplicate a run with an earlier seed.
+
+    Initial weights that are loaded from a file are the same for every seed and do not indicate a duplicate.
+    """
+    for variant, runs in groups.items():
+        counted: list[Run] = []
+        for run in runs:
+            shared = ((earlier.seed, tuple(_shared_between_seeds(run, earlier))) for earlier in counted)
+            if again := next(((of, same) for of, same in shared if same), None):
+                yield DuplicateSeed(variant, run.seed, *again)
+            else:
+                counted.append(run)
+
+
+def find_unpaired_runs(
+    groups: Mapping[str, Sequence[Run]], references: Mapping[str, str]
+) -> Iterator[UnpairedRun]:
+    """Yield the runs that differ from their reference in batches or initial weights, despite equal settings.
+
+    The reference is the run with the same seed of the variant that `references` names.
+    """
+    for variant, reference in references.items():
+        partners = {run.seed: run for run in groups.get(reference, ())}
+        for run in groups[variant]:
+            if run.seed in partners and (differs := tuple(_unshared(run, partners[run.seed]))):
+                yield UnpairedRun(variant, run.seed, differs)
+
+
+def without_fingerprints(runs: Sequence[Run]) -> list[str]:
+    """Return the names of the runs that lack a fingerprint."""
+    return [run.name for run in runs if not FINGERPRINTS.keys() <= run.fingerprints.keys()]
+
+
+def refuse_extended(run: Run) -> None:
+    """Raise a ValueError if a run of a study was trained for more steps than the study specifies."""
+    if extensions := run.environment.get("extensions"):
+        raise ValueError(
+            f"{run.path} was extended from {extensions[0]['after_step']} to {run.steps} steps and is no "
+            f"longer a run of its study: `semraft report RUN ...` compares runs with the same extension"
+        )
+
+
+def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> None:
+    """Raise a ValueError if runs differ in `protocol`, in their data, or in their last validation's step.
+
+    `protocol` maps configuration fields, such as `optim.steps`, to the value that every run must have.
+    """
+    for run in runs:
+        if run.steps != protocol.get("optim.steps", run.steps):
+            refuse_extended(run)
+        for field, expected in protocol.items():
+            if field in machine_fields(run.config):
+                continue
+            # A run records the value that `auto` was resolved to.
+            if field in run.config and expected != "auto" and run.config[field] != expected:
+                raise ValueError(
+                    f"{run.path} has a different protocol: "
+                    f"{field} is {run.config[field]}, expected {expected}"
+                )
+    for split in dict.fromkeys(split for run in runs for split in run.splits):
+        if not comparable(runs, split):
+            raise ValueError(
+                f"cannot compare the runs: their last validations on {split} differ in pairs, data or step"
+            )
+    for name, found in training_data(runs).items():
+        if len(found) > 1:
+            raise ValueError(f"the training dataset {name} differs between {' and '.join(found.values())}")
+
+
+def training_data(runs: Sequence[Run]) -> dict[str, dict[str, str]]:
+    """Return the distinct fingerprints of each training dataset, with the first run that has each one."""
+    found: dict[str, dict[str, str]] = {}
+    first_truth: dict[str, TruthChecksums] = {}
+    for run in runs:
+        for entry in run.environment.get("data", {}).get("train", []):
+            name = training_set_name(run, str(entry.get("name")))
+            fingerprint = str(entry.get("fingerprint"))
+            truth = truth_of(run, "training_truth", str(entry.get("name")))
+            if truth and changed_truth(first_truth.setdefault(name, truth), truth):
+                fingerprint += " with other ground truth"
+            found.setdefault(name, {}).setdefault(fingerprint, run.name)
+    return found
+
+
+def training_set_name(run: Run, name: str) -> str:
+    """Return the name of a training dataset, with the number of pairs if the run limits it."""
+    pairs = run.config.get("data.train_pairs")
+    return f"{name} ({pairs} pairs)" if pairs else name
+
+
+def _shared_between_seeds(run: Run, earlier: Run) -> Iterator[str]:
+    if run.seed == earlier.seed:
+        yield "seed"
+    # A plugin's function may load pretrained weights, which are the same for every seed.
+    parts = [part for plugin in run.environment.get("plugins", []) for part in plugin["parts"]]
+    is_custom = f"architecture {run.config.get('model.arch')}" in parts
+    for name, meaning in FINGERPRINTS.items():
+        given = name == "initial_weights" and (run.config.get("model.weights") or is_custom)
+        own = run.fingerprints.get(name)
+        if own is not None and own == earlier.fingerprints.get(name) and not given:
+            yield meaning
+
+
+def _unshared(run: Run, partner: Run) -> Iterator[str]:
+    """Yield the fingerprints that differ between two runs although the relevant settings are equal."""
+    changed = differences([run, partner]).keys() - {"data.validation", "data.validation_pairs"}
+    for name, meaning in FINGERPRINTS.items():
+        group = "model." if name == "initial_weights" else "data."
+        own, other = run.fingerprints.get(name), partner.fingerprints.get(name)
+        is_explained = any(field.startswith(group) for field in changed)
+        if None not in (own, other) and own != other and not is_explained:
+            yield meaning

@@ -1,0 +1,101 @@
+"""Find the control that isolates the effect of labels.
+
+A variant's control keeps everything that the variant does without labels. V1 still smooths the flow if all
+pixels have one class, so its control is V1 with `labels=none`. A term that warps the labels then does
+nothing, so its control is the run without that term.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from semraft.config.run import DECODERS, OCCLUSION_HEADS
+from semraft.config.term import LABEL_TERMS, ONLY_LABEL_TERMS, WITHOUT_CLASSES
+from semraft.results.analysis.runs import Run
+from semraft.results.analysis.variants import differences
+from semraft.results.analysis.wording import HEAD_SETTINGS, heads_of, terms_of
+
+Terms = dict[str, dict[str, Any]]
+"""Settings of loss terms, by the name of the term and of the setting."""
+
+_MAY_DIFFER = {"recipe", "loss.terms", "model.heads", "model.backbone", "model.conditioning", *HEAD_SETTINGS}
+"""The fields in which a control may differ from its variant. The two records below describe them."""
+
+
+class WithLabels(NamedTuple):
+    """The parts of a run that use labels."""
+
+    terms: Terms
+    decoders: Sequence[str]
+    conditioning: str | None
+
+
+class WithoutLabels(NamedTuple):
+    """What remains of a run's terms and heads if all pixels have one class."""
+
+    terms: Terms
+    heads: Sequence[str]
+
+
+def find_control(run: Run, reference: Run, candidates: Mapping[str, Run]) -> str | None:
+    """Return the candidate that uses labels as `reference` does, and equals `run` in everything else."""
+    for name, candidate in candidates.items():
+        has_same_settings = differences([run, candidate]).keys() <= _MAY_DIFFER
+        has_same_rest = _without_labels(candidate) == _without_labels(run)
+        if has_same_settings and has_same_rest and not changes_labels(candidate, reference):
+            return name
+    return None
+
+
+def changes_labels(run: Run, reference: Run) -> bool:
+    """Return whether two runs use labels differently."""
+    return _with_labels(run) != _with_labels(reference)
+
+
+def _reads_labels(run: Run, name: str) -> bool:
+    """Return whether a term is computed from labels. A run records this for the terms of its plugins."""
+    return name in LABEL_TERMS or name in run.environment.get("label_terms", ())
+
+
+def _with_labels(run: Run) -> WithLabels:
+    terms = {}
+    for name, term in terms_of(run).items():
+        if _reads_labels(run, name) and term.get("labels") != "none":
+            terms[name] = term
+        elif options := _label_options(term):
+            terms[name] = options
+    decoders = [head for head in heads_of(run) if head in DECODERS]
+    return WithLabels(terms, decoders, run.config.get("model.conditioning"))
+
+
+def _label_options(term: Mapping[str, Any]) -> dict[str, str]:
+    """Return the options by which a term selects its pixels with labels."""
+    options = {}
+    if term.get("where", "all") not in WITHOUT_CLASSES:
+        options["where"] = term["where"]
+    if term.get("mask") == "same-label" and term.get("labels") != "none":
+        options["mask"] = term["mask"]
+    return options
+
+
+def _without_labels(run: Run) -> WithoutLabels:
+    terms = {
+        name: _term_without_labels(run, term)
+        for name, term in terms_of(run).items()
+        if name not in ONLY_LABEL_TERMS
+    }
+    return WithoutLabels(terms, [head for head in heads_of(run) if head in OCCLUSION_HEADS])
+
+
+def _term_without_labels(run: Run, term: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings of a term as they act if all pixels have one class. The weight is one of them.
+
+    A selection by class then covers all pixels. `where=unsupervised` is another selection, even if the moving
+    objects lack ground truth, because it omits parked vehicles and includes the sky. It equals `where=all`
+    only in a run without any ground truth.
+    """
+    selects_by_truth = term.get("where") == "unsupervised" and run.config.get("data.truth_frac", 1) > 0
+    mask = term.get("mask", "auto")
+    if mask == "same-label" or (mask == "auto" and _reads_labels(run, term["name"])):
+        mask = "none"
+    settings = {name: value for name, value in term.items() if name not in ("labels", "boundary")}
+    return settings | {"where": "unsupervised" if selects_by_truth else "all", "mask": mask}

@@ -1,0 +1,146 @@
+"""Compare trained variants with the weights that they started from.
+
+A variant can beat its reference although both end worse than they began. A study therefore scores its initial
+weights once, in its subfolder `initial`. Without that score, a run's own validation at step 0 is used, which
+has no scores per scene and so gives no interval.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import chain
+from pathlib import Path
+from typing import Any
+
+from semraft.results.analysis.conclusion import MAX_LISTED, counted, judged, list_words, with_unit
+from semraft.results.analysis.metric_names import metric_label
+from semraft.results.analysis.outcome import answer_metrics, find_outcomes
+from semraft.results.analysis.paired_effects import compare_variant
+from semraft.results.analysis.records import Direction, InitialScores, JointComparison, ValidationSet
+from semraft.results.analysis.runs import Run, have_same_truth, load_run
+from semraft.results.analysis.study_file import INITIAL, RUNS, start_of
+from semraft.results.analysis.variants import Counted, lower_is_better, mean_metrics
+from semraft.runs.directory import METRICS
+from semraft.runs.schema import TRAIN_SUFFIX
+
+NAME = "initial weights"
+"""The name of the initial weights in tables and plots. The space sets it apart from a study's variants."""
+
+
+def scored_starts(study: Path) -> list[Run]:
+    """Load the runs in which a study has scored its initial weights."""
+    return [load_run(path.parent) for path in sorted(study.glob(f"{INITIAL}/{RUNS}/*/{METRICS}"))]
+
+
+def initial_of(run: Run, split: str, scored: Sequence[Run]) -> Run | None:
+    """Return the scores of a run's initial weights on a validation set, as a run that ends at step 0."""
+    for other in scored:
+        same_pairs = split in other.splits and other.validation(split) == run.validation(split)
+        if (
+            same_pairs
+            and have_same_truth([run, other], split)
+            and start_of(other.config) == start_of(run.config)
+        ):
+            return other
+    if 0 in run.logged.get(split, {}) and run.final(split)[0] > 0:
+        return replace(run, logged={split: {0: run.logged[split][0]}}, per_sample={}, pair_files={})
+    return None
+
+
+def compare_with_initial(
+    groups: Counted,
+    splits: Mapping[str, ValidationSet],
+    references: Sequence[str],
+    metric: str,
+    scored: Sequence[Run],
+) -> InitialScores:
+    """Compare the initial weights with the first reference in all metrics, and each variant with them."""
+    found: InitialScores = {"means": [], "comparisons": [], "changes": [], "missing": []}
+    for split in splits:
+        paired: dict[str, list[tuple[Run, Run]]] = {}
+        starts: dict[frozenset[Any], list[str]] = {}
+        for name, group in groups.items():
+            runs = [run for run in group.values() if split in run.splits and run.final(split)[0] > 0]
+            if pairs := [(run, start) for run in runs if (start := initial_of(run, split, scored))]:
+                paired[name] = pairs
+                starts.setdefault(frozenset(start_of(run.config) for run, _ in pairs), []).append(name)
+            elif any(map(_tunes_flow, runs)) and name not in found["missing"]:
+                found["missing"].append(name)
+        for names in starts.values():
+            distinct = {start_of(run.config): start for run, start in paired[names[0]]}
+            label = NAME if len(starts) == 1 else f"{NAME} of {names[0]}"
+            means = mean_metrics(split, {label: dict(enumerate(distinct.values()))})
+            found["means"] += [mean | {"variants": names} for mean in means]
+        metrics = answer_metrics(metric)
+        changes = [compare_variant(name, NAME, split, pairs, metrics) for name, pairs in paired.items()]
+        for outcome in find_outcomes(judged(list(chain(*changes)), metric), metric):
+            found["changes"].append({**outcome.deciding, **outcome.to_json()})
+        if reference := next((name for name in references if name in paired), None):
+            swapped = [(replace(start, seed=run.seed), run) for run, start in paired[reference]]
+            found["comparisons"] += judged(list(compare_variant(NAME, reference, split, swapped)), metric)
+    return found
+
+
+def _tunes_flow(run: Run) -> bool:
+    return bool(run.config.get("model.weights")) and not run.is_flow_frozen
+
+
+def describe_changes(initial: InitialScores, splits: Mapping[str, ValidationSet]) -> list[str]:
+    """State for each validation set which variants end better or worse than they began.
+
+    `initial` and `splits` are entries of a summary. Sets of training pairs come first in the result.
+    """
+    sentences = []
+    for mean in sorted(initial["means"], key=lambda mean: not mean["split"].endswith(TRAIN_SUFFIX)):
+        split, of_split = mean["split"], [e for e in initial["changes"] if e["split"] == mean["split"]]
+        changes = [entry for entry in of_split if entry["variant"] in mean["variants"]]
+        if not changes:
+            continue
+        metric, pairs = changes[0]["metric"], splits[split]["pairs"]
+        place = f"the {counted(pairs, 'training pair')}" if pairs and split.endswith(TRAIN_SUFFIX) else split
+        start = with_unit(metric, mean["metrics"][metric])
+        clauses = "; ".join(_clauses(changes, is_everyone=len(changes) == len(of_split) > 1))
+        sentences.append(f"From {start} with the {NAME} ({metric_label(metric)} on {place}), {clauses}.")
+    return sentences
+
+
+def direction(change: JointComparison) -> Direction:
+    """Return whether a variant's mean is `better` or `worse` than its start, or rounds to `no different`.
+
+    The result is `trade` if the metrics disagree: significantly, or the mean with a significant change.
+    """
+    of_mean = _direction_of_mean(change)
+    contradicting = {"better": change["worse_in"], "worse": change["better_in"]}.get(of_mean)
+    return "trade" if change["state"] == "trade" or contradicting else of_mean
+
+
+def _direction_of_mean(change: JointComparison) -> Direction:
+    if len({with_unit(change["metric"], mean) for mean in change["means"]}) == 1:
+        return "no different"
+    return "better" if (change["difference"] < 0) == lower_is_better(change["metric"]) else "worse"
+
+
+def _clauses(changes: Sequence[JointComparison], is_everyone: bool) -> Iterator[str]:
+    for entry in changes:
+        if direction(entry) == "trade":
+            end = with_unit(entry["metric"], entry["means"][1])
+            yield f"{entry['variant']} ends at {end} ({entry['outcome']})"
+    for outcome in ("worse", "no different", "better"):
+        own = [entry for entry in changes if direction(entry) == outcome]
+        if not own:
+            continue
+        ends = [with_unit(entry["metric"], entry["means"][1]) for entry in own]
+        subject, details = list_words([entry["variant"] for entry in own]), [list_words(ends)]
+        is_all = is_everyone and len(own) == len(changes)
+        if len(own) > MAX_LISTED:
+            low, *_, high = (end for _, end in sorted(zip((e["means"][1] for e in own), ends, strict=True)))
+            subject, details = f"{len(own)} variants", [f"{low} to {high}"]
+        elif is_all:
+            details = [", ".join(f"{entry['variant']} {end}" for entry, end in zip(own, ends, strict=True))]
+        if undecided := [entry["variant"] for entry in own if entry["interval"] and entry["reason"]]:
+            names = list_words(undecided) if len(undecided) <= MAX_LISTED else f"{len(undecided)} of them"
+            who = "" if len(undecided) == len(own) else f" for {names}"
+            details.append(f"the change from the start is not significant{who}")
+        elif not all(entry["interval"] for entry in own):
+            details.append("significance not tested")
+        verb = f"ends {outcome} than it" if is_all or len(own) == 1 else f"end {outcome} than they"
+        yield f"{'every variant' if is_all else subject} {verb} began ({'; '.join(details)})"

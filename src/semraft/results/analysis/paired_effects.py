@@ -1,0 +1,162 @@
+"""Compare one variant with its reference on one validation set, over seeds, scenes and training steps."""
+
+import math
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from semraft.results.analysis import statistics
+from semraft.results.analysis.records import (
+    Effect,
+    Ends,
+    FirstCredible,
+    OverScenes,
+    OverTraining,
+    WithoutScene,
+)
+from semraft.results.analysis.runs import Run
+from semraft.results.analysis.scenes import scene_sums
+from semraft.results.analysis.statistics import Interval, IntervalEstimate, Sums, pooled
+from semraft.results.analysis.variants import is_compared, lower_is_better
+
+EFFECTS_PCT = (2, 5, 10)
+"""The effects, in percent of the reference's mean, for which the required number of seeds is reported."""
+
+DIGITS = 9
+"""The significant digits that are kept. Further digits differ between libraries and machines."""
+
+
+def compare_variant(
+    variant: str, base: str, split: str, pairs: Sequence[tuple[Run, Run]], only: Sequence[str] = ()
+) -> Iterator[Effect]:
+    """Yield one comparison per metric, with its statistics over seeds, scenes and training steps.
+
+    `pairs` holds each run of the variant together with the base run of the same seed. `only` restricts the
+    metrics. A metric is compared only if all runs have it.
+    """
+    pairs = [(run, other) for run, other in pairs if split in run.splits and split in other.splits]
+    finals = [run.final(split)[1] for pair in pairs for run in pair]
+    metrics = [
+        metric
+        for metric in ((only or finals[0]) if finals else ())
+        if is_compared(metric) and all(math.isfinite(final.get(metric, math.nan)) for final in finals)
+    ]
+    if not metrics:
+        return
+    values = np.array([[final[metric] for metric in metrics] for final in finals])
+    base_means, differences = values[1::2].mean(axis=0).tolist(), values[::2] - values[1::2]
+    paired, effect = statistics.paired_t(differences), statistics.effect_size(differences)
+    spread = differences.std(axis=0, ddof=1) if len(pairs) > 1 else np.full(len(metrics), math.nan)
+    scenes, steps = _over_scenes(pairs, split, metrics), _over_training(pairs, split, metrics)
+    for column, (metric, by_scene, by_step) in enumerate(zip(metrics, scenes, steps, strict=True)):
+        base_mean, ends = base_means[column], [each[column] for each in paired[:3]]
+        yield {
+            "variant": variant,
+            "against": base,
+            "split": split,
+            "metric": metric,
+            "difference": rounded(paired.difference[column]),
+            **_ends(paired, column),
+            "means": [rounded(base_mean), rounded(values[::2, column].mean())],
+            "seeds": len(pairs),
+            "by_seed": {str(pairs[row][0].seed): rounded(own[column]) for row, own in enumerate(differences)},
+            "relative_pct": [number(100 * end / base_mean) if base_mean else None for end in ends],
+            "spread": number(spread[column]),
+            "p": number(paired.p[column]),
+            "effect": number(effect[column]),
+            "seeds_for_pct": {
+                str(pct): statistics.seeds_needed(pct / 100 * base_mean, float(spread[column]))
+                for pct in EFFECTS_PCT
+            },
+            **by_scene,
+            **by_step,
+        }
+
+
+def rounded(value: float) -> float:
+    """Round a finite number for summary.json."""
+    return float(f"{value:.{DIGITS}g}")
+
+
+def number(value: float) -> float | None:
+    """Round a number for summary.json. NaN and infinity become None, because JSON cannot store them."""
+    return rounded(value) if math.isfinite(value) else None
+
+
+def _ends(found: IntervalEstimate | Interval, column: int | tuple[()]) -> Ends:
+    """Return the interval of one metric. Pass `()` as the column if the fields are scalars."""
+    return Ends(low=number(float(found.low[column])), high=number(float(found.high[column])))
+
+
+def _over_scenes(
+    pairs: Sequence[tuple[Run, Run]], split: str, metrics: Sequence[str]
+) -> Iterator[OverScenes]:
+    """Yield each metric's scene-level statistics, which are None if there are no per-scene scores."""
+    unknown = OverScenes(
+        scenes=None, crossed=None, smallest_visible=None, without_best_scene=None, probability=None
+    )
+    found = scene_sums([run for pair in pairs for run in pair], split, metrics)
+    if found is None:
+        yield from [unknown] * len(metrics)
+        return
+    scenes, (totals, weights), parts = found
+    variant, base = (Sums(totals[side::2], weights[side::2]) for side in (0, 1))
+    # Too few scenes get no interval, so the bootstrap would be wasted on them.
+    has_interval = len(scenes) >= statistics.MIN_SCENES
+    draws = statistics.scene_draws(len(scenes), statistics.DRAWS if has_interval else 1)
+    interval = statistics.difference_over_scenes(variant, base, parts, draws)
+    crossed = statistics.crossed_interval(variant, base, parts)
+    best, rest = statistics.without_best_scene(variant, base, parts)
+    # The probability that a run of the variant beats a run of the base on a scene.
+    sign = np.array([1.0 if lower_is_better(metric) else -1.0 for metric in metrics])
+    chance = statistics.probability_of_improvement(*(sign * pooled(runs, parts) for runs in (variant, base)))
+    chances, alone = Sums(np.nan_to_num(chance), np.isfinite(chance).astype(np.float64)), np.eye(len(metrics))
+    mean_chance = pooled(chances.over_scenes(), alone)
+    of_chance = statistics.scene_interval(pooled(chances.drawn(draws), alone), chances.weights.sum(axis=0))
+    for column, count in enumerate(statistics.scene_counts(variant, base, parts).astype(int).tolist()):
+        error, freedom = float(crossed.error[column]), float(crossed.freedom[column])
+        without: WithoutScene = {
+            "scene": scenes[best[column]],
+            "difference": number(rest.difference[column]),
+            **_ends(rest, column),
+            "p": number(rest.p[column]),
+        }
+        by_scene: OverScenes = {
+            "scenes": {"count": count, **_ends(interval, column)},
+            "crossed": {
+                **_ends(crossed, column),
+                "p": number(crossed.p[column]),
+                "error": number(error),
+                "freedom": number(freedom),
+            },
+            "smallest_visible": statistics.smallest_visible(error, freedom),
+            "without_best_scene": without if count > 1 else None,
+            "probability": {"value": number(mean_chance[column]), **_ends(of_chance, column)},
+        }
+        yield by_scene if count else unknown
+
+
+def _over_training(
+    pairs: Sequence[tuple[Run, Run]], split: str, metrics: Sequence[str]
+) -> Iterator[OverTraining]:
+    """Yield each metric's learning curve statistics (`first_credible`, `area`) over the common steps."""
+    logged = [[run.logged[split] for run in pair] for pair in pairs]
+    shared = set.intersection(*({*rows} for pair in logged for rows in pair))
+    steps = sorted(shared - {0})  # At step 0, all runs from the same weights are identical.
+    for metric in metrics:
+        curves = np.array(
+            [[[rows[step].get(metric, math.nan) for step in steps] for rows in pair] for pair in logged]
+        )
+        if len(steps) < 2 or not np.isfinite(curves).all():
+            yield {"first_credible": None, "area": None}
+            continue
+        difference = curves[:, 0] - curves[:, 1]
+        first: FirstCredible = {"looks": len(steps), "step": None, "state": "undecided"}
+        if (look := statistics.first_credible(difference)) is not None:
+            better = bool(difference[:, look].mean() < 0) == lower_is_better(metric)
+            first |= {"step": steps[look], "state": "better" if better else "worse"}
+        area = statistics.paired_t(statistics.area_under_curve(np.array(steps, dtype=np.float64), difference))
+        yield {
+            "first_credible": first,
+            "area": {"difference": number(float(area.difference)), **_ends(area, ())},
+        }

@@ -1,0 +1,98 @@
+"""Compare runs at earlier validations than their last one."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import chain
+
+from semraft.notices import option
+from semraft.results.analysis.conclusion import MIN_SEEDS, judged
+from semraft.results.analysis.outcome import answer_metrics, change_of, find_outcomes
+from semraft.results.analysis.paired_effects import compare_variant
+from semraft.results.analysis.records import Basis, Comparison, DecidingInterval, StepResult
+from semraft.results.analysis.runs import Run, add_conditions, load_step_scores
+from semraft.results.analysis.statistics import CONFIDENCE
+from semraft.runs.pair_scores import scored_steps
+
+ONLY_SEEDS: Basis = "only-seeds"
+"""The basis of an interval that ignores the variation between scenes, and therefore decides nothing."""
+
+
+def validated_steps(run: Run) -> set[int]:
+    """Return the steps after the start at which a run was validated on all of its validation sets."""
+    steps = [set(run.logged[split]) for split in run.splits]
+    return set.intersection(*steps) - {0} if steps else set()
+
+
+def require_step(runs: Sequence[Run], step: int) -> None:
+    """Raise a ValueError unless at least one of the runs was validated at this step."""
+    known = sorted({found for run in runs for found in validated_steps(run)})
+    if step not in known:
+        who = f"{runs[0].name} was not" if len(runs) == 1 else "no run was"
+        remedy = f"choose from {', '.join(map(str, known))}" if known else "wait for the first validation"
+        raise ValueError(f"{option('step', step)}: {who} validated after this training step; {remedy}")
+
+
+def at_step(run: Run, step: int) -> Run:
+    """Return a run whose result is its validation at `step`. Its curves stay complete.
+
+    The images are dropped, because they belong to the last validation. Runs of releases before 0.6.0 have no
+    scores per pair for their earlier validations.
+    """
+    require_step([run], step)
+    is_kept = step in scored_steps(run.path)
+    is_last = all(run.final(split)[0] == step for split in run.splits)
+    if is_last and (step == run.steps or not is_kept):
+        return run
+    per_sample: dict[tuple[str, str], dict[str, float]] = {}
+    scenes: dict[tuple[str, str], str] = {}
+    if is_kept:
+        per_sample, scenes = load_step_scores(run, step)
+    logged = dict(run.logged)
+    for split in run.splits:
+        metrics = dict(logged[split][step])
+        add_conditions(per_sample, split, metrics)
+        logged[split] = logged[split] | {step: metrics}
+    return replace(run, logged=logged, per_sample=per_sample, scenes=scenes, pair_files={}, result_step=step)
+
+
+def compare_each_step(
+    paired: Mapping[str, Sequence[tuple[Run, Run]]],
+    references: Mapping[str, str],
+    splits: Sequence[str],
+    metric: str,
+) -> Iterator[StepResult]:
+    """Yield each variant's outcome at every step that all its seeds have reached.
+
+    Each step is tested like the last one, without a correction for the number of steps.
+    """
+    runs = {run.path: run for pairs in paired.values() for pair in pairs for run in pair}
+    validated = {path: validated_steps(run) for path, run in runs.items()}
+    for step in sorted(set(chain(*validated.values()))):
+        then = {path: at_step(run, step) for path, run in runs.items() if step in validated[path]}
+        complete = {
+            name: [(then[run.path], then[other.path]) for run, other in pairs]
+            for name, pairs in paired.items()
+            if all(run.path in then for run in chain(*pairs))
+        }
+        for split in splits:
+            found = [
+                compare_variant(name, references[name], split, pairs, answer_metrics(metric))
+                for name, pairs in complete.items()
+            ]
+            for outcome in find_outcomes(judged(list(chain(*found)), metric), metric):
+                change = change_of(outcome.deciding)
+                change["interval"] = change["interval"] or _over_only_seeds(outcome.deciding)
+                yield {
+                    "step": step,
+                    "variant": outcome.variant,
+                    "against": outcome.against,
+                    "split": split,
+                    **change,
+                    **outcome.to_json(),
+                }
+
+
+def _over_only_seeds(entry: Comparison) -> DecidingInterval | None:
+    if entry["seeds"] < MIN_SEEDS or entry["low"] is None or entry["high"] is None:
+        return None
+    return {"low": entry["low"], "high": entry["high"], "confidence": CONFIDENCE, "basis": ONLY_SEEDS}

@@ -1,0 +1,79 @@
+"""A study's view of its runs, some of which may have been trained for longer than the others."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from semraft.results.analysis.runs import Run
+from semraft.results.analysis.steps import at_step, validated_steps
+
+SCHEDULE = ("optim.steps", "optim.restarts")
+"""The fields that an extension changes."""
+
+
+def schedule_before(run: Run, extension: int) -> dict[str, Any]:
+    """Return the fields SCHEDULE that a run had before one of its extensions, which are counted from 0."""
+    later = run.environment.get("extensions", [])[extension:]
+    steps = later[0]["after_step"] if later else run.steps
+    restarts = [restart for restart in run.config.get("optim.restarts", []) if restart[0] < steps]
+    return {"optim.steps": steps, "optim.restarts": restarts}
+
+
+def shared_extensions(run: Run, added_steps: Sequence[int]) -> int:
+    """Count the first extensions of a run that are those of its study, with their steps and the same peak."""
+    rates = {0: run.config.get("optim.learning_rate"), **dict(run.config.get("optim.restarts", []))}
+    count = 0
+    for entry, steps in zip(run.environment.get("extensions", []), added_steps, strict=False):
+        begin = entry["after_step"]
+        previous_peak = rates[max(step for step in rates if step < begin)]
+        if entry["steps"] != begin + steps or rates.get(begin) != previous_peak:
+            break
+        count += 1
+    return count
+
+
+def as_planned(runs: Sequence[Run], study: Mapping[str, Any]) -> list[Run]:
+    """Return a study's runs as they were at its planned step, or after the extensions that all completed."""
+    added_steps = study.get("extensions", [])
+    completed = []
+    for run in runs:
+        ends = [
+            schedule_before(run, n)["optim.steps"] for n in range(shared_extensions(run, added_steps) + 1)
+        ]
+        if reached := validated_steps(run).intersection(ends):
+            completed.append(len(reached) - 1)
+    return [_before_extension(run, min(completed, default=0)) for run in runs]
+
+
+def _before_extension(run: Run, extension: int) -> Run:
+    schedule = schedule_before(run, extension)
+    steps = schedule["optim.steps"]
+    if steps == run.steps:
+        return run
+    if steps in validated_steps(run):
+        run = at_step(run, steps)
+    logged = {
+        split: {step: row for step, row in rows.items() if step <= steps}
+        for split, rows in run.logged.items()
+    }
+    return replace(
+        run,
+        steps=steps,
+        config=run.config | schedule,
+        environment=run.environment | {"extensions": run.environment["extensions"][:extension]},
+        logged=logged,
+        verdict={},  # It describes the later steps.
+        notes=[*run.notes, f"it was extended to {run.steps} steps, and the study uses its step {steps}"],
+    )
+
+
+def protocol_of(study: Mapping[str, Any], runs: Sequence[Run]) -> dict[str, Any]:
+    """Return a study's protocol with the extensions that the runs from `as_planned` have."""
+    protocol = dict(study["protocol"])
+    longest = max(runs, key=lambda run: run.steps)
+    if longest.environment.get("extensions"):
+        for field in SCHEDULE:
+            protocol.pop(field, None)
+            if all(run.config[field] == longest.config[field] for run in runs):
+                protocol[field] = longest.config[field]
+    return protocol

@@ -1,0 +1,288 @@
+"""Summarize a comparison of runs: means over seeds, differences with intervals, and the verdict.
+
+The report shows only numbers from this summary, and interrupting a run changes none of them. `records.py`
+describes its fields.
+"""
+
+import json
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
+from pathlib import Path
+from typing import Any
+
+from semraft.results.analysis.comparability import (
+    find_duplicate_seeds,
+    find_unpaired_runs,
+    require_one_protocol,
+    without_fingerprints,
+)
+from semraft.results.analysis.conclusion import MAX_LISTED, METRIC, judged
+from semraft.results.analysis.headline import headline
+from semraft.results.analysis.initial import compare_with_initial, describe_changes, direction, scored_starts
+from semraft.results.analysis.introduction import default_question, describe_setup
+from semraft.results.analysis.label_claims import compare_with_controls, describe_labels, pair_with_controls
+from semraft.results.analysis.metric_names import require_deciding_metric, weighted_metrics
+from semraft.results.analysis.outcome import find_outcomes
+from semraft.results.analysis.paired_effects import compare_variant
+from semraft.results.analysis.records import Comparison, Summary, ValidationSet
+from semraft.results.analysis.runs import Run, complete_objects, health_of, load_run
+from semraft.results.analysis.steps import at_step, compare_each_step, require_step, validated_steps
+from semraft.results.analysis.study_file import DEFAULT_METRIC, RUNS, read_study, selected_variants
+from semraft.results.analysis.study_runs import as_planned, protocol_of
+from semraft.results.analysis.variants import Counted, comparable, mean_metrics, variants
+from semraft.results.analysis.verdict import verdict
+from semraft.results.analysis.wording import terms_of, weighted_classes
+from semraft.runs.directory import CONFIG, ENVIRONMENT
+from semraft.runs.schema import TRAIN_SUFFIX
+from semraft.runs.scores import HEAD_TITLES
+from semraft.storage.atomic import json_ready, write_text
+
+SUMMARY = "summary.json"
+
+
+def finished_runs(study: Path) -> list[Run]:
+    """Load the runs of a study that have completed their last step and validation, ordered by variant.
+
+    Raises:
+        ValueError: There is no study.json, or a file of a run is corrupt.
+    """
+    return [run for run in _begun_runs(study) if _is_finished(run)]
+
+
+def _is_finished(run: Run) -> bool:
+    if run.environment.get("data", {}).get("validation") and not run.splits:
+        return False
+    return run.last_step >= run.steps and all(run.final(split)[0] >= run.steps for split in run.splits)
+
+
+def _begun_runs(study: Path) -> list[Run]:
+    begun = [path for path in _run_folders(study) if all((path / n).is_file() for n in (CONFIG, ENVIRONMENT))]
+    return as_planned([load_run(path) for path in begun], read_study(study))
+
+
+def _runs_at(study: Path, step: int) -> list[Run]:
+    """Load the runs that were validated at a step, including those that failed later or are still running."""
+    runs = _begun_runs(study)
+    require_step(runs, step)
+    return [at_step(run, step) for run in runs if step in validated_steps(run)]
+
+
+def default_metric(runs: Sequence[Run]) -> str:
+    """Return the EPE, or the main score of the heads if no run trains its flow."""
+    if not all(run.is_flow_frozen for run in runs):
+        return DEFAULT_METRIC
+    scored = {name for run in runs for split in run.splits for name in run.final(split)[1]}
+    return next((name for name in HEAD_TITLES if name in scored), DEFAULT_METRIC)
+
+
+def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Summary]:
+    """Write the summary.json of a study, and return the finished runs and the summary.
+
+    Paths in the summary are relative to the study. Unfinished runs are listed under `missing`. With `step`,
+    the validations at that step are compared, and summary.json keeps the study's own result.
+
+    Raises:
+        ValueError: There is no study.json or no finished base run, or the runs have different protocols.
+    """
+    described = read_study(study)
+    runs = finished_runs(study) if step is None else _runs_at(study, step)
+    if not runs:
+        raise ValueError(f"{study}: no run has finished yet")
+    protocol = protocol_of(described, runs)
+    require_one_protocol(runs, protocol)
+    done, against = variants(runs), described["against"]
+    # If only a part of the study was run, the reference of that part serves as the base.
+    base = next((name for name in (described["base"], *against.values()) if name in done), described["base"])
+    metric = default_metric(runs) if described["metric"] == DEFAULT_METRIC else described["metric"]
+    numbers = compare(runs, protocol, base, against, metric, scored_starts(study), step)
+    numbers["question"] = described["question"] or default_question(described["about"], numbers["against"])
+    numbers["note"] = described.get("note", "")
+    for entry in numbers["runs"]:
+        entry["path"] = Path(entry["path"]).relative_to(study).as_posix()
+    finished = {run.path for run in runs}
+    numbers["missing"] = [path.name for path in _run_folders(study) if path not in finished]
+    if step is None:
+        write_text(study / SUMMARY, json.dumps(numbers, indent=1, allow_nan=False) + "\n")
+    return runs, numbers
+
+
+def _run_folders(study: Path) -> list[Path]:
+    described = read_study(study)
+    names = [
+        f"{variant}-seed{seed}" for variant in selected_variants(described) for seed in described["seeds"]
+    ]
+    return [study / RUNS / name for name in names]
+
+
+def compare(
+    runs: Sequence[Run],
+    protocol: Mapping[str, Any],
+    base: str,
+    against: Mapping[str, str] | None = None,
+    metric: str = DEFAULT_METRIC,
+    scored: Sequence[Run] = (),
+    step: int | None = None,
+) -> Summary:
+    """Return the summary of any runs as a JSON value. Runs that are not comparable get no differences.
+
+    Args:
+        protocol: The configuration fields that all runs share.
+        base: The variant that the others are compared with.
+        against: The reference of each variant that is not compared with `base`.
+        scored: Runs that have only scored their initial weights.
+        step: The step that the user has selected. The runs must come from `at_step`.
+
+    Raises:
+        ValueError: No run belongs to `base`, or `metric` cannot decide a comparison.
+    """
+    require_deciding_metric(metric, "metric")
+    complete_objects([*runs, *scored], metric)
+    groups = variants(runs)
+    if base not in groups:
+        raise ValueError(f"no run of {base!r} to compare with: the variants are {', '.join(groups)}")
+    references = {name: (against or {}).get(name, base) for name in groups if name != base}
+    duplicate_seeds = list(find_duplicate_seeds(groups))
+    unpaired_runs = list(find_unpaired_runs(groups, references))
+    # A seed that was run twice is counted once, using its first run.
+    left_out = {(again.variant, again.seed) for again in duplicate_seeds if again.seed != again.of}
+    counted = {
+        name: {run.seed: run for run in reversed(group) if (name, run.seed) not in left_out}
+        for name, group in groups.items()
+    }
+    apart = {(unpaired.variant, unpaired.seed) for unpaired in unpaired_runs}
+    paired = {
+        name: [
+            (run, counted[reference][seed])
+            for seed, run in sorted(counted[name].items())
+            if seed in counted.get(reference, {}) and (name, seed) not in apart
+        ]
+        for name, reference in references.items()
+    }
+    splits: dict[str, ValidationSet] = {}
+    comparisons: list[Comparison] = []
+    for split in dict.fromkeys(split for run in runs for split in run.splits):
+        sizes = {len(run.validation(split).get("ids", ())) for run in runs if split in run.splits} - {0}
+        is_comparable = comparable(runs, split)
+        splits[split] = {"pairs": sizes.pop() if len(sizes) == 1 else None, "comparable": is_comparable}
+        if is_comparable:
+            found = [compare_variant(name, references[name], split, pairs) for name, pairs in paired.items()]
+            comparisons += judged(list(chain(*found)), metric)
+    weighted = _weighted_metrics(runs, comparisons)
+    outcomes = find_outcomes(comparisons, metric, weighted)
+    pairings = pair_with_controls(outcomes, counted, base)
+    tests = list(compare_with_controls(outcomes, pairings, counted, weighted))
+    named = [(name, run) for name, group in groups.items() for run in group]
+    numbers: Summary = {
+        "question": default_question("", references),
+        "setup": describe_setup(groups, metric, outcomes),
+        "protocol": dict(protocol),
+        "base": base,
+        "against": references,
+        "variants": {name: [run.seed for run in group] for name, group in groups.items()},
+        "splits": splits,
+        "verdict": verdict(comparisons, base, any(paired.values()), metric, weighted),
+        "runs": [
+            {
+                "variant": name,
+                "seed": run.seed,
+                "path": str(run.path),
+                "split": split,
+                "step": run.final(split)[0],
+                "counted": counted[name].get(run.seed) is run,
+                "metrics": run.final(split)[1],
+            }
+            for split in splits
+            for name, run in named
+            if split in run.splits
+        ],
+        "means": [mean for split in splits for mean in mean_metrics(split, counted)],
+        "comparisons": comparisons,
+        "initial": compare_with_initial(counted, splits, [base, *references.values()], metric, scored),
+        "pairs": [entry for split in splits for entry in _pair_entries(split, counted, references)],
+        "duplicate_seeds": [duplicate._asdict() for duplicate in duplicate_seeds],
+        "unpaired_runs": [unpaired._asdict() for unpaired in unpaired_runs],
+        "not_healthy": [
+            {
+                "variant": name,
+                "seed": run.seed,
+                "state": health.state,
+                "first_step": health.first_step,
+                "cause": health.causes[0].name if health.causes else None,
+            }
+            for name, run in named
+            if run.verdict and (health := health_of(run)).state != "healthy"
+        ],
+        "without_fingerprints": without_fingerprints(runs),
+        "step": step if any(run.steps != step for run in runs) else None,
+        "by_step": list(compare_each_step(paired, references, _with_same_pairs(runs, list(splits)), metric)),
+        "controls": [test.to_json() for test in tests],
+    }
+    for result, outcome in zip(numbers["verdict"]["results"], outcomes, strict=True):
+        pairing = pairings[outcome.variant]
+        result["differs"] = pairing.differs
+        result["control"] = pairing.control
+        result["labels"] = describe_labels(outcome, pairing, tests, outcomes)
+    _complete_answer(numbers)
+    numbers = json_ready(numbers)
+    numbers["verdict"]["headline"] = headline(numbers, outcomes, tests)
+    return numbers
+
+
+def _weighted_metrics(runs: Sequence[Run], comparisons: Sequence[Comparison]) -> list[str]:
+    """Return the compared metrics of the classes that `class-weight` names in any of the runs."""
+    compared = list(dict.fromkeys(entry["metric"] for entry in comparisons))
+    terms = [term for run in runs if (term := terms_of(run).get("class-weight"))]
+    return list(
+        dict.fromkeys(name for term in terms for name in weighted_metrics(weighted_classes(term), compared))
+    )
+
+
+def _with_same_pairs(runs: Sequence[Run], splits: Sequence[str]) -> list[str]:
+    """Return the validation sets that have the same pairs and data in all runs."""
+    drawn = {split: [run.validation(split) for run in runs if split in run.splits] for split in splits}
+    return [split for split, found in drawn.items() if all(entry == found[0] for entry in found)]
+
+
+def _complete_answer(numbers: Summary) -> None:
+    """Extend the verdict with what it shows about labels and about the initial weights."""
+    found, splits = numbers["verdict"], numbers["splits"]
+    changes = {(entry["variant"], entry["split"]): entry for entry in numbers["initial"]["changes"]}
+    for result in found["results"]:
+        change = changes.get((result["variant"], result["split"]))
+        result["from_initial"] = direction(change) if change else None
+        result["text"] = " ".join(filter(None, [result["text"], result["differs"], result["labels"]]))
+    found["initial"] = describe_changes(numbers["initial"], splits)
+    # A control matters for the answer if it was tested, or if its absence leaves a decided result open.
+    claims = [
+        r for r in found["results"] if r["labels"] and (r["control"] or r["better_in"] or r["worse_in"])
+    ]
+    found["labels"] = [r["labels"] for r in claims if r["split"] == claims[0]["split"]][:MAX_LISTED]
+    # With one seed and scores on the training pairs, the question is whether the variants fit those pairs.
+    has_one_seed = all(len(seeds) == 1 for seeds in numbers["variants"].values())
+    found["checks_fit"] = has_one_seed and any(split.endswith(TRAIN_SUFFIX) for _, split in changes)
+    comparing = [] if found["checks_fit"] else [found["answer"]]
+    further = [*found["initial"], *found["labels"]]
+    found["sentences"] = comparing + further if len(numbers["variants"]) > 1 else further
+    found["answer"] = " ".join(comparing + further)
+    found["text"] = " ".join([*([r["text"] for r in found["results"]] or [found["text"]]), *found["initial"]])
+
+
+def _pair_entries(split: str, counted: Counted, references: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+    """Yield for each validation pair the mean EPE of every variant and its difference from the reference."""
+    scored = {name: [run for run in runs.values() if split in run.splits] for name, runs in counted.items()}
+    scenes = next((runs[0].scenes for runs in scored.values() if runs), {})
+    for pair in [pair for pair in scenes if pair[0] == split]:
+        mean = {}
+        for name, runs in scored.items():
+            values = [run.per_sample.get(pair, {}).get(METRIC, math.nan) for run in runs]
+            if values and all(map(math.isfinite, values)):
+                mean[name] = sum(values) / len(values)
+        difference = {
+            name: mean[name] - mean[reference]
+            for name, reference in references.items()
+            if name in mean and reference in mean
+        }
+        if mean:
+            entry = {"id": pair[1], "split": split, "scene": scenes[pair]}
+            yield {**entry, METRIC: mean, "difference": difference}

@@ -1,0 +1,143 @@
+"""Group runs into named variants, look up metrics, and format their values."""
+
+import dataclasses
+import json
+import math
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+import numpy as np
+
+from semraft.config import TermConfig, term_text
+from semraft.config.resumable import PLACES, RESUMABLE_FIELDS
+from semraft.metrics import METRICS, Metric, split_metric_name
+from semraft.results.analysis.runs import Run, have_same_truth
+from semraft.results.analysis.study_file import machine_fields
+
+Counted = Mapping[str, Mapping[int, Run]]
+"""The runs that are included in the statistics, by variant and seed."""
+
+DECIMALS = {"px": 3, "fraction": 4, "per cent": 2, "0..100": 2, "pixels": 0}
+"""The number of decimal places for each unit."""
+
+SAME_VARIANT_FIELDS = {
+    "seed",
+    "output",
+    "saved_pairs",
+    "log_every",
+    "validate_every",
+    "checkpoint_every",
+    "health_every",
+}
+"""Configuration fields that may differ between the runs of one variant, beside the `machine_fields`."""
+
+
+def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
+    """Group runs whose configurations differ only in SAME_VARIANT_FIELDS, keeping their order.
+
+    If the run directories are called NAME-seedK, as in a study, the variant is called NAME. Otherwise it is
+    named after its recipe, followed by the differing settings if a recipe was run with several.
+    """
+    groups: dict[str, list[Run]] = {}
+    starts = {run.config.get("model.weights") for run in runs}
+    methods = {
+        tuple(run.config.get(field) for field in RESUMABLE_FIELDS if field not in PLACES) for run in runs
+    }
+    for run in runs:
+        # A field that is not set equals a field that the run's version did not have.
+        key = {field: run.config[field] for field in _variant_fields(run) if run.config[field] is not None}
+        if len(methods) > 1:  # A study may compare variants that differ in nothing else.
+            key["folder"] = _folder_name(run)
+        if len(starts) > 1:  # Each run may start from an earlier run with the same seed.
+            key["model.weights"] = re.sub(rf"-seed{run.seed}\b", "-seedN", str(key.get("model.weights", "")))
+        groups.setdefault(json.dumps(key, sort_keys=True), []).append(run)
+    members = list(groups.values())
+    folders = [(name, group) for group in members for name in {_folder_name(run) for run in group}]
+    if len(dict(folders)) == len(folders) == len(members) and "" not in dict(folders):
+        return dict(folders)
+    named: dict[str, list[Run]] = {}
+    for group in members:
+        alike = [other[0] for other in members if other[0].recipe == group[0].recipe]
+        settings = [f"{field}={short_setting(group[0].config.get(field))}" for field in differences(alike)]
+        named[" ".join([group[0].recipe, *settings])] = group
+    return named
+
+
+def mean_metrics(split: str, counted: Counted) -> Iterator[dict[str, Any]]:
+    """Yield each variant's means and standard deviations over seeds (NaN if a seed lacks the metric)."""
+    for name, group in counted.items():
+        rows = [run.final(split)[1] for run in group.values() if split in run.splits]
+        metrics = dict.fromkeys(metric for row in rows for metric in row)
+        values = {metric: [row.get(metric, math.nan) for row in rows] for metric in metrics}
+        if rows:
+            mean = {metric: sum(found) / len(found) for metric, found in values.items()}
+            spread = {m: float(np.std(found, ddof=1)) for m, found in values.items() if len(found) > 1}
+            yield {"variant": name, "split": split, "seeds": len(rows), "metrics": mean, "spread": spread}
+
+
+def differences(runs: Sequence[Run]) -> dict[str, list[Any]]:
+    """Return the configuration fields that differ between the runs' variants, with the value of each run."""
+    fields = dict.fromkeys(field for run in runs for field in _variant_fields(run))
+    table = {field: [run.config.get(field) for run in runs] for field in fields}
+    return {field: values for field, values in table.items() if any(value != values[0] for value in values)}
+
+
+def short_setting(value: Any) -> str:
+    """Format a configuration value as on the command line. Loss terms may have options of a later version."""
+    if isinstance(value, list):
+        return " ".join(short_setting(item) for item in value) or "none"
+    if isinstance(value, dict) and {"name", "weight"} <= value.keys():
+        known = {field.name for field in dataclasses.fields(TermConfig)}
+        later = {name: setting for name, setting in value.items() if name not in known}
+        own = {name: setting for name, setting in value.items() if name in known}
+        return term_text(TermConfig(**own | {"options": value.get("options", {}) | later}))
+    return value if isinstance(value, str) else json.dumps(value)
+
+
+def comparable(runs: Sequence[Run], split: str) -> bool:
+    """Return whether all runs were last validated on the same pairs and data, and at the same step."""
+    scored = [(run.validation(split), *run.final(split)) for run in runs if split in run.splits]
+    recorded = [(draw, step, metrics.get("pairs")) for draw, step, metrics in scored]
+    return all(entry == recorded[0] for entry in recorded) and have_same_truth(runs, split)
+
+
+def definition(metric: str) -> Metric | None:
+    """Return the definition of a metric, ignoring its region or iteration, or None if it is unknown."""
+    try:
+        return METRICS[split_metric_name(metric)[0]]
+    except ValueError:
+        return None
+
+
+def is_compared(metric: str) -> bool:
+    """Return whether variants can be ranked by a metric."""
+    known = definition(metric)
+    return known is not None and known.better != "neither" and known.unit != "pixels"
+
+
+def lower_is_better(metric: str) -> bool:
+    """Return whether lower values of a metric are better, as for all errors and losses."""
+    known = definition(metric)
+    return known is None or known.better == "lower"
+
+
+def format_value(metric: str, value: float, signed: bool = False) -> str:
+    """Format a value with the decimal places of its unit. NaN and infinity are written as "-"."""
+    if not math.isfinite(value):
+        return "-"
+    known = definition(metric)
+    decimals = DECIMALS[known.unit] if known else 4
+    return f"{value:+.{decimals}f}".replace("-", "\N{MINUS SIGN}") if signed else f"{value:.{decimals}f}"
+
+
+def _variant_fields(run: Run) -> list[str]:
+    """Return the configuration fields that define a run's variant."""
+    ignored = SAME_VARIANT_FIELDS.union(machine_fields(run.config))
+    return [field for field in run.config if field not in ignored]
+
+
+def _folder_name(run: Run) -> str:
+    """Extract the variant name from a directory called NAME-seedK, or return an empty string."""
+    name, _, rest = run.name.rpartition(f"-seed{run.seed}")
+    return "" if rest else name

@@ -1,0 +1,144 @@
+"""The complete diagnosis of a run directory, as shown by `semraft diagnose`."""
+
+import dataclasses
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from semraft.results.diagnosis.ranking import RankedCause, ranked_causes
+from semraft.results.diagnosis.record import Record, read_record, read_whole_lines, series
+from semraft.results.diagnosis.rollback import read_rollbacks
+from semraft.results.diagnosis.run_diff import Comparison, compare_records
+from semraft.results.diagnosis.symptoms import Finding
+from semraft.results.diagnosis.verdict import Verdict, judge, validation_notes
+from semraft.results.diagnosis.zero_flow import fair_steps, zero_flow_curves
+from semraft.runs.directory import HEALTH, METRICS, PULSE, VERDICT
+from semraft.runs.schema import MetricsLine, VerdictFile
+from semraft.storage.atomic import json_ready
+from semraft.storage.pickles import accepts_old_pickles
+from semraft.storage.records import read_json
+
+
+@accepts_old_pickles
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Diagnosis:
+    """The verdict on a run, with its ranked causes and notes."""
+
+    run: Path
+    record: Record
+    """The run's record. If pulse.jsonl is missing, the training errors of metrics.jsonl replace it."""
+    verdict: Verdict
+    causes: tuple[RankedCause, ...]
+    against: Comparison | None
+    other: Record | None
+    notes: tuple[str, ...]
+    """Remarks that qualify the verdict, such as rollbacks, overlapping datasets and missing files."""
+
+    @property
+    def first_symptom(self) -> Finding | None:
+        """The earliest symptom, if there is one."""
+        return next(iter(self.verdict.symptoms), None)
+
+    @property
+    def likely(self) -> tuple[RankedCause, ...]:
+        """The causes that have supporting evidence."""
+        return tuple(cause for cause in self.causes if cause.evidence_for)
+
+    @property
+    def ruled_out(self) -> tuple[RankedCause, ...]:
+        """The causes that have only contradicting evidence."""
+        return tuple(cause for cause in self.causes if cause.evidence_against and not cause.evidence_for)
+
+    @property
+    def not_judged(self) -> tuple[RankedCause, ...]:
+        """The causes for which the run's files contain too little evidence."""
+        return tuple(cause for cause in self.causes if not (cause.evidence_for or cause.evidence_against))
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the diagnosis as a JSON-serializable dictionary."""
+        first = self.first_symptom
+        found = {
+            "run": str(self.run),
+            "step": self.record.last_step,
+            "steps": self.record.config.optim.steps,
+            **self.verdict.to_json(),
+            "first_symptom": first and dataclasses.asdict(first),
+            "ranked_causes": [dataclasses.asdict(cause) for cause in self.causes],
+            "against": self.against and dataclasses.asdict(self.against),
+            "zero_flow": [
+                {"set": name, "metric": metric, "error": float(errors[-1]), "zero_flow": float(floors[-1])}
+                for name, metric, _, errors, floors in zero_flow_curves(self.record)
+            ],
+            "notes": self.notes,
+        }
+        return {name: json_ready(value) for name, value in found.items()}
+
+
+def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
+    """Diagnose a finished or unfinished run from its files, optionally `against` a healthy run."""
+    record, lacks = _read(run)
+    other = _read(against)[0] if against else None
+    compared = compare_records(record, other, against.resolve().name) if other and against else None
+    # Only verdict.json records that training was stopped.
+    given = run / VERDICT
+    verdict = judge(record, given.is_file() and read_json(given, VerdictFile)["state"] == "stopped")
+    rollbacks = [rollback.text() for rollback in read_rollbacks(run)]
+    return Diagnosis(
+        run=run,
+        record=record,
+        verdict=verdict,
+        causes=ranked_causes(record, verdict, run, compared),
+        against=compared,
+        other=other,
+        notes=(*rollbacks, *validation_notes(run), *lacks, *_learning_notes(record, verdict)),
+    )
+
+
+def _learning_notes(record: Record, verdict: Verdict) -> Iterator[str]:
+    """Yield the caveats that apply to a verdict without symptoms."""
+    if verdict.state != "healthy":
+        return
+    if record.lacks_ground_truth and not record.config.model.has_frozen_flow:
+        yield "the training batches have no ground-truth flow, so only the loss terms train the network"
+    for curve in zero_flow_curves(record):
+        if not curve.is_below():
+            when = f"if it persists after step {fair_steps(record)}"
+            yield f"the run does not beat zero flow on {curve.name} yet, which becomes a symptom {when}"
+
+
+TAKEN = {
+    "epe": "epe_px",
+    "epe_iter_000": "first_epe_px",
+    "total_loss": "total_loss",
+    "gradient_norm": "gradient_norm",
+}
+"""The name in pulse.jsonl for each training metric of metrics.jsonl."""
+
+
+def _read(run: Path) -> tuple[Record, list[str]]:
+    """Read a run's logs, and list the missing ones. Fall back to metrics.jsonl if pulse.jsonl is missing."""
+    record = read_record(run)
+    lacks = []
+    if not len(record.pulse.steps):
+        lines = [line for line in read_whole_lines(run / METRICS, MetricsLine) if line["split"] == "train"]
+        unknown = {"true_length_px": 1.0, "length_px": 1.0}  # The motion of the batches was not recorded.
+        pulse = series(
+            {"step": line["step"], **unknown} | {new: line[old] for old, new in TAKEN.items() if old in line}
+            for line in lines
+            if "epe" in line
+        )
+        record = dataclasses.replace(record, pulse=pulse)
+        lacks.append(
+            f"no {PULSE}: the diagnosis uses the {len(lines)} training lines of {METRICS}, and cannot check "
+            "the batches, the learning rate or the optimizer"
+        )
+    if record.config.model.has_frozen_flow:
+        lacks.append("the flow is frozen, so only the heads, the data and the optimizer are checked")
+    elif not len(record.health.steps):
+        lacks.append(
+            f"no {HEALTH}: the gradients of the loss terms and the size of the updates cannot be checked"
+        )
+    if not record.validation:
+        lacks.append("the run has not been validated")
+    return record, lacks

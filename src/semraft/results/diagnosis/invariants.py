@@ -1,0 +1,310 @@
+"""Invariants of a training run: pairs of values that are computed independently and must agree.
+
+A symptom shows that a run is unhealthy, whereas a violated invariant identifies the cause. `causes.CAUSES`
+lists each invariant with an explanation and an experiment.
+"""
+
+import math
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+import numpy as np
+from jaxtyping import Bool, Int64
+from numpy.lib.stride_tricks import sliding_window_view
+
+from semraft.config.data import parse_mixture
+from semraft.results.diagnosis.record import Record, Values, with_truth
+from semraft.results.diagnosis.symptoms import AGAIN, FALSE_ALARM, Finding, again, cumulative_sum_alarm, first
+from semraft.storage.pickles import accepts_old_pickles
+
+RATE_RATIO = 1.5
+SWAPPED_FRACS, SWAPPED_ALARM = (1e-4, 0.01), 5.0
+"""Parameters of the test for swapped u and v: the fraction of samples that align better when swapped, in a
+healthy and in a faulty run, and the alarm threshold as a log-likelihood ratio in nats."""
+SCALED_FRACS, SCALED_ALARM = (0.01, 0.12), 12.0
+"""The healthy rate, faulty rate and alarm level for samples that align better with rescaled flow. Healthy
+runs reach 0.011."""
+STANDING_FRACS, STANDING_ALARM = (0.03, 0.3), 12.0
+"""The healthy rate, faulty rate and alarm level for samples whose static pixels align worse. Static cameras
+reach 0.03."""
+BETWEEN_FRAC = 0.06
+"""Maximum fraction of boundary pixels with an intermediate id. Valid labels reach 0.023, and interpolated
+labels 0.1."""
+NORMALIZATION_FRAC = 0.01
+"""Tolerance between the loss and the mean distance, which use the same pixels and differ only by rounding."""
+HALF_RANGE = 65504.0
+SKIPPED_LINES, SKIPPED_FRAC = 20, 0.5
+"""The window and limit for skipped steps. A gradient scaler normally skips a few at first, then one in
+2000."""
+EMPTY_LINES, EMPTY_AT_FIRST = 20, 5
+"""Number of consecutive log lines without ground truth that count as a fault, mid-run and at the start."""
+
+
+@accepts_old_pickles
+@dataclass(frozen=True, slots=True)
+class Check:
+    """The result of checking an invariant: its values as text, and the first step that violates it."""
+
+    text: str
+    first_step: int | None = None
+    is_conclusive: bool = True
+    """Whether the run has recorded enough data that a violation would have been detected."""
+
+
+Invariant = Callable[[Record], Check | None]
+"""A function that checks a record. It returns None if the record lacks the required values."""
+
+
+def half_overflow(record: Record) -> Check | None:
+    """Check that the largest correlation is within the range of float16."""
+    steps, largest = record.pulse.known("correlation_abs_max")
+    return _check(
+        steps,
+        first(largest >= HALF_RANGE),
+        lambda at: f"correlations reach {largest[at]:.3g}, above the float16 maximum of {HALF_RANGE:.0f}",
+        lambda: f"correlations reach {largest.max():.3g}, below the float16 maximum of {HALF_RANGE:.0f}",
+    )
+
+
+def learning_rate(record: Record) -> Check | None:
+    """Check that the optimizer uses the learning rate of the schedule."""
+    steps, ratio = record.pulse.known("rate_ratio")
+    return _check(
+        steps,
+        first((ratio > RATE_RATIO) | (ratio < 1 / RATE_RATIO)),
+        lambda at: f"the learning rate is {ratio[at]:.3g} times the scheduled rate",
+        lambda: f"the learning rate follows the schedule within {np.abs(ratio - 1).max():.1%}",
+    )
+
+
+def optimizer_restart(record: Record) -> Check | None:
+    """Check that the step count of AdamW's moment estimates never decreases."""
+    steps, missing = record.pulse.finite("optimizer_steps_missing")
+    known = steps - missing
+    return _check(
+        steps,
+        first(np.diff(known, prepend=known[:1]) < 0),
+        lambda at: f"the optimizer's step count fell from {known[at - 1]:.0f} to {known[at]:.0f}",
+        lambda: f"the optimizer state is missing {missing.max():.0f} of {steps[-1]} steps",
+    )
+
+
+def skipped_steps(record: Record) -> Check | None:
+    """Check that the gradient scaler finds a scale at which most steps are taken."""
+    steps, missing = record.pulse.finite("optimizer_steps_missing")
+    often = np.zeros(1)  # No skipped step is counted before the first line.
+    if len(steps) > SKIPPED_LINES:
+        skipped = np.clip(np.diff(missing), 0, np.diff(steps)) / np.diff(steps)
+        often = np.append(often, sliding_window_view(skipped, SKIPPED_LINES).mean(axis=1))
+    return _check(
+        steps,
+        first(often > SKIPPED_FRAC),
+        lambda at: f"{often[at]:.0%} of the steps were skipped because the gradients overflow float16",
+        lambda: f"{missing.max():.0f} of {steps[-1]} steps were skipped",
+    )
+
+
+def no_clipping(record: Record) -> Check | None:
+    """Check that the norm of the applied gradient does not exceed --optim.clip-norm."""
+    steps, ratio = record.pulse.known("clipped_ratio_max")
+    return _check(
+        steps,
+        first(ratio > 1.01),
+        lambda at: f"the gradient norm after clipping is {ratio[at]:.3g} times --optim.clip-norm",
+        lambda: f"the gradient norm after clipping is at most {ratio.max():.4g} times --optim.clip-norm",
+    )
+
+
+def batch_norm(record: Record) -> Check | None:
+    """Check that frozen batch norm statistics stay constant."""
+    steps, sums = record.pulse.known("batch_norm_sum")
+    asked = record.config.model.batch_norm
+    if asked != "freeze":
+        return Check(f"batch norm is not frozen in this run (--model.batch-norm {asked})")
+    return _check(
+        steps,
+        first(~np.isclose(sums, np.append(sums[:1], sums[:-1]), rtol=1e-9, atol=1e-9)),
+        lambda at: "the running statistics of batch norm change despite --model.batch-norm freeze",
+        lambda: f"the running statistics of batch norm are constant (sum {sums[0]:.6g})",
+    )
+
+
+def flow_truth(record: Record) -> Check | None:
+    """Check that the batches contain ground-truth flow, unless the run learns only from its loss terms."""
+    steps, part = record.pulse.known("trusted_frac")
+    data, optim = record.config.data, record.config.optim
+    shares = dict(parse_mixture(data.train))
+    supervised = sum(share for name, share in shares.items() if name not in data.pictures_only)
+    truth_frac = data.truth_frac * supervised / sum(shares.values())
+    if truth_frac == 0 or record.config.model.has_frozen_flow:
+        return Check("the run is configured to train without ground-truth flow", is_conclusive=False)
+    if record.lacks_ground_truth and (record.pulse.finite("gradient_norm")[1] > 0).any():
+        return Check("the run has no ground-truth flow and learns from its loss terms", is_conclusive=False)
+    found = np.flatnonzero(part > 0)
+    gaps = np.diff(np.concatenate([[-1], found, [len(part)]])) - 1
+    least = np.full(len(gaps), EMPTY_LINES)
+    least[0] = EMPTY_AT_FIRST
+    if truth_frac < 1 and len(steps):  # Pairs without ground truth can be consecutive by chance.
+        samples = optim.batch * max(1, int(steps[0]))
+        least = np.maximum(least, math.log(FALSE_ALARM) / math.log1p(-truth_frac) / samples)
+    if data.no_truth_in:  # Here the fraction of such pairs must be estimated from the run itself.
+        least[0] = max(least[0], EMPTY_LINES)
+        if 0 < len(found) < len(part):
+            least = np.maximum(least, math.log(FALSE_ALARM) / math.log1p(-len(found) / len(part)))
+    gap = first(gaps >= least)
+    at = None if gap is None else int(np.concatenate([[-1], found])[gap]) + 1
+    return _check(
+        steps,
+        at,
+        lambda at: f"no pixel has ground-truth flow in steps {steps[at]} to {steps[at + gaps[gap] - 1]}",
+        lambda: f"{np.median(part):.1%} of the pixels have ground-truth flow (median)",
+        is_conclusive=len(found) > 0,
+    )
+
+
+def invalid_zeros(record: Record) -> Check | None:
+    """Check that pixels with exactly zero flow align the images as well as moving pixels do."""
+    how = "have zero-flow pixels that align the images worse than their moving pixels"
+    why = "pixels without ground truth are marked as valid"
+    return _samples(record, "false_still_samples", STANDING_FRACS, STANDING_ALARM, how, why)
+
+
+def swapped_flow(record: Record) -> Check | None:
+    """Check that the ground truth aligns the images better as given than with u and v swapped."""
+    how = "align their images better with u and v swapped"
+    why = "the flow is stored or read in the wrong order"
+    return _samples(record, "swapped_samples", SWAPPED_FRACS, SWAPPED_ALARM, how, why)
+
+
+def flow_scale(record: Record) -> Check | None:
+    """Check that the ground truth aligns the images better at its given scale than at another scale."""
+    how = "align their images better with rescaled flow"
+    why = "the flow does not have the scale of the images"
+    return _samples(record, "scaled_samples", SCALED_FRACS, SCALED_ALARM, how, why)
+
+
+def label_resize(record: Record) -> Check | None:
+    """Check that each pixel at a label boundary has the class of one of the two sides."""
+    steps, part = record.pulse.known("between_classes_frac")
+    how = "of the boundary pixels have a class id between the ids of their neighbors"
+    return _check(
+        steps,
+        again(part > BETWEEN_FRAC),
+        lambda at: f"{part[at]:.0%} {how}: the labels were interpolated",
+        lambda: f"{np.median(part):.1%} {how} (at most {part.max():.1%})",
+        is_conclusive=len(steps) >= AGAIN,
+    )
+
+
+def normalization(record: Record) -> Check | None:
+    """Check that the flow loss equals the mean L1 distance over the pixels that --loss.normalize selects."""
+    asked = record.config.loss.normalize
+    steps, loss, distance_px = with_truth(record.pulse, "flow_loss", "l1_px")
+    ratio = np.maximum(loss, 1e-9) / np.maximum(distance_px, 1e-9)
+    pixels = f"{'all' if asked == 'all' else 'the valid'} pixels (--loss.normalize {asked})"
+    return _check(
+        steps,
+        again(np.abs(np.log(ratio)) > NORMALIZATION_FRAC),
+        lambda at: f"the flow loss is {ratio[at]:.2f} times the mean L1 distance over {pixels}",
+        lambda: f"the flow loss is {np.median(ratio):.3f} times the mean L1 distance over {pixels}",
+        is_conclusive=len(steps) >= AGAIN,
+    )
+
+
+PULLING_SHARE_PCT = 12.0
+PULL = 1.25
+"""A term's value on the ground truth must exceed its value on the prediction by this factor to count."""
+RULED = 0.05
+"""A term dominates the flow if it falls below this fraction of its value on the ground truth."""
+LINES_PER_PULL, MAX_PULLS = 10, 10
+"""A long run has more batches that look biased by chance. A bias therefore requires one such batch per
+LINES_PER_PULL lines of the planned run, at most MAX_PULLS, within twice that number of lines."""
+
+
+def heavy_term(record: Record) -> Iterator[Finding]:
+    """Detect terms that pull the flow away from the ground truth with a large fraction of the gradient.
+
+    A term pulls away if its value on the ground truth (its floor) is higher than its value on the
+    prediction. Above PULLING_SHARE_PCT of the gradient, it biases the flow, especially late in training. If
+    its value has almost vanished, it dominates the flow.
+    """
+    for term in (chosen.name for chosen in record.config.loss.terms):
+        names = (f"{quantity}_{term}" for quantity in ("share_pct", "floor", "value"))
+        steps, share, floor, value = record.health.finite(*names)
+        pulls = (floor > PULL * value) & (share > PULLING_SHARE_PCT) & (steps > 1)
+        ruled = (value < RULED * floor) & pulls
+        starts = [at for at in (first(ruled), _lasting_pull(record, steps, pulls)) if at is not None]
+        if not starts:
+            continue
+        place, since = starts[0], min(starts)
+        name = "term-too-heavy" if ruled.any() else "term-biased"
+        evidence = (
+            f"{term} has {share[place]:.0f}% of the gradient and pulls away from the ground truth: its value "
+            f"is {floor[place]:.3g} on the ground truth and {value[place]:.3g} on the prediction"
+        )
+        yield Finding(name, _weight_since(record, term, int(steps[since])), evidence, term)
+
+
+def _lasting_pull(
+    record: Record, steps: Int64[np.ndarray, " N"], pulls: Bool[np.ndarray, " N"]
+) -> int | None:
+    """Return the first log line from which more batches appear biased than is expected by chance."""
+    for at in np.flatnonzero(pulls):
+        # Use the end of the cycle, not of the run, so that an extension cannot change an earlier verdict.
+        _, end, _ = record.config.optim.cycle_at(int(steps[at]) - 1)
+        count = np.clip(end * (at + 1) // steps[at] // LINES_PER_PULL, 1, MAX_PULLS)
+        if pulls[at : at + 2 * count].sum() >= count:
+            return int(at)
+    return None
+
+
+def _weight_since(record: Record, term: str, seen: int) -> int:
+    """Return the last step up to `seen` at which a term's weight changed abruptly, or else `seen`."""
+    steps, weight = record.pulse.between(0, seen).known(f"weight_{term}")
+    jumps = np.flatnonzero((weight[1:] > 2 * weight[:-1]) & (weight[:-1] > 0))  # Ignore the term's start.
+    return int(steps[jumps[-1] + 1]) if len(jumps) else seen
+
+
+def alarm(hits: Values, seen: Values, fracs: tuple[float, float], height: float) -> int | None:
+    """Find the log line at which the hit rate rises to the alarm level, with a CUSUM test.
+
+    Args:
+        hits: The number of hits in each line.
+        seen: The number of possible hits in each line.
+        fracs: The usual rate and the alarming rate.
+        height: The log-likelihood ratio that raises an alarm.
+    """
+    usual, alarming = fracs
+    gains = hits * np.log(alarming / usual) + (seen - hits) * np.log((1 - alarming) / (1 - usual))
+    lines = cumulative_sum_alarm(gains, height)
+    return lines.start if lines else None
+
+
+def _samples(
+    record: Record, quantity: str, fracs: tuple[float, float], height: float, how: str, why: str
+) -> Check | None:
+    """Check the fraction of samples that the statistic `quantity` counts as inconsistent."""
+    steps, hits, seen = record.pulse.finite(quantity, "seen_samples")
+    usual, alarming = fracs
+    checked = float(with_truth(record.pulse, "seen_samples")[1].sum())
+    return _check(
+        steps,
+        alarm(hits, seen, fracs, height),
+        lambda at: f"{hits[at:].sum():.0f} of {seen[at:].sum():.0f} samples {how}: {why}",
+        lambda: f"{hits.sum():.0f} of {seen.sum():.0f} samples {how}",
+        # At the alarming rate, this many samples are expected to reach the height of an alarm.
+        is_conclusive=checked >= height / (alarming * math.log(alarming / usual)),
+    )
+
+
+def _check(
+    steps: Int64[np.ndarray, " N"],
+    at: int | None,
+    breach: Callable[[int], str],
+    passed: Callable[[], str],
+    is_conclusive: bool = True,
+) -> Check | None:
+    """Build the result of a check that passes or first fails at index `at`. Return None without data."""
+    if not len(steps):
+        return None
+    return Check(passed(), is_conclusive=is_conclusive) if at is None else Check(breach(at), int(steps[at]))

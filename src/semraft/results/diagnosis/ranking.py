@@ -1,0 +1,276 @@
+"""Ranking of the possible causes of a failed run by the evidence for and against each of them.
+
+Violated invariants come first. The other causes are sorted by the number of supporting facts minus the number
+of contradicting facts. The result is an order, not a probability.
+"""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from semraft.results.diagnosis import evidence
+from semraft.results.diagnosis.causes import CAUSES, experiment
+from semraft.results.diagnosis.evidence import Fact
+from semraft.results.diagnosis.record import Record
+from semraft.results.diagnosis.run_diff import Comparison
+from semraft.results.diagnosis.symptoms import LEARNT_FRAC, MIN_LINES, Finding
+from semraft.results.diagnosis.verdict import Verdict
+from semraft.results.diagnosis.zero_flow import zero_flow_curves
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RankedCause:
+    """A cause with its evidence.
+
+    The cause is ruled out if all evidence is against it. It is unchecked if there is no evidence at all.
+    """
+
+    name: str
+    means: str
+    evidence_for: tuple[str, ...]
+    evidence_against: tuple[str, ...]
+    experiment: str
+    """A shell command that tests the cause."""
+    settles: str
+    """A sentence that explains how to interpret the result of the command."""
+    is_broken: bool = False
+    """Whether the run violates the invariant that detects this cause."""
+    term: str = ""
+    """The loss term that the cause refers to."""
+
+    @property
+    def title(self) -> str:
+        """The name of the cause for display, with its loss term."""
+        return self.name.replace("-", " ") + (f" ({self.term})" if self.term else "")
+
+    @property
+    def weight(self) -> str:
+        """The strength of the evidence, as text."""
+        if self.is_broken:
+            return "found by a check"
+        return f"{len(self.evidence_for)} for, {len(self.evidence_against)} against"
+
+
+def ranked_causes(
+    record: Record, verdict: Verdict, run: Path, against: Comparison | None = None
+) -> tuple[RankedCause, ...]:
+    """Rank all causes, with the most likely cause first and the unchecked causes last.
+
+    Args:
+        run: The run directory, which the suggested commands refer to.
+        against: The comparison with a healthy run.
+    """
+
+    def ranked(name: str, facts: Iterable[Fact], term: str = "", is_broken: bool = False) -> RankedCause:
+        known = list(facts)
+        if against and any(fact.supports for fact in known):
+            known += _comparison_facts(name, against, term)
+        command, settles = experiment(name, record, run, term)
+        return RankedCause(
+            name=name,
+            means=CAUSES[name].means,
+            evidence_for=tuple(fact.text for fact in known if fact.supports),
+            evidence_against=tuple(fact.text for fact in known if not fact.supports),
+            experiment=command,
+            settles=settles,
+            is_broken=is_broken,
+            term=term,
+        )
+
+    def likelihood(cause: RankedCause) -> tuple[bool, bool, bool, int, bool]:
+        # Oversized updates also violate invariants: for example, they make the correlations overflow.
+        explains_all = cause.name == "rate-too-high" and bool(verdict.symptoms_named("oversized-updates"))
+        pro, contra = len(cause.evidence_for), len(cause.evidence_against)
+        return explains_all, cause.is_broken, pro > 0, pro - contra if pro else 0, contra > 0
+
+    found = [ranked(*parts) for parts in (*_invariants(record, verdict), *_terms(record, verdict))]
+    others = _of_heads if record.config.model.has_frozen_flow else _others
+    found += [ranked(name, facts) for name, facts in others(record, verdict).items()]
+    return tuple(sorted(found, key=likelihood, reverse=True))
+
+
+def _invariants(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], str, bool]]:
+    broken = {found.name: found for found in verdict.causes}
+    for name, cause in CAUSES.items():
+        if cause.check is None:
+            continue
+        if found := broken.get(name):
+            yield name, [Fact(found.evidence, True), _timing(record, found, verdict)], "", True
+        else:
+            holds = cause.check(record)
+            yield name, [Fact(holds.text, False)] if holds and holds.is_conclusive else [], "", False
+
+
+def _timing(record: Record, cause: Finding, verdict: Verdict) -> Fact:
+    """Check whether the first symptom appeared at the same time as a cause or much earlier."""
+    if not verdict.symptoms:
+        return Fact("the errors show no symptom so far", False)
+    first = verdict.symptoms[0]
+    # Symptoms are detected over windows, so only a much earlier symptom is evidence against a cause.
+    early = len(record.pulse.between(first.first_step, cause.first_step - 1).steps) > MIN_LINES
+    name, when = first.name.replace("-", " "), "long before" if early else "close enough to"
+    text = f"the first symptom ({name}) appears at step {first.first_step}"
+    return Fact(f"{text}, {when} the start of this cause at step {cause.first_step}", not early)
+
+
+def _terms(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], str, bool]]:
+    """Collect the evidence that a loss term is weighted too heavily, is biased, or has no effect."""
+    about: dict[str, dict[str, Finding]] = {term.name: {} for term in record.config.loss.terms}
+    for found in (*verdict.causes, *verdict.symptoms):
+        if found.term:
+            about.setdefault(found.term, {})[found.name] = found
+    for term, findings in about.items():
+        agreement = evidence.agreement(record, term)
+        if dead := findings.get("dead-term"):
+            yield "dead-term", [Fact(dead.evidence, True)], term, False
+        elif cause := findings.get("term-too-heavy") or findings.get("term-biased"):
+            # The finding already states the term's gradient fraction and its value on the ground truth.
+            facts = [Fact(cause.evidence, True), _timing(record, cause, verdict)]
+            yield cause.name, [*facts, *agreement, *evidence.lengths(record, cause.first_step)], term, True
+        elif term == "temporal-consistency" and (collapsed := verdict.symptoms_named("head-collapse")):
+            rewarded = Fact("a single class has the lowest temporal loss", True)
+            yield "term-too-heavy", [*_facts_of(collapsed), rewarded], term, False
+        elif record.lacks_ground_truth:  # There is no flow loss to compare the term with.
+            yield "term-too-heavy", [], term, False
+        else:
+            heavy = list(evidence.share(record, term))
+            facts = [Fact(found.evidence, True) for found in findings.values()]
+            dominates = bool(verdict.symptoms) and any(fact.supports for fact in heavy)
+            facts += [*heavy, *evidence.floor(record, term), *agreement]
+            yield "term-too-heavy", _if(bool(findings) or dominates, facts), term, False
+
+
+def _others(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
+    """Collect the evidence on the causes that have no invariant. Only a symptom can support such a cause."""
+
+    seen = verdict.symptoms_named
+    unstable = seen("spike", "worsening", "refinement-collapse", "non-finite", "oversized-updates")
+    undone, worse = seen("refinements-undone"), seen("validation-worsening", "worse-than-start")
+    above_floor = seen("no-better-than-zero-flow")
+    iterations = list(evidence.stable_iterations(record))
+    if undone:
+        trained, validated = record.config.num_updates, record.config.validation_updates
+        text = f"training uses {trained} iterations and validation uses {validated}"
+        iterations = [*_facts_of(undone), Fact(text, validated > trained)]
+    stable = [] if above_floor else list(evidence.stable_validations(record))
+    trained_on = record.config.data.training_sets
+    failed = worse or [
+        found
+        for found in above_floor
+        if (split := _split_of(found)) in record.validation and split.removesuffix("-val") not in trained_on
+    ]
+    onset = next((found.first_step for found in unstable if found.name != "oversized-updates"), None)
+    return {
+        "rate-too-high": _rate_too_high(record, verdict, unstable, [*seen("worse-than-start"), *above_floor]),
+        "too-little-training": _too_little_training(record, above_floor, unstable),
+        "hasty-start": _facts_of(seen("inactive-context")) or list(evidence.active_context(record)),
+        "hard-batches": list(evidence.recovery(record, onset)),
+        "half-precision": _if(bool(unstable), evidence.numeric_precision(record)),
+        "overfitting": list(_overfitting(record, worse)) if worse else stable,
+        "validation-differs": list(_differs(record, failed)) if failed else stable,
+        "too-few-refinements": iterations,
+    }
+
+
+def _of_heads(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
+    """Collect the evidence on the causes without an invariant, for a run that trains only its heads."""
+    seen = verdict.symptoms_named
+    unstable = seen("non-finite", "head-collapse")
+    return {
+        "rate-too-high": _facts_of(unstable),
+        "half-precision": _if(bool(seen("non-finite")), evidence.numeric_precision(record)),
+        "overfitting": [] if unstable else _facts_of(seen("head-worsening")),
+    }
+
+
+def _rate_too_high(
+    record: Record, verdict: Verdict, unstable: list[Finding], poor: list[Finding]
+) -> list[Fact]:
+    """Collect the evidence on the learning rate. A high rate is ruled out only if the run has learned.
+
+    Args:
+        unstable: The symptoms that point to a high rate directly.
+        poor: The symptoms of a poor result, which point to the rate only if the updates are large.
+    """
+    if verdict.symptoms_named("oversized-updates"):  # It states the size, and applies from the first step on.
+        return _facts_of([*unstable, *poor])
+    size = list(evidence.update_size(record))
+    steps = list(evidence.step_statistics(record, verdict.first_step))
+    if unstable or (poor and any(fact.supports for fact in size)):
+        return [*_facts_of([*unstable, *poor]), *size, *steps]
+    learned = [] if poor else list(evidence.beats_zero_flow(record))
+    return _if(False, [*learned, *size, *steps]) if learned else []
+
+
+def _too_little_training(record: Record, above_floor: list[Finding], unstable: list[Finding]) -> list[Fact]:
+    if not above_floor:
+        return list(evidence.beats_zero_flow(record))
+    if unstable:
+        return []
+    given = bool(record.config.model.weights)
+    start = Fact(f"the run started from {'pretrained' if given else 'random'} weights", not given)
+    beaten = [Fact(curve.text(), False) for curve in zero_flow_curves(record) if curve.is_below(LEARNT_FRAC)]
+    return beaten or [*_facts_of(above_floor), start]
+
+
+OFTEN = 30.0
+"""Number of epochs above which the network may memorize the training pairs."""
+
+
+def _overfitting(record: Record, worse: list[Finding]) -> Iterator[Fact]:
+    yield from _facts_of(worse)
+    yield from evidence.training_since(record, worse[0].first_step)
+    data, optim = record.config.data, record.config.optim
+    if pairs := data.train_pairs or (data.world.scenes if data.train == "world" else None):
+        often = record.last_step * optim.batch / pairs
+        yield Fact(f"{pairs} training pairs were seen {often:.3g} times each", often > OFTEN)
+
+
+def _differs(record: Record, worse: list[Finding]) -> Iterator[Fact]:
+    bad = set(map(_split_of, worse))
+    own = {split for split in bad if split.removesuffix("-val") in record.config.data.training_sets}
+    for splits, text, supports in (
+        (sorted(own), "comes from a training dataset", False),
+        (sorted(bad - own), "does not come from a training dataset", True),
+        ([split for split in record.validation if split not in bad], "does not show this symptom", True),
+    ):
+        yield from (Fact(f"{split} {text}", supports) for split in splits)
+    yield from evidence.training_since(record, worse[0].first_step)
+
+
+def _split_of(symptom: Finding) -> str:
+    """Return the name of the validation set that a validation symptom refers to."""
+    return symptom.evidence.partition(":")[0]
+
+
+def _if(suspected: bool, facts: Iterable[Fact]) -> list[Fact]:
+    """Return the facts if a symptom points to the cause, or if they all contradict the cause.
+
+    Mixed facts without a symptom neither make a cause likely nor rule it out.
+    """
+    facts = list(facts)
+    return facts if suspected or not any(fact.supports for fact in facts) else []
+
+
+def _facts_of(symptoms: Iterable[Finding]) -> list[Fact]:
+    return [
+        Fact(f"{found.name.replace('-', ' ')} since step {found.first_step}: {found.evidence}", True)
+        for found in symptoms
+    ]
+
+
+def _comparison_facts(name: str, against: Comparison, term: str) -> Iterator[Fact]:
+    """Yield the differences from a healthy run that are related to a cause."""
+    related = CAUSES[name].quantities
+    for field, (own, other) in against.settings.items():
+        if field.startswith(related):
+            yield Fact(f"{field} is {own} here and {other} in {against.name}", True)
+    found = [
+        f"{earlier.quantity} (step {earlier.step})"
+        for earlier in against.earlier
+        if earlier.quantity.startswith(related)
+        and (not term or not earlier.of_a_term or earlier.quantity.endswith(f"_{term}"))
+    ]
+    if found:
+        when = f" before the errors diverge at step {against.parted.step}" if against.parted else ""
+        yield Fact(f"differences from {against.name}{when}: {', '.join(found)}", True)

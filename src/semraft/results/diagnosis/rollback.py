@@ -1,0 +1,121 @@
+"""Rollback of a failing run to a healthy checkpoint, from which it resumes with a changed setting."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from semraft.config import RunConfig
+from semraft.results.diagnosis.record import read_whole_lines
+from semraft.results.diagnosis.symptoms import Finding
+from semraft.results.diagnosis.verdict import Verdict
+from semraft.runs.checkpoints import numbered_checkpoints
+from semraft.runs.directory import ROLLBACKS
+
+GOES_BACK = ("lower-rate", "drop-term")
+"""The values of `when_worse` that need earlier checkpoints to roll back to."""
+LOWER_RATE_FRAC = 0.5
+MAX_ROLLBACKS = 3
+"""Maximum number of rollbacks. A run that fails again after that is stopped."""
+VALIDATED_STEPS = 180
+"""Longest run in which `when_worse` acts on statistical symptoms (docs/reference/diagnosis.md)."""
+OF_ANY_LENGTH = (
+    "non-finite",
+    "no-flow-truth",
+    "half-overflow",
+    "learning-rate",
+    "optimizer-restart",
+    "skipped-steps",
+    "no-clipping",
+    "batch-norm",
+    "normalization",
+)
+"""Causes that are detected within a single step, so their false-positive rate does not grow in long runs."""
+NOT_VALIDATED = (
+    "worse-than-start",
+    "refinements-undone",
+    "inactive-context",
+    "no-better-than-zero-flow",
+    "head-worsening",
+    "head-collapse",
+)
+"""Symptoms that `when_worse` ignores, because they were not measured on enough runs."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Rollback:
+    """One line of rollbacks.jsonl: the run rolled back to `step` and resumed with a change."""
+
+    step: int
+    seen_at: int
+    """The step at which the failure was detected."""
+    first_step: int
+    cause: str
+    evidence: str
+    rate_frac: float = 1.0
+    """The factor that is applied to all later learning rates."""
+    dropped: str = ""
+    """The loss term that was removed."""
+
+    def text(self) -> str:
+        """Describe the rollback in one sentence."""
+        what = f"without {self.dropped}" if self.dropped else f"at {self.rate_frac:g} times the learning rate"
+        return (
+            f"rolled back from step {self.seen_at} to {self.step} and resumed {what}: {self.cause} since "
+            f"step {self.first_step} ({self.evidence})"
+        )
+
+
+def is_acted_on(config: RunConfig, cause: Finding) -> bool:
+    """Return whether `when_worse` acts on a cause, given the length of the run."""
+    if cause.name in NOT_VALIDATED:
+        return False
+    return cause.name in OF_ANY_LENGTH or config.optim.steps <= VALIDATED_STEPS
+
+
+def acted_on(config: RunConfig, verdict: Verdict) -> Finding | None:
+    """Return the most likely cause that `when_worse` acts on, if there is one."""
+    # A cause that is only reported must not hide a loss that is not finite.
+    findings = (*verdict.causes, *verdict.symptoms_named("non-finite"))
+    return next((cause for cause in findings if is_acted_on(config, cause)), None)
+
+
+def plan(config: RunConfig, cause: Finding, seen_at: int, sound: Iterable[int]) -> Rollback | None:
+    """Plan a rollback to the last healthy step in `sound` before the cause. Return None if there is none."""
+    before = [step for step in sound if step < cause.first_step]
+    if not before:
+        return None
+    guilty = cause.term if cause.term in {chosen.name for chosen in config.loss.terms} else ""
+    dropped = guilty if config.when_worse == "drop-term" else ""
+    return Rollback(
+        step=max(before),
+        seen_at=seen_at,
+        first_step=cause.first_step,
+        cause=cause.name,
+        evidence=cause.evidence,
+        rate_frac=1.0 if dropped else LOWER_RATE_FRAC,
+        dropped=dropped,
+    )
+
+
+def apply_rollbacks(config: RunConfig, rollbacks: Sequence[Rollback]) -> RunConfig:
+    """Return the configuration with which a run continues after its rollbacks."""
+    loss, optim = config.loss, config.optim
+    for rollback in rollbacks:
+        kept = tuple(chosen for chosen in loss.terms if chosen.name != rollback.dropped)
+        loss = replace(loss, terms=kept)
+        lower = rollback.rate_frac
+        restarts = tuple((step, lower * peak) for step, peak in optim.restarts)
+        optim = replace(
+            optim, learning_rate=lower * optim.learning_rate, head_lr=lower * optim.head_lr, restarts=restarts
+        )
+    return replace(config, loss=loss, optim=optim)
+
+
+def read_rollbacks(run: Path) -> list[Rollback]:
+    """Read the rollbacks of a run in chronological order."""
+    return read_whole_lines(run / ROLLBACKS, Rollback)
+
+
+def sound_checkpoints(run: Path) -> dict[int, Path]:
+    """Return the checkpoints that have a step number in their file name, by step."""
+    return numbered_checkpoints(run, "step") | numbered_checkpoints(run, "sound")

@@ -1,0 +1,186 @@
+"""Comparison of a run with a healthy run: settings, statistics, and the step at which errors diverge."""
+
+import dataclasses
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+from numpy.lib.stride_tricks import sliding_window_view
+
+from semraft.config import RunConfig, TermConfig, flat, term_text
+from semraft.results.diagnosis.record import Record, Series
+from semraft.results.diagnosis.symptoms import (
+    FALSE_ALARM,
+    MIN_LINES,
+    first,
+    relative_error,
+    student_p,
+    welch_p,
+)
+
+NOT_COMPARED = ("recipe", "output", "altered", "device", "tracker", "saved_pairs")
+"""Names, paths and injected faults are not compared, because a diagnosis relies on symptoms only."""
+SAME_BATCH = 1e-4
+"""Maximum relative difference between the mean ground-truth motions of two identical batches."""
+PARTED_FRAC = 0.05
+"""Minimum relative difference at which two errors count as diverged."""
+APART_FRAC = 0.2
+"""Minimum relative difference of a gradient statistic, which is measured on a single batch."""
+OF_DATA = ("true_length_px", "trusted_frac", "between_classes_frac")
+"""Statistics that depend only on the batch, so they are equal in runs that see the same batches."""
+FACTORS = ("rate_ratio", "optimizer_steps_missing", "clipped_ratio_max", "weight_")
+"""Statistics that the configuration determines, so any difference counts."""
+
+OF_STEPS = ("share_pct_", "moved_", "shrinkage_", "gradient_norm_", "floor_")
+"""The statistics from health.jsonl that are compared."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Parting:
+    """The step from which two errors diverge, its p-value, and the relative difference from there on."""
+
+    step: int
+    p: float
+    rise_frac: float
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Difference:
+    """A statistic that differs between the two runs from a given step on."""
+
+    quantity: str
+    step: int
+    own: float
+    other: float
+    of_a_term: bool
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Comparison:
+    """The result of comparing a run with a healthy run."""
+
+    name: str
+    settings: Mapping[str, tuple[str, str]]
+    """The values of both runs for each configuration field that differs."""
+    shared_lines: int
+    """Number of steps that both runs recorded in pulse.jsonl."""
+    other_batches_from: int | None
+    """The first step at which the runs saw different batches, or None if all batches were the same."""
+    parted: Parting | None
+    earlier: tuple[Difference, ...]
+    """The differences that appeared no later than the divergence of the errors, in order of their steps."""
+
+
+def compare_records(record: Record, other: Record, name: str) -> Comparison:
+    """Compare a run with another run, whose display name is `name`."""
+    counts: list[int] = []
+    others_at: list[int] = []
+    for quantity in OF_DATA:
+        steps, own, others = _shared(record.pulse.known(quantity), other.pulse.known(quantity))
+        counts.append(len(steps))
+        differs = np.abs(own - others) > SAME_BATCH * np.maximum(np.abs(others), SAME_BATCH)
+        others_at += steps[differs].tolist()
+    other_batches = min(others_at, default=None) if any(counts) else 1
+    parted = parting(record, other, paired=other_batches is None)
+    until = parted.step if parted else record.last_step
+    return Comparison(
+        name=name,
+        settings=settings(record.config, other.config),
+        shared_lines=max(counts),
+        other_batches_from=other_batches,
+        parted=parted,
+        earlier=tuple(sorted(_earlier(record, other, until, other_batches), key=lambda found: found.step)),
+    )
+
+
+def settings(own: RunConfig, other: RunConfig) -> dict[str, tuple[str, str]]:
+    """Return the fields in which two configurations differ, except for those in NOT_COMPARED."""
+    mine, theirs = (
+        flat(dataclasses.asdict(config)) | {"loss.terms": config.loss.terms} for config in (own, other)
+    )
+    return {
+        field: (_text(value), _text(theirs[field]))
+        for field, value in mine.items()
+        if value != theirs[field] and not field.startswith(NOT_COMPARED)
+    }
+
+
+def parting(record: Record, other: Record, paired: bool) -> Parting | None:
+    """Find the first step from which the run's error stays above the other run's error.
+
+    The log errors, relative to the motion, are compared in windows of MIN_LINES lines at the level
+    FALSE_ALARM. A paired t-test is used if both runs saw the same batches, and Welch's t-test otherwise. The
+    mean over all later steps must also be higher by PARTED_FRAC.
+    """
+    steps, *errors = _shared(relative_error(record), relative_error(other))
+    if len(steps) < MIN_LINES:
+        return None
+    both = np.log(np.maximum(errors, 1e-6))
+    rises = both[0] - both[1]
+    windows = sliding_window_view(rises, MIN_LINES)
+    means = windows.mean(axis=1)
+    if paired:
+        p = student_p(windows)
+    else:
+        variances = sliding_window_view(both, MIN_LINES, axis=1).var(axis=2, ddof=1)
+        p = welch_p(means, variances, MIN_LINES)
+    lasting = np.array([rises[place:].mean() for place in range(len(windows))])
+    place = first((p < FALSE_ALARM) & (np.minimum(means, lasting) > np.log1p(PARTED_FRAC)))
+    if place is None:
+        return None
+    # The start of the window may contain lines from before the divergence.
+    since = place + int((windows[place] > means[place] / 2).argmax())
+    return Parting(step=int(steps[since]), p=float(p[place]), rise_frac=float(np.expm1(rises[since:].mean())))
+
+
+def _earlier(record: Record, other: Record, until: int, other_batches: int | None) -> Iterator[Difference]:
+    """Yield the statistics that differ at a step up to `until`.
+
+    For statistics of the settings and the data, any difference counts. Gradient statistics must differ by
+    APART_FRAC, and are compared only at steps at which both runs saw the same batch.
+    """
+    if other_batches != 1:
+        seen = [name for name in record.pulse.values if name in OF_DATA or name.endswith("_samples")]
+        for name in seen:
+            yield from _first(record.pulse, other.pulse, name, until, SAME_BATCH)
+        shared = until if other_batches is None else min(until, other_batches - 1)
+        for name in record.health.values:
+            if name.startswith(OF_STEPS):
+                yield from _first(record.health, other.health, name, shared, APART_FRAC)
+    for name in record.pulse.values:
+        if name.startswith(FACTORS):
+            yield from _first(record.pulse, other.pulse, name, until, SAME_BATCH)
+
+
+def _first(own: Series, other: Series, name: str, until: int, apart_frac: float) -> Iterator[Difference]:
+    """Yield the first difference of a statistic. A term that the other run lacks has weight 0 there."""
+    found = other.known(name)
+    if name.startswith("weight_") and name not in other.values:
+        found = own.steps, 0.0 * own.steps
+    steps, mine, theirs = _shared(own.known(name), found)
+    scale = np.maximum(np.maximum(np.abs(mine), np.abs(theirs)), 1e-9)
+    place = first((np.abs(mine - theirs) > apart_frac * scale) & (steps <= until))
+    if place is not None:
+        yield Difference(
+            quantity=name,
+            step=int(steps[place]),
+            own=float(mine[place]),
+            other=float(theirs[place]),
+            of_a_term=name.startswith(("share_pct_", "weight_", "gradient_norm_", "floor_")),
+        )
+
+
+def _shared(
+    own: tuple[np.ndarray, ...], other: tuple[np.ndarray, ...]
+) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
+    """Intersect two (steps, values) pairs, and return the common steps and both sets of values."""
+    steps, mine, theirs = np.intersect1d(own[0], other[0], return_indices=True)
+    return steps, own[1][mine], other[1][theirs]
+
+
+def _text(value: Any) -> str:
+    """Format a value as it is written on the command line."""
+    if isinstance(value, tuple | list):
+        return " ".join(_text(part) for part in value) or "none"
+    return term_text(value) if isinstance(value, TermConfig) else str(value)

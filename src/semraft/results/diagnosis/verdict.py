@@ -1,0 +1,94 @@
+"""The verdict on a run, which is computed from its record and stored in verdict.json."""
+
+import json
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
+from operator import attrgetter
+from pathlib import Path
+from typing import Any, Literal
+
+from semraft.results.diagnosis.causes import CAUSES
+from semraft.results.diagnosis.head_symptoms import HEAD_SYMPTOMS
+from semraft.results.diagnosis.invariants import heavy_term
+from semraft.results.diagnosis.record import Record, by_cycle
+from semraft.results.diagnosis.symptoms import SYMPTOMS, Finding
+from semraft.results.diagnosis.validation_symptoms import VALIDATION_SYMPTOMS
+from semraft.results.diagnosis.zero_flow import no_better_than_zero, oversized_updates
+from semraft.runs.directory import ENVIRONMENT, VERDICT, write_text
+from semraft.runs.schema import Environment
+from semraft.storage.pickles import accepts_old_pickles
+from semraft.storage.records import read_json
+
+State = Literal["healthy", "worse", "diverged", "stopped"]
+
+
+@accepts_old_pickles
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Verdict:
+    """The state of a run, its symptoms, and the invariants that it violates."""
+
+    state: State
+    first_step: int | None
+    causes: tuple[Finding, ...]
+    """The violated invariants, the most likely cause first. If there are none, the symptoms."""
+    symptoms: tuple[Finding, ...]
+
+    def symptoms_named(self, *names: str) -> list[Finding]:
+        """Return the symptoms that have one of these names."""
+        return [symptom for symptom in self.symptoms if symptom.name in names]
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the content of verdict.json."""
+        content = asdict(self)
+        for found in (*content["causes"], *content["symptoms"]):
+            if not found["term"]:
+                del found["term"]
+        return content
+
+
+def judge(record: Record, stopped: bool = False) -> Verdict:
+    """Run all detectors and invariants on a record, and return the verdict."""
+    by_step = attrgetter("first_step")
+    detectors = (*SYMPTOMS, *(HEAD_SYMPTOMS if record.config.model.has_frozen_flow else VALIDATION_SYMPTOMS))
+    found = [symptom for cycle in by_cycle(record) for see in detectors for symptom in see(cycle)]
+    # These read the whole run, because an extension can beat zero flow after the first cycle.
+    found += [*oversized_updates(record), *no_better_than_zero(record)]
+    symptoms = tuple(sorted(found, key=by_step))
+    broken = (
+        Finding(name, check.first_step, check.text)
+        for name, cause in CAUSES.items()
+        if cause.check and (check := cause.check(record)) and check.first_step is not None
+    )
+    # Terms come last, because a wrong learning rate also shrinks the flow, which makes a term look biased.
+    causes = (*sorted(broken, key=by_step), *sorted(heavy_term(record), key=by_step)) or symptoms
+    # Oversized updates come first, because they also violate invariants from some later step on.
+    oversized = [symptom for symptom in symptoms if symptom.name == "oversized-updates"]
+    causes = tuple(dict.fromkeys([*oversized, *causes]))
+    state: State = "worse" if causes else "healthy"
+    if any(symptom.name == "non-finite" for symptom in symptoms):
+        state = "diverged"
+    elif stopped:
+        state = "stopped"
+    first_step = causes[0].first_step if causes else None
+    return Verdict(state=state, first_step=first_step, causes=causes, symptoms=symptoms)
+
+
+def write_verdict(run: Path, verdict: Verdict, rollbacks: Sequence[str] = ()) -> None:
+    """Write verdict.json atomically. The write is skipped if nothing changed, because disks can be slow."""
+    more = {"rollbacks": list(rollbacks), "notes": validation_notes(run)}
+    content = verdict.to_json() | {name: texts for name, texts in more.items() if texts}
+    path, text = run / VERDICT, json.dumps(content, indent=2) + "\n"
+    if not path.exists() or path.read_text(encoding="utf-8") != text:
+        write_text(path, text)
+
+
+def validation_notes(run: Path) -> tuple[str, ...]:
+    """Return a warning for each validation set that overlaps with the training pairs."""
+    file = run / ENVIRONMENT
+    recorded = read_json(file, Environment) if file.is_file() else Environment()
+    return tuple(
+        f"{split}: {count} of {len(entry.get('ids', ()))} validation pairs are also training pairs, so "
+        "their error does not measure generalization"
+        for split, entry in recorded.get("data", {}).get("validation", {}).items()
+        if (count := entry.get("trained_on", 0))
+    )

@@ -1,0 +1,118 @@
+"""Symptoms of a run that does not beat zero flow, the baseline that every network must beat."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import numpy as np
+from jaxtyping import Int64
+
+from semraft.results.diagnosis.record import Record, Values, with_truth
+from semraft.results.diagnosis.symptoms import LEARNT_FRAC, MIN_LINES, Finding
+from semraft.results.diagnosis.validation_symptoms import lasting_since, main_metric
+from semraft.runs.scores import EPE, error_text, zero_flow_name
+
+FAIR_STEPS = 200
+"""Number of steps after which a run must beat zero flow, unless its warm-up is longer."""
+FAR_TIMES, FAR_ABOVE, FAR_STEPS = 5.0, 2.0, 50
+"""From step FAR_STEPS on, an error is flagged if it exceeds zero flow's by the factor FAR_TIMES and by the
+margin FAR_ABOVE."""
+OVERSIZED_FROM_SCRATCH, OVERSIZED_PRETRAINED = 0.5, 0.15
+"""Limits of a weight update, relative to the norm of the weights. The largest update of a recipe is 0.12."""
+
+
+class ZeroFlowCurve(NamedTuple):
+    """The errors of a run on one set of pairs, next to the errors of zero flow on the same pairs."""
+
+    name: str
+    metric: str
+    steps: Int64[np.ndarray, " N"]
+    errors: Values
+    zero_flow_errors: Values
+
+    def text(self) -> str:
+        """Describe the latest error and its zero-flow error."""
+        latest = f"{error_text(self.metric, self.errors[-1])} at step {self.steps[-1]}"
+        return f"{self.name}: {latest}, {self.zero_flow_errors[-1]:.2f} for zero flow"
+
+    def is_below(self, fraction: float = 1.0) -> bool:
+        """Return whether the latest error is below a fraction of the zero-flow error."""
+        return bool(self.errors[-1] < fraction * self.zero_flow_errors[-1])
+
+
+def zero_flow_curves(record: Record) -> list[ZeroFlowCurve]:
+    """Return a curve for each validation set that was scored after the first step.
+
+    If no validation has a zero-flow score, the training batches take its place. A set in which nothing moves
+    is left out, because zero flow cannot be beaten there. A run with frozen flow has no curves.
+    """
+    if record.config.model.has_frozen_flow:
+        return []
+    curves = []
+    for split, found in record.validation.items():
+        metric = main_metric(found)
+        steps, errors, floors = found.known(metric, zero_flow_name(metric))
+        kept = (steps > 0) & np.isfinite(floors) & (floors > 0)
+        if kept.any():
+            curves.append(ZeroFlowCurve(split, metric, steps[kept], errors[kept], floors[kept]))
+    if curves:
+        return curves
+    # Average the training EPE and the ground-truth flow length over consecutive windows of lines.
+    steps, epe_px, true_px, _ = with_truth(record.pulse, "epe_px", "true_length_px", "trusted_frac")
+    used = slice(len(steps) % MIN_LINES, None)
+    errors, floors = (values[used].reshape(-1, MIN_LINES).mean(axis=1) for values in (epe_px, true_px))
+    ends, kept = steps[used][MIN_LINES - 1 :: MIN_LINES], floors > 0
+    curve = ZeroFlowCurve("training batches", EPE, ends[kept], errors[kept], floors[kept])
+    return [curve] if kept.any() else []
+
+
+def fair_steps(record: Record) -> int:
+    """Return the step from which a run is expected to beat zero flow."""
+    optim = record.config.optim
+    return max(FAIR_STEPS, round(optim.warm_up_frac * optim.cycles[0].end))
+
+
+def no_better_than_zero(record: Record) -> Iterator[Finding]:
+    """Detect a set on which the run does not beat zero flow, although it has had enough steps."""
+    for curve in zero_flow_curves(record):
+        errors, floors = curve.errors, curve.zero_flow_errors
+        is_far = errors[-1] > max(FAR_TIMES * floors[-1], floors[-1] + FAR_ABOVE)
+        is_due = curve.steps[-1] >= (FAR_STEPS if is_far else fair_steps(record))
+        if is_due and (since := lasting_since(errors >= floors, record)) is not None:
+            yield Finding("no-better-than-zero-flow", int(curve.steps[since]), curve.text())
+
+
+def largest_update(record: Record) -> float | None:
+    """Estimate the largest weight update so far, relative to the norm of a module's initial weights.
+
+    AdamW's first step moves every weight by the learning rate, so its measured size can be scaled to the
+    highest learning rate that the run has reached. Returns None if the first step was not recorded.
+    """
+    first = record.health.between(1, 1)
+    sizes = [values[0] for name, values in first.values.items() if name.startswith("moved_") and len(values)]
+    if not sizes or not np.isfinite(sizes).all():
+        return None
+    optim = record.config.optim
+    highest_rate = max(optim.rate_at(step - 1) for step in [1, *record.pulse.steps.tolist()])
+    return float(max(sizes) * highest_rate / optim.rate_at(0))
+
+
+def update_limit(record: Record) -> float:
+    """Return the relative update size above which a few steps overwrite what the network has learned."""
+    return OVERSIZED_PRETRAINED if record.config.model.weights else OVERSIZED_FROM_SCRATCH
+
+
+def update_text(size: float) -> str:
+    """Describe the result of `largest_update`."""
+    change = f"{size:.0f} times" if size >= 2 else f"{size:.1%} of"
+    return f"at the highest learning rate, one step can change the weights by {change} their norm"
+
+
+def oversized_updates(record: Record) -> Iterator[Finding]:
+    """Detect weight updates above `update_limit` in a run that is not clearly better than zero flow."""
+    size = largest_update(record)
+    if size is None or size < update_limit(record):
+        return
+    curves = zero_flow_curves(record)
+    failed = [curve.text() for curve in curves if not curve.is_below(LEARNT_FRAC)]
+    if failed or not curves:
+        yield Finding("oversized-updates", 1, "; ".join([update_text(size), *failed[:1]]))

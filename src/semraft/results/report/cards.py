@@ -1,0 +1,38 @@
+"""Collect the figures and the remarks of each variant's card in the report."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from semraft.results.analysis.conclusion import counted, explain_undecided
+from semraft.results.analysis.metric_names import metric_label
+from semraft.results.analysis.records import Change, Comparison, Result, Summary
+from semraft.results.report.changes import shown_results, stated_changes
+
+
+class Card(NamedTuple):
+    """A result, with its changes by the name of the reference and of the control."""
+
+    result: Result
+    changes: dict[str, list[Change]]
+    remarks: str
+
+
+def verdict_cards(numbers: Summary) -> Iterator[Card]:
+    """Yield a card for each variant and validation set."""
+    comparisons = {(e["variant"], e["split"], e["metric"]): e for e in numbers["comparisons"]}
+    tests = {(test["variant"], test["split"]): test for test in numbers["controls"]}
+    for result in shown_results(numbers):
+        changes = {result["against"]: stated_changes(result)}
+        if test := tests.get((result["variant"], result["split"])):
+            changes.setdefault(test["against"], stated_changes(test))
+        deciding = comparisons[result["variant"], result["split"], result["metric"]]
+        yield Card(result, changes, " ".join(filter(None, _remarks(result, deciding))))
+
+
+def _remarks(result: Result, deciding: Comparison) -> Iterator[str]:
+    scenes = f" and {counted(deciding['scenes']['count'], 'scene')}" if deciding["scenes"] else ""
+    yield f"The deciding test covers {counted(deciding['seeds'], 'seed')}{scenes}."
+    yield explain_undecided(deciding)
+    for metric in result["not_measured"]:
+        yield f"The {metric_label(metric)} is not measured."
+    yield result["elsewhere"]

@@ -1,0 +1,155 @@
+"""Describe the limits of a comparison, such as different data, unfinished runs or skipped samples.
+
+Caveats only inform the reader. `semraft.results.analysis` decides which runs are excluded from a comparison.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import Literal, NamedTuple
+
+from semraft.notices import join_some
+from semraft.results.analysis.comparability import training_data
+from semraft.results.analysis.conclusion import counted, list_words
+from semraft.results.analysis.metric_names import metric_label
+from semraft.results.analysis.records import Summary
+from semraft.results.analysis.runs import Run, broken_losses, have_same_truth, health_of
+from semraft.results.analysis.variants import variants
+
+MAX_NAMED = 10
+"""The maximum number of missing runs that a caveat lists. A partly run study can have a hundred of them."""
+
+
+class Caveat(NamedTuple):
+    """A sentence about a limit of a comparison. The level `stop` means that it is not a valid test."""
+
+    level: Literal["stop", "warning", "note"]
+    text: str
+
+
+def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]:
+    """Return the caveats of runs, and of their summary if it is given, with the most severe first."""
+    found = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs)]
+    found += [] if numbers and numbers["verdict"]["checks_fit"] else _seed_caveats(runs)
+    found += [*_step_caveats(numbers), *_metric_caveats(numbers)] if numbers else []
+    for field in ("semraft", "commit", "torch", "device"):
+        versions = list(dict.fromkeys(str(run.environment.get(field)) for run in runs))
+        if len(versions) > 1:
+            found.append(Caveat("note", f"The runs differ in {field}: {', '.join(versions)}."))
+    updates = list(dict.fromkeys(str(run.config.get("validation_updates")) for run in runs))
+    if len(updates) > 1:
+        text = f"The runs were validated with {' and '.join(updates)} iterations"
+        found.append(Caveat("warning", f"{text}, which may explain differences."))
+    said: dict[str, list[str]] = {}
+    for run in runs:
+        for text in _about_one(run):
+            said.setdefault(text, []).append(run.name)
+    for text, names in said.items():
+        who = "Every run" if len(names) == len(runs) > 1 else ", ".join(names)
+        found.append(Caveat("warning", f"{who}: {text}"))
+    return sorted(found, key=lambda caveat: ("stop", "warning", "note").index(caveat.level))
+
+
+def replicate_caveats(numbers: Summary) -> Iterable[Caveat]:
+    """Yield caveats about runs that are not counted, lack fingerprints, or are missing from the study."""
+    for run in numbers["duplicate_seeds"]:
+        text = f"{run['variant']} seed {run['seed']} duplicates seed {run['of']}"
+        yield Caveat("warning", f"{text} (same {', '.join(run['same'])}) and is not counted.")
+    for run in numbers["unpaired_runs"]:
+        text = f"{run['variant']} seed {run['seed']} does not share {', '.join(run['differs'])} with"
+        reference = numbers["against"][run["variant"]]
+        yield Caveat("warning", f"{text} {reference} despite equal settings, so the two are not compared.")
+    if missing := numbers.get("missing"):
+        text = f"Unfinished runs, which are left out: {join_some(missing, MAX_NAMED)}."
+        yield Caveat("warning", f"{text} `semraft report --step N` compares the runs that reached step N.")
+    if unscored := numbers["initial"]["missing"]:
+        who = "" if len(unscored) == len(numbers["variants"]) else f" of {', '.join(unscored[:MAX_NAMED])}"
+        remedy = "Repeat `semraft study run`" if "missing" in numbers else "Train with --validate-start"
+        text = f"The score of the initial weights{who} is missing, so training may have made them worse."
+        yield Caveat("warning", f"{text} {remedy} to get it.")
+    if unproven := numbers["without_fingerprints"]:
+        every = len(unproven) == sum(map(len, numbers["variants"].values()))
+        who = "No run" if every else f"Not every run ({', '.join(unproven)})"
+        yield Caveat("note", f"{who} has fingerprints, so duplicate seeds cannot be detected.")
+
+
+def _step_caveats(numbers: Summary) -> Iterable[Caveat]:
+    if step := numbers.get("step"):
+        text = f"These scores are from step {step}, not from the end of training."
+        yield Caveat("stop", f"{text} A step that was chosen after looking at the curves is not a fair test.")
+        yield Caveat("note", "There are no images of this step, because only the last validation saves them.")
+
+
+def _metric_caveats(numbers: Summary) -> Iterable[Caveat]:
+    chosen = numbers["verdict"]["metric"]
+    replaced = [result["split"] for result in numbers["verdict"]["results"] if result["metric"] != chosen]
+    if replaced:
+        text = f"The {metric_label(chosen)} is not available on {list_words(list(dict.fromkeys(replaced)))}"
+        yield Caveat("warning", f"{text}, so the overall EPE decides there.")
+
+
+def _about_one(run: Run) -> Iterable[str]:
+    if run.last_step < run.steps:
+        yield f"stopped or still running at step {run.last_step} of {run.steps}."
+    for entry in run.environment.get("extensions", []):
+        yield (
+            f"extended from {entry['after_step']} to {entry['steps']} steps on {entry['started'][:10]}: the "
+            f"learning rate rose again after step {entry['after_step']}."
+        )
+    if run.verdict and (health := health_of(run)).state != "healthy":
+        since = "" if health.first_step is None else f" since step {health.first_step}"
+        likely = f", likely cause: {health.causes[0].name}" if health.causes else ""
+        yield f"the run is {health.state}{since}{likely} (see `semraft diagnose`)."
+    yield from (f"{text}." for text in run.verdict.get("rollbacks", []))
+    if not run.splits:
+        yield "no validation yet."
+    yield from (f"{note}." for note in run.notes)
+    for metric, first, often in broken_losses(run):
+        yield f"{metric} was not finite at {counted(often, 'logged step')}, first at step {first}."
+    for split in run.splits:
+        metrics = run.final(split)[1]
+        if metrics.get("skipped"):
+            yield f"{counted(int(metrics['skipped']), 'pair')} of {split} could not be read (not scored)."
+        if metrics.get("non_finite"):
+            yield f"the flow of {split} is NaN or infinite at {counted(int(metrics['non_finite']), 'pixel')}."
+    if run.skipped:
+        ids = ", ".join(sorted({str(entry.get("id")) for entry in run.skipped})[:5])
+        yield f"{counted(len(run.skipped), 'corrupt sample')} skipped (such as {ids})."
+    yield from (f"not validated on {text}" for text in run.environment.get("data", {}).get("left_out", []))
+    yield from (str(text) for text in run.environment.get("warnings", []))
+
+
+def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
+    for split in dict.fromkeys(split for run in runs for split in run.splits):
+        scored = [run for run in runs if split in run.splits]
+        draws = [run.validation(split) for run in scored]
+        differs = ""
+        if any(draw.get("ids") != draws[0].get("ids") for draw in draws):
+            differs = "the runs were validated on different pairs"
+        elif any(draw.get("fingerprint") != draws[0].get("fingerprint") for draw in draws):
+            differs = "the validation data differs between runs"
+        elif not have_same_truth(scored, split):
+            differs = "the ground truth differs between runs"
+        if differs:
+            yield Caveat("stop", f"{split}: {differs}. Their scores are not comparable.")
+        last = sorted({run.final(split)[0] for run in scored})
+        if len(last) > 1:
+            text = f"{split}: the last validations are at different steps ({', '.join(map(str, last))})."
+            yield Caveat("warning", f"{text} No best value is marked.")
+    for name, found in training_data(runs).items():
+        if len(found) > 1:
+            text = f"The training dataset {name} differs between runs"
+            yield Caveat("stop", f"{text}, which may explain differences.")
+
+
+def _seed_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
+    seeds = {name: sorted(run.seed for run in group) for name, group in variants(runs).items()}
+    for name, found in seeds.items():
+        if len(set(found)) < len(found):
+            yield Caveat("warning", f"{name}: one seed appears more than once among seeds {found}.")
+    if len({tuple(found) for found in seeds.values()}) > 1:
+        listed = "; ".join(f"{name}: {', '.join(map(str, found))}" for name, found in seeds.items())
+        text = f"The variants were not run with the same seeds ({listed}). Differences use common seeds only."
+        yield Caveat("warning", text)
+    single = [name for name, found in seeds.items() if len(set(found)) == 1]
+    if len(seeds) > 1 and single:
+        why = "Runs with different seeds often differ by as much as the variants do."
+        yield Caveat("warning", f"There is only one seed for {', '.join(single)}. {why}")

@@ -1,0 +1,253 @@
+"""Presentation of a diagnosis as terminal text and as an HTML page with curves."""
+
+import textwrap
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import numpy as np
+
+from semraft.metrics import CONSISTENCY, COVERED_F1, MIOU
+from semraft.notices import limit_lines
+from semraft.results.analysis.metric_names import metric_label
+from semraft.results.diagnosis.causes import CAUSES
+from semraft.results.diagnosis.diagnose import Diagnosis
+from semraft.results.diagnosis.head_symptoms import describe_head_scores
+from semraft.results.diagnosis.record import Series, read_whole_lines
+from semraft.results.diagnosis.run_diff import Comparison
+from semraft.results.diagnosis.validation_symptoms import main_metric
+from semraft.results.diagnosis.zero_flow import zero_flow_curves
+from semraft.results.report.figures import (
+    Chart,
+    Curve,
+    Mark,
+    iteration_charts,
+    losses_by_iteration,
+    make_chart,
+)
+from semraft.results.report.page import write_html
+from semraft.runs.directory import METRICS
+from semraft.runs.schema import MetricsLine
+from semraft.runs.scores import EPE, zero_flow_name
+from semraft.system.quoting import shell_command
+
+WIDTH = 96
+"""Line width of the terminal text. Commands are never wrapped."""
+OWN, THIRD = 0, 2
+"""Color indices of this run and of the first additional curve. Index 1 is the run it is compared with."""
+LENGTHS, ERRORS = ("length_px", "true_length_px"), ("epe_px", "first_epe_px")
+"""Pairs of statistics from pulse.jsonl that are plotted as ratios."""
+NOTHING = Series(steps=np.empty(0, np.int64), values={})
+MAX_DIFFERENCES = 8
+"""Maximum number of differing statistics that are listed."""
+
+
+def as_text(diagnosis: Diagnosis, checks: bool = False) -> str:
+    """Format a diagnosis for the terminal: the state, the likely causes, and a command that tests each.
+
+    Args:
+        checks: Also list the causes that were ruled out and the causes that could not be checked.
+    """
+    blocks = [_head(diagnosis)]
+    for cause in diagnosis.likely:
+        facts = [
+            *(f"+ {text}" for text in cause.evidence_for),
+            *(f"- {text}" for text in cause.evidence_against),
+        ]
+        block = _block(f"{cause.title} - {cause.weight}", [cause.means, *facts])
+        blocks.append(f"{block}\n  $ {cause.experiment}")
+    if diagnosis.against:
+        title, *lines = beside(diagnosis.against)
+        blocks.append(_block(title, lines))
+    if losses := _losses(diagnosis):
+        lines = [f"{loss}: {_first_and_last(own)}" for loss, own in losses.items()]
+        blocks.append(_block("Losses from the first to the last iteration (the page plots all)", lines))
+    if not checks:
+        counts = f"{len(diagnosis.ruled_out)} causes were ruled out and {len(diagnosis.not_judged)}"
+        return "\n\n".join([*blocks, f"{counts} could not be checked. Add --checks to list them."])
+    if passed := [f"{cause.title}: {'; '.join(cause.evidence_against)}" for cause in diagnosis.ruled_out]:
+        blocks.append(_block("Ruled out", passed))
+    if diagnosis.not_judged:
+        names = ", ".join(cause.title for cause in diagnosis.not_judged)
+        blocks.append(_wrapped(f"Not enough evidence to check: {names}"))
+    return "\n\n".join(blocks)
+
+
+def _first_and_last(curves: Sequence[Curve]) -> str:
+    first, last = curves[0], curves[-1]
+    ends = sorted({0, len(first.x) - 1})
+    return "; ".join(f"{first.y[at]:.3g} to {last.y[at]:.3g} at step {first.x[at]}" for at in ends)
+
+
+def overview(folder: Path, diagnoses: Sequence[Diagnosis]) -> str:
+    """Format the diagnoses of the runs in a folder, with one line per run."""
+    names = [found.run.relative_to(folder).as_posix() for found in diagnoses]
+    width, lines = max(map(len, names), default=0), []
+    for name, found in zip(names, diagnoses, strict=True):
+        remark = ""
+        if found.likely:
+            remark = f", likely cause: {found.likely[0].title}"
+        elif not all(curve.is_below() for curve in zero_flow_curves(found.record)):
+            remark = ", does not beat zero flow yet"
+        lines.append(f"  {name:{width}}  {state_of(found)}{remark}")
+    unhealthy = [found.run for found in diagnoses if found.verdict.state != "healthy"]
+    title = f"{folder}: {len(diagnoses) - len(unhealthy)} of {len(diagnoses)} runs are healthy"
+    details = [f"details: {shell_command('semraft', 'diagnose', run)}" for run in unhealthy[:1]]
+    return "\n".join([title, *lines, *details])
+
+
+def state_of(diagnosis: Diagnosis) -> str:
+    """Describe the state and the progress of a run in one line."""
+    record, verdict = diagnosis.record, diagnosis.verdict
+    since = f" since step {verdict.first_step}" if verdict.first_step is not None else ""
+    return f"{verdict.state}{since} (step {record.last_step} of {record.config.optim.steps})"
+
+
+def beside(against: Comparison) -> Iterator[str]:
+    """Yield a title, followed by one sentence for each difference from the healthy run."""
+    yield f"Compared with {against.name}"
+    if not against.shared_lines:
+        yield "the runs have no recorded step in common, so they cannot be compared"
+    elif against.other_batches_from is None:
+        yield f"both runs saw the same batches at all {against.shared_lines} common steps"
+    else:
+        yield f"the runs saw different batches from step {against.other_batches_from} on"
+    for field, (own, other) in against.settings.items():
+        yield f"{field}: {own} here, {other} there"
+    if against.parted:
+        yield (
+            f"the errors diverge at step {against.parted.step} (p = {against.parted.p:.1g}), and this "
+            f"run's error is {against.parted.rise_frac:.0%} higher afterward"
+        )
+    else:
+        yield "this run's error is not significantly higher"
+    differences = [
+        f"{found.quantity} since step {found.step}: {found.own:.3g} here, {found.other:.3g} there"
+        for found in against.earlier
+    ]
+    yield from limit_lines(differences, MAX_DIFFERENCES)
+
+
+def _scores(diagnosis: Diagnosis) -> list[str]:
+    record = diagnosis.record
+    return [*(curve.text() for curve in zero_flow_curves(record)), *describe_head_scores(record)]
+
+
+def _head(diagnosis: Diagnosis) -> str:
+    lines = [f"{diagnosis.run.resolve().name}: {state_of(diagnosis)}"]
+    lines += _scores(diagnosis)
+    lines += [_wrapped(f"! {text}") for text in diagnosis.notes]
+    if symptom := diagnosis.first_symptom:
+        text = f"{symptom.name.replace('-', ' ')} at step {symptom.first_step}: {symptom.evidence}"
+        lines.append(_wrapped(f"First symptom {text}"))
+    elif diagnosis.likely:
+        lines.append("First symptom none so far")
+    if diagnosis.likely:
+        likeliest = diagnosis.likely[0]
+        reason = likeliest.evidence_for[0] if likeliest.is_broken else likeliest.means
+        text = f"{likeliest.title}, {likeliest.weight}: {reason}"
+        lines.append(_wrapped(f"Likely cause  {text}"))
+        lines.append(f"To test it    {likeliest.experiment}")
+        lines.append(_wrapped(f"              {likeliest.settles}"))
+    elif diagnosis.verdict.state == "healthy":
+        lines.append("No symptom was found.")
+    return "\n".join(lines)
+
+
+def _block(title: str, lines: Sequence[str]) -> str:
+    return "\n".join([title, *(_wrapped(line, "  ") for line in lines)])
+
+
+def _wrapped(text: str, indent: str = "") -> str:
+    further = indent + "  " if text[:1] in "+-!" or indent else " " * 14
+    return textwrap.fill(
+        text, WIDTH, initial_indent=indent, subsequent_indent=further, break_on_hyphens=False
+    )
+
+
+def write_page(diagnosis: Diagnosis, out: Path) -> None:
+    """Write the diagnosis as an HTML page."""
+    names = _names(diagnosis)
+    values = {
+        "title": f"diagnosis of {names[0]}",
+        "state": state_of(diagnosis),
+        "diagnosis": diagnosis,
+        "names": names,
+        "scores": _scores(diagnosis),
+        "charts": list(charts(diagnosis)),
+        "beside": list(beside(diagnosis.against)) if diagnosis.against else [],
+    }
+    write_html(out, "diagnosis.html.jinja", values, extra=("diagnosis.css",))
+
+
+def _names(diagnosis: Diagnosis) -> list[str]:
+    """Return the names of the run and of the run that it is compared with."""
+    return [diagnosis.run.resolve().name, *([diagnosis.against.name] if diagnosis.against else [])]
+
+
+def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
+    """Yield the charts that the diagnosis is based on, with the first symptom marked in each."""
+    record, names = diagnosis.record, _names(diagnosis)
+    records = [record, *([diagnosis.other] if diagnosis.other else [])]
+    pulses = [found.pulse for found in records]
+    likeliest = next(iter(diagnosis.likely), None)
+    quantity = CAUSES[likeliest.name].quantities[0] if likeliest and likeliest.is_broken else ""
+    # Without pulse.jsonl, both lengths are placeholders with the value 1 and are not plotted.
+    known = [part if (part.get("length_px") != 1).any() else NOTHING for part in pulses]
+    wanted = [
+        (quantity.replace("_", " "), "", "", _by_run(names, pulses, quantity)),
+        ("training error", "epe", "", _by_run(names, pulses, "epe_px")),
+        ("flow length / ground-truth length", "", "1 is ideal", _by_run(names, known, *LENGTHS)),
+        ("error of the last / first iteration", "", "below 1 is better", _by_run(names, pulses, *ERRORS)),
+        ("fraction of the gradient", "", "percent", _of_health(record.health, "share_pct_")),
+        ("update norm / weight norm", "", "", _of_health(record.health, "moved_")),
+    ]
+    is_frozen = record.config.model.has_frozen_flow
+    if is_frozen:
+        wanted.append(("training loss", "loss", "", _by_run(names, pulses, "total_loss")))
+    for split, own in record.validation.items():
+        scored = [found.validation.get(split, NOTHING) for found in records]
+        for name in (MIOU, CONSISTENCY, COVERED_F1):
+            wanted.append((f"{metric_label(name)} on {split}", name, "", _by_run(names, scored, name)))
+        if is_frozen:
+            continue
+        name = main_metric(own)
+        steps, zero_flow_errors = own.finite(zero_flow_name(name))
+        floor = Curve("zero flow", THIRD, steps, zero_flow_errors)
+        metric, unit = (name, "") if name == EPE else ("", "photometric error")
+        wanted.append((f"validation on {split}", metric, unit, [*_by_run(names, scored, name), floor]))
+    marks = []
+    if symptom := diagnosis.first_symptom:
+        marks = [Mark(symptom.first_step, f"first symptom: {symptom.name.replace('-', ' ')}", OWN)]
+    elif diagnosis.verdict.first_step is not None:
+        marks = [Mark(diagnosis.verdict.first_step, diagnosis.verdict.causes[0].name, OWN)]
+    for title, metric, unit, curves in wanted:
+        if chart := make_chart(title, "step", metric, [curve for curve in curves if curve.x.size], marks):
+            yield chart._replace(unit=unit or chart.unit)
+    yield from iteration_charts(_losses(diagnosis), marks)
+
+
+def _losses(diagnosis: Diagnosis) -> dict[str, list[Curve]]:
+    """Return the curves of each training loss, one per iteration."""
+    lines = read_whole_lines(diagnosis.run / METRICS, MetricsLine)
+    return losses_by_iteration([{line["step"]: line for line in lines if line["split"] == "train"}], OWN)
+
+
+def _by_run(names: Sequence[str], series: Sequence[Series], over: str, under: str = "") -> list[Curve]:
+    """Return one curve per run for a statistic, or for the ratio of two statistics."""
+    curves = []
+    for color, (name, part) in enumerate(zip(names, series, strict=True)):
+        steps, values = part.known(over)
+        if under:
+            steps, above, below = part.finite(over, under)
+            steps, values = steps[below > 0], above[below > 0] / below[below > 0]
+        curves.append(Curve(name, color, steps, values))
+    return curves
+
+
+def _of_health(health: Series, prefix: str) -> list[Curve]:
+    names = [name for name in health.values if name.startswith(prefix)]
+    return [
+        Curve(name.removeprefix(prefix), color, steps, values)
+        for color, name in enumerate(names, THIRD)
+        for steps, values in [health.known(name)]
+    ]

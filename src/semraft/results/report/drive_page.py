@@ -1,0 +1,176 @@
+"""The page of a drive: its speed, its path from above, its closest encounters, and what was not measured."""
+
+import base64
+import math
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+import numpy as np
+from jaxtyping import Float64
+
+from semraft.results.report.drive_index import DriveSummary
+from semraft.results.report.drive_log import CAUSES, Encounter, printable
+from semraft.results.report.drive_map import draw_map
+from semraft.results.report.figures import Chart, Curve, Mark, format_clock
+from semraft.results.report.page import write_html
+
+KM_H_PER_M_S = 3.6
+MAX_POINTS = 2400
+"""The speed of a longer drive is averaged in windows. An hour then has a point every 1.5 s."""
+SPARK_POINTS = 48
+"""The number of speeds that the index draws for a drive."""
+MAX_STRETCHES = 100
+"""Only the longest stretches without a speed are listed."""
+MIN_GAP_PAIRS = 1.5
+"""Frames are missing if two pairs start further apart than the duration of this many pairs."""
+_CAUSE = {name: index for index, name in enumerate(CAUSES)}
+
+
+class Stretch(NamedTuple):
+    """An interval without a speed estimate."""
+
+    start: float
+    stop: float
+    cause: str
+
+
+def write_drive_page(
+    path: Path,
+    name: str,
+    rows: np.ndarray,
+    encounters: Sequence[Encounter],
+    camera: Sequence[str],
+    notes: Sequence[str] = (),
+    objects: str = "",
+    scale_warning: str = "",
+) -> None:
+    """Write the page of a drive atomically.
+
+    Args:
+        rows: At least one row of the type `ROW`.
+        camera: The lines that describe the camera.
+        notes: Further warnings about the input.
+        objects: The description of the labels, if there are any.
+        scale_warning: Why the speeds and distances are unreliable, if they are.
+    """
+    is_timed = bool(rows["is_timed"].all())
+    times = _continuous_times(rows)
+    stretches = _find_stretches(rows, times)
+    summary = _summarize(name, rows, times, stretches, encounters)
+    longest = sorted(stretches, key=lambda one: one.start - one.stop)[:MAX_STRETCHES]
+    values = {
+        "title": summary.name,
+        "summary": summary,
+        "drive_meta": msgspec.json.encode(summary).decode(),
+        "clock": format_clock,
+        "moment": format_clock if is_timed else "frame {:.0f}".format,
+        "is_timed": is_timed,
+        "chart": _speed_chart(rows, times, longest, encounters),
+        "map": draw_map(rows, [one.row for one in encounters]),
+        "encounters": [
+            (one, float(times[one.row]), base64.b64encode(one.picture).decode()) for one in encounters
+        ],
+        "stretches": sorted(longest),
+        "unlisted": len(stretches) - len(longest),
+        "camera": [printable(line) for line in camera],
+        "notes": [printable(line) for line in notes],
+        "scale_warning": scale_warning,
+        "objects": printable(objects),
+    }
+    write_html(path, "drive.html.jinja", values, ["drive.css"])
+
+
+def _continuous_times(rows: np.ndarray) -> Float64[np.ndarray, " pairs"]:
+    """Return the start of each pair, on a clock that continues across the sequences of a folder."""
+    times = rows["time"].astype(np.float64)
+    ends = times + rows["duration"]
+    restarts = np.where(times[1:] <= times[:-1], ends[:-1] - times[1:], 0)
+    return np.asarray(times + np.concatenate([[0], np.cumsum(restarts)]))
+
+
+def _find_stretches(rows: np.ndarray, times: Float64[np.ndarray, " pairs"]) -> list[Stretch]:
+    """Return the intervals without a speed, each with its most frequent cause. Ignore repeated frames."""
+    ends = times + rows["duration"]
+    kept = np.flatnonzero(rows["cause"] != _CAUSE["repeated"])
+    if not kept.size:
+        return [Stretch(float(times[0]), float(ends[-1]), CAUSES["repeated"])]
+    causes = rows["cause"][kept]
+    edges = np.flatnonzero(np.diff(causes != _CAUSE["measured"], prepend=False, append=False))
+    stretches = []
+    for first, stop in edges.reshape(-1, 2):
+        cause = list(CAUSES.values())[np.bincount(causes[first:stop]).argmax()]
+        stretches.append(Stretch(float(times[kept[first]]), float(ends[kept[stop - 1]]), cause))
+    has_speed = np.isfinite(rows["speed_m_s"])
+    is_gap = times[1:] - times[:-1] > MIN_GAP_PAIRS * rows["duration"][:-1]
+    # A gap between two pairs without a speed lies within their stretch.
+    for before in np.flatnonzero(is_gap & (has_speed[1:] | has_speed[:-1])):
+        stretches.append(Stretch(float(ends[before]), float(times[before + 1]), CAUSES["missing"]))
+    return sorted(stretches)
+
+
+def _window_means(rows: np.ndarray, field: str, pairs: int) -> Float64[np.ndarray, " windows"]:
+    """Average a speed over the pairs that have one, in km/h. A window without any gives NaN."""
+    has_speed = np.isfinite(rows["speed_m_s"])
+    starts = np.arange(0, len(rows), pairs)
+    counts = np.add.reduceat(has_speed.astype(np.float64), starts)
+    sums = np.add.reduceat(np.where(has_speed, rows[field], 0).astype(np.float64), starts)
+    return np.asarray(KM_H_PER_M_S * sums / np.where(counts > 0, counts, np.nan))
+
+
+def _speed_chart(
+    rows: np.ndarray,
+    times: Float64[np.ndarray, " pairs"],
+    stretches: Sequence[Stretch],
+    encounters: Sequence[Encounter],
+) -> Chart | None:
+    """Return the chart of the speed, or None if fewer than two pairs have one."""
+    if np.isfinite(rows["speed_m_s"]).sum() < 2:
+        return None
+    marks = [
+        Mark(round(float(times[one.row]), 2), f"encounter {number}: {one.distance_m:.1f} m", 1)
+        for number, one in enumerate(encounters, 1)
+    ]
+    is_shown = rows["cause"] != _CAUSE["repeated"]
+    shown = rows[is_shown]
+    pairs = math.ceil(len(shown) / MAX_POINTS)
+    speeds = _window_means(shown, "speed_m_s", pairs)
+    # The errors of neighboring pairs are correlated, so their mean is no more certain than each of them.
+    spread = np.nan_to_num(_window_means(shown, "speed_std_m_s", pairs))
+    curve = Curve("km/h", 0, times[is_shown][::pairs], speeds.round(1), spread=spread.round(1))
+    shaded = [(round(one.start, 2), round(one.stop, 2)) for one in stretches]
+    return Chart("km/h", "", "time", False, pairs, [curve], marks, shaded)
+
+
+def _summarize(
+    name: str,
+    rows: np.ndarray,
+    times: Float64[np.ndarray, " pairs"],
+    stretches: Sequence[Stretch],
+    encounters: Sequence[Encounter],
+) -> DriveSummary:
+    duration = float(times[-1] + rows["duration"][-1] - times[0])
+    has_speed = np.isfinite(rows["speed_m_s"])
+    spark = _window_means(rows, "speed_m_s", math.ceil(len(rows) / SPARK_POINTS))
+    has_distance = has_speed | ((rows["cause"] == _CAUSE["untimed"]) & ~rows["is_bridged"])
+    steps_m = np.hypot(rows["right_m"], rows["ahead_m"])[has_distance]
+    mean_km_h = None
+    top_km_h = None
+    if has_speed.any():
+        mean_m_s = np.average(rows["speed_m_s"][has_speed], weights=rows["duration"][has_speed])
+        mean_km_h = round(KM_H_PER_M_S * float(mean_m_s), 1)
+        # A single pair may be wrong, so the top speed is the mean of about a second.
+        second = max(round(1 / float(np.median(rows["duration"]))), 1)
+        top_km_h = round(float(np.nanmax(_window_means(rows, "speed_m_s", second))), 1)
+    return DriveSummary(
+        name=printable(name),
+        pairs=len(rows),
+        duration_s=round(duration, 2) if rows["is_timed"].all() else None,
+        distance_m=round(float(steps_m.sum(dtype=np.float64)), 1) if steps_m.size else None,
+        mean_km_h=mean_km_h,
+        top_km_h=top_km_h,
+        no_speed_frac=round(min(sum(one.stop - one.start for one in stretches) / duration, 1.0), 4),
+        closest_m=round(encounters[0].distance_m, 1) if encounters else None,
+        speeds_km_h=[round(speed) if math.isfinite(speed) else None for speed in spark.tolist()],
+    )

@@ -1,0 +1,214 @@
+"""Prepare the data of the charts that charts.js draws."""
+
+import json
+import math
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Literal, NamedTuple
+
+import numpy as np
+from jaxtyping import Float64, Shaped
+
+from semraft.results.analysis.runs import Run
+from semraft.results.analysis.variants import definition
+
+MAX_POINTS = 240
+"""The maximum number of points per curve. Longer curves are averaged in windows to keep the page small."""
+
+TABLE_STEPS = 4
+"""The number of steps in the table that replaces a chart when scripts are disabled."""
+
+
+INITIAL_COLOR = 13
+"""The color index of the initial weights: gray and dashed."""
+
+MAX_ITERATION_POINTS = 60
+"""The maximum number of points per curve in a chart that has one curve per iteration."""
+
+
+class Curve(NamedTuple):
+    """The values of one metric in one run (kind `seed`), or their mean over seeds (kind `variant`).
+
+    `color` is the index of the variant. `spread` is the standard deviation over seeds, and is empty for a
+    single run. `opacity` tells apart the curves of one variant's iterations. `interval` holds the lower and
+    the upper ends of a band.
+    """
+
+    label: str
+    color: int
+    x: Shaped[np.ndarray, " points"]
+    y: Float64[np.ndarray, " points"]
+    kind: Literal["seed", "variant"] = "variant"
+    spread: Float64[np.ndarray, " points"] = np.empty(0)
+    opacity: float = 1.0
+    interval: tuple[Float64[np.ndarray, " points"], ...] = ()
+
+
+class Mark(NamedTuple):
+    """The step at which a run went wrong, with a description and the index of the run's variant."""
+
+    step: float
+    label: str
+    color: int
+
+
+class Chart(NamedTuple):
+    """The curves of one metric over steps, iterations or "time". Each point averages `stretch` values."""
+
+    title: str
+    unit: str
+    x_label: str
+    logarithmic: bool
+    stretch: int
+    curves: list[Curve]
+    marks: list[Mark]
+    shaded: Sequence[tuple[float, float]] = ()
+    """The ranges of the horizontal axis that have a gray background."""
+
+    def to_json(self) -> str:
+        """Serialize the curves for charts.js. Values are rounded to five digits, or null if not finite."""
+        lines = [
+            {
+                "label": curve.label,
+                "color": curve.color,
+                "kind": curve.kind,
+                **({"opacity": curve.opacity} if curve.opacity < 1 else {}),
+                "x": [float(f"{step:.6g}") for step in curve.x],
+                "y": [_rounded(value) for value in curve.y],
+                "spread": [_rounded(value) for value in curve.spread] if curve.spread.any() else [],
+                **({"interval": [[*map(_rounded, end)] for end in curve.interval]} if curve.interval else {}),
+            }
+            for curve in self.curves
+        ]
+        marks = [mark._asdict() for mark in self.marks]
+        contents: dict[str, object] = {
+            "axis": self.x_label,
+            "logarithmic": self.logarithmic,
+            "lines": lines,
+            "marks": marks,
+        }
+        if self.shaded:
+            contents["shaded"] = self.shaded
+        return json.dumps(contents, separators=(",", ":"))
+
+    def table(self) -> tuple[list[str], list[tuple[str, list[str]]]]:
+        """Return a few steps, including the first and last, and the values of each curve at these steps."""
+        steps = np.unique(np.concatenate([curve.x for curve in self.curves]))
+        places = np.linspace(0, steps.size - 1, min(TABLE_STEPS, steps.size)).round().astype(int)
+        shown = steps[places].tolist()
+        rows = []
+        for curve in self.curves:
+            values = dict(zip(curve.x.tolist(), curve.y.tolist(), strict=True))
+            found = [_rounded(values.get(step, math.nan)) for step in shown]
+            rows.append((curve.label, ["-" if value is None else f"{value:g}" for value in found]))
+        return [f"{step:g}" if step < 1e6 else str(int(step)) for step in shown], rows
+
+
+def format_clock(seconds: float, decimals: int = 1) -> str:
+    """Write a time as a video player does: 1:05.2, or 1:01:05.2 from an hour on."""
+    minutes, rest = divmod(round(seconds, decimals), 60)
+    hours, minutes = divmod(int(minutes), 60)
+    start = f"{hours}:{minutes:02}" if hours else str(minutes)
+    return f"{start}:{rest:0{3 + decimals if decimals else 2}.{decimals}f}"
+
+
+def _rounded(value: float) -> float | None:
+    return float(f"{value:.5g}") if math.isfinite(value) else None
+
+
+def step_curves(groups: Mapping[str, Sequence[Run]], split: str, metric: str) -> list[Curve]:
+    """Return a metric's curve for every run, and each variant's mean at the steps that its runs share."""
+    curves: list[Curve] = []
+    for color, (variant, runs) in enumerate(groups.items()):
+        if len(runs) == 1:
+            own = [Curve(variant, color, *runs[0].curve(split, metric))]
+        else:
+            own = [Curve(f"{variant} seed {r.seed}", color, *r.curve(split, metric), "seed") for r in runs]
+        own = [curve for curve in own if curve.x.size]
+        curves += own
+        if len(own) > 1:
+            by_step = [dict(zip(curve.x.tolist(), curve.y.tolist(), strict=True)) for curve in own]
+            steps = [step for step in by_step[0] if all(step in values for values in by_step)]
+            values = np.array([[found[step] for step in steps] for found in by_step])
+            mean, spread = values.mean(axis=0), values.std(axis=0, ddof=1)
+            curves.append(Curve(f"{variant} mean of {len(own)}", color, np.array(steps), mean, spread=spread))
+    return curves
+
+
+def refinement_curves(rows: Sequence[tuple[str, int, Mapping[str, float]]], metric: str) -> list[Curve]:
+    """Return a metric's curves over flow update iterations, from rows of (variant, color, final metrics)."""
+    curves, prefix = [], f"{metric}_iter_"
+    for variant, color, metrics in rows:
+        names = sorted(name for name in metrics if name.startswith(prefix))
+        if names:
+            x = np.array([int(name.removeprefix(prefix)) + 1 for name in names])
+            curves.append(Curve(variant, color, x, np.array([metrics[name] for name in names])))
+    return curves
+
+
+def losses_by_iteration(
+    logs: Sequence[Mapping[int, Mapping[str, Any]]], color: int
+) -> dict[str, list[Curve]]:
+    """Return each loss's curves over training, one per iteration, averaged over the training logs of runs."""
+    steps = sorted(set.intersection(*({*log} for log in logs)))
+    names = {
+        name: None for row in logs[0].values() for name in row if re.fullmatch(r".*_loss_iter_\d+", name)
+    }
+    found: dict[str, list[Curve]] = {}
+    for name in names:
+        loss, _, number = name.rpartition("_iter_")
+        values = np.array([[log[step].get(name) for step in steps] for log in logs], dtype=np.float64)
+        curve = Curve(f"iteration {int(number) + 1}", color, np.array(steps), values.mean(axis=0))
+        found.setdefault(loss, []).append(curve)
+    return {
+        loss: [
+            curve._replace(opacity=round(0.15 + 0.85 * (n / len(curves)) ** 2, 2))
+            for n, curve in enumerate(curves, 1)
+        ]
+        for loss, curves in found.items()
+        if len(curves) > 1
+    }
+
+
+def iteration_charts(losses: Mapping[str, Sequence[Curve]], marks: Sequence[Mark] = ()) -> Iterator[Chart]:
+    """Yield one chart for each loss in a result of `losses_by_iteration`."""
+    for loss, curves in losses.items():
+        if chart := make_chart(
+            f"{loss} at each iteration", "step", loss, curves, marks, MAX_ITERATION_POINTS
+        ):
+            yield chart._replace(unit=f"by training step; faint: iteration 1, solid: iteration {len(curves)}")
+
+
+def make_chart(
+    title: str,
+    x_label: str,
+    metric: str,
+    curves: Sequence[Curve],
+    marks: Sequence[Mark] = (),
+    max_points: int = MAX_POINTS,
+) -> Chart | None:
+    """Create a chart, or return None if no curve has at least two finite values.
+
+    The value axis is logarithmic for losses and pixel errors that span at least a factor of ten. Marks
+    outside the range of the curves are dropped.
+    """
+    stretch = max((math.ceil(curve.x.size / max_points) for curve in curves), default=1)
+
+    def means(values: Shaped[np.ndarray, " points"]) -> Float64[np.ndarray, " means"]:
+        starts = np.arange(0, values.size, stretch)
+        return np.add.reduceat(values, starts) / np.diff([*starts, values.size]) if values.size else values
+
+    drawn = [
+        c._replace(x=means(c.x), y=means(c.y), spread=means(c.spread), interval=tuple(map(means, c.interval)))
+        for c in curves
+    ]
+    values = np.concatenate([curve.y[np.isfinite(curve.y)] for curve in drawn] or [np.empty(0)])
+    if all(np.isfinite(curve.y).sum() < 2 for curve in drawn):
+        return None
+    steps = np.concatenate([curve.x for curve in drawn])
+    known = definition(metric)
+    unit = known.unit if known else ""
+    may_grow = unit == "px" or metric.endswith("loss") or metric.startswith("gradient_norm")
+    logarithmic = may_grow and bool(0 < 10 * values.min() <= values.max())
+    shown = [mark for mark in marks if steps.min() <= mark.step <= steps.max()]
+    return Chart(title, unit, x_label, logarithmic, stretch, drawn, shown)

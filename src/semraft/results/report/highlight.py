@@ -1,0 +1,152 @@
+"""Choose and draw the validation pair that the report shows on its first screen."""
+
+import math
+from collections.abc import Mapping, Sequence
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.results.analysis.runs import Run, SavedPair, load_pair
+from semraft.results.report.close_up import CloseUp, Window, draw_close_up, find_largest_group, object_ids
+from semraft.results.report.pair_pictures import (
+    Picture,
+    class_legend,
+    data_uri,
+    flow_picture,
+    flow_scale_px,
+    mask_pictures,
+    shown_runs,
+    shrink,
+)
+
+COLUMNS = 2
+"""The number of images per row, as in report.css."""
+
+MAX_CANDIDATES = 12
+"""The number of saved pairs to choose from."""
+
+WINDOW_COLOR = (255, 220, 0)
+"""The color of the box that marks the close-up in the frame."""
+
+
+class Highlight(NamedTuple):
+    """The images of one pair, with the colors of its classes. `flow_scale_px` is None for a still image."""
+
+    id: str
+    pictures: list[Picture]
+    caption: str
+    flow_scale_px: float | None
+    classes: list[tuple[str, str]]
+    close_up: CloseUp | None
+
+
+def choose_highlight(runs: Sequence[Run], against: Mapping[str, str]) -> Highlight | None:
+    """Draw the saved pair that is easiest to read, or return None if no run saved a pair.
+
+    The choice depends only on the frame and its ground truth, so it favors no variant. `against` names the
+    reference of each variant.
+    """
+    shown: dict[str, Run] = {}
+    for run, _, variant in shown_runs(runs):
+        if run.pair_files:
+            shown.setdefault(variant, run)
+    if not shown:
+        return None
+    first = next(iter(shown.values()))
+    split = next(name for name in (*first.splits, *first.pair_files) if name in first.pair_files)
+    source = next((run for run in shown.values() if split in run.pair_files and object_ids(run)), first)
+    ids = [] if all(run.is_flow_frozen for run in shown.values()) else object_ids(source)
+    chosen = max(source.pair_files[split][:MAX_CANDIDATES], key=lambda path: _legibility(path, ids))
+    versions = {
+        variant: (run, load_pair(path))
+        for variant, run in shown.items()
+        for path in run.pair_files.get(split, ())
+        if path.name == chosen.name
+    }
+    pairs = {variant: pair for variant, (_, pair) in versions.items()}
+    pair = next(iter(pairs.values()))
+    flow_px = None if pair.is_still else flow_scale_px(pair)
+    labels = load_pair(chosen).labels1
+    close_up = None if labels is None else draw_close_up(np.isin(labels, ids), versions, split, against)
+    return Highlight(
+        id=pair.id,
+        pictures=_overview(shown, pairs, close_up.window) if close_up else _pictures(shown, pairs, flow_px),
+        caption=f"{pair.id} of {split}, seed {first.seed}",
+        flow_scale_px=flow_px,
+        classes=class_legend(list(versions.values())),
+        close_up=close_up,
+    )
+
+
+def _legibility(path: Path, objects: Sequence[int]) -> tuple[float, float]:
+    """Score how well a pair shows its objects and, to break ties, its classes.
+
+    Each score is the frame's contrast, times the size of the objects or the number of classes that cover 1 %.
+    """
+    pair = load_pair(path)
+    contrast = float(shrink(pair.image1).std())
+    if pair.labels1 is None:
+        return 0.0, contrast
+    group = find_largest_group(np.isin(pair.labels1, objects), pair.valid)
+    size = math.sqrt(group.size) if group else 0.0
+    classes = int((np.bincount(pair.labels1.ravel()) > pair.labels1.size / 100).sum())
+    return contrast * size, contrast * classes
+
+
+def _overview(runs: Mapping[str, Run], pairs: Mapping[str, SavedPair], window: Window) -> list[Picture]:
+    """Return the row above a close-up: the frame with its window, the true flow and the predicted classes."""
+    variant, first = next(iter(pairs.items()))
+    frame = shrink(first.image1)
+    ratio = frame.shape[1] / first.image1.shape[1]
+    rows, columns = window
+    top_left = round(ratio * columns.start), round(ratio * rows.start)
+    bottom_right = round(ratio * columns.stop) - 1, round(ratio * rows.stop) - 1
+    cv2.rectangle(frame, top_left, bottom_right, WINDOW_COLOR, 1 + frame.shape[1] // 400)
+    truth = flow_picture(first.flow_gt, first.valid, flow_scale_px(first))
+    classes = _predicted_classes(runs, pairs)
+    classes += mask_pictures(runs[variant], {"Ground-truth classes": first.labels1})
+    return [
+        Picture("Frame 1", data_uri(frame, "sharp")),
+        Picture("Ground-truth flow", data_uri(truth, "sharp")),
+        *classes[:1],
+    ]
+
+
+def _predicted_classes(runs: Mapping[str, Run], pairs: Mapping[str, SavedPair]) -> list[Picture]:
+    """Return the classes that the first variant with a decoder predicts, or nothing."""
+    predicted = (
+        picture
+        for variant, pair in pairs.items()
+        for picture in mask_pictures(runs[variant], {f"Classes predicted by {variant}": pair.found_labels1})
+    )
+    return list(islice(predicted, 1))
+
+
+def _pictures(
+    runs: Mapping[str, Run], pairs: Mapping[str, SavedPair], flow_px: float | None
+) -> list[Picture]:
+    """Return up to six images for two columns, with each ground truth to the left of its prediction."""
+    first = next(iter(pairs.values()))
+    run = next(iter(runs.values()))
+    others = [Picture("Frame 1", data_uri(shrink(first.image1), "sharp"))]
+    compared = []
+    if run.is_flow_frozen:
+        others += mask_pictures(run, {"Predicted occlusion": first.found_occluded1})
+    if flow_px is not None:
+        for variant, pair in islice(pairs.items(), 1 if run.is_flow_frozen else 2):
+            flow = flow_picture(pair.flow, np.ones_like(pair.valid), flow_px)
+            others.append(Picture(f"Flow of {variant}", data_uri(flow, "sharp")))
+        if first.valid.any():
+            truth = flow_picture(first.flow_gt, first.valid, flow_px)
+            compared += [Picture("Ground-truth flow", data_uri(truth, "sharp")), others.pop()]
+    classes = list(mask_pictures(run, {"Ground-truth classes": first.labels1}))
+    classes += _predicted_classes(runs, pairs)
+    if len(classes) == COLUMNS:
+        compared += classes
+    elif first.labels1 is None or len(others) % COLUMNS:  # Labels without a prediction only fill a gap.
+        others += classes
+    in_full_rows = len(others) - len(others) % COLUMNS
+    return [*others[:in_full_rows], *compared, *others[in_full_rows:]]

@@ -1,0 +1,325 @@
+"""Write a self-contained HTML page that compares runs.
+
+The numbers come from the summary. The other modules of this package provide caveats, curves and images.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
+from semraft.notices import option
+from semraft.ops.color import color_wheel_legend
+from semraft.results.analysis.comparability import FINGERPRINTS
+from semraft.results.analysis.conclusion import OUTCOMES, format_change, format_interval, with_unit
+from semraft.results.analysis.headline import main_metric
+from semraft.results.analysis.initial import NAME, initial_of, scored_starts
+from semraft.results.analysis.metric_names import explain_metrics, metric_label
+from semraft.results.analysis.records import Summary
+from semraft.results.analysis.runs import Run, health_of, load_run
+from semraft.results.analysis.steps import at_step
+from semraft.results.analysis.study_file import RUNS, STUDY
+from semraft.results.analysis.summary import compare, default_metric, summarize_study
+from semraft.results.analysis.variants import differences, lower_is_better, short_setting, variants
+from semraft.results.report import forest, trade_plot
+from semraft.results.report.cards import verdict_cards
+from semraft.results.report.caveats import caveats
+from semraft.results.report.changes import change_tables, describe_controls
+from semraft.results.report.figures import INITIAL_COLOR, Chart, Curve, Mark, make_chart, step_curves
+from semraft.results.report.highlight import choose_highlight
+from semraft.results.report.hover_data import STEPS_PER_PX, UNKNOWN
+from semraft.results.report.iteration_section import errors_by_iteration, losses_at_iterations
+from semraft.results.report.loss_floors import loss_floors
+from semraft.results.report.page import write_html
+from semraft.results.report.pair_pictures import (
+    MAX_PAIRS,
+    change_colors,
+    data_uri,
+    error_colors,
+    pair_pictures,
+    shown_runs,
+)
+from semraft.results.report.short_summary import short_summary
+from semraft.results.report.step_section import step_histories
+from semraft.results.report.tables import HEAD_METRICS, Table, describe_heads, tables
+from semraft.results.report.terminal import final_table
+from semraft.results.report.text_layout import unbroken
+from semraft.runs.directory import CHECKPOINTS, scalar_name
+from semraft.runs.find import find_runs
+from semraft.system.quoting import shell_command
+
+EXTREMES = 5
+"""The number of pairs that are listed with the largest gains, and with the largest losses."""
+
+MAX_COLUMNS = 5
+"""A table with one column per variant is split after this many variants, so that it fits on the page."""
+
+MAIN_CHARTS = 2
+"""The number of plots that fit on the first screen."""
+
+VALIDATION_CURVES = ("epe", "fl", "1px", "epe_objects", "epe_moving", "epe_occluded", "epe_boundary")
+"""The metrics that get a chart for every validation set, with the same title as in TensorBoard."""
+
+TRAINING_CURVES = ("total_loss", "flow_loss", "epe", "1px", "gradient_norm", "learning_rate")
+"""The training metrics that get a chart, in addition to all logged losses."""
+
+
+def write_report(
+    paths: Sequence[Path],
+    out: Path,
+    without_pictures: Sequence[str] = (),
+    metric: str | None = None,
+    step: int | None = None,
+    details: bool = True,
+) -> str:
+    """Write the HTML page that compares runs, and return the text version of the report.
+
+    The report of a study covers its finished runs and also rewrites its summary.json. Other runs are compared
+    with the variant of the first run. In a folder of runs, variants with `base` in their name come first.
+
+    Args:
+        paths: Run directories, folders of runs, or the directory of one study.
+        without_pictures: Validation sets whose scores are shown, but not their frames, labels or flow.
+        metric: The deciding metric of runs that are not a study. Default: `epe`, or the main score of the
+            heads if the flow is frozen.
+        step: Compare the validations at this step instead of the last ones. This includes a study's
+            unfinished runs, and leaves its summary.json unchanged.
+        details: Return the setup, the scores and all statistics. Otherwise, the text fits on one screen.
+
+    Raises:
+        ValueError: There are no runs, a study's runs are not comparable, `metric` is given for a study, no
+            run has a validation set in `without_pictures`, or there is no validation at `step`.
+    """
+    if not paths:
+        raise ValueError("a report needs at least one run directory")
+    if len(paths) == 1 and (paths[0] / STUDY).is_file():
+        if metric:
+            raise ValueError(
+                f"{option('metric')}: the study {paths[0]} sets its own deciding metric. To compare its runs "
+                f"by another metric, pass the folder {paths[0] / RUNS}"
+            )
+        (runs, numbers), scored = summarize_study(paths[0], step), scored_starts(paths[0])
+    else:
+        found = (sorted(find_runs(path), key=lambda run: "base" not in run.name) for path in paths)
+        folders = [run for runs in found for run in runs]
+        runs = [load_run(path) for path in {path.resolve(): path for path in folders}.values()]
+        studies = {run.path.resolve().parents[1] for run in runs if run.path.resolve().parent.name == RUNS}
+        scored = [start for study in sorted(studies) for start in scored_starts(study)]
+        if step is not None:
+            runs = [at_step(run, step) for run in runs]
+        base = next(iter(variants(runs)))
+        numbers = compare(runs, {}, base, None, metric or default_metric(runs), scored, step)
+    shown = _without_pictures([*runs, *scored], without_pictures)
+    write_page(shown[: len(runs)], numbers, out, shown[len(runs) :])
+    return final_table(runs, numbers) if details else short_summary(runs, numbers)
+
+
+def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
+    known = {split for run in runs for split in (*run.splits, *run.pair_files)}
+    if unknown := set(splits) - known:  # A typo must not cause the images to be published.
+        there = ", ".join(sorted(known)) or "none"
+        raise ValueError(
+            f"{option('without_pictures')}: no run has the split {min(unknown)!r}; the splits are {there}"
+        )
+    return [
+        replace(run, pair_files={name: files for name, files in run.pair_files.items() if name not in splits})
+        for run in runs
+    ]
+
+
+def write_page(runs: Sequence[Run], numbers: Summary, out: Path, scored: Sequence[Run] = ()) -> None:
+    """Write the HTML page for runs and their summary. Every number in its tables comes from the summary.
+
+    `scored` holds the runs that have only scored the initial weights.
+    """
+    ramp = np.linspace(0, 1, 256, dtype=np.float32)[None].repeat(8, 0)
+    groups, found = variants(runs), tables(numbers)
+    marks = [
+        Mark(health.first_step, f"{name} seed {run.seed}: {health.state} from here", color)
+        for color, (name, group) in enumerate(groups.items())
+        for run in group
+        if (health := health_of(run)).first_step is not None
+    ]
+    if step := numbers.get("step"):
+        marks.append(Mark(step, "the step of this report", INITIAL_COLOR))
+    trades = list(trade_plot.trade_plots(found, numbers["base"]))
+    values: dict[str, Any] = {
+        "setting": short_setting,
+        "metric_label": metric_label,
+        "unbroken": unbroken,
+        "explain_metrics": explain_metrics,
+        "initial": NAME,
+        "colors": {NAME: INITIAL_COLOR} | {name: color for color, name in enumerate(groups)},
+        "cards": list(verdict_cards(numbers)),
+        "controls": describe_controls(numbers),
+        "format_change": format_change,
+        "format_interval": format_interval,
+        "with_unit": with_unit,
+        "changes": list(change_tables(numbers)),
+        "trades": trades,
+        "trade_layout": trade_plot,
+        "outcomes": OUTCOMES,
+        "max_columns": MAX_COLUMNS,
+        "forest": forest,
+        "fingerprints": FINGERPRINTS,
+        "coding": {"steps_per_px": STEPS_PER_PX, "unknown": UNKNOWN},
+        "max_pairs": MAX_PAIRS,
+        "short": _short,
+        "metrics": METRICS,
+        "strata": STRATA,
+        "runs": runs,
+        "groups": groups,
+        "numbers": numbers,
+        "tables": found,
+        "forests": {split: forest.forests(numbers, split) for split in numbers["splits"]},
+        "maps": [
+            (split, metric, strata)
+            for split in numbers["splits"]
+            for metric in forest.MAP_METRICS
+            if (strata := forest.map_groups(numbers, split, metric))
+        ],
+        "extremes": list(_extreme_pairs(numbers)),
+        "caveats": caveats(runs, numbers),
+        "training": list(_training_charts(groups, marks)),
+        "validation": [
+            (table.split, list(_validation_charts(groups, table, marks, scored))) for table in found
+        ],
+        "main_charts": list(_main_charts(groups, found, marks, scored))[: MAIN_CHARTS - bool(trades)],
+        "head_scores": list(describe_heads(found)),
+        "floors": list(loss_floors(groups)),
+        "histories": list(step_histories(numbers, marks)),
+        "iteration_errors": list(errors_by_iteration(found)),
+        "iteration_losses": list(losses_at_iterations(groups)),
+        "against_command": _against_command(runs, numbers),
+        "health": [health_of(run) for run in runs],
+        "highlight": choose_highlight(runs, numbers["against"]),
+        "pairs": list(pair_pictures(runs, numbers, scored)),
+        "error_scale": data_uri(error_colors(ramp), "flat"),
+        "change_scale": data_uri(change_colors(2 * ramp - 1), "flat"),
+        "wheel": data_uri(color_wheel_legend(96), "flat"),
+        "settings": differences([group[0] for group in groups.values()]),
+        "data_rows": _data_rows(runs),
+    }
+    values["questions"] = dict(_questions(values))
+    write_html(out, "report.html.jinja", values, extra=("pairs.js", "pairs.css"))
+
+
+def _questions(values: dict[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield the anchor and the heading of each question that the page can answer."""
+    compared = list(values["numbers"]["against"])
+    if any(floor.holds_v1_up for floor in values["floors"]):
+        yield "floors", "Why does the semantic loss hardly fall?"
+    elif values["floors"]:
+        yield "floors", "How far can each loss term fall?"
+    if values["histories"]:
+        yield "steps", f"Was {compared[0] if len(compared) == 1 else 'a variant'} better at an earlier step?"
+    if values["iteration_errors"] or values["iteration_losses"]:
+        yield "iterations", "What happens at each iteration?"
+    if values["pairs"] or values["extremes"]:
+        yield "pairs", f"How do the {'versions' if compared else 'predictions'} look?"
+
+
+def _against_command(runs: Sequence[Run], numbers: Summary) -> str:
+    """Return the command that shows the flows of the first variant and its reference, or "" without them."""
+    weights = {
+        variant: run.path / CHECKPOINTS / (f"step-{run.result_step:06d}.pt" if run.result_step else "last.pt")
+        for run, _, variant in shown_runs(runs)
+        if not run.is_flow_frozen
+    }
+    for variant, reference in numbers["against"].items():
+        if all(each in weights and weights[each].is_file() for each in (variant, reference)):
+            options = ("--weights", weights[variant], "--against", weights[reference])
+            return shell_command("semraft", "predict", "VIDEO", *options, "--overlay", "comparison.mp4")
+    return ""
+
+
+def _extreme_pairs(numbers: Summary) -> Iterator[tuple[str, str, list[dict[str, Any]]]]:
+    """Yield the split, the variant, and the pairs with its largest gains and losses, largest gain first."""
+    for split in numbers["splits"]:
+        for variant in numbers["against"]:
+            entries = [e for e in numbers["pairs"] if e["split"] == split and variant in e["difference"]]
+            ordered = sorted(entries, key=lambda entry: entry["difference"][variant])
+            if ordered:
+                yield split, variant, ordered[:EXTREMES] + ordered[EXTREMES:][-EXTREMES:]
+
+
+def _training_charts(groups: dict[str, list[Run]], marks: Sequence[Mark]) -> Iterator[Chart]:
+    rows = [row for group in groups.values() for run in group for row in run.logged.get("train", {}).values()]
+    losses = dict.fromkeys(metric for row in rows for metric in row if metric.endswith("_loss"))
+    for metric in dict.fromkeys((*TRAINING_CURVES[:2], *losses, *TRAINING_CURVES[2:])):
+        if chart := make_chart(metric, "step", metric, step_curves(groups, "train", metric), marks):
+            yield chart
+
+
+def _main_charts(
+    groups: dict[str, list[Run]], found: Sequence[Table], marks: Sequence[Mark], scored: Sequence[Run]
+) -> Iterator[Chart]:
+    """Yield the chart of each validation set's main metric. The consistency accompanies the mIoU."""
+    for table in found:
+        measured = {name: value for row in table.rows for name, value in row.metrics.items()}
+        main = main_metric(measured, table.deciding) or table.deciding
+        for metric in (MIOU, CONSISTENCY) if main in (MIOU, CONSISTENCY) else (main,):
+            title = f"{'Endpoint error' if metric == 'epe' else metric_label(metric)} on {table.split}"
+            curves = _validation_curves(groups, table, metric, scored)
+            if chart := make_chart(title, "step", metric, curves, marks):
+                better = f"{'lower' if lower_is_better(metric) else 'higher'} is better"
+                yield chart._replace(unit=", ".join(filter(None, [chart.unit, better])))
+
+
+def _validation_charts(
+    groups: dict[str, list[Run]], table: Table, marks: Sequence[Mark], scored: Sequence[Run]
+) -> Iterator[Chart]:
+    # `kitti-epe` is a mean over pairs, as in RAFT's evaluation.
+    further = ("epe_image_mean",) if table.split.startswith("kitti") else ()
+    for metric in dict.fromkeys((table.deciding, *further, *VALIDATION_CURVES, *HEAD_METRICS)):
+        curves = _validation_curves(groups, table, metric, scored)
+        if chart := make_chart(scalar_name(table.split, metric), "step", metric, curves, marks):
+            yield chart
+
+
+def _validation_curves(
+    groups: dict[str, list[Run]], table: Table, metric: str, scored: Sequence[Run]
+) -> list[Curve]:
+    """Return a metric's curves from step 0 on, and a level line for the initial weights."""
+
+    def from_start(run: Run) -> Run:
+        start = initial_of(run, table.split, scored)
+        logged = {table.split: start.logged[table.split] | run.logged[table.split]} if start else {}
+        return replace(run, logged=run.logged | logged)
+
+    groups = {
+        name: [from_start(run) if table.split in run.splits else run for run in group]
+        for name, group in groups.items()
+    }
+    steps = [step for group in groups.values() for run in group for step in run.logged.get(table.split, ())]
+    ends = np.array([0, max(steps)])
+    starts = [row for row in table.rows if row.is_initial and metric in row.metrics]
+    if len({row.text(metric) for row in starts}) == 1:  # Starts that differ only in their heads share a line.
+        starts = [starts[0]._replace(variant=NAME)]
+    levels = [Curve(row.variant, row.color, ends, np.full(2, row.metrics[metric])) for row in starts]
+    return [*step_curves(groups, table.split, metric), *levels]
+
+
+def _short(value: Any) -> str:
+    """Format an environment value for a table, abbreviating commit hashes and fingerprints."""
+    text = "-" if value is None else str(value)
+    return text if len(text) <= 30 else f"{text[:12]}…{text[-8:] if text.endswith('+changes') else ''}"
+
+
+def _data_rows(runs: Sequence[Run]) -> list[tuple[str, ...]]:
+    """Return one row per recorded dataset: its name, use, pairs, problems, fingerprint and runs."""
+    rows: dict[tuple[str, ...], list[str]] = {}
+    for run in runs:
+        data = run.environment.get("data", {})
+        for entry in data.get("train", []):
+            recorded = (_short(entry.get(field)) for field in ("pairs", "problems", "fingerprint"))
+            row = (str(entry.get("name")), "training", *recorded)
+            rows.setdefault(row, []).append(run.name)
+        for name, entry in data.get("validation", {}).items():
+            pairs, fingerprint = str(len(entry.get("ids", []))), _short(entry.get("fingerprint"))
+            row = (name, "validation", pairs, "-", fingerprint)
+            rows.setdefault(row, []).append(run.name)
+    return [(*row, "all" if len(names) == len(runs) else ", ".join(names)) for row, names in rows.items()]

@@ -1,0 +1,165 @@
+"""Build the result tables of the HTML page and the terminal from a summary."""
+
+import math
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from semraft.metrics import ALL, BY_LABELS, COVERED_F1, METRICS, OF_HEADS, STRATA, split_metric_name
+from semraft.results.analysis.records import Summary
+from semraft.results.analysis.study_file import DEFAULT_METRIC
+from semraft.results.analysis.variants import format_value, is_compared, lower_is_better
+from semraft.results.report.figures import INITIAL_COLOR
+from semraft.runs.scores import PHOTOMETRIC, head_texts
+
+HEAD_METRICS = (*OF_HEADS, BY_LABELS)
+WITH_LEAVING_PIXELS = ("occlusion_f1_pct", BY_LABELS)
+"""Scores that pixels leaving the frame inflate. They are columns only without scores of covered pixels."""
+
+KEY_METRICS = (
+    "epe",
+    "epe_image_mean",
+    "epe_moving",
+    "epe_objects",
+    "1px",
+    "3px",
+    "5px",
+    "fl",
+    "wauc",
+    PHOTOMETRIC,
+    *HEAD_METRICS,
+)
+"""The columns of the result table, after the deciding metric. Other metrics are shown by region."""
+
+
+class Row(NamedTuple):
+    """One row of a result table: either a variant, averaged over its seeds, or one of its runs.
+
+    Attributes:
+        counted: False for a run that duplicates another seed.
+        spread: The standard deviation of each metric over seeds.
+        best: The metrics in which no other variant is better after rounding.
+        differences: The differences from the reference variant, over the seeds that both share.
+        is_initial: Whether the row has the scores of the initial weights, which count as a variant.
+    """
+
+    variant: str
+    color: int
+    seeds: list[int]
+    step: int
+    metrics: Mapping[str, float]
+    is_variant: bool = False
+    counted: bool = True
+    spread: Mapping[str, float] = {}
+    best: Collection[str] = ()
+    differences: Mapping[str, float] = {}
+    is_initial: bool = False
+
+    def text(self, metric: str) -> str:
+        """Format the value of a metric, or return "-" if it is missing."""
+        return format_value(metric, self.metrics.get(metric, math.nan))
+
+
+class Table(NamedTuple):
+    """The final scores on one validation set. `metrics` lists every metric of any run, key metrics first."""
+
+    split: str
+    pairs: int | None
+    comparable: bool
+    metrics: list[str]
+    rows: list[Row]
+    deciding: str = DEFAULT_METRIC
+
+    @property
+    def key_metrics(self) -> list[str]:
+        """The columns of the result table."""
+        left_out = WITH_LEAVING_PIXELS if COVERED_F1 in self.metrics else ()
+        wanted = (self.deciding, *(metric for metric in KEY_METRICS if metric not in left_out))
+        return [metric for metric in self.metrics if metric in wanted]
+
+    def parts(self) -> list[tuple[list[str], list[Row]]]:
+        """Return the columns and rows of the flow and of the heads, with the deciding metric's part first."""
+        of_heads = [metric for metric in HEAD_METRICS if metric in self.key_metrics]
+        of_flow = [metric for metric in self.key_metrics if metric not in of_heads]
+        parts = [
+            (of_flow, self.rows),
+            (of_heads, [row for row in self.rows if row.metrics.keys() & of_heads]),
+        ]
+        return [part for part in (parts[::-1] if self.deciding in of_heads else parts) if part[0]]
+
+    @property
+    def variant_rows(self) -> list[Row]:
+        """The rows of the variants, without the rows of single runs."""
+        return [row for row in self.rows if row.is_variant]
+
+    def by_stratum(self) -> dict[str, dict[str, str]]:
+        """Return the full metric names by metric and region, for the metrics that have several regions."""
+        found: dict[str, dict[str, str]] = {}
+        for name in filter(is_compared, self.metrics):
+            metric, stratum = split_metric_name(name)
+            if not stratum.startswith("iter_"):
+                found.setdefault(metric, {})[stratum] = name
+        place = {stratum: number for number, stratum in enumerate((ALL, *STRATA))}
+        return {
+            metric: dict(sorted(found[metric].items(), key=lambda item: place.get(item[0], len(place))))
+            for metric in METRICS
+            if len(found.get(metric, {})) > 1
+        }
+
+
+def tables(numbers: Summary) -> list[Table]:
+    """Return one result table for each validation set of a summary."""
+    return [_table(numbers, split) for split in numbers["splits"]]
+
+
+def describe_heads(found: Sequence[Table]) -> Iterator[str]:
+    """Yield a sentence with the main scores of each variant that has heads."""
+    for table in found:
+        for row in table.variant_rows:
+            if not row.is_initial and (texts := head_texts(row.metrics)):
+                yield f"On {table.split}, {row.variant} has {'; '.join(texts)}."
+
+
+def _table(numbers: Summary, split: str) -> Table:
+    pairs = numbers["splits"][split]["pairs"]
+    is_comparable = numbers["splits"][split]["comparable"]
+    means = [entry for entry in numbers["means"] if entry["split"] == split]
+    found = dict.fromkeys(metric for mean in means for metric in mean["metrics"])
+    if not any(mean["metrics"].get("valid", 1) for mean in means):  # The set has no ground-truth flow.
+        found = dict.fromkeys(metric for mean in means for metric in _known(mean["metrics"]))
+    deciding = numbers["verdict"]["metric"]
+    metrics = [metric for metric in dict.fromkeys((deciding, *KEY_METRICS, *found)) if metric in found]
+    starts = [entry for entry in numbers["initial"]["means"] if entry["split"] == split]
+    best = {metric: _best(metric, [*starts, *means]) for metric in metrics if is_comparable}
+
+    def mean_row(mean: dict[str, Any], color: int, seeds: list[int], step: int) -> Row:
+        leads = [metric for metric, names in best.items() if mean["variant"] in names]
+        values, spread = _known(mean["metrics"]), _known(mean["spread"])
+        return Row(mean["variant"], color, seeds, step, values, is_variant=True, spread=spread, best=leads)
+
+    rows = [mean_row(start, INITIAL_COLOR, [], 0)._replace(is_initial=True) for start in starts]
+    for mean in means:
+        variant, color = mean["variant"], [*numbers["variants"]].index(mean["variant"])
+        runs = [run for run in numbers["runs"] if (run["variant"], run["split"]) == (variant, split)]
+        compared = [e for e in numbers["comparisons"] if (e["variant"], e["split"]) == (variant, split)]
+        seeds, step = [run["seed"] for run in runs if run["counted"]], max(run["step"] for run in runs)
+        differences = {entry["metric"]: entry["difference"] for entry in compared}
+        of_variant = mean_row(mean, color, seeds, step)._replace(differences=differences)
+        of_runs = [
+            Row(variant, color, [run["seed"]], run["step"], _known(run["metrics"]), counted=run["counted"])
+            for run in runs
+        ]
+        rows += [of_variant, *(of_runs if len(runs) > 1 else [])]
+    return Table(split, pairs, is_comparable, metrics, rows, deciding)
+
+
+def _known(values: dict[str, float | None]) -> dict[str, float]:
+    return {name: value for name, value in values.items() if value is not None}
+
+
+def _best(metric: str, means: Sequence[dict[str, Any]]) -> list[str]:
+    """Return the variants with the best rounded mean, or an empty list if fewer than two have a value."""
+    values = _known({mean["variant"]: mean["metrics"].get(metric) for mean in means})
+    if not is_compared(metric) or len(values) < 2:
+        return []
+    best = format_value(metric, (min if lower_is_better(metric) else max)(values.values()))
+    return [name for name, value in values.items() if format_value(metric, value) == best]

@@ -1,0 +1,69 @@
+"""The full text version of a report, which `semraft report` prints."""
+
+from collections.abc import Sequence
+from itertools import chain
+
+from semraft.results.analysis.conclusion import counted
+from semraft.results.analysis.metric_names import explain_metrics, metric_label
+from semraft.results.analysis.records import Result, Summary
+from semraft.results.analysis.runs import Run
+from semraft.results.report.caveats import caveats
+from semraft.results.report.changes import ChangeTable, change_tables, shown_results
+from semraft.results.report.tables import Row, Table, describe_heads, tables
+from semraft.results.report.text_layout import align, wrap
+
+
+def final_table(runs: Sequence[Run], numbers: Summary) -> str:
+    """Return the question and the details, followed by a short table and the answer."""
+    verdict, compares = numbers["verdict"], len(numbers["variants"]) > 1
+    opening = {
+        "Question": numbers["question"],
+        "Setup": numbers["setup"],
+        "Start": " ".join(verdict["initial"]),
+    }
+    blocks = ["\n".join(wrap(text, f"{label}:".ljust(10)) for label, text in opening.items() if text)]
+    found = tables(numbers)
+    for table in found:
+        blocks += [
+            _format_result(result) for result in shown_results(numbers) if result["split"] == table.split
+        ]
+        for metrics, rows in table.parts():
+            blocks.append(
+                _format_table(table, metrics, [row for row in rows if row.is_variant or not compares])
+            )
+    columns = list(dict.fromkeys(metric for table in found for metric in table.key_metrics))
+    blocks.append(wrap(explain_metrics(columns), "Columns:  ") if found else "No validation yet.")
+    if warnings := [f"! {caveat.text}" for caveat in caveats(runs, numbers) if caveat.level != "note"]:
+        blocks.append("\n".join(warnings))
+    blocks += map(_format_changes, change_tables(numbers))
+    closing = [wrap(text, "Heads:    ") for text in describe_heads(found)]
+    closing.append(wrap(f"{verdict['headline']} {numbers.get('note', '')}", "Answer:   "))
+    return "\n\n".join([*blocks, "\n".join(closing)])
+
+
+def _format_result(result: Result) -> str:
+    title = f"{result['variant']} against {result['against']} on {result['split']}: {result['outcome']}"
+    title += " (ends worse than it began)" if result["from_initial"] == "worse" else ""
+    parts = (result["differs"], result["evidence"], result["elsewhere"], result["labels"])
+    return "\n".join([wrap(title, ""), *(wrap(part, "  ") for part in parts if part)])
+
+
+def _format_table(table: Table, metrics: Sequence[str], rows: Sequence[Row]) -> str:
+    cells = [["", "seed", "step", *(f"{metric} " for metric in metrics)]]
+    for row in rows:
+        seed = f"mean of {len(row.seeds)}" if len(row.seeds) > 1 else str(next(iter(row.seeds), "-"))
+        marked = [row.text(metric) + ("*" if metric in row.best else " ") for metric in metrics]
+        cells.append([row.variant if row.is_variant else "", seed, str(row.step), *marked])
+    title = f"{table.split}, {counted(table.pairs, 'pair')}" if table.pairs else table.split
+    if any(metric in row.best for row in rows for metric in metrics):
+        title += " (* marks the best mean, whether or not the difference is significant)"
+    return f"{title}\n{align(cells)}"
+
+
+def _format_changes(table: ChangeTable) -> str:
+    """Format each variant's changes side by side. Its verdict may be long, so it gets the next line."""
+    heading = [table.split, "against", *map(metric_label, table.metrics)]
+    cells = [[entry["variant"], entry["against"], *texts] for entry, texts in table.rows]
+    title, *lines = align([heading, *cells]).splitlines()
+    verdicts = [wrap(entry["outcome"], "  ") for entry, _ in table.rows]
+    return "\n".join([title, *chain(*zip(lines, verdicts, strict=True))])

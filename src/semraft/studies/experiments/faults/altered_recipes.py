@@ -1,0 +1,50 @@
+"""Recipes for altered training runs, which inject a fault or reproduce the bugs of the original study."""
+
+from semraft.config import RunConfig, changed, with_terms
+from semraft.config.recipes import RECIPES, WORLD, Recipe, assign_recipe_names
+from semraft.studies.experiments.faults.fault_config import FAULTS, FaultConfig
+
+
+def _fault_recipes() -> dict[str, Recipe]:
+    """Build one recipe per fault: a one-minute run on small frames, with the fault injected halfway."""
+    world = {"size": (96, 160), "scenes": 80, "seed": 6}
+    healthy = changed(
+        WORLD,
+        data={"crop": (64, 104), "truth": "static", "validation_pairs": 16, "world": world},
+        optim={"steps": 200},
+        num_updates=3,
+        validation_updates=3,
+        log_every=20,
+        validate_every=40,
+        checkpoint_every=20,
+    )
+    recipes = {}
+    for fault, about in FAULTS.items():
+        config = with_terms(healthy, "semantic-v1:0.1") if fault.startswith("v1-") else healthy
+        if fault == "batch-norm":  # Only the large network has batch norm, and its steps are slower.
+            optim = {"steps": 60, "batch": 2, "learning_rate": 2e-4}
+            config = changed(healthy, model={"arch": "large", "batch_norm": "freeze"}, optim=optim)
+        injected = FaultConfig(kind=fault, step=config.optim.steps // 2 + 1).text
+        about = f"from the middle of the run, {about}"
+        recipes[f"fault-{fault}"] = Recipe(about, changed(config, altered=(injected,)))
+    return recipes
+
+
+def with_original_bugs(config: RunConfig) -> tuple[RunConfig, RunConfig]:
+    """Return a run without and with V1, with the resizing, masks and means of the original study's code."""
+    base = changed(config, altered=(*config.altered, "as-zero"), loss={"gamma": 0.85, "normalize": "all"})
+    v1 = with_terms(base, "semantic-v1:1")
+    return base, changed(v1, altered=(*base.altered, "v1-mean-all", "v1-broadcast-mask"))
+
+
+def _as_it_was_recipes() -> dict[str, Recipe]:
+    """Build the divergence recipes with the bugs that the original code had when its runs got worse."""
+    base, v1 = with_original_bugs(changed(RECIPES["world-divergence-base"].config, altered=("fixed-draws",)))
+    what = "with the bugs of the original study's code; --seed has no effect"
+    return {
+        "world-as-it-was-base": Recipe(f"world-divergence-base {what}", base),
+        "world-as-it-was": Recipe(f"world-divergence-v1 {what}", v1),
+    }
+
+
+ALTERED_RECIPES = assign_recipe_names({**_as_it_was_recipes(), **_fault_recipes()})

@@ -1,0 +1,126 @@
+"""The training loop with injected faults or with the bugs of the original study's code."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import torch
+from torch import nn
+
+from semraft.config import RunConfig, TermConfig
+from semraft.config.architectures import ARCHITECTURES
+from semraft.distributed import StopReason
+from semraft.models.raft import RAFT
+from semraft.models.sea_raft import SeaRAFT
+from semraft.notices import option, warn
+from semraft.sample import FlowBatch
+from semraft.studies.experiments.faults.as_it_was import objective_as_it_was, resize_as_it_was
+from semraft.studies.experiments.faults.fault_config import FaultConfig, fault_of
+from semraft.studies.experiments.faults.faulty_batches import faulty_batches
+from semraft.training import loop
+from semraft.training.state import TrainingState
+from semraft.training.step import training_step
+from semraft.training.step_result import StepResult
+
+TIMES_THE_RATE = 30
+V1_WEIGHTS = {"v1-weight": 20.0, "v1-constant": 5.0}
+OF_WHOLE_BATCH = {"broadcast-flow-mask", "v1-broadcast-mask", "v1-mean-all"}
+"""The alterations whose losses cannot be computed from micro-batches."""
+
+
+def train(config: RunConfig, run: Path, *arguments: Any) -> Path:
+    """Run `training.loop.train` with the alterations in `config.altered`.
+
+    Raises:
+        ValueError: An alteration is unknown or cannot be applied to this run.
+    """
+    altered, fault = frozenset(config.altered), fault_of(config.altered)
+    learnt = config.model.conditioning == "truth" or "segmentation" in {t.name for t in config.loss.terms}
+    if "grey-labels" in altered and learnt:
+        raise ValueError(
+            f"{option('altered', 'grey-labels')} creates invalid classes: use a run that does not learn "
+            "classes"
+        )
+    if fault.kind == "half-overflow" and config.model.arch not in ("auto", *ARCHITECTURES):
+        raise ValueError(
+            f"{option('altered', 'half-overflow')} needs a RAFT, but the network is {config.model.arch}"
+        )
+    if "broadcast-flow-mask" in altered and config.loss.flow == "laplace-mixture":
+        raise ValueError(
+            f"{option('altered', 'broadcast-flow-mask')} alters the L1 loss: pass {option('loss.flow', 'l1')}"
+        )
+    if config.optim.micro_batch and (of_batch := sorted(altered & OF_WHOLE_BATCH)):
+        raise ValueError(
+            f"{option('altered', of_batch[0])} is defined on the whole batch: remove "
+            f"{option('optim.micro_batch')}"
+        )
+    if fault.step > config.optim.steps:
+        warn(
+            f"the fault {fault.kind} starts at step {fault.step}, but the run ends at step "
+            f"{config.optim.steps}. Give an earlier step with {option('altered', f'{fault.kind}@STEP')}."
+        )
+    return loop.train(
+        config,
+        run,
+        *arguments,
+        draw_seed=draw_seed(config),
+        open_batches=partial(faulty_batches, fault, resized=partial(resize_as_it_was, altered)),
+        step=partial(altered_step, altered, fault),
+    )
+
+
+def draw_seed(config: RunConfig) -> int:
+    """Return the seed for the sample order and the augmentation."""
+    return 0 if "fixed-draws" in config.altered else config.seed
+
+
+def altered_step(
+    altered: frozenset[str],
+    fault: FaultConfig,
+    state: TrainingState,
+    batch: FlowBatch,
+    config: RunConfig,
+    separate_terms: bool = False,
+    own_ending: Callable[[], StopReason] = lambda: StopReason.NONE,
+) -> StepResult:
+    """Run `training_step` with the run's alterations."""
+    losses = partial(objective_as_it_was, altered) if altered else None
+    config = inject(fault, config, state)
+    return training_step(state, batch, config, separate_terms, own_ending, losses)
+
+
+def inject(fault: FaultConfig, config: RunConfig, state: TrainingState) -> RunConfig:
+    """Inject a fault into the next step, and return the configuration for that step.
+
+    A fault that the configuration cannot express modifies the model or optimizer in `state` when it starts.
+    """
+    step, loss, optim = state.step + 1, config.loss, config.optim
+    if step < fault.step:
+        return config
+    if fault.kind == "learning-rate":
+        optim = replace(optim, learning_rate=TIMES_THE_RATE * optim.learning_rate)
+    elif fault.kind == "no-clipping":
+        optim = replace(optim, clip_norm=0.0)
+    elif fault.kind == "normalization":
+        loss = replace(loss, normalize="all")
+    elif fault.kind in V1_WEIGHTS:
+        heavy = TermConfig(name="semantic-v1", weight=V1_WEIGHTS[fault.kind])
+        loss = replace(loss, terms=tuple(heavy if term.name == heavy.name else term for term in loss.terms))
+    elif fault.kind == "optimizer-restart" and step == fault.step:
+        state.optimizer.state.clear()
+    elif fault.kind == "batch-norm" and state.model.batch_norm_is_frozen:
+        state.model.batch_norm_is_frozen = False
+        state.model.train()
+    elif fault.kind == "half-overflow" and step == fault.step and isinstance(state.model, RAFT | SeaRAFT):
+        # Prepend the hook, so that the monitor's hooks see the overflow.
+        state.model.update_block.motion_encoder.register_forward_pre_hook(_through_half, prepend=True)
+    return replace(config, loss=loss, optim=optim)
+
+
+def _through_half(module: nn.Module, inputs: tuple[Any, ...]) -> tuple[Any, ...]:
+    """Scale the correlations (the first input) until the largest values overflow, and round to float16."""
+    correlation, *rest = inputs
+    factor = 2 * torch.finfo(torch.float16).max / correlation.detach().abs().amax().clamp(min=1e-6)
+    return (correlation * factor).half().to(correlation.dtype), *rest

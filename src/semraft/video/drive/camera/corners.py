@@ -1,0 +1,89 @@
+"""Tracking of corners from one image to the next."""
+
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+from jaxtyping import Bool, Float
+
+from semraft.geometry.sizes import Matrix
+from semraft.inference.scene.matching import Gray, Region, dilate
+
+Points = Float[np.ndarray, "_ 2"]
+Values = Float[np.ndarray, " _"]
+
+CELL_PX = 16
+"""One corner is tracked in each square of this side, so that foliage does not outvote the rest."""
+FAINT_CORNER = 2e-5
+"""The minimum corner response."""
+STILL_PX = 0.15
+"""The motion below which a track may be fixed to the camera."""
+REGION_ROWS, REGION_COLUMNS = 6, 10
+"""Where tracks vote, each part of this grid has one vote, so that one textured object does not decide."""
+
+
+class CornerTracks(NamedTuple):
+    """The corners that passed the forward-backward check, and the number of corners that were tried."""
+
+    starts: Points
+    ends: Points
+    tried: int
+
+    @property
+    def moves(self) -> Bool[np.ndarray, " _"]:
+        """The mask of the tracks that move in the image."""
+        return np.asarray(np.linalg.norm(self.ends - self.starts, axis=1) > STILL_PX)
+
+    def regions(self, size: tuple[int, ...]) -> np.ndarray:
+        """Return the row-major index of the image region in which each track starts."""
+        cells = self.starts // (size[1] / REGION_COLUMNS, size[0] / REGION_ROWS)
+        return np.asarray(cells @ (1, REGION_COLUMNS), int)
+
+    def rays(self, intrinsics: Matrix) -> tuple[np.ndarray, np.ndarray]:
+        """Return the starts and the ends as rays (N, 3) with a depth of 1."""
+        first, second = (np.c_[xy, np.ones(len(xy))] @ np.linalg.inv(intrinsics).T for xy in self[:2])
+        return first, second
+
+
+class GrayPair(NamedTuple):
+    """A pair at the working size of a drive."""
+
+    grays: list[Gray]
+    ignored: Region
+    """The pixels that are fixed to the camera."""
+    intrinsics: Matrix
+    tracks: CornerTracks
+
+
+def track_corners(gray1: Gray, gray2: Gray, ignored: Region) -> CornerTracks:
+    """Track the strongest corner of each cell with the Lucas-Kanade method."""
+    strength = cv2.cornerMinEigenVal(gray1, 5)
+    strength[dilate(ignored, 11)] = 0
+    rows, columns = ((side - 8) // CELL_PX for side in gray1.shape)
+    inner = strength[4 : 4 + rows * CELL_PX, 4 : 4 + columns * CELL_PX]
+    cells = inner.reshape(rows, CELL_PX, columns, CELL_PX).transpose(0, 2, 1, 3).reshape(rows, columns, -1)
+    best = cells.max(axis=2)
+    row, column = np.nonzero(best > max(FAINT_CORNER, np.quantile(best, 0.35)))
+    y, x = np.divmod(cells.argmax(axis=2)[row, column], CELL_PX)
+    starts = np.stack([4 + column * CELL_PX + x, 4 + row * CELL_PX + y], axis=1).astype(np.float32)
+    if not len(starts):
+        return CornerTracks(starts, starts, 0)
+    ends, is_found = follow_both_ways(gray1, gray2, starts)
+    return CornerTracks(starts[is_found], ends[is_found], len(starts))
+
+
+def follow_both_ways(
+    gray1: Gray, gray2: Gray, starts: Points, max_return_px: float = 0.5, levels: int = 3
+) -> tuple[Points, Bool[np.ndarray, " _"]]:
+    """Track points to image 2, and mark the points that pass a forward-backward check."""
+    ends, is_found = _follow(gray1, gray2, starts, levels)
+    back, is_found_back = _follow(gray2, gray1, ends, levels)
+    return ends, is_found & is_found_back & (np.linalg.norm(back - starts, axis=1) < max_return_px)
+
+
+def _follow(gray1: Gray, gray2: Gray, points: Points, levels: int) -> tuple[Points, Bool[np.ndarray, " _"]]:
+    stop = (cv2.TERM_CRITERIA_COUNT | cv2.TERM_CRITERIA_EPS, 10, 0.02)
+    ends, found, _ = cv2.calcOpticalFlowPyrLK(
+        gray1, gray2, points, points.copy(), winSize=(12, 12), maxLevel=levels, criteria=stop
+    )
+    return ends, found[:, 0] > 0

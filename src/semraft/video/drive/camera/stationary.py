@@ -1,0 +1,56 @@
+"""Stop detection from landmarks, which are large structures beside and above the road.
+
+Motionless corners are not sufficient evidence, because many things stay fixed while driving too. Raindrops,
+text and frozen compression blocks are excluded by their small size, and reflections and the hood by their low
+position. A truck ahead is narrow, and the horizon and lane lines look the same at any speed.
+"""
+
+import cv2
+import numpy as np
+
+from semraft.geometry.sizes import Matrix
+from semraft.video.drive.camera.corners import REGION_COLUMNS, REGION_ROWS, STILL_PX, GrayPair, Values
+
+SHRINK = 4
+"""Landmarks must survive a 5 x 5 median filter in an image that is reduced by this factor."""
+MIN_GRADIENT = 2.5
+"""The minimum gradient of a landmark's outline along the expected flow, in gray levels per reduced pixel."""
+MAX_SHIFT = 0.2
+"""The maximum shift of a motionless outline in reduced pixels, estimated from its change in gray levels."""
+MIN_OFF_AXIS = 0.15
+"""Within this angle of the heading, in radians, there is little flow at any speed."""
+
+
+def count_still_landmarks(
+    pair: GrayPair, rotation: Matrix, residuals_px: Values, heading: Values
+) -> tuple[int, int]:
+    """Count the regions of the upper image with motionless landmarks, and the regions with moving ones.
+
+    `rotation` and `residuals_px` are the result of `fit_rotation`.
+    """
+    gray = pair.grays[0]
+    tracks = pair.tracks
+    intrinsics = pair.intrinsics
+    back = intrinsics @ rotation.T @ np.linalg.inv(intrinsics)
+    turned = cv2.warpPerspective(pair.grays[1], back, gray.shape[::-1], borderMode=cv2.BORDER_REPLICATE)
+    small, later = (cv2.medianBlur(cv2.pyrDown(one)[::2, ::2].copy(), 5) for one in (gray, turned))
+    x, y = (cv2.Sobel(small, cv2.CV_32F, order, 1 - order, scale=1 / 8) for order in (1, 0))
+    rows, columns = SHRINK * np.indices(small.shape, np.float32)
+    focus = intrinsics @ heading
+    along_x, along_y = focus[0] - focus[2] * columns, focus[1] - focus[2] * rows
+    parallax = np.hypot(along_x, along_y) + 1
+    slope = (x * along_x + y * along_y) / parallax
+    slope *= (np.abs(slope) > 0.5 * np.hypot(x, y)) & (parallax > MIN_OFF_AXIS * intrinsics[0, 0])
+    column, row = (tracks.starts // SHRINK).astype(int).T
+    # The two sides of a cluster of drops cancel in the mean.
+    slopes, changes = (
+        np.abs(cv2.blur(one, (5, 5))[row, column])
+        for one in (slope, cv2.absdiff(small, later).astype(np.float32))
+    )
+    # A track may stick to a raindrop in front of a moving background.
+    counts = slopes > MIN_GRADIENT
+    is_still = (residuals_px < STILL_PX) & (changes < 1 + MAX_SHIFT * slopes)
+    regions = tracks.regions(gray.shape)
+    upper = REGION_COLUMNS * REGION_ROWS // 2
+    votes = np.bincount(regions[counts], np.where(is_still, 1, -1)[counts], upper)[:upper]
+    return int((votes > 0).sum()), int((votes < 0).sum())

@@ -1,0 +1,135 @@
+"""The motion of one object in a pair, measured on its texture.
+
+A label's outline jitters, and dense flow is smoothed toward the background, so neither resolves a subpixel
+change of scale. Corners on the object do, once the expected motion is compensated.
+"""
+
+from typing import Any, NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.geometry.body import Body, Vector
+from semraft.geometry.sizes import Matrix
+from semraft.sample import Flow, Mask
+from semraft.video.drive.camera.corners import Points
+from semraft.video.drive.robust import fit_robustly
+
+PATCH_PX = 80
+"""An object is matched in a patch of about this size."""
+MARGIN_PX = 12
+"""The margin around the object in its patch."""
+WINDOW_PX = 9
+"""The side of the window in which a corner is matched."""
+MIN_POINTS = 5
+"""The minimum number of matches for a measurement."""
+MAX_POINTS = 60
+"""The number of corners that are matched at most."""
+POINT_NOISE_PX = 0.15
+"""The error of a match."""
+INDEPENDENT_POINTS = 10
+"""The number of matches that count as independent, although their windows overlap."""
+RELIEF_M = 0.6
+"""The typical deviation of a point's depth from the shape of the `Body`."""
+_NOTHING: Any = None  # OpenCV's type annotations do not allow None for an optional array.
+
+
+class Shift(NamedTuple):
+    """A measured shift, and the number of matches that agree with it."""
+
+    mean: Vector
+    covariance: Matrix
+    support: float
+
+
+def measure_shift(
+    pyramids: list[list[np.ndarray]], box: np.ndarray, mask: Mask, body: Body, guesses: list[Vector]
+) -> Shift | None:
+    """Match an object's corners near each guess, and return the shift that most of them agree with.
+
+    Args:
+        pyramids: Both gray images, each at its size and repeatedly halved.
+        box: The object's left, top, right and bottom edge.
+        mask: Its pixels within the box.
+        guesses: Expected shifts. The later ones are tried only if the earlier ones match poorly.
+    """
+    step = max(mask.size**0.5 / PATCH_PX, 0.7)
+    level = min(round(np.log2(max(step, 1))), len(pyramids[0]) - 1)
+    x, y = (
+        np.arange(box[at] - MARGIN_PX * step, box[at + 2] + MARGIN_PX * step, step, dtype="f4")
+        for at in (0, 1)
+    )
+    grid = cv2.merge(np.meshgrid(x, y))
+    inside = cv2.remap(mask.view(np.uint8), grid - box[:2].astype(np.float32), _NOTHING, cv2.INTER_NEAREST)
+    # Near the outline, and most of all in the corners of a box, a window also shows the background.
+    rim = cv2.distanceTransform(inside, cv2.DIST_L2, 3)
+    first = _patch(pyramids[0][level], grid / 2**level)
+    corners = cv2.goodFeaturesToTrack(first, MAX_POINTS, 0.03, 4, mask=(rim > rim.max() / 10).view(np.uint8))
+    if corners is None or len(corners) < MIN_POINTS:
+        return None
+    starts = grid[0, 0] + step * corners[:, 0]
+    best = None
+    for guess in guesses:
+        body = body._replace(shift=guess)
+        expected = cv2.merge(list(body.targets(x, y[:, None])))
+        second = _patch(pyramids[1][level], expected / 2**level)
+        options: dict[str, Any] = {"winSize": (WINDOW_PX, WINDOW_PX), "maxLevel": 2}
+        ends, found, _ = cv2.calcOpticalFlowPyrLK(first, second, corners, _NOTHING, **options)
+        back, _, _ = cv2.calcOpticalFlowPyrLK(second, first, ends, _NOTHING, **options)
+        targets = body.targets(*(grid[0, 0] + step * ends[:, 0]).T).T
+        kept = (found[:, 0] > 0) & (np.abs(back - corners).max(axis=(1, 2)) < 1)
+        kept &= (np.minimum(targets, pyramids[1][0].shape[::-1] - targets) > 2 * step).all(axis=1)
+        if kept.sum() >= MIN_POINTS:
+            shift = _fit_shift(body, starts[kept], targets[kept], POINT_NOISE_PX * max(step, 1))
+            if shift.support >= max(MIN_POINTS, len(corners) / 8, best.support if best else 0):
+                best = shift
+        if best and best.support > len(corners) / 2:
+            break
+    if best is None:
+        return None
+    # A motion that few of the corners follow may belong to a reflection or to the background.
+    return best._replace(covariance=best.covariance * max(len(corners) / best.support / 2, 1) ** 4)
+
+
+def shift_of_flow(flow: Flow, box: np.ndarray, mask: np.ndarray, body: Body) -> Vector:
+    """Return the shift that fits the flow of an object's pixels."""
+    places = np.flatnonzero(mask)
+    pixels = np.transpose(np.divmod(places[:: 1 + len(places) // MAX_POINTS], mask.shape[1])[::-1]) + box[:2]
+    return _fit_shift(body, pixels.astype(float), pixels + flow[pixels[:, 1], pixels[:, 0]], 1.0).mean
+
+
+def _patch(gray: np.ndarray, at: np.ndarray) -> np.ndarray:
+    """Sample an image and normalize its contrast, which changes as a car drives through shadows."""
+    patch = cv2.remap(gray, at, _NOTHING, cv2.INTER_CUBIC, borderMode=cv2.BORDER_REPLICATE).astype(np.float32)
+    patch = cv2.GaussianBlur(patch, (3, 3), 0.7) - cv2.blur(patch, (11, 11))
+    patch /= cv2.blur(np.abs(patch), (11, 11)) + 4
+    return np.asarray(cv2.convertScaleAbs(patch, alpha=45, beta=128))
+
+
+def _fit_shift(body: Body, starts: Points, targets: Points, noise_px: float) -> Shift:
+    """Fit a shift to matches by reweighted least squares.
+
+    A point's own depth changes the length of its flow but not the direction, so the direction counts more.
+    """
+    rays = np.c_[starts, np.ones(len(starts))] @ (body.rotation @ np.linalg.inv(body.intrinsics)).T
+    ends = (targets - body.intrinsics[:2, 2]) / body.intrinsics.diagonal()[:2]
+    flows = ends * rays[:, 2:] - rays[:, :2]
+    noise = noise_px / body.intrinsics[0, 0]
+    length = np.linalg.norm(flows, axis=1, keepdims=True)
+    along = np.where(length > 0, flows, (1, 0)) / np.where(length > 0, length, 1)
+    relief = min(RELIEF_M / body.depth_m, 0.15)
+    spreads = np.hypot(noise, length * (relief, 0.01))
+    axes = np.stack([along, along[:, ::-1] * (1, -1)], 1) / spreads[..., None]
+    rows = body.nearness(starts[:, :1, None]) * np.dstack([axes, -axes @ ends[..., None]])
+    wanted = (axes @ flows[..., None])[..., 0]
+    # Each pair of points gives a start, so that a minority on the background cannot pull the fit.
+    pairs = (np.arange(len(rows))[:, None] + (0, len(rows) * 3 // 8 + 1)) % len(rows)
+    some = rows[pairs].reshape(-1, 4, 3)
+    values = wanted[pairs].reshape(-1, 4, 1)
+    trials = np.linalg.solve(some.swapaxes(1, 2) @ some + np.eye(3), some.swapaxes(1, 2) @ values)[..., 0]
+    costs = np.square(rows @ trials.T - wanted[..., None]).sum(axis=1).clip(max=9).sum(axis=0)
+    shift, residuals = fit_robustly(rows, wanted, trials[costs.argmin()], (3, 3, 3, 3))
+    weights = 1 / (1 + residuals / 9) ** 2
+    normal = (rows * weights[:, None, None]).reshape(-1, 3).T @ rows.reshape(-1, 3) + np.eye(3)
+    scatter = max(weights @ residuals / weights.sum(), 0.3) * max(weights.sum() / INDEPENDENT_POINTS, 1)
+    return Shift(shift, scatter * np.linalg.inv(normal), float((residuals < 9).sum()))

@@ -1,0 +1,74 @@
+"""The camera of a job, which calibrates itself if no lens is stated."""
+
+from pathlib import Path
+
+from semraft.data.frames import FramePair
+from semraft.geometry.camera import Camera
+from semraft.inference.objects import ObjectSource
+from semraft.notices import inform
+from semraft.video.drive.calibration.frames import FrameShape
+from semraft.video.drive.calibration.height import with_measured_height
+from semraft.video.sequence.calibration.footage import Footage
+from semraft.video.sequence.calibration.lens import Effort, measure_lens
+from semraft.video.sequence.calibration.scale import measure_cars
+from semraft.video.sequence.calibration.stated import describe_stated, state_camera
+from semraft.video.sequence.jobs.clips import Clip
+from semraft.video.sequence.options import StreamOptions
+
+MIN_PAIRS = 10
+"""A shorter sequence is not calibrated."""
+MAX_EFFORT = Effort(scanned=3600, turns=6)
+SCANNED_PER_PAIR = 3
+"""A scanned frame takes about a seventieth of the time of a pair."""
+PAIRS_PER_TURN = 60
+"""Each further turn is fitted for this many pairs of the job."""
+PAIRS_PER_CAR_FRAME = 60
+"""For the height, one frame is labeled for this many pairs of the job."""
+CAR_FRAMES = (6, 20)
+"""The height needs at least the first number of frames, and uses at most the second."""
+
+
+def is_calibrated(camera: Camera, sequence: range, options: StreamOptions, is_drive: bool) -> bool:
+    """Return whether a sequence with this camera calibrates itself. A camera file is used as it is."""
+    is_open = options.camera is None and camera.focal_certainty.source != "stated"
+    return is_open and is_drive and len(sequence) >= MIN_PAIRS
+
+
+def find_camera(
+    clip: Clip, first: FramePair, options: StreamOptions, is_drive: bool, source: ObjectSource | None = None
+) -> Camera:
+    """Return the camera of the sequence that starts with a pair.
+
+    Args:
+        is_drive: Whether the pairs are solved as a drive. Otherwise nothing is measured.
+        source: The objects, whose cars give the height.
+
+    Raises:
+        ValueError: The camera file is for frames of another aspect ratio.
+    """
+    shape = FrameShape.of(first.image1, float(clip.pixel_aspect(first.image1.shape[:2])))
+    camera = state_camera(options, shape, first.source if isinstance(first.source, Path) else None)
+    sequence = clip.sequence_of(first)
+    if options.camera is not None and sequence == clip.sequences[0]:
+        inform(f"camera of {clip.name}: {describe_stated(options.camera, camera)}")
+    if not is_calibrated(camera, sequence, options, is_drive):
+        return camera
+
+    footage = Footage.of(clip, sequence, beyond_cut=True)
+    effort = Effort(
+        scanned=min(SCANNED_PER_PAIR * len(sequence), MAX_EFFORT.scanned),
+        turns=min(1 + len(sequence) // PAIRS_PER_TURN, MAX_EFFORT.turns),
+    )
+    fixed = options.mask_for(shape.size)
+    lens = measure_lens(camera, [footage], effort, fixed)
+    if lens.camera is not None:
+        camera = lens.camera
+        inform(f"camera of {clip.name}, from its turns: {'; '.join(camera.describe()[:2])}")
+
+    frames = min(len(sequence) // PAIRS_PER_CAR_FRAME, CAR_FRAMES[1])
+    if source is not None and camera.height_certainty.source == "assumed" and frames >= CAR_FRAMES[0]:
+        heights = measure_cars(camera, footage, source, frames, fixed)
+        if (measured := with_measured_height(camera, heights)) is not None:
+            camera = measured
+            inform(f"camera of {clip.name}, from the size of cars: {camera.describe()[2]}")
+    return camera

@@ -1,0 +1,278 @@
+"""The implementation of `semraft calibrate`, which measures a camera on its own drives."""
+
+import math
+import os
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+import torch
+
+from semraft.config.label_models import ObjectOptions
+from semraft.data.frames import WHOLE, Cut
+from semraft.geometry.camera import Camera
+from semraft.inference.objects import open_objects
+from semraft.notices import inform, option, warn
+from semraft.video.drive.calibration.camera_file import is_own_file, write_camera
+from semraft.video.drive.calibration.frames import FrameShape, scale_camera
+from semraft.video.drive.calibration.height import with_measured_height
+from semraft.video.sequence.calibration.footage import Footage
+from semraft.video.sequence.calibration.lens import Effort, measure_lens
+from semraft.video.sequence.calibration.scale import fit_known_speed, measure_cars, measure_speed
+from semraft.video.sequence.calibration.stated import state_camera
+from semraft.video.sequence.jobs.clips import Clip, find_recordings
+from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.options import Intrinsics, PathName, read_fixed_mask, to_camera, to_matrix
+
+EFFORT = Effort(scanned=20_000, turns=12)
+DETECTED_FRAMES = 40
+"""The number of frames in which "detect" looks for cars."""
+LABELED_FRAMES = 150
+"""The number of frames whose cars are read from files."""
+SPEED_RANGE_KM_H = (10.0, 300.0)
+"""At a lower speed, neither the speedometer nor the estimate is accurate enough."""
+
+
+class _Input(NamedTuple):
+    clip: Clip
+    footage: Footage
+    shape: FrameShape
+    file: Path | None
+
+
+def calibrate(
+    inputs: PathName | Sequence[PathName],
+    out: PathName | None = None,
+    *,
+    objects: PathName = "",
+    known_speed: tuple[float, float] | None = None,
+    camera: PathName | Camera | None = None,
+    intrinsics: Intrinsics | None = None,
+    field_of_view: float | None = None,
+    fisheye: bool = False,
+    camera_height: float | None = None,
+    mask: PathName | np.ndarray | None = None,
+    cut: Cut = WHOLE,
+    frames_per_s: float | None = None,
+    track: int | None = None,
+    object_options: ObjectOptions = ObjectOptions(),
+    device: torch.device | str = "cpu",
+) -> Camera:
+    """Measure a camera on its own drives, as `semraft calibrate` does.
+
+    The focal length and the distortion are estimated from turns. Stated values are kept. A value that cannot
+    be measured keeps its default, and a `SemraftWarning` describes the footage that would help.
+
+    Args:
+        inputs: One or more videos, a folder of videos, or a folder of frames, all from the same camera.
+        out: The camera file to write.
+        objects: "detect", or a file or folder with the objects of one input. Their cars give the height.
+        known_speed: A time of the first input in seconds, and the speed at that time in km/h. It gives the
+            metric scale, even without a turn.
+        camera: An earlier result or a camera file, whose stated and measured values are kept.
+        intrinsics: The lens, as for `Stream`.
+        field_of_view: The lens, as for `Stream`.
+        fisheye: The lens, as for `Stream`.
+        camera_height: The camera's height above the road in meters.
+        mask: An image file or an array (H, W) that is bright on the parts that are fixed to the camera.
+        cut: For a video, the frames to use.
+        frames_per_s: The frame rate of the input. Default: the video's.
+        track: The video track, counted from 0. Default: the main track.
+        object_options: The options of `objects`.
+        device: The device for the models of "detect".
+
+    Returns:
+        The camera, which `Stream`, `predict_files` and `adapt` take as `camera`.
+
+    Raises:
+        ValueError: An input or an option is invalid, the inputs have different aspect ratios, or `out`
+            is a file that semraft did not write.
+
+    Examples:
+        >>> import cv2
+        >>> sample = semraft.open_dataset("world", split="val", size=(96, 192))[0]
+        >>> cv2.imwrite("1.png", sample.image1) and cv2.imwrite("2.png", sample.image2)
+        True
+        >>> camera = semraft.calibrate(".", "camera.yaml", field_of_view=90, camera_height=1.4)
+        >>> camera.describe()[0]
+        'focal length: 96 px, or 90 degrees horizontally (stated)'
+    """
+    options = JobOptions(
+        mask=read_fixed_mask(mask),
+        intrinsics=to_matrix(intrinsics),
+        camera=to_camera(camera),
+        field_of_view=field_of_view,
+        fisheye=fisheye,
+        camera_height=camera_height,
+        frames_per_s=frames_per_s,
+        cut=cut,
+        track=track,
+        object_options=object_options,
+        objects=os.fspath(objects or ""),
+        out=Path(),
+    )
+    paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
+    if out is not None:
+        _check_output(Path(out))
+    opened = _open_inputs(paths, options, needs_first=known_speed is not None)
+    found = state_camera(options, opened[0].shape, opened[0].file)
+    for one in opened:
+        _scale_to(found, one)
+    if known_speed is not None:
+        _check_known_speed(known_speed, opened[0])
+    if options.objects not in ("", "detect") and len({one.clip for one in opened}) > 1:
+        raise ValueError(f"{option('objects')} {options.objects} labels one input: pass one, or use `detect`")
+
+    if found.focal_certainty.source == "assumed":
+        found = _measure_lens(found, opened, options)
+    if found.height_certainty.source == "assumed" and options.objects:
+        found = _measure_height(found, opened, options, device)
+    elif options.objects:
+        warn(f"{option('objects')} is not used, because the height is {found.height_certainty.source}")
+    if known_speed is not None:
+        found = _apply_known_speed(found, opened[0], known_speed, options)
+    if (
+        found.height_certainty.source == "assumed"
+        and found.measured_scale_std is None
+        and not options.objects
+    ):
+        warn(
+            f"the height is assumed: measure it with a tape ({option('camera_height')}), or from the size of "
+            f"cars ({option('objects', 'detect')})"
+        )
+    if out is not None:
+        write_camera(Path(out), found)
+    return found
+
+
+def _check_output(out: Path) -> None:
+    if out.suffix.lower() not in (".yaml", ".yml"):
+        raise ValueError(f"{option('out')} {out}: the name of a camera file ends in .yaml")
+    if out.is_file() and out.stat().st_size and not is_own_file(out):
+        raise ValueError(f"{out} exists and was not written by semraft: choose another {option('out')}")
+
+
+def _open_inputs(paths: Sequence[Path], options: JobOptions, needs_first: bool) -> list[_Input]:
+    """Open each sequence of the inputs. A video among several that cannot be read is left out."""
+    recordings = find_recordings(paths, chapters=False) or {tuple(paths): ""}
+    opened: list[_Input] = []
+    for files, name in recordings.items():
+        try:
+            opened += _open_sequences(Clip(files, options, name))
+        except ValueError as error:
+            if len(recordings) == 1 or (needs_first and not opened):
+                raise
+            warn(f"leaving out a video: {error}")
+    if not opened:
+        raise ValueError(
+            f"{paths[0]} has no two consecutive frames that can be read: pass a video of a drive"
+        )
+    return opened
+
+
+def _open_sequences(clip: Clip) -> list[_Input]:
+    opened = []
+    for sequence in clip.sequences:
+        footage = Footage.of(clip, sequence, beyond_cut=False)
+        if (first := next(footage.read_pairs(sequence.start, len(sequence)), None)) is not None:
+            shape = FrameShape.of(first.image1, float(clip.pixel_aspect(first.image1.shape[:2])))
+            file = first.source if isinstance(first.source, Path) else None
+            opened.append(_Input(clip, footage, shape, file))
+    return opened
+
+
+def _scale_to(camera: Camera, one: _Input) -> Camera:
+    scaled = scale_camera(camera, one.shape)
+    if scaled is None:
+        height, width = one.shape.size
+        raise ValueError(
+            f"{one.file or one.clip.inputs[0]} has frames of {width}x{height} pixels (width x height), with "
+            "a different aspect ratio than the first input: pass the videos of one camera in one mode"
+        )
+    return scaled
+
+
+def _measure_lens(camera: Camera, opened: Sequence[_Input], options: JobOptions) -> Camera:
+    inform("searching for turns")
+    lens = measure_lens(
+        camera, [one.footage for one in opened], EFFORT, options.mask_for(opened[0].shape.size)
+    )
+    if lens.camera is not None:
+        angles = ", ".join(f"{angle:.0f}" for angle in lens.angles_deg)
+        inform(f"measured the lens in {len(lens.angles_deg)} of {lens.turns} turns, of {angles} degrees")
+        return lens.camera
+    reason = "its turns are too gentle or show too few static features" if lens.turns else "it has no turn"
+    warn(
+        f"the lens is undetermined by this footage, because {reason}: add a video of the same camera with "
+        f"turns at junctions, by day and between buildings or trees, state {option('field_of_view')}, "
+        f"or correct the speeds with {option('known_speed')}"
+    )
+    return camera
+
+
+def _measure_height(
+    camera: Camera, opened: Sequence[_Input], options: JobOptions, device: torch.device | str
+) -> Camera:
+    frames = DETECTED_FRAMES if options.objects == "detect" else LABELED_FRAMES
+    heights = []
+    for one in opened[:: math.ceil(len(opened) / 5)]:
+        size = one.shape.size
+        source = open_objects(options.objects, one.clip.frames(size), options.object_options, device, True)
+        share = math.ceil(frames / min(len(opened), 5))
+        heights += measure_cars(_scale_to(camera, one), one.footage, source, share, options.mask_for(size))
+    if (measured := with_measured_height(camera, heights)) is not None:
+        inform(f"measured the height on {len(heights)} sightings of cars")
+        return measured
+    warn(
+        f"the height is undetermined by {len(heights)} sightings of unoccluded cars within about 40 m: add a "
+        f"video that drives past parked cars, with class labels, or state {option('camera_height')}"
+    )
+    return camera
+
+
+def _check_known_speed(known_speed: tuple[float, float], first: _Input) -> None:
+    time_s, speed_km_h = known_speed
+    name = option("known_speed")
+    if not SPEED_RANGE_KM_H[0] <= speed_km_h <= SPEED_RANGE_KM_H[1]:
+        low, high = SPEED_RANGE_KM_H
+        raise ValueError(
+            f"{name}: expected the time in seconds, and then {low:g} to {high:g} km/h, not {speed_km_h:g}"
+        )
+    pairs = first.footage.available
+    start_s = next(first.footage.read_pairs(pairs.start, len(pairs))).time_s
+    if start_s is None or not first.clip.frames_per_s:
+        raise ValueError(
+            f"{name} needs the frame rate of {first.clip.inputs[0]}: pass {option('frames_per_s')}"
+        )
+    end_s = start_s + len(pairs) * first.footage.step_s
+    if not start_s <= time_s <= end_s:
+        raise ValueError(
+            f"{name}: {time_s:g} s is not in {first.clip.inputs[0]}, which spans {start_s:g} to {end_s:.1f} s"
+        )
+
+
+def _apply_known_speed(
+    camera: Camera, first: _Input, known_speed: tuple[float, float], options: JobOptions
+) -> Camera:
+    time_s, speed_km_h = known_speed
+    name = option("known_speed")
+    fixed = options.mask_for(first.shape.size)
+    if camera.focal_certainty.source == camera.height_certainty.source == "stated":
+        measured = measure_speed(camera, first.footage, time_s, fixed)
+        found = "no speed" if measured is None else f"{3.6 * measured[0]:.0f} km/h"
+        warn(
+            f"{name} is not used, because the lens and the height are stated: they give {found} at that time"
+        )
+        return camera
+    scaled = fit_known_speed(camera, first.footage, time_s, speed_km_h / 3.6, fixed)
+    if scaled is None:
+        raise ValueError(
+            f"{name}: no speed can be measured at {time_s:g} s: choose a time at which the vehicle drives "
+            "steadily on a straight, dry road with lane markings"
+        )
+    factor = scaled.intrinsics[0, 0] * scaled.height_m / (camera.intrinsics[0, 0] * camera.height_m)
+    inform(f"the known speed multiplies all speeds by {factor:.2f}")
+    if abs(math.log(factor)) > 3 * math.hypot(camera.scale_std, scaled.scale_std):
+        warn(f"{name} changes the speeds by a factor of {factor:.2f}: check its time, and that it is in km/h")
+    return scaled

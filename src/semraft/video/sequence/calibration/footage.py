@@ -1,0 +1,70 @@
+"""Random access to the consecutive frames of one camera."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import islice
+from typing import NamedTuple
+
+from semraft.data.frames import Cut, FramePair, FramePairs
+from semraft.data.frames.reading import pairs_at
+from semraft.sample import Image
+from semraft.video.drive.camera.repeats import ASSUMED_STEP_S
+from semraft.video.sequence.jobs.clips import Clip
+
+
+class Footage(NamedTuple):
+    """A video, or one sequence of a folder."""
+
+    found: FramePairs
+    cut: Cut
+    available: range
+    """The indices of the pairs that can be read."""
+    chosen: range
+    """The indices of the pairs that the user has selected."""
+    step_s: float
+    """The usual duration of a pair."""
+
+    @classmethod
+    def of(cls, clip: Clip, sequence: range, beyond_cut: bool) -> "Footage":
+        """Open a sequence of a clip. With `beyond_cut`, a video's other frames are available too."""
+        step_s = 1 / clip.frames_per_s if clip.frames_per_s else ASSUMED_STEP_S
+        if clip.found.video is None or not beyond_cut:
+            return cls(clip.found, clip.cut, sequence, sequence, step_s)
+        before, first = divmod(clip.cut.first, clip.cut.every)
+        frames = len(range(first, clip.found.video.frames, clip.cut.every))
+        chosen = range(before + sequence.start, before + sequence.stop)
+        whole = Cut(first, None, clip.cut.every)
+        return cls(replace(clip.found, frames=frames), whole, range(frames - 1), chosen, step_s)
+
+    def read_pairs(self, start: int, count: int) -> Iterator[FramePair]:
+        """Read at most `count` pairs from an index on, up to a change of the frame size."""
+        count = min(count, self.available.stop - start)
+        return _while_same_size(pairs_at(self.found, self.cut, start, count))
+
+    def read_frames(self, start: int, count: int, stride: int) -> Iterator[Image]:
+        """Read every Nth frame from the pair `start` on, for at most `count` steps."""
+        count = min(count, (self.available.stop - start) // stride)
+        if count < 1:
+            return
+        if self.found.video is None:
+            frames = _frames_of(self.read_pairs(start, count * stride))
+            yield from islice(frames, 0, None, stride)
+        else:
+            cut = Cut(self.cut.first + start * self.cut.every, None, stride * self.cut.every)
+            yield from _frames_of(_while_same_size(pairs_at(self.found, cut, 0, count)))
+
+
+def _while_same_size(pairs: Iterator[FramePair]) -> Iterator[FramePair]:
+    shape = None
+    for pair in pairs:
+        if shape not in (None, pair.image1.shape):
+            return
+        shape = pair.image1.shape
+        yield pair
+
+
+def _frames_of(pairs: Iterator[FramePair]) -> Iterator[Image]:
+    for number, pair in enumerate(pairs):
+        if number == 0:
+            yield pair.image1
+        yield pair.image2

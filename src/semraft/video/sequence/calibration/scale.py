@@ -1,0 +1,93 @@
+"""The height of a camera from the cars in its footage, and its scale from a known speed."""
+
+from collections.abc import Sequence
+from itertools import chain
+
+import numpy as np
+
+from semraft.geometry.camera import Camera
+from semraft.geometry.sizes import resize_mask
+from semraft.geometry.types import CameraMotion, Hints
+from semraft.inference.objects import ObjectSource
+from semraft.sample import Mask
+from semraft.video.drive.calibration.height import SPEEDOMETER_STD, measure_heights, with_known_scale
+from semraft.video.drive.camera.follower import WARM_UP_PAIRS, CameraFollower, warm_up
+from semraft.video.drive.camera.road import ground_axes
+from semraft.video.drive.camera.state import DriveState
+from semraft.video.sequence.calibration.footage import Footage
+from semraft.video.sequence.pairs.pinhole import Pinhole
+
+MAX_HEADING_STD = 0.012
+"""The horizon is known if the heading has at most this standard deviation, in radians."""
+LEAD_S = 3.0
+"""The speed filter starts this long before the time of a known speed."""
+READING_S = 0.5
+"""A known speed is compared with the pairs within this time of it."""
+MAX_ROUNDS = 3
+
+
+def _warm_up(pinhole: Pinhole, footage: Footage, start: int) -> DriveState | None:
+    pairs = map(pinhole.rectify_pair, footage.read_pairs(start, WARM_UP_PAIRS))
+    return warm_up(pairs, pinhole.hints.fixed, pinhole.hints.intrinsics, pinhole.camera.height_m)
+
+
+def measure_cars(
+    camera: Camera, footage: Footage, source: ObjectSource, frames: int, fixed: Mask | None
+) -> list[tuple[float, float]]:
+    """Return the result of `measure_heights` for this many frames, which are spread over the footage."""
+    pinhole = Pinhole(camera, fixed)
+    chosen = footage.chosen
+    # The vehicle may be stationary at first.
+    states = (_warm_up(pinhole, footage, start) for start in chosen[:: max(len(chosen) // 3, WARM_UP_PAIRS)])
+    state = next((one for one in states if one is not None and one.heading.std < MAX_HEADING_STD), None)
+    if state is None or state.mounting.fault is not None:
+        return []
+    down = ground_axes(CameraMotion(np.eye(3), np.eye(3), -state.heading.direction), state.tilt)[:, 2]
+    places = np.unique(np.linspace(chosen.start, chosen.stop - 1, frames).round().astype(int)).tolist()
+    heights = []
+    for pair in chain.from_iterable(footage.read_pairs(at, 1) for at in places):
+        if pair.source in source.skipped or pair.image1.shape[:2] != camera.size:
+            continue
+        objects = pinhole.rectify_objects(source.instances(pair.source, pair.image1))
+        hidden = resize_mask(state.parts.fixed, objects.ids.shape)
+        if pinhole.hints.fixed is not None:
+            hidden = hidden | pinhole.hints.fixed
+        heights += measure_heights(objects, Hints(intrinsics=pinhole.hints.intrinsics, fixed=hidden), down)
+    return heights
+
+
+def fit_known_speed(
+    camera: Camera, footage: Footage, time_s: float, speed_m_s: float, fixed: Mask | None
+) -> Camera | None:
+    """Rescale a camera to match a known speed. Return None if no speed is measured at that time."""
+    for _ in range(MAX_ROUNDS):  # The speed is only nearly proportional to the focal length and the height.
+        if (measured := measure_speed(camera, footage, time_s, fixed)) is None:
+            return None
+        std = float(np.hypot(SPEEDOMETER_STD, measured[1] / measured[0]))
+        camera = with_known_scale(camera, speed_m_s / measured[0], std)
+        if abs(speed_m_s / measured[0] - 1) < 0.02:
+            break
+    return camera
+
+
+def measure_speed(
+    camera: Camera, footage: Footage, time_s: float, fixed: Mask | None
+) -> Sequence[float] | None:
+    """Return the median speed around a time and its standard deviation, or None if the camera has none."""
+    pinhole = Pinhole(camera, fixed)
+    first = next(footage.read_pairs(footage.available.start, 1))
+    start = footage.available.start + max(int((time_s - LEAD_S - (first.time_s or 0)) / footage.step_s), 0)
+    if start not in footage.available:
+        return None
+    hints = pinhole.hints
+    follower = CameraFollower(
+        hints.fixed, hints.intrinsics, _warm_up(pinhole, footage, start), camera.height_m
+    )
+    speeds = []
+    for pair in map(pinhole.rectify_pair, footage.read_pairs(start, len(footage.available))):
+        if pair.time_s is None or pair.time_s > time_s + READING_S:
+            break
+        travel = follower.observe(pair.image1, pair.image2, True, pair.duration_s).travel
+        if pair.time_s >= time_s - READING_S and travel.speed_m_s and travel.speed_std_m_s:
+            speeds.append((travel.speed_m_s, travel.speed_std_m_s))
+    return np.median(speeds, axis=0).tolist() if speeds else None

@@ -1,0 +1,135 @@
+"""The camera that the options and the input state, with defaults for the remaining values."""
+
+from dataclasses import replace
+from pathlib import Path
+
+from semraft.geometry.camera import STATED, WEAK_STD, Camera, describe_source
+from semraft.notices import inform, option, warn
+from semraft.video.drive.calibration.frames import (
+    FrameShape,
+    as_fisheye,
+    assume_camera,
+    camera_with_angle,
+    check_principal_point,
+    scale_camera,
+)
+from semraft.video.drive.calibration.kitti import find_kitti_camera
+from semraft.video.sequence.options import StreamOptions
+
+MAX_PINHOLE_DEG = 95.0
+"""Wider lenses on vehicles are seldom free of distortion."""
+
+
+def state_camera(options: StreamOptions, shape: FrameShape, file: Path | None = None) -> Camera:
+    """Return the camera for frames of a shape, without measuring anything.
+
+    Args:
+        file: The file of a frame, beside which a KITTI drive has its calibration.
+
+    Raises:
+        ValueError: The camera file is for frames of another aspect ratio.
+    """
+    if options.camera is not None:
+        camera = _from_file(options.camera, shape)
+    elif options.intrinsics is not None:
+        camera = Camera(size=shape.size, intrinsics=options.intrinsics)
+        check_principal_point(camera, option("intrinsics"), "scale the values to this size")
+        if options.fisheye:
+            camera = as_fisheye(camera)
+    elif options.field_of_view is not None:
+        camera = camera_with_angle(shape, options.field_of_view, options.fisheye)
+        if options.field_of_view > MAX_PINHOLE_DEG and not options.fisheye:
+            warn(
+                f"{option('field_of_view', options.field_of_view)} assumes a lens without distortion: "
+                f"if straight lines look bent, add {option('fisheye')}, or the speeds will be far too low"
+            )
+    else:
+        camera = _from_kitti(file, shape) or assume_camera(shape, options.fisheye)
+    if options.camera_height is None:
+        return camera
+    return _with_height(camera, options.camera_height)
+
+
+def _from_file(stated: Camera, shape: FrameShape) -> Camera:
+    camera = scale_camera(stated, shape)
+    if camera is None:
+        assert stated.size is not None
+        raise ValueError(
+            f"{option('camera')} is for frames of {stated.size[1]}x{stated.size[0]} pixels (width x height), "
+            f"but the input has another aspect ratio at {shape.size[1]}x{shape.size[0]}: pass the file "
+            "of this video mode, or measure one with `semraft calibrate`"
+        )
+    if stated.size is None:
+        check_principal_point(camera, option("camera"), "add image_width and image_height to the file")
+    return camera
+
+
+def _from_kitti(file: Path | None, shape: FrameShape) -> Camera | None:
+    if file is None or (found := find_kitti_camera(file)) is None:
+        return None
+    stated, path = found
+    camera = scale_camera(stated, shape)
+    # The odometry benchmark states no size, but its principal point is near the center.
+    if camera is None or abs(camera.intrinsics[0, 2] / shape.size[1] - 0.5) > 0.025:
+        warn(f"{path} is not used, because the frames were cropped or resized: pass {option('camera')}")
+        return None
+    inform(f"camera: KITTI's calibration in {path}")
+    return camera
+
+
+def _with_height(camera: Camera, height_m: float) -> Camera:
+    """Set the height. If a known speed has determined the scale, adjust the focal length to keep it."""
+    intrinsics = camera.intrinsics.copy()
+    scale_std = None
+    if camera.measured_scale_std is not None and camera.focal_certainty.source == "assumed":
+        intrinsics[[0, 1], [0, 1]] *= camera.height_m / height_m
+        scale_std = camera.measured_scale_std
+    return replace(
+        camera,
+        intrinsics=intrinsics,
+        height_m=height_m,
+        height_certainty=STATED,
+        measured_scale_std=scale_std,
+    )
+
+
+def describe_stated(stated: Camera, scaled: Camera) -> str:
+    """Describe the camera of a file, as it is used after scaling it to the frames."""
+    assert scaled.size is not None
+    size = f"{scaled.size[1]}x{scaled.size[0]} pixels"
+    if stated.size is None:
+        size += " (the file states no size)"
+    elif stated.size != scaled.size:
+        size += f" (scaled from {stated.size[1]}x{stated.size[0]})"
+    focal, distortion, height, _ = scaled.describe()
+    x, y = scaled.intrinsics[:2, 2]
+    if not scaled.is_pinhole:
+        coefficients = " ".join(f"{value:.3g}" for value in scaled.distortion)
+        distortion += f" with the coefficients {coefficients}, so the frames must be raw, not rectified"
+    return f"{size}; {focal}; principal point: ({x:.1f}, {y:.1f}); {distortion}; {height}"
+
+
+def describe_uncertain_scale(camera: Camera) -> str:
+    """Return the warning for a drive's page if the lens or the height is assumed or weakly measured."""
+    values = {"lens": camera.focal_certainty, "camera's height": camera.height_certainty}
+    reasons = [
+        f"the {name} is {describe_source(certainty)}"
+        for name, certainty in values.items()
+        if certainty.source == "assumed" or certainty.std > WEAK_STD
+    ]
+    if not reasons or camera.measured_scale_std is not None:
+        return ""
+    return f"All speeds and distances may be far too low or too high, because {' and '.join(reasons)}."
+
+
+def describe_assumed(camera: Camera) -> str:
+    """Name the values of a camera that are only assumed, with the options that state them."""
+    if camera.measured_scale_std is not None:
+        return ""
+    values = []
+    if camera.focal_certainty.source == "assumed":
+        remedies = f"{option('camera')} or {option('field_of_view')}"
+        values.append(f"a horizontal field of view of {camera.field_of_view_deg:.0f} degrees ({remedies})")
+    if camera.height_certainty.source == "assumed":
+        values.append(f"a camera {camera.height_m:g} m above the road ({option('camera_height')})")
+    return " and ".join(values)

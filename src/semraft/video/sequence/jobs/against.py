@@ -1,0 +1,89 @@
+"""The second network of `predict --against`, which predicts the same pairs for a comparison."""
+
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft import shipped
+from semraft.inference.network import HeadOutput
+from semraft.inference.segmentation import has_decoder, require_decoder
+from semraft.inference.settings import Settings
+from semraft.models.network import FlowNetwork, get_class_list
+from semraft.notices import inform, option, warn
+from semraft.ops.class_lists import COMMON_LIST, missing_from, quote_names
+from semraft.sample import Estimate
+from semraft.video.sequence.jobs.identity import digest, identify_network
+from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.writers.class_comparison import compare_classes
+from semraft.video.sequence.writers.comparison import Comparison
+
+
+class Against(NamedTuple):
+    """A second network, and how it is run and shown."""
+
+    network: FlowNetwork
+    fingerprint: str
+    """A digest of its weights and of the user's code in it."""
+    captions: tuple[str, str]
+    """The names of the first and the second network in the images."""
+    outputs: tuple[HeadOutput, ...]
+    """The outputs of its heads that are compared."""
+
+    def compare(self, first: Estimate, second: Estimate) -> Comparison:
+        """Compare the results of the two networks for a pair."""
+        difference_px = np.linalg.norm(first.flows[-1] - second.flows[-1], axis=2)
+        decoded = compare_classes(first, second) if "labels" in self.outputs else None
+        return Comparison(second.flows[-1], difference_px, self.captions, decoded)
+
+
+def prepare_against(network: FlowNetwork, other: FlowNetwork, options: JobOptions) -> Against:
+    """Describe the second network, and warn if the two flows will differ by more than their weights.
+
+    Each network keeps its stored settings, so each flow is the one that its weights give without `--against`.
+    """
+    first, second = (_stored_settings(options.resolve_flow(one)) for one in (network, other))
+    differing = [name for name in first if first[name] != second[name]]
+    if differing:
+        values = ", ".join(f"{option(name)} {first[name]} against {second[name]}" for name in differing)
+        warn(f"the two weights store different settings ({values}): pass these options to use the same ones")
+    names = name_networks(network.source, other.source)
+    captions = [
+        f"{name} (finish {settings['finish']})" if "finish" in differing else name
+        for name, settings in zip(names, (first, second), strict=True)
+    ]
+    identity = identify_network(other)
+    fingerprint = digest(identity.weights, identity.own_code, second)
+    outputs = _choose_outputs(network, other, options)
+    return Against(other, fingerprint, (f"A: {captions[0]}", f"B: {captions[1]}"), outputs)
+
+
+def _choose_outputs(network: FlowNetwork, other: FlowNetwork, options: JobOptions) -> tuple[HeadOutput, ...]:
+    """Compare the classes if both networks have a decoder, and report what cannot be compared."""
+    if "against-labels" in options.formats:
+        for one in (network, other):
+            require_decoder(one, option("formats", "against-labels"))
+    if has_decoder(network) != has_decoder(other):
+        inform("the classes are not compared, because only one of the networks has a decoder")
+    if not (has_decoder(network) and has_decoder(other)):
+        return ()
+    first, second = get_class_list(network) or COMMON_LIST, get_class_list(other) or COMMON_LIST
+    for place, own in (("first", missing_from(second, first)), ("second", missing_from(first, second))):
+        if own:
+            warn(f"only the {place} decoder has {quote_names(own)}: pixels of these classes are not compared")
+    return ("labels",)
+
+
+def _stored_settings(settings: Settings) -> dict[str, object]:
+    return {name: getattr(settings, name) for name in ("finish", "start", "num_updates", "precision")}
+
+
+def name_networks(*sources: str) -> list[str]:
+    """Return the shortest ends of the paths of weights that distinguish them."""
+    names = ["included weights" if source == shipped.DEFAULT else source or "network" for source in sources]
+    paths = [[part for part in Path(name).parts if part != "checkpoints"] for name in names]
+    for length in range(1, max(map(len, paths)) + 1):
+        ends = [str(Path(*parts[-length:])) for parts in paths]
+        if len(set(ends)) == len(set(names)):
+            return ends
+    return names

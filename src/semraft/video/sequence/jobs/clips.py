@@ -1,0 +1,246 @@
+"""The inputs of a job: two images, a folder of frames, or each of several videos."""
+
+import os
+import re
+from bisect import bisect_right
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from fractions import Fraction
+from functools import cached_property
+from itertools import accumulate, chain, islice, pairwise
+from pathlib import Path
+
+import numpy as np
+
+from semraft.config.formats import FORMATS
+from semraft.data.file_names import in_order
+from semraft.data.frames import VIDEOS, WHOLE, FramePair, files_below
+from semraft.data.frames.chapters import group_chapters
+from semraft.data.frames.clip_names import parse_clip_name
+from semraft.data.frames.reading import is_video, open_pairs, pairs_at
+from semraft.data.frames.scene_change import is_scene_change
+from semraft.data.frames.times import describe_unusual_rate
+from semraft.geometry.sizes import reduced_size, resize
+from semraft.inference.objects import InputFrames
+from semraft.inference.scene.dense import opencv_flow
+from semraft.notices import inform, option, warn
+from semraft.storage.hashes import digest_files
+from semraft.storage.paths import below_common_folder
+from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.writers.overlay import choose_scale, is_overlay
+
+SCALE_PAIRS = 7
+"""The overlay's scale is chosen from this many pairs, which are spread over the input."""
+SCALE_PIXELS = 130_000
+"""These pairs are reduced to this size."""
+STILL_WORDS = re.compile(
+    r"thumb|preview|poster|(?<![a-z])(thm|thmbnl|cover|photo|snap|snapshot)s?(?![a-z])", re.IGNORECASE
+)
+"""Words in the path of an image beside videos that mark a thumbnail or a photo."""
+
+
+class Clip:
+    """One input and its pairs.
+
+    Args:
+        inputs: Two images, a folder of frames, or a video or its chapters.
+        options: The options that select the frames.
+        name: For a video, the start of the names of its files. Default: the video's name.
+
+    Raises:
+        ValueError: The input cannot be read, or does not have the selected frames.
+    """
+
+    def __init__(self, inputs: Sequence[Path], options: JobOptions, name: str = "") -> None:
+        self.inputs = inputs
+        self.cut = options.cut
+        self.found = found = open_pairs(
+            inputs, options.cut, options.track, options.frames_per_s, options.chapters
+        )
+        path = Path(os.path.abspath(inputs[0]))
+        video = found.video
+        self.name = name or (path.name if path.is_dir() else path.stem)
+        self.files = list(found.names) if video is None else list(inputs)
+        rate = found.timing.frames_per_s
+        self.frames_per_s = rate / self.cut.every if rate else None
+        """The usual rate of the selected frames, if it is known."""
+        self._numbers = {file: number for number, file in enumerate(self.files)}
+        self._pairs = {file: at for at, (file, _) in enumerate(found.files)}
+        self._names = {found.names[file] for file in self._pairs}
+        ends = pairwise(accumulate(found.lengths or [found.count], initial=0))
+        self.sequences = [range(start, stop) for start, stop in ends]
+        if video is None and options.track is not None:
+            raise ValueError(f"{option('track')} applies only to a video")
+        if video is not None:
+            video.name = self.name
+            if video.tracks > 1 and options.track is None:
+                warn(
+                    f"{video.path} has {video.tracks} video tracks, and track {video.track} is used: "
+                    f"{option('track')} selects another, counted from 0"
+                )
+        self._report_timing(any(FORMATS[name].is_table for name in options.formats))
+
+    @cached_property
+    def content(self) -> str:
+        """A hash of the contents of the input's files."""
+        if sum(path.stat().st_size for path in self.files if path.exists()) > 10**9:
+            inform(f"reading {self.name} once, to recognize it when the job is resumed")
+        return digest_files(self.files)
+
+    def _report_timing(self, writes_seconds: bool) -> None:
+        rate, source = self.found.timing
+        path = self.inputs[0]
+        has_untimed_files = any(file not in self.found.times_s for file in self._pairs)
+        if rate and (notice := describe_unusual_rate(rate)):
+            self.found.notices.append(f"{path}: {notice}")
+        elif rate and self.found.count > 1:
+            inform(f"times of {self.name}: from {source}, usually {rate:.5g} frames/s")
+        if (has_untimed_files and writes_seconds) or (self.found.video and not rate):
+            self.found.notices.append(
+                f"{path}: the frame rate is unknown, so seconds and speeds are left empty: "
+                f"state it with {option('frames_per_s')}"
+            )
+
+    def _index_of(self, pair: FramePair) -> int:
+        if isinstance(pair.source, Path):
+            return self._pairs[pair.source]
+        return (pair.source - self.cut.first) // self.cut.every
+
+    def sequence_of(self, pair: FramePair) -> range:
+        """Return the indices of the pairs that come from the same camera as this pair."""
+        after = bisect_right(self.sequences, self._index_of(pair), key=lambda one: one.start)
+        return self.sequences[max(after - 1, 0)]
+
+    def consecutive(self, first: FramePair, most: int) -> Iterator[FramePair]:
+        """Read at most this many pairs from a pair on, up to the next gap."""
+        name = None
+        for pair in pairs_at(self.found, self.cut, self._index_of(first), most):
+            if name not in (None, pair.name):
+                return
+            name = pair.name2
+            yield pair
+
+    def position(self, pair: FramePair) -> tuple[int, float | None]:
+        """Return the number of a pair's first frame in the input, and its time in seconds if it is known."""
+        number = self._numbers[pair.source] if isinstance(pair.source, Path) else pair.source
+        return number, pair.time_s
+
+    def has_pair(self, name: str) -> bool:
+        """Return whether a pair of this input has this name, also outside the selected frames."""
+        if self.found.video is None:
+            return name in self._names
+        return re.fullmatch(rf"{re.escape(self.name)}_\d{{6,}}", name) is not None
+
+    def is_result(self, file: str) -> bool:
+        """Return whether a file is named like a result of this input, in any format."""
+        return any(
+            name == self.name if kind.is_table else self.has_pair(name)
+            for kind in FORMATS.values()
+            for ending in kind.endings
+            if (name := file.removesuffix(ending)) != file
+        )
+
+    def frames(self, size: tuple[int, ...]) -> InputFrames:
+        """Describe the frames, which have this height and width, to a source of objects."""
+        if (video := self.found.video) is None:
+            return InputFrames.of_images(self.files, size, self._pairs)
+        used = range(self.cut.first, video.frames, self.cut.every)[: self.found.count]
+        return InputFrames.of_video(video.path, video.frames, size, used)
+
+    def pixel_aspect(self, size: tuple[int, ...]) -> Fraction:
+        """Return the width of a pixel divided by its height, in frames of this height and width."""
+        if (video := self.found.video) is None:
+            return Fraction(1)
+        return video.pixel_aspect if size == video.size else 1 / video.pixel_aspect  # They may be rotated.
+
+    def estimate_scale(self) -> float:
+        """Choose the overlay's scale from the classical flow of some pairs."""
+        places = np.unique(np.linspace(0, self.found.count - 1, SCALE_PAIRS).astype(int)).tolist()
+        pairs = (pair for at in places for pair in pairs_at(self.found, self.cut, at))
+        flows = []
+        for pair in pairs:
+            if not is_scene_change(pair.image1, pair.image2):
+                small = reduced_size(pair.image1.shape, SCALE_PIXELS)
+                flow = opencv_flow(resize(pair.image1, small), resize(pair.image2, small))
+                flows.append(flow * np.float32(pair.image1.shape[1] / small[1]))
+        return choose_scale(flows)
+
+
+def find_videos(inputs: Sequence[Path]) -> dict[Path, str]:
+    """Return the name of each video if the inputs are several videos or a folder of them, and else nothing.
+
+    A video is named by its path below the common folder, with its extension only where that is needed.
+    """
+    if len(inputs) == 1 and inputs[0].is_dir():
+        below = (inputs[0] / path for path in files_below(inputs[0]) if path.suffix.lower() in VIDEOS)
+        videos = [path for path in below if not is_overlay(path)]
+        if videos and _has_frames(inputs[0], len(videos)):
+            warn(f"{inputs[0]} holds frames, so its videos are not used: pass {videos[0]} to predict a video")
+            return {}
+    elif len(inputs) > 1 and all(map(is_video, inputs)):
+        videos = list(inputs)
+    else:
+        return {}
+    places = {Path(os.path.abspath(path)): path for path in videos}
+    folders = [Path(os.path.abspath(inputs[0]))] if len(inputs) == 1 else [path.parent for path in places]
+    names = zip(places.values(), below_common_folder(list(places), folders), strict=True)
+    stems = {path: name.with_suffix("").as_posix() for path, name in names}
+    counts = Counter(stems.values())
+    return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
+
+
+def find_recordings(
+    inputs: Sequence[Path], chapters: bool, track: int | None = None, frames_per_s: float | None = None
+) -> dict[tuple[Path, ...], str]:
+    """Return the files and the name of each recording among the videos of `find_videos`.
+
+    With `chapters`, the named videos are one recording, and `group_chapters` groups the videos of a folder.
+    """
+    videos = find_videos(inputs)
+    if not (chapters and videos):
+        return {(path,): name for path, name in videos.items()}
+    if len(inputs) > 1:
+        groups = [_order_named(list(videos), track, frames_per_s)]
+    else:
+        groups = group_chapters(sorted(videos, key=in_order), track, frames_per_s)
+        if len(groups) == len(videos):
+            warn(
+                f"{option('chapters')} joined nothing in {inputs[0]}, because no video continues another by "
+                "the time or the number in its name: to join videos anyway, pass their files in order"
+            )
+        else:
+            drives = "one drive" if len(groups) == 1 else f"{len(groups)} drives"
+            inform(f"joined the {len(videos)} videos of {inputs[0]} into {drives}")
+    return {tuple(paths): videos[paths[0]] for paths in groups}
+
+
+def _order_named(videos: list[Path], track: int | None, frames_per_s: float | None) -> list[Path]:
+    """Order the chapters that the user has named, and warn if their times show several recordings."""
+    starts_s = {path: name.start_s for path in videos if (name := parse_clip_name(path))}
+    has_times = len(starts_s) == len(videos)
+    # A shell sorts `10` before `2`, and `EVT` before `REC`. Any other order is the user's.
+    if videos == sorted(videos):
+        videos = sorted(videos, key=lambda path: (starts_s[path] if has_times else 0, in_order(path)))
+    if has_times and len(groups := group_chapters(videos, track, frames_per_s)) > 1:
+        warn(
+            f"the named videos are joined into one drive, although {groups[1][0]} seems to start another "
+            "trip or camera: pass their folder to separate them"
+        )
+    return videos
+
+
+def _has_frames(folder: Path, videos: int) -> bool:
+    """Return whether a folder with videos has consecutive frames, as opposed to thumbnails and photos."""
+    try:
+        found = open_pairs([folder])
+    except ValueError:
+        return False
+    numbered = {
+        at: files
+        for at, files in enumerate(found.files)
+        if all(re.search(r"\d", file.stem) and not STILL_WORDS.search(found.names[file]) for file in files)
+    }
+    if len(set(chain(*numbered.values()))) <= videos:  # Each video may have a thumbnail with any name.
+        return False
+    pairs = (pair for at in numbered for pair in pairs_at(found, WHOLE, at))
+    return any(not is_scene_change(one.image1, one.image2) for one in islice(pairs, 5))

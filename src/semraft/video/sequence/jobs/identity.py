@@ -1,0 +1,207 @@
+"""What makes two jobs the same: their input, their settings and their outputs."""
+
+import hashlib
+import inspect
+import json
+import os
+from contextlib import suppress
+from dataclasses import asdict, fields
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+import numpy as np
+import torch
+
+import semraft
+from semraft.compat.members import in_stored_order
+from semraft.inference.loading import fingerprint_of
+from semraft.inference.objects import ObjectSource
+from semraft.inference.objects.file_source import FileSource
+from semraft.inference.revision import METHOD_REVISION
+from semraft.inference.settings import Settings
+from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.notices import inform, warn
+from semraft.storage.hashes import digest_files
+from semraft.video.sequence.jobs.clips import Clip
+from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.options import StreamOptions
+
+Description = dict[str, Any]
+"""The content of a job's file of settings."""
+ALWAYS_LISTED = (
+    *("independent", "mask", "intrinsics", "frames_per_s", "field_of_view", "camera_height"),
+    *("objects_format", "objects_start", "objects_step", "object_classes", "min_score", "detect_every"),
+    *("label_table", "model", "mask_model"),
+)
+"""The options that the settings hold even at their defaults. A new option must not be added, because it would
+change the key of every job that does not use it."""
+LIBRARIES = ("semraft", "torch")
+"""The packages whose upgrade leaves a finished job finished."""
+
+
+class JobKey(NamedTuple):
+    """Three digests that identify a job."""
+
+    input: str
+    """Where the input is."""
+    settings: str
+    """All that changes the flow: the content of the input, the weights, the objects and the options."""
+    outputs: str
+    """The range of frames, and the files to write."""
+
+
+class NetworkIdentity(NamedTuple):
+    """What makes two networks the same."""
+
+    weights: str
+    """A digest of the weights, and of the plugin that defines the network."""
+    attributes: list[str]
+    """The plain attributes of each module."""
+    sources: dict[Path, str]
+    """The source files of the modules, each with the name of its package if that is one of `LIBRARIES`."""
+    code: str
+    """A digest of all source files."""
+    own_code: str
+    """A digest of the attributes and the source files of the modules that the user has written."""
+
+
+def describe_job(
+    network: FlowNetwork,
+    identity: NetworkIdentity,
+    clip: Clip,
+    options: JobOptions,
+    settings: Settings,
+    source: ObjectSource | None,
+    against: str = "",
+) -> tuple[JobKey, Description]:
+    """Return the key of a job, and the values that it covers. Large values are given by their digests.
+
+    The description has the `settings` with which this version predicts, and the `request`, which holds only
+    what the user has given and is therefore the same in every version. `against` is the fingerprint of a
+    second network. It counts as an output, because it does not change the first network's flow.
+    """
+    given = _plain_options(options, source is not None)
+    stated = stated_options(options, source is not None)
+    labels = source.digest_labels() if isinstance(source, FileSource) else None
+    frames = {
+        "input_content": digest(clip.content, list(map(Path, clip.found.names.values()))),
+        "every": options.cut.every,
+        "track": None if clip.found.video is None else clip.found.video.track,
+    }
+    request = {
+        **frames,
+        "weights": digest(identity.weights, identity.own_code),
+        "objects": None if source is None else labels or options.objects,
+        "options": stated,
+    }
+    values = {
+        "semraft": semraft.__version__,
+        "method_revision": METHOD_REVISION,
+        **frames,
+        "input_times": digest(list(clip.found.times_s.values())),
+        "weights": digest(identity.weights, identity.attributes, identity.code),
+        "device": reference_tensor(network).device.type,
+        "objects": None if source is None else digest(labels or _without_options(source, options)),
+        **{name: value for name, value in given.items() if name in ALWAYS_LISTED or name in stated},
+        **asdict(settings),
+        "start": "previous" if options.start == "previous" else settings.start,
+    }
+    outputs = {
+        "name": clip.name,
+        "frames": (options.cut.first, options.cut.last),
+        "formats": sorted(options.formats),
+        "overlay": None if options.overlay is None else options.overlay.name,
+        "overlay_scale": options.overlay_scale,
+    }
+    if against:
+        stated["against"] = outputs["against"] = against
+    inputs = [path.resolve() for path in clip.inputs]
+    whole = {
+        "input": inputs,
+        "settings": values,
+        "outputs": outputs,
+        "request": request,
+        "torch": torch.__version__,
+    }
+    # As JSON, the values equal those that are read back, also for names that are not valid UTF-8.
+    plain: Description = json.loads(json.dumps(whole, default=str))
+    return JobKey(digest(inputs), *(digest(json.dumps(plain[part])) for part in JobKey._fields[1:])), plain
+
+
+def stated_options(options: StreamOptions, has_objects: bool) -> dict[str, Any]:
+    """Return the options that differ from their defaults, as plain values."""
+    defaults = _plain_options(StreamOptions(), has_objects)
+    return {
+        name: value for name, value in _plain_options(options, has_objects).items() if value != defaults[name]
+    }
+
+
+def _plain_options(options: StreamOptions, has_objects: bool) -> dict[str, Any]:
+    """Return the options of a stream as values that JSON can hold. The objects themselves are left out."""
+    values = {field.name: getattr(options, field.name) for field in fields(StreamOptions)}
+    del values["objects"]
+    of_objects = asdict(values.pop("object_options"))
+    values["mask"] = None if options.mask is None else digest(options.mask)
+    values["camera"] = None if options.camera is None else digest(options.camera)
+    values["intrinsics"] = None if options.intrinsics is None else options.intrinsics.tolist()
+    return values | of_objects if has_objects else values
+
+
+def _without_options(source: ObjectSource, options: JobOptions) -> str:
+    """Return a model's fingerprint without its options, which a later version may add to."""
+    return source.fingerprint.replace(repr(options.object_options), "")
+
+
+def versions_of(description: Description) -> tuple[str, int, str]:
+    """Return the versions of semraft, of its method and of torch that a description names."""
+    settings = description.get("settings", {})
+    return settings.get("semraft"), settings.get("method_revision"), description.get("torch", "")
+
+
+def report_change(name: str, earlier: Description, now: Description) -> None:
+    """Report why a job does not continue an earlier job on its input, whose description may be empty."""
+    old, new = (one.get("settings", {}) | one.get("outputs", {}) for one in (earlier, now))
+    changed = [key for key in new | old if old.get(key) != new.get(key)]
+    if not old or {"semraft", "method_revision"} & set(changed):
+        warn(f"{name}: starting again, because another version of semraft made the earlier results")
+    elif changed:
+        changes = (f"{key} from {json.dumps(old.get(key))} to {json.dumps(new.get(key))}" for key in changed)
+        inform(f"{name}: starting again, because these settings have changed: {', '.join(changes)}")
+
+
+def digest(*values: object) -> str:
+    """Return a short hash of plain values, dataclasses, paths and arrays."""
+    return hashlib.sha256(msgspec.msgpack.encode(values, enc_hook=from_array)).hexdigest()[:16]
+
+
+def identify_network(network: FlowNetwork) -> NetworkIdentity:
+    """Describe a network. Only the process that has defined its classes can find their source files."""
+    attributes = []
+    own_attributes = []
+    sources = {}
+    for module in network.modules():
+        package = type(module).__module__.partition(".")[0]
+        plain = {name: value for name, value in vars(module).items() if isinstance(value, str | int | float)}
+        if "_has_checked_range" in plain:  # The first prediction sets it, and the same model must resume.
+            plain["_has_checked_range"] = False
+        attributes.append(repr(in_stored_order(plain) | {"training": False, "source": ""}))
+        if package not in LIBRARIES:
+            own_attributes.append(attributes[-1])
+        with suppress(TypeError, OSError):  # A class that was typed into a console has no file.
+            sources[Path(inspect.getfile(type(module)))] = package if package in LIBRARIES else ""
+    own_sources = sorted(file for file, package in sources.items() if not package)
+    return NetworkIdentity(
+        weights=fingerprint_of(network),
+        attributes=attributes,
+        sources=sources,
+        code=digest_files(sorted(sources)),
+        own_code=digest(own_attributes, digest_files(own_sources)),
+    )
+
+
+def from_array(value: object) -> object:
+    """Convert what MessagePack does not have to what it has."""
+    if isinstance(value, np.ndarray):
+        return value.dtype.str, value.shape, value.tobytes()
+    return value.item() if isinstance(value, np.generic) else os.fsencode(str(value))

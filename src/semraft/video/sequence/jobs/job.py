@@ -1,0 +1,297 @@
+"""The job that predicts all pairs of one input on all cores, writes their files, and resumes after a kill."""
+
+import math
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
+from itertools import chain, islice
+from pathlib import Path
+
+from semraft.config.formats import formats_that_need
+from semraft.data.frames import FramePair
+from semraft.geometry.camera import Camera
+from semraft.inference.decoder_objects import open_network_objects
+from semraft.inference.objects import ObjectSource
+from semraft.inference.segmentation import has_decoder, has_occlusion_head
+from semraft.inference.settings import Settings
+from semraft.models.network import FlowNetwork, evaluation_mode
+from semraft.notices import inform, option, warn
+from semraft.video.drive.camera.follower import WARM_UP_PAIRS
+from semraft.video.sequence.calibration.automatic import find_camera
+from semraft.video.sequence.calibration.stated import describe_assumed
+from semraft.video.sequence.jobs.against import Against
+from semraft.video.sequence.jobs.clips import Clip
+from semraft.video.sequence.jobs.finished import find_finished
+from semraft.video.sequence.jobs.identity import JobKey, NetworkIdentity, describe_job, report_change
+from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.jobs.publisher import Publisher, Solved, create_overlay, name_tables
+from semraft.video.sequence.jobs.resume import (
+    JobFolder,
+    Progress,
+    Workspace,
+    find_lost,
+    workspace_path,
+)
+from semraft.video.sequence.jobs.summary import JobResult, describe_settings
+from semraft.video.sequence.pairs.steps import Steps, discover
+from semraft.video.sequence.pairs.tasks import Task
+from semraft.video.sequence.scheduling.meter import Meter
+from semraft.video.sequence.scheduling.workers import choose_workers, map_in_order
+from semraft.video.sequence.writers.outputs import PairOutput, undone_refinements, write_files
+from semraft.video.sequence.writers.overlay_layout import TWO_DECODERS, Layout, Panel
+from semraft.video.sequence.writers.tables import measured_travel
+
+
+class Job:
+    """Predicts one input. Workers write to the workspace, and one thread publishes the pairs in order.
+
+    Args:
+        options: The options, with the formats and the overlay of this input.
+        settings: The result of `options.resolve_outputs`.
+        identity: The result of `identify_network`.
+        against: A second network, which gets the same camera and the same objects.
+    """
+
+    def __init__(
+        self,
+        network: FlowNetwork,
+        clip: Clip,
+        options: JobOptions,
+        settings: Settings,
+        identity: NetworkIdentity,
+        meter: Meter,
+        against: Against | None = None,
+    ) -> None:
+        self.network = network
+        self.clip = clip
+        self.options = options
+        self.settings = settings
+        self.identity = identity
+        self.meter = meter
+        self.against = against
+        self._is_drive = settings.finish == "rigid" and not options.independent and clip.found.count > 1
+        self.source: ObjectSource | None = None
+
+    def run(self) -> JobResult:
+        """Predict the pairs that are not yet done. After an error or a signal, the progress is saved."""
+        clip = self.clip
+        options = self.options
+        if (first := next(clip.found.pairs, None)) is None:
+            return JobResult(clip.name, clip.found)
+        self._size = first.image1.shape[:2]
+        if options.objects:
+            frames = clip.frames(self._size)
+            self.source = open_network_objects(
+                self.network, self.settings, options.objects, frames, options.object_options, self._is_drive
+            )
+            if clip.found.count > 1:
+                inform(f"objects of {clip.name}: {self.source.description}")
+        against = "" if self.against is None else self.against.fingerprint
+        key, self._description = describe_job(
+            self.network, self.identity, clip, options, self.settings, self.source, against
+        )
+        with Workspace(options.home, key) as workspace:
+            progress = self._resume(workspace)
+            if progress.report is None:
+                publisher = Publisher(
+                    clip, options, self._is_drive, self._description, workspace, self._folder, progress
+                )
+                try:
+                    self._predict(chain([first], clip.found.pairs), publisher)
+                finally:
+                    publisher.leave()
+                progress = publisher.progress
+            elif self._key != key:  # Another version has finished it.
+                workspace.remove()
+        return self._result(progress)
+
+    def _result(self, progress: Progress) -> JobResult:
+        tables, page = name_tables(self.clip.name, self.options.formats)
+        overlay = None
+        if progress.overlay is not None:
+            overlay = create_overlay(self.clip, self.options, self._size, progress.overlay)
+            overlay.frames = progress.done
+        found = replace(self.clip.found, **(progress.report or {}))
+        found.notices = [*found.notices, *(self._folder.finish() if self._folder else [])]
+        return JobResult(
+            name=self.clip.name,
+            found=found,
+            written=progress.done,
+            counts=Counter(progress.counts),
+            objects=self.source.description if self.source else "",
+            overlay=overlay,
+            tables=tuple(self.options.home / file for file in tables),
+            page=self.options.home / page if page in progress.table_bytes else None,
+            workspace=workspace_path(self.options.home, self._key),
+            difference_px=None if progress.difference_px is None else progress.difference_px / progress.done,
+            formats=self.options.formats,
+            class_counts=progress.class_counts,
+        )
+
+    def _resume(self, workspace: Workspace) -> Progress:
+        """Return the progress of this job or of a finished older one, if all its files are still there."""
+        name = self.clip.name
+        progress = Progress() if self.options.restart else workspace.load()
+        older = None
+        if not (self.options.restart or progress.done):
+            older = find_finished(
+                workspace,
+                self._description,
+                self.identity,
+                self.clip,
+                self.options,
+                self.settings,
+                self.source,
+            )
+            if older is not None:
+                progress = older.progress
+            elif (earlier := workspace.find_earlier()) is not None:
+                report_change(name, earlier, self._description)
+        self._act_as(workspace.key if older is None else older.key)
+        if not progress.done:
+            return Progress()
+        if lost := find_lost(progress, workspace, self._folder, self.options):
+            inform(f"{name}: starting again, because {lost} was removed or changed")
+            self._act_as(workspace.key)
+            return Progress()
+        hint = f"{option('restart')} predicts them again"
+        if older is not None:
+            warn(older.describe(name))
+        elif progress.report is not None:
+            inform(f"{name}: all {progress.done} pairs are already done ({hint})")
+        else:
+            inform(f"{name}: resuming after {progress.done} of {self.clip.found.count} pairs ({hint})")
+        return progress
+
+    def _act_as(self, key: JobKey) -> None:
+        """Treat the files that the job with this key has written as this job's."""
+        self._key = key
+        prefix = "" if self.clip.found.video is None else self.clip.name
+        self._folder = None if self.options.out is None else JobFolder(self.options.out, key, prefix)
+
+    def _predict(self, pairs: Iterator[FramePair], publisher: Publisher) -> None:
+        options = self.options
+        found = self.clip.found
+        earlier = publisher.progress
+        done = earlier.done
+        chains = self._open_steps(earlier)
+        # A warm start needs the result of the preceding pair, so the cores share the work of one pair.
+        is_serial = found.count == 1 or options.start == "previous"
+        jobs = options.jobs if isinstance(options.jobs, int) else 1
+        workers = (
+            0 if is_serial else choose_workers(self.network, math.prod(self._size), options.workers, jobs)
+        )
+        inform(describe_settings(self.settings, self._is_drive, workers))
+        if options.overlay is not None:
+            publisher.open_overlay(self._size)
+
+        def solve(numbered: tuple[int, list[Task]]) -> Solved:
+            index, tasks = numbered
+            try:
+                return self._solve(index, tasks, chains, publisher)
+            finally:
+                for task in tasks:
+                    task.release()
+
+        # Finished pairs are read again, because the numbers and the scale of later frames depend on them.
+        prepared = enumerate(self._prepare(islice(pairs, done, None), chains, earlier.sequence), done)
+        self.meter.record(self.clip.name, done, found.count)
+        with (
+            evaluation_mode(chains[-1].network),
+            closing(map_in_order(solve, prepared, workers, self.network)) as results,
+        ):
+            for solved in results:
+                publisher.publish(solved, *chains)
+                self.meter.record(self.clip.name, publisher.progress.done, found.count)
+        publisher.finish(self.source)
+
+    def _open_steps(self, earlier: Progress) -> list[Steps]:
+        """Return the steps of the network, followed by the steps of a second network if there is one."""
+        options = self.options
+        steps = Steps(self.network, options, self.settings, self.source, earlier.steps, options.head_outputs)
+        if self.against is None:
+            return [steps]
+        other = self.against.network
+        settings = options.resolve_flow(other)
+        return [
+            steps,
+            Steps(other, options, settings, self.source, earlier.against_steps, self.against.outputs),
+        ]
+
+    def _solve(self, index: int, tasks: list[Task], chains: list[Steps], publisher: Publisher) -> Solved:
+        """Predict one pair in a worker, write its files to the workspace, and draw it for the overlay."""
+        options = self.options
+        task = tasks[0]
+        is_checked = index == 0 or "sheet" in options.formats
+        backward = bool(formats_that_need("backward") & set(options.formats))
+        estimate = chains[0].solve(task, keeps_all=is_checked, backward=backward)
+        # Refined flow is not checked: in occlusions the correct flow matches worse than a wrong flow.
+        is_checked &= estimate.moving1 is None
+        undone = undone_refinements(task.pair, estimate.flows) if is_checked else None
+        shows_objects = options.overlay is not None or not {"objects", "report"}.isdisjoint(options.formats)
+        files: dict[str, Path] = {}
+        solved = Solved(
+            task, estimate, files, None, discover(task, estimate) if shows_objects else None, undone
+        )
+
+        comparison = None
+        if self.against is not None:
+            other = chains[1].solve(tasks[1])
+            comparison = self.against.compare(estimate, other)
+            solved = solved._replace(against=(tasks[1], other), comparison=comparison)
+
+        def stage(file: str) -> Path:
+            staged = publisher.workspace.path / f"{index}_{len(files)}{Path(file).suffix}"
+            return files.setdefault(file, staged)
+
+        if options.out is not None:
+            ids = None if task.objects is None else task.objects.ids
+            travel = measured_travel(task.step)
+            output = PairOutput(task.pair, estimate, ids, travel, task.step.hints.fixed, comparison)
+            write_files(output, options.formats, stage)
+        if publisher.parts is None:
+            return solved
+        moving = None if task.step.is_cut else estimate.moving1
+        drawing = self._layout().draw(publisher.parts.overlay, task.pair.image1, estimate, moving, comparison)
+        return solved._replace(picture=drawing)
+
+    def _layout(self) -> Layout:
+        if self.against is not None and self.against.outputs:
+            return TWO_DECODERS
+        panels: list[Panel] = [] if self.against is None else ["against", "difference"]
+        if has_decoder(self.network):
+            panels.append("labels")
+        if has_occlusion_head(self.network) and "occlusion" in self.options.head_outputs:
+            panels.append("occlusion")
+        return Layout.of(panels, self._size)
+
+    def _prepare(self, pairs: Iterator[FramePair], chains: list[Steps], current: int) -> Iterator[list[Task]]:
+        """Yield each pair's task for each network. A new sequence first learns the camera's mounting.
+
+        `current` is the first pair of the sequence that the steps already follow.
+        """
+        clip = self.clip
+        for pair in pairs:
+            sequence = clip.sequence_of(pair)
+            if sequence.start != current:
+                current = sequence.start
+                camera = self._find_camera(pair)
+                for steps in chains:
+                    steps.use_camera(camera)
+                    if steps.uses_sequence:
+                        ahead = clip.consecutive(pair, WARM_UP_PAIRS) if len(sequence) > 1 else ()
+                        steps.warm_up(ahead, pair.image1)
+            yield [steps.prepare(pair, is_alone=len(sequence) == 1) for steps in chains]
+
+    def _find_camera(self, first: FramePair) -> Camera:
+        """Return the camera of a new sequence, and report what is assumed about the first."""
+        options = self.options
+        camera = find_camera(self.clip, first, options, self._is_drive, self.source)
+        if "assumed" not in self._description:
+            self._description["assumed"] = assumed = describe_assumed(camera)
+            metric_formats = {"pairs", "objects", *formats_that_need("drive")}
+            is_metric = options.overlay is not None or not metric_formats.isdisjoint(options.formats)
+            if is_metric and self._is_drive and assumed:
+                inform(f"assumed for angles, speeds and distances: {assumed}")
+        return camera

@@ -1,0 +1,111 @@
+"""The options of a job, which add the input's range and the outputs to the options of a stream."""
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+from semraft.config.formats import DEFAULT_FORMATS, Format, formats_that_need
+from semraft.data.frames import WHOLE, Cut
+from semraft.inference.decoder_objects import names_decoder
+from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
+from semraft.inference.segmentation import has_occlusion_head, require_decoder
+from semraft.inference.settings import Settings, require_one_of
+from semraft.models.network import FlowNetwork
+from semraft.notices import option
+from semraft.video.sequence.options import StreamOptions, require_positive
+from semraft.video.sequence.writers.overlay import choose_codec
+
+
+@dataclass(frozen=True, kw_only=True, eq=False)
+class JobOptions(StreamOptions):
+    """The options of `predict_files`."""
+
+    out: Path | None = None
+    formats: tuple[str, ...] = ()
+    overlay: Path | None = None
+    overlay_scale: float | None = None
+    cut: Cut = WHOLE
+    track: int | None = None
+    chapters: bool = False
+    workers: int | None = None
+    restart: bool = False
+    jobs: int | Literal["auto"] | None = None
+    ray: str = ""
+    device: str | None = None
+    """The device that the user of the command has named. By default all jobs use the network's device."""
+    compares: bool = False
+    """Whether a second network predicts the same pairs."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        require_positive("overlay_scale", self.overlay_scale)
+        require_positive("workers", self.workers)
+        if self.jobs not in (None, "auto") and not (isinstance(self.jobs, int) and self.jobs >= 1):
+            raise ValueError(f"{option('jobs')} is {self.jobs}: expected 1 or more")
+        if self.ray and self.jobs is not None:
+            raise ValueError(f"{option('ray')} schedules the videos itself: remove {option('jobs')}")
+        if self.out is None and self.overlay is None:
+            raise ValueError(
+                f"pass {option('out')} DIR to write files, or {option('overlay')} FILE.mp4 to write a video"
+            )
+        if self.overlay_scale and self.overlay is None:
+            raise ValueError(f"{option('overlay_scale')} has no effect without {option('overlay')}")
+        if self.compares and self.fast:
+            raise ValueError(
+                f"{option('against')} compares two networks, but {option('fast')} replaces their flow with "
+                f"a classical one: omit {option('fast')}"
+            )
+        if not self.compares and (compared := formats_that_need("against") & set(self.formats)):
+            raise ValueError(
+                f"{option('formats')} {min(compared)} needs a second network: add {option('against')}"
+            )
+
+    def choose_formats(self, pairs: int) -> tuple[str, ...]:
+        """Return the formats to write for an input with this many pairs."""
+        if self.out is None:
+            return ()
+        formats = self.formats or (*DEFAULT_FORMATS, *(["sheet"] if pairs == 1 else []))
+        is_shown = self.overlay is not None or not formats_that_need("against").isdisjoint(formats)
+        return (*formats, "comparison") if self.compares and not (self.formats and is_shown) else formats
+
+    @property
+    def head_outputs(self) -> tuple[HeadOutput, ...]:
+        """The outputs of heads to compute. A format that shows the occlusion gets it even with `fast`."""
+        return HEAD_OUTPUTS if {"occlusion", "sheet"} & set(self.formats) else super().head_outputs
+
+    @property
+    def home(self) -> Path:
+        """The folder in which the jobs keep their progress."""
+        return self.out or (self.overlay or Path()).parent
+
+    def resolve_outputs(self, network: FlowNetwork) -> Settings:
+        """Return the settings of each pair, or raise a ValueError if they cannot give the outputs."""
+        for name in self.formats:
+            require_one_of(option("formats"), name, Format)
+        if self.overlay is not None:
+            choose_codec(self.overlay)
+        if decoded := formats_that_need("decoder") & set(self.formats):
+            require_decoder(network, option("formats", min(decoded)))
+        if names_decoder(self.objects, network):
+            require_decoder(network, option("objects", "decoder"))
+        if "occlusion" in self.formats and not has_occlusion_head(network):
+            raise ValueError(
+                f"{option('formats')} occlusion needs a network that was trained with "
+                f"{option('model.heads', 'warp-occlusion')}: the format untrusted works with any network"
+            )
+        if "uncertainty" in self.formats and (self.fast or not network.has_uncertainty):
+            remedy = f"omit {option('fast')}" if network.has_uncertainty else "use the format confidence"
+            raise ValueError(
+                f"{option('formats')} uncertainty needs the flow of a network that was trained with "
+                f"{option('loss.flow', 'laplace-mixture')}, such as SEA-RAFT: {remedy}"
+            )
+        if self.independent and (metric := formats_that_need("drive") & set(self.formats)):
+            raise ValueError(
+                f"{option('formats')} {min(metric)} needs the whole drive: omit {option('independent')}"
+            )
+        return self.resolve_flow(network)
+
+    def resolve_flow(self, network: FlowNetwork) -> Settings:
+        """Return the settings of each pair, with the post-processing that the formats imply."""
+        geometric = sorted(formats_that_need("geometry", "drive") & set(self.formats))
+        return self.resolve(network, f"{option('formats')} {geometric[0]}" if geometric else "")

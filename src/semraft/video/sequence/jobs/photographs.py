@@ -1,0 +1,168 @@
+"""The segmentation of images that are in no pair, such as a folder of unrelated photographs."""
+
+import logging
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from tqdm import tqdm
+
+from semraft.config.formats import IMAGE_FORMATS
+from semraft.data.files.orientation import upright_size
+from semraft.data.files.pictures import read_grid
+from semraft.data.frames import WHOLE, FramePairs, Frames
+from semraft.data.frames.image_files import ImageReader, folder_pairs, name_files, name_frames
+from semraft.data.frames.reading import is_video
+from semraft.data.frames.scene_change import MIN_CONSECUTIVE_FRAC, is_scene_change, shared_fraction
+from semraft.inference.segmentation import has_decoder, segment_frame
+from semraft.inference.settings import Settings
+from semraft.models.inputs import MIN_SIZE_PX
+from semraft.models.network import FlowNetwork, get_class_list
+from semraft.notices import inform, logger, option
+from semraft.sample import DamagedFile, required, spread
+from semraft.storage.output_folder import OutputFolder
+from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.jobs.summary import JobResult
+from semraft.video.sequence.writers.outputs import write_classes
+
+COMPARED_PAIRS = 9
+"""Number of a folder's pairs, spread evenly, that decide whether its images are unrelated."""
+
+
+def find_photographs(inputs: Sequence[Path], network: FlowNetwork, options: JobOptions) -> FramePairs | None:
+    """Return the images of an input if they are to be segmented one by one, and None if it is to be paired.
+
+    Raises:
+        ValueError: The input is one image, but the network or the options need a pair.
+    """
+    are_images = bool(inputs) and all(path.is_file() and not is_video(path) for path in inputs)
+    obstacle = _find_obstacle(network, options)
+    if are_images and len(inputs) == 1 and obstacle:
+        raise ValueError(f"expected two images, but got only {inputs[0]}, and {obstacle}")
+    if obstacle:
+        return None
+    if len(inputs) == 1 and inputs[0].is_dir():
+        in_folder = folder_pairs(inputs[0], None)
+        if _are_related(in_folder.files, options.formats):
+            return None
+        if in_folder.files:
+            inform(
+                f"the images of {inputs[0]} are segmented one by one, because they differ too much for flow "
+                f"({option('formats', 'flo')} pairs them anyway)"
+            )
+        notices: list[str] = []
+        names = name_frames(inputs[0], notices)
+        return FramePairs(frames=len(names), count=0, names=names, notices=notices)
+    if not are_images or (len(inputs) == 2 and _is_pair(inputs[0], inputs[1], options.formats)):
+        return None
+    files = list(dict.fromkeys(inputs))
+    return FramePairs(frames=len(files), count=0, names=dict(zip(files, name_files(files), strict=True)))
+
+
+def segment_photographs(
+    found: FramePairs, network: FlowNetwork, options: JobOptions, settings: Settings
+) -> JobResult:
+    """Write the classes of all images that `find_photographs` has returned."""
+    count = _segment(found.names, found, network, options, settings)
+    return JobResult("", found, written=count, segmented=count)
+
+
+def segment_unpaired(
+    result: JobResult, found: FramePairs, network: FlowNetwork, options: JobOptions, settings: Settings
+) -> JobResult:
+    """Write the classes of a folder's images that a job has left out, and add them to its result."""
+    if found.names and not found.files and (obstacle := _find_obstacle(network, options)):
+        result.found.notices.append(f"no two images form a pair, and {obstacle}")
+    is_asked = not options.formats or not set(options.formats).isdisjoint(IMAGE_FORMATS)
+    if not (is_asked and has_decoder(network) and options.out and options.cut == WHOLE):
+        return result
+    pairs = found.files
+    if result.written < len(pairs):
+        pairs = [pair for pair in pairs if _have_same_size(*pair)]
+    paired = set[Path]().union(*pairs)
+    names = {path: name for path, name in found.names.items() if path not in paired}
+    # The job has reported the corrupt files among its pairs.
+    problems = FramePairs(frames=0, count=0)
+    count = _segment(names, problems, network, options, settings)
+    added = [line for line in problems.left_out if line not in result.found.left_out]
+    result.found.left_out += added
+    result.found.damaged += len(added)
+    return result._replace(segmented=count)
+
+
+def _find_obstacle(network: FlowNetwork, options: JobOptions) -> str:
+    """Return the reason why a call cannot segment single images, or an empty string."""
+    if not has_decoder(network):
+        return f"only {option('weights')} with a segmentation decoder can segment a single image"
+    of_flow = [name for name in options.formats if name not in IMAGE_FORMATS]
+    of_pairs = {
+        option("formats", " ".join(of_flow)): bool(of_flow),
+        option("overlay"): options.overlay is not None,
+        option("against"): options.compares,
+        option("objects"): bool(options.objects),
+        option("cut"): options.cut != WHOLE,
+        option("track"): options.track is not None,
+        option("chapters"): options.chapters,
+    }
+    for name, is_given in of_pairs.items():
+        if is_given:
+            return f"{name} does not apply to a single image, whose classes are written to {option('out')}"
+    return ""
+
+
+def _is_pair(one: Path, other: Path, formats: Collection[str]) -> bool:
+    """Return whether two named images are a pair. By default they are, unless their sizes prevent it."""
+    return _are_related([(one, other)], formats) if formats else _have_same_size(one, other, default=True)
+
+
+def _are_related(pairs: Sequence[tuple[Path, Path]], formats: Collection[str]) -> bool:
+    """Return whether most of a sample of the pairs show one scene.
+
+    If `formats` asks only for classes, the frames must be close enough to average these along the flow.
+    """
+    reader = ImageReader(FramePairs(frames=0, count=0))
+    votes = []
+    for pair in spread(pairs, COMPARED_PAIRS):
+        if images := reader.read(*pair):
+            if images[0].shape != images[1].shape:
+                votes.append(False)
+            elif formats:
+                fraction = shared_fraction(*images)
+                votes.append(fraction is None or fraction >= MIN_CONSECUTIVE_FRAC)
+            else:
+                votes.append(not is_scene_change(*images))
+    return bool(pairs) and 2 * sum(votes) >= len(votes)
+
+
+def _have_same_size(one: Path, other: Path, default: bool = False) -> bool:
+    """Compare the upright sizes of two images, or return `default` if one of them cannot be read."""
+    with suppress(DamagedFile, OSError):
+        return upright_size(*read_grid(one)) == upright_size(*read_grid(other))
+    return default
+
+
+def _segment(
+    names: Mapping[Path, str],
+    found: FramePairs,
+    network: FlowNetwork,
+    options: JobOptions,
+    settings: Settings,
+) -> int:
+    """Write the files of each image, record in `found` those that cannot be used, and count the others."""
+    folder = OutputFolder(required(options.out))
+    frames = Frames(count=len(names), left_out=found.left_out)
+    reader = ImageReader(frames)
+    formats = options.formats or IMAGE_FORMATS
+    count = 0
+    is_silent = len(names) < 2 or not logger.isEnabledFor(logging.INFO)
+    for path, name in tqdm(names.items(), unit="image", disable=is_silent):
+        for image in reader.read(path) or ():
+            if min(image.shape[:2]) < MIN_SIZE_PX:
+                found.left_out.append(f"{path}: each side needs at least {MIN_SIZE_PX} px: enlarge the image")
+                continue
+            labels = segment_frame(network, image, settings)
+            write_classes(name, image, labels, get_class_list(network), formats, folder.claim)
+            count += 1
+    found.damaged += frames.damaged
+    found.notices += frames.notices
+    return count

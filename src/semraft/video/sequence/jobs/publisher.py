@@ -1,0 +1,272 @@
+"""Publish the pairs of a job in their order: their files, their rows in the tables, and their overlay."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from semraft.config.formats import FORMATS
+from semraft.data.frames.reading import MAX_NAMED_PAIRS
+from semraft.geometry.camera import Camera
+from semraft.inference.objects import Instances, ObjectSource
+from semraft.notices import option, warn
+from semraft.results.report.drive_log import ROW
+from semraft.sample import Estimate
+from semraft.storage.atomic import errors_with_path
+from semraft.storage.hashes import digest_files
+from semraft.system.files import move_file, when_closed
+from semraft.video.drive.calibration.camera_file import write_camera
+from semraft.video.sequence.calibration.automatic import is_calibrated
+from semraft.video.sequence.calibration.stated import describe_assumed
+from semraft.video.sequence.jobs.clips import Clip
+from semraft.video.sequence.jobs.identity import Description
+from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.jobs.resume import (
+    JobFolder,
+    Progress,
+    Workspace,
+    write_description,
+)
+from semraft.video.sequence.jobs.summary import describe_outcomes, list_outcomes
+from semraft.video.sequence.pairs.steps import Steps
+from semraft.video.sequence.pairs.tasks import Task
+from semraft.video.sequence.writers.captions import Captions, caption_pair
+from semraft.video.sequence.writers.class_comparison import ClassCounts
+from semraft.video.sequence.writers.comparison import Comparison
+from semraft.video.sequence.writers.logbook import LOG, Logbook, format_row, log_camera, log_pair, write_page
+from semraft.video.sequence.writers.outputs import Undone
+from semraft.video.sequence.writers.overlay import Drawing, Overlay, OverlayParts, OverlayState
+from semraft.video.sequence.writers.tables import TABLES, PairFacts
+from semraft.video.sequence.writers.trajectory import Waypoint, extend_path
+
+FOLDER_FRAMES_PER_S = 10.0
+"""The rate of the overlay of a folder whose frame rate is not given."""
+_REPORTED = ("frames", "count", "left_out", "damaged", "notices")
+"""The fields of `FramePairs` that are known only after the last pair."""
+
+
+class Solved(NamedTuple):
+    """What a worker returns for a pair."""
+
+    task: Task
+    found: Estimate
+    files: dict[str, Path]
+    """The name of each file in the output folder, and its place in the workspace."""
+    picture: Drawing | None
+    regions: Instances | None
+    undone: Undone | None
+    against: tuple[Task, Estimate] | None = None
+    """The task and the result of a second network."""
+    comparison: Comparison | None = None
+
+
+class Publisher:
+    """Moves the results of a job from its workspace to their places, and keeps its progress.
+
+    Args:
+        description: The job's settings, which are written with the first pair.
+        folder: The output folder, or None if the job writes only an overlay.
+        progress: The state after the pairs that an earlier call has published.
+    """
+
+    def __init__(
+        self,
+        clip: Clip,
+        options: JobOptions,
+        is_drive: bool,
+        description: Description,
+        workspace: Workspace,
+        folder: JobFolder | None,
+        progress: Progress,
+    ) -> None:
+        self.clip = clip
+        self.options = options
+        self.workspace = workspace
+        self.progress = progress
+        self.parts: OverlayParts | None = None
+        self._is_drive = is_drive
+        self._description = description
+        self._folder = folder
+        self._tables, self._page = name_tables(clip.name, options.formats)
+
+    def open_overlay(self, size: tuple[int, ...]) -> None:
+        """Start or resume the overlay, for frames of this height and width."""
+        options = self.options
+        state = self.progress.overlay or OverlayState(options.overlay_scale or self.clip.estimate_scale())
+        overlay = create_overlay(self.clip, options, size, state)
+        self.parts = self.workspace.enter_context(OverlayParts(overlay, self.workspace.path, state))
+
+    def publish(self, solved: Solved, steps: Steps, against_steps: Steps | None = None) -> None:
+        """Move a pair's files to the output folder, append to the tables and the overlay, and record it."""
+        task, found, files, picture, regions, undone, against, comparison = solved
+        progress = self.progress
+        if undone:
+            warn(
+                f"{task.pair.name}: iteration {undone.best} matches frame 2 better than iteration "
+                f"{len(found.flows)} (error {undone.best_residual:.1f} against {undone.last_residual:.1f} "
+                f"gray levels): try {option('num_updates')} {undone.best}"
+            )
+        motions = steps.conclude(task, found, regions)
+        if against_steps is not None and against is not None:
+            against_steps.conclude(*against, None)
+        outcomes = ["cut"] if task.step.is_cut else []
+        rows: dict[str, bytes] = {}
+        path = progress.path
+        logbook = progress.logbook
+        captions: Captions = ()
+        if found.scene is not None:  # A network whose flow is not finite has no scene.
+            facts = PairFacts(
+                task.pair, *self.clip.position(task.pair), task.step, found.scene, motions, task.camera
+            )
+            path, rows, guesses = self._format_rows(facts)
+            if self._page is not None:
+                logbook = self._log(facts, task.camera, rows["report"])
+            outcomes += [*list_outcomes(facts, self._is_drive), *guesses]
+            captions = caption_pair(facts, self._is_drive)
+        table_bytes = {} if self._folder is None else self._write(self._folder, files, rows)
+        if self._folder is not None:
+            self._save_camera(self._folder, task)
+        if not progress.done:
+            self.workspace.begin(self._description)
+        if self.parts is not None and picture is not None:
+            if task.step.is_repeated and self.parts.state.latest is not None:
+                # A repeated frame has neither flow nor speed, so its own image would flicker.
+                picture, captions = self.parts.state.latest
+            self.parts.append(picture, captions)
+        counts = dict(progress.counts)
+        examples = dict(progress.examples)
+        for outcome in dict.fromkeys(outcomes):
+            counts[outcome] = counts.get(outcome, 0) + 1
+            examples[outcome] = (*examples.get(outcome, ()), task.pair.name)[:MAX_NAMED_PAIRS]
+        difference_px, class_counts = _add_comparison(progress, comparison)
+        self.progress = Progress(
+            done=progress.done + 1,
+            sequence=self.clip.sequence_of(task.pair).start,
+            counts=counts,
+            examples=examples,
+            table_bytes=table_bytes,
+            overlay=None if self.parts is None else self.parts.state,
+            steps=steps.state,
+            path=path,
+            logbook=logbook,
+            against_steps=None if against_steps is None else against_steps.state,
+            difference_px=difference_px,
+            class_counts=class_counts,
+        )
+        if self.clip.found.count > 1:
+            self.workspace.save(self.progress, only_if_due=True)
+
+    def finish(self, source: ObjectSource | None) -> None:
+        """Complete the overlay and the page after the last pair, and mark the progress as finished."""
+        found = self.clip.found
+        progress = self.progress
+        overlay = self.options.overlay
+        if self.parts is not None:
+            self.parts.join()
+        if source is not None:
+            source.finish()
+        sizes = dict(progress.table_bytes)
+        if self._page is not None and self._folder is not None and progress.logbook is not None:
+            page = self._folder.claim_for(self._page, 0, is_table=True)
+            objects = source.description if source else ""
+            write_page(page, self.clip.name, self.workspace.path / LOG, progress.logbook, found, objects)
+            sizes[self._page] = page.stat().st_size
+        found.notices += describe_outcomes(progress, self.options.formats)
+        self.progress = replace(
+            progress,
+            steps=None,
+            against_steps=None,
+            logbook=None,
+            table_bytes=sizes,
+            overlay=None if progress.overlay is None else OverlayState(progress.overlay.fastest_px),
+            overlay_digest=digest_files([overlay] if overlay else []),
+            report={name: getattr(found, name) for name in _REPORTED},
+        )
+
+    def leave(self) -> None:
+        """Keep what is needed to resume the job, or to know that it is finished."""
+        if not self.progress.done or self.clip.found.count == 1:
+            self.workspace.remove()
+            return
+        self.workspace.save(self.progress)
+        if self.progress.report is not None:
+            self.workspace.clear()
+
+    def _save_camera(self, folder: JobFolder, task: Task) -> None:
+        """Write the camera of a sequence that has calibrated itself, with the sequence's first pair."""
+        sequence = self.clip.sequence_of(task.pair)
+        if sequence.start != self.progress.sequence and is_calibrated(
+            task.camera, sequence, self.options, self._is_drive
+        ):
+            name = self.clip.name if len(self.clip.sequences) == 1 else task.pair.name
+            write_camera(folder.claim_for(f"{name}_camera.yaml", None), task.camera)
+
+    def _log(self, facts: PairFacts, camera: Camera, row: bytes) -> Logbook:
+        """Append a pair's row to the log of the page, and return the logbook after the pair."""
+        book = self.progress.logbook or Logbook()
+        _write_at(self.workspace.path / LOG, book.rows * ROW.itemsize, row)
+        if not book.rows or self.clip.sequence_of(facts.pair).start != self.progress.sequence:
+            book = log_camera(book, facts.pair.name, camera)
+        return log_pair(book, facts)
+
+    def _write(self, folder: JobFolder, files: dict[str, Path], rows: dict[str, bytes]) -> dict[str, int]:
+        """Put the results of a pair into the output folder, and return the size of each table."""
+        done = self.progress.done
+        sizes = dict(self.progress.table_bytes)
+        if not done:  # Earlier results stay in place until one pair has succeeded.
+            if self._page is not None:
+                folder.require_own(self._page)
+            folder.set_aside(self.clip.is_result)
+        for file, name in self._tables.items():
+            header = TABLES[name].header() if name in TABLES and not done else b""
+            place = folder.claim_for(file, 0, is_table=True)
+            sizes[file] = _write_at(place, sizes.get(file, 0), header + rows.get(name, b""))
+        for file, staged in files.items():
+            move_file(staged, folder.claim_for(file, done))
+        if not done and self.clip.found.count > 1:
+            write_description(folder.claim_for(f"{self.clip.name}_settings.json", None), self._description)
+        return sizes
+
+    def _format_rows(self, facts: PairFacts) -> tuple[Waypoint, dict[str, bytes], list[str]]:
+        """Return the end of the path, a pair's lines for each format, and what the path had to guess."""
+        options = self.options
+        path = self.progress.path
+        guesses: list[str] = []
+        rows = {name: table.lines(facts) for name, table in TABLES.items() if name in options.formats}
+        if {"trajectory", "report"} & {*options.formats}:
+            assumed = "" if facts.lens is None else describe_assumed(facts.lens)
+            path, lines, guesses = extend_path(path, facts, options.cut.every, assumed)
+            rows["trajectory"] = lines.encode()
+            rows["report"] = format_row(facts, options.cut.every, self.progress.path, path, guesses)
+        return path, rows, guesses if "trajectory" in options.formats else []
+
+
+def _add_comparison(progress: Progress, pair: Comparison | None) -> tuple[float | None, ClassCounts | None]:
+    """Add a pair to the sums of the differences between two networks, in their flows and their classes."""
+    if pair is None:
+        return None, None
+    difference_px = (progress.difference_px or 0) + float(pair.difference_px.mean())
+    if pair.decoded is None:
+        return difference_px, None
+    return difference_px, pair.decoded.counts.plus(progress.class_counts or ClassCounts())
+
+
+def name_tables(name: str, formats: Sequence[str]) -> tuple[dict[str, str], str | None]:
+    """Return the format of each of an input's tables by its file, and the file of its page if it has one."""
+    files = {kind: f"{name}{FORMATS[kind].ending}" for kind in formats if FORMATS[kind].is_table}
+    page = files.pop("report", None)
+    return {file: kind for kind, file in files.items()}, page
+
+
+def create_overlay(clip: Clip, options: JobOptions, size: tuple[int, ...], state: OverlayState) -> Overlay:
+    """Describe the overlay of an input whose frames have this height and width."""
+    assert options.overlay is not None
+    rate = clip.frames_per_s or clip.found.frames_per_s or FOLDER_FRAMES_PER_S
+    return Overlay(options.overlay, rate, state.fastest_px, clip.pixel_aspect(size))
+
+
+def _write_at(path: Path, position: int, content: bytes) -> int:
+    """Replace the end of a file from a position on, and return its new size."""
+    with errors_with_path(path), when_closed(lambda: path.open("ab")) as file:
+        file.truncate(position)
+        return position + file.write(content)

@@ -1,0 +1,323 @@
+"""What a job keeps on disk in order to resume, and what keeps its results apart from those of other jobs."""
+
+import json
+import os
+import shutil
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, BinaryIO
+
+import msgspec
+import numpy as np
+
+from semraft.notices import inform, option
+from semraft.results.report.drive_log import ROW
+from semraft.storage.atomic import append_to, open_shared, write_bytes, write_text
+from semraft.storage.hashes import digest_files
+from semraft.storage.output_folder import RECORD, OutputFolder, WrittenFile
+from semraft.storage.records import lines_of
+from semraft.system.files import move_file, remove_file, when_closed
+from semraft.system.locks import NO_LOCKS, is_held, lock_file
+from semraft.video.sequence.jobs.identity import Description, JobKey, from_array
+from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.pairs.tasks import StepsState
+from semraft.video.sequence.writers.class_comparison import ClassCounts
+from semraft.video.sequence.writers.logbook import LOG, Logbook
+from semraft.video.sequence.writers.overlay import OverlayState, part_path
+from semraft.video.sequence.writers.trajectory import Waypoint
+
+JOBS = ".semraft-jobs"
+"""The folder that has a subfolder for each job, in the output folder or next to the overlay."""
+EARLIER = ".semraft-earlier"
+"""The subfolder to which the results of an earlier job on the same frames are moved."""
+JOURNALS = "journals"
+"""The start of the name of a folder in `JOBS` through which the processes of one call report to it."""
+LOCK = "lock"
+PROGRESS = "progress.msgpack"
+SETTINGS = "settings.json"
+SAVE_RATIO = 30
+"""The progress is saved after this multiple of the time that saving takes."""
+MAX_UNSAVED_S = 10.0
+"""The progress is saved at least this often."""
+
+
+class JobFile(WrittenFile, total=False):
+    """A line of `RECORD`. Earlier releases and `semraft label` write only the name of the file."""
+
+    job: str
+    pair: int
+
+
+@dataclass(frozen=True)
+class Progress:
+    """The state of a job after its first `done` pairs."""
+
+    done: int = 0
+    sequence: int = -1
+    """The index of the first pair of the present sequence."""
+    counts: dict[str, int] = field(default_factory=dict)
+    """The number of pairs with each outcome."""
+    examples: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The names of the first pairs with each outcome."""
+    table_bytes: dict[str, int] = field(default_factory=dict)
+    overlay: OverlayState | None = None
+    steps: StepsState | None = None
+    report: dict[str, Any] | None = None
+    """What a finished job has found out about its input."""
+    overlay_digest: str = ""
+    path: Waypoint = field(default_factory=Waypoint)
+    logbook: Logbook | None = None
+    against_steps: StepsState | None = None
+    difference_px: float | None = None
+    """The mean distance to the flow of a second network, summed over the pairs."""
+    class_counts: ClassCounts | None = None
+
+
+class Workspace(ExitStack):
+    """The locked folder of a job, for its progress and for the files that it has not yet published.
+
+    Raises:
+        ValueError: Another process runs the same job.
+    """
+
+    def __init__(self, parent: Path, key: JobKey) -> None:
+        super().__init__()
+        self.key = key
+        self.path = workspace_path(parent, key)
+        self._created = [folder for folder in self.path.parents if not folder.exists()]
+        self.path.mkdir(parents=True, exist_ok=True)
+        self._file = self.path / PROGRESS
+        self._due_s = 0.0
+        lock = self.enter_context(open(self.path / LOCK, "ab"))  # noqa: SIM115
+        try:
+            lock_file(lock, wait=False)
+        except OSError as error:
+            if error.errno not in NO_LOCKS:
+                self.close()
+                raise ValueError(f"the same command is already writing to {parent}: wait for it") from None
+
+    def load(self) -> Progress:
+        """Return the saved progress, or that of a new job."""
+        try:
+            return msgspec.msgpack.decode(self._file.read_bytes(), type=Progress, dec_hook=_to_array)
+        except FileNotFoundError:
+            return Progress()
+        except (ValueError, TypeError) as error:
+            inform(f"starting again, because {self._file} is corrupt: {error}")
+            return Progress()
+
+    def save(self, progress: Progress, only_if_due: bool = False) -> None:
+        """Store the progress atomically."""
+        if (started_s := time.monotonic()) >= self._due_s or not only_if_due:
+            write_bytes(self._file, msgspec.msgpack.encode(progress, enc_hook=from_array))
+            ended_s = time.monotonic()
+            self._due_s = ended_s + min(SAVE_RATIO * (ended_s - started_s), MAX_UNSAVED_S)
+
+    def find_earlier(self) -> Description | None:
+        """Return the description of the latest other job on this input. Release 0.3.0 stored none."""
+        saved = [other / PROGRESS for other in self.list_others() if (other / PROGRESS).exists()]
+        with suppress(OSError, ValueError):
+            latest = max(saved, key=lambda file: file.stat().st_mtime)
+            return dict(json.loads(latest.with_name(SETTINGS).read_bytes()))
+        return {} if saved else None
+
+    def begin(self, description: Description) -> None:
+        """Store the job's description, and remove the ended jobs that had this input and other settings."""
+        write_description(self.path / SETTINGS, description)
+        for other in self.list_others():
+            if other.name.split("-")[1] != self.key.settings:
+                shutil.rmtree(other, ignore_errors=True)
+
+    def list_others(self) -> list[Path]:
+        """Return the folders of this input's other jobs that are known not to be running."""
+        folders = self.path.parent.glob(f"{self.key.input}-*")
+        return [one for one in folders if one != self.path and is_held(one / LOCK) is False]
+
+    def clear(self) -> None:
+        """Remove everything but the progress."""
+        for path in self.path.iterdir():
+            if path.name not in (LOCK, PROGRESS, SETTINGS):
+                remove_file(path)
+
+    def remove(self) -> None:
+        """Remove the folder, and those that were created for it and are empty."""
+        self.close()
+        remove_workspace(self.path)
+        for folder in self._created:
+            with suppress(OSError):
+                folder.rmdir()
+
+
+def workspace_path(parent: Path, key: JobKey) -> Path:
+    """Return the folder of a job."""
+    return parent / JOBS / "-".join(key)
+
+
+def remove_workspace(path: Path) -> None:
+    """Remove the folder of a job, and `JOBS` if it is the last."""
+    shutil.rmtree(path, ignore_errors=True)
+    with suppress(OSError):
+        path.parent.rmdir()
+
+
+def remove_ended_journals(home: Path) -> None:
+    """Remove the journals that killed calls have left."""
+    for lock in (home / JOBS).glob(f"{JOURNALS}-*/{LOCK}"):
+        if is_held(lock) is False:
+            remove_workspace(lock.parent)
+
+
+class JobFolder(OutputFolder):
+    """An output folder whose record names the job that wrote each file.
+
+    Several jobs may write to it at once. One that would overwrite the results of another raises a ValueError.
+
+    Args:
+        prefix: The start of the names of all files that the job may write. The lines of other inputs are
+            skipped, because the record of many videos has millions.
+    """
+
+    def __init__(self, path: Path, key: JobKey, prefix: str = "") -> None:
+        self._known_bytes = 0
+        start = json.dumps(prefix).removesuffix('"').encode()
+        of_input = key.input.encode()
+
+        def read_wanted() -> list[bytes]:
+            with suppress(FileNotFoundError), (path / RECORD).open("rb") as record:
+                self._known_bytes = os.fstat(record.fileno()).st_size
+                # Empty lines keep the line numbers in a message right.
+                return [text if start in text or of_input in text else b"\n" for text in record]
+            return []
+
+        # Windows refuses to read the record while another process has locked it.
+        wanted = when_closed(read_wanted, path / RECORD)
+        lines: list[JobFile] = lines_of(path / RECORD, b"".join(wanted), JobFile).records
+        self.key = key
+        self.job = "-".join(key)
+        self._jobs = {line["file"]: line.get("job", "--") for line in lines}
+        self._pairs = {line["file"]: line.get("pair", 0) for line in lines if line.get("job") == self.job}
+        self._set_aside: set[str] = set()
+        super().__init__(path, set(self._jobs))
+
+    def find_lost(self, done: int) -> Path | None:
+        """Return a file of the job's first `done` pairs that has been removed or replaced since."""
+        if not self._pairs:
+            return self.path / RECORD
+        files = (file for file, pair in self._pairs.items() if pair < done)
+        lost = (file for file in files if self._jobs[file] != self.job or not (self.path / file).exists())
+        return next((self.path / file for file in lost), None)
+
+    def set_aside(self, belongs_to_input: Callable[[str], bool]) -> None:
+        """Move this input's files to `EARLIER` if they were written with other settings or other content."""
+        with open_shared(self.path / RECORD) as record:
+            self._catch_up(record)
+        stale = {
+            file: job
+            for file, job in self._jobs.items()
+            if not self._has_same_settings(job) and (job.startswith(self.key.input) or belongs_to_input(file))
+            if not Path(file).is_absolute() and ".." not in Path(file).parts and (self.path / file).is_file()
+        }
+        for job, file in {job: file for file, job in stale.items()}.items():
+            self._require_ended(job, file)
+        with open_shared(self.path / RECORD):  # Another job's `finish` must not remove the new folders.
+            for file in stale:
+                (self.path / EARLIER / file).parent.mkdir(parents=True, exist_ok=True)
+                move_file(self.path / file, self.path / EARLIER / file)
+                self._set_aside.add(file)
+        if self._set_aside:
+            inform(f"replacing the results in {self.path} that came from other settings or other frames")
+
+    def claim_for(self, file: str, pair: int | None, is_table: bool = False) -> Path:
+        """Register a file as `claim` does, and delete the earlier file that it replaces.
+
+        Args:
+            file: The name in the folder.
+            pair: The index of the pair that writes it, or None for a file that belongs to no job.
+            is_table: The job appends to the file, so that it cannot share it with a job of equal settings.
+        """
+        if self._jobs.get(file) != self.job:
+            with open_shared(self.path / RECORD) as record:
+                self._catch_up(record)
+                if (owner := self._jobs.get(file)) and (is_table or not self._has_same_settings(owner)):
+                    self._require_ended(owner, file)
+                self.require_own(file)
+                line = JobFile(file=file) if pair is None else JobFile(file=file, job=self.job, pair=pair)
+                append_to(record, line)
+            self._jobs[file] = line.get("job", "--")
+            self.own.add(file)
+        remove_file(self.path / EARLIER / file)
+        self._set_aside.discard(file)
+        return self.claim(file)
+
+    def _catch_up(self, record: BinaryIO) -> None:
+        """Read the lines that any job has added to the record."""
+        record.seek(self._known_bytes)
+        added = record.read()
+        self._known_bytes += len(added)
+        for text in added.splitlines():
+            with suppress(ValueError):  # A killed job may have left half a line.
+                line = json.loads(text)
+                self._jobs[line["file"]] = line.get("job", "--")
+                self.own.add(line["file"])
+
+    def _has_same_settings(self, job: str) -> bool:
+        return job.partition("-")[2].startswith(self.key.settings)
+
+    def _require_ended(self, job: str, file: str) -> None:
+        if is_held(self.path / JOBS / job / LOCK):
+            raise ValueError(
+                f"{self.path / file} belongs to another job that is still running: wait for it, or choose "
+                f"another {option('out')}"
+            )
+
+    def finish(self) -> list[str]:
+        """Return a notice about the earlier files that were not replaced, if there are any."""
+        if (self.path / EARLIER).exists():
+            with open_shared(self.path / RECORD):
+                for folder, _, _ in os.walk(self.path / EARLIER, topdown=False):
+                    with suppress(OSError):
+                        os.rmdir(folder)
+        if not self._set_aside:
+            return []
+        return [
+            f"moved {len(self._set_aside)} files that came from other settings or other frames, such as "
+            f"{min(self._set_aside)}, to {self.path / EARLIER}"
+        ]
+
+
+def find_lost(
+    progress: Progress, workspace: Workspace, folder: JobFolder | None, options: JobOptions
+) -> Path | None:
+    """Return a file that the progress refers to, and that has been removed or changed."""
+    overlay = options.overlay
+    out = options.home
+    lost = [] if folder is None else [folder.find_lost(progress.done)]
+    lost += [
+        out / file
+        for file, size in progress.table_bytes.items()
+        if not (out / file).exists() or (out / file).stat().st_size < size
+    ]
+    if overlay is not None and progress.report is not None:
+        lost.append(overlay if digest_files([overlay]) != progress.overlay_digest else None)
+    elif overlay is not None and progress.overlay is not None:
+        parts = (part_path(workspace.path, number, overlay) for number in range(progress.overlay.parts))
+        lost += [path for path in parts if not path.exists()]
+    log = workspace.path / LOG
+    if progress.logbook is not None and not (
+        log.exists() and log.stat().st_size >= progress.logbook.rows * ROW.itemsize
+    ):
+        lost.append(log)
+    return next(filter(None, lost), None)
+
+
+def write_description(path: Path, description: Description) -> None:
+    """Write a job's description as JSON."""
+    write_text(path, json.dumps(description, indent=2) + "\n")
+
+
+def _to_array(kind: type, stored: Any) -> np.ndarray:
+    dtype, shape, content = stored
+    return np.frombuffer(content, dtype).reshape(shape).copy()

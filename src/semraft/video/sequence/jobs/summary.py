@@ -1,0 +1,92 @@
+"""What a job reports about its settings, and about the pairs that it has predicted."""
+
+from collections import Counter
+from collections.abc import Collection
+from pathlib import Path
+from typing import NamedTuple
+
+from semraft.data.frames import FramePairs
+from semraft.data.frames.reading import describe_scene_changes
+from semraft.inference.settings import Settings
+from semraft.notices import option
+from semraft.video.sequence.jobs.resume import Progress
+from semraft.video.sequence.writers.class_comparison import ClassCounts
+from semraft.video.sequence.writers.overlay import Overlay
+from semraft.video.sequence.writers.tables import PairFacts
+from semraft.video.sequence.writers.trajectory import GUESSES
+
+
+class JobResult(NamedTuple):
+    """What a job has done with one input."""
+
+    name: str
+    found: FramePairs
+    written: int = 0
+    counts: Counter[str] = Counter()  # noqa: RUF012 (never changed)
+    """The number of pairs with each outcome of `list_outcomes`, and of those that are a "cut"."""
+    objects: str = ""
+    overlay: Overlay | None = None
+    tables: tuple[Path, ...] = ()
+    page: Path | None = None
+    workspace: Path | None = None
+    number: int = 0
+    """The position of the input among the call's inputs."""
+    difference_px: float | None = None
+    """The mean distance between the flows of two networks, if they were compared."""
+    formats: tuple[str, ...] = ()
+    class_counts: ClassCounts | None = None
+    """The comparison of the classes, if both networks have a decoder."""
+    segmented: int = 0
+    """The number of images that were segmented without a pair. If there is no pair, `written` equals it."""
+
+
+def describe_settings(settings: Settings, uses_sequence: bool, workers: int) -> str:
+    """Name the post-processing and the other settings in one line."""
+    network = f"{settings.num_updates} iterations in {settings.precision}"
+    source = f"from DIS, or from the network ({network}) if a pair is not rigid"
+    parts = [
+        f"post-processing: {settings.finish}",
+        source if settings.fast else f"after {network}",
+        *(["using the sequence"] if uses_sequence else []),
+        *([f"at a longer side of at most {settings.max_side} px"] if settings.max_side else []),
+    ]
+    return ", ".join(parts) + (f"; workers: {workers}" if workers else "")
+
+
+def list_outcomes(facts: PairFacts, is_drive: bool) -> list[str]:
+    """Return the counts to which a pair with a scene adds. Only the pairs of a drive can have a speed."""
+    scene = facts.scene
+    if facts.step.is_repeated:
+        return ["repeated"]
+    applies = {
+        "rejected": scene.is_rejected,
+        "refined": not scene.is_rejected,
+        "standing": facts.status == "standing",
+        "no road": not (scene.is_rejected or scene.has_road or facts.status == "standing"),
+        "no distance": is_drive and facts.travel.distance_m is None,
+        "no speed": is_drive and facts.travel.speed_m_s is None,
+    }
+    return [outcome for outcome, is_true in applies.items() if is_true]
+
+
+def describe_outcomes(progress: Progress, formats: Collection[str]) -> list[str]:
+    """Return the notices about the pairs whose results lack something."""
+    no_masks = ", and they have no _moving.png" if "moving" in formats else ""
+    consequences = {
+        "rejected": ("show no rigid scene", f"their flow is not refined by the geometry{no_masks}"),
+        **{kind: (f"are marked as {kind} in the trajectory", about) for kind, about in GUESSES.items()},
+    }
+    if "depth" in formats:
+        consequences["no distance"] = "have no known distance of travel", "their depth is NaN"
+    counts = progress.counts
+    examples = progress.examples
+    untimed = f"the trajectory has frame numbers in place of times: {option('frames_per_s')} gives the rate"
+    return [
+        *([untimed] if "untimed" in counts else []),
+        *([describe_scene_changes(examples["cut"], counts["cut"])] if "cut" in counts else []),
+        *(
+            f"{counts[kind]} of {progress.done} pairs {fact} (the first is {examples[kind][0]}): {result}"
+            for kind, (fact, result) in consequences.items()
+            if kind in counts
+        ),
+    ]

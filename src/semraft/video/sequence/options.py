@@ -1,0 +1,170 @@
+"""The options of a stream as one value. A job adds its own in `job_options`.
+
+An option is defined by its field here. `Stream`, `predict_files` and the command only name it as an argument.
+"""
+
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass, fields
+from pathlib import Path
+from typing import Literal
+
+import numpy as np
+
+from semraft.data.files.pictures import read_full_depth
+from semraft.geometry.camera import Camera
+from semraft.geometry.lens import HEIGHT_RANGE_M
+from semraft.geometry.sizes import Matrix, resize_mask
+from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
+from semraft.inference.objects import ObjectOptions
+from semraft.inference.settings import Finish, NamedStart, Settings, resolve_settings
+from semraft.models.network import FlowNetwork
+from semraft.notices import option, warn
+from semraft.sample import Mask
+from semraft.video.drive.calibration.camera_file import read_camera
+
+PathName = str | os.PathLike[str]
+Intrinsics = np.ndarray | Sequence[float] | Sequence[Sequence[float]]
+MAX_FIXED_FRAC = 0.6
+"""A mask that covers more of the frame is probably inverted."""
+RANGES = {"field_of_view": (5, 170, "degrees"), "camera_height": (*HEIGHT_RANGE_M, "meters")}
+"""A value outside its range has another unit."""
+
+
+@dataclass(frozen=True, kw_only=True, eq=False)
+class StreamOptions:
+    """All options that change the flow of a sequence. `Stream` and `predict_files` describe them."""
+
+    num_updates: int | None = None
+    precision: str = "as-validated"
+    start: NamedStart | Literal["previous"] = "as-validated"
+    finish: Finish = "as-validated"
+    fast: bool = False
+    max_side: int | None = None
+    independent: bool = False
+    mask: np.ndarray | None = None
+    """The result of `read_fixed_mask`."""
+    intrinsics: Matrix | None = None
+    objects: str = ""
+    object_options: ObjectOptions = ObjectOptions()
+    frames_per_s: float | None = None
+    field_of_view: float | None = None
+    camera_height: float | None = None
+    camera: Camera | None = None
+    fisheye: bool = False
+    average_classes: bool = True
+
+    def __post_init__(self) -> None:
+        for field in fields(self):
+            value = getattr(self, field.name)
+            if value is None:  # Callers may pass None for any default.
+                object.__setattr__(self, field.name, field.default)
+            elif field.type == float | None:  # A job is recognized by its options, so 10 must equal 10.0.
+                object.__setattr__(self, field.name, float(value))
+        require_positive("frames_per_s", self.frames_per_s)
+        for name, (low, high, unit) in RANGES.items():
+            if (value := getattr(self, name)) is not None and not low <= value <= high:
+                raise ValueError(f"{option(name)} is {value}: expected {low:g} to {high:g} {unit}")
+        lenses = [
+            name for name in ("camera", "intrinsics", "field_of_view") if getattr(self, name) is not None
+        ]
+        if self.fisheye and self.camera is not None:
+            lenses.append("fisheye")
+        if len(lenses) > 1:
+            raise ValueError(f"{option(lenses[0])} and {option(lenses[1])} both describe the lens: omit one")
+
+    @property
+    def head_outputs(self) -> tuple[HeadOutput, ...]:
+        """The outputs of heads to compute. The occlusion needs the network's flow, which `fast` avoids."""
+        return ("labels",) if self.fast else HEAD_OUTPUTS
+
+    def mask_for(self, size: tuple[int, ...]) -> Mask | None:
+        """Scale the mask to a height and width, or raise a ValueError if it has other proportions."""
+        if self.mask is None:
+            return None
+        height, width = self.mask.shape
+        if abs(height * size[1] / (width * size[0]) - 1) > 0.02:
+            raise ValueError(
+                f"{option('mask')} is {width}x{height} (width x height), but the frames are "
+                f"{size[1]}x{size[0]}: draw it on one of the frames"
+            )
+        return resize_mask(np.ascontiguousarray(self.mask), size)
+
+    def resolve(self, network: FlowNetwork, needs_geometry: str = "") -> Settings:
+        """Return the settings of each pair. `needs_geometry` names another option that implies "rigid"."""
+        if network.conditioning == "truth":
+            raise ValueError(
+                "the network is conditioned on ground-truth labels "
+                f"({option('model.conditioning', 'truth')}), which frames do not have: score it with "
+                "`semraft evaluate` on a dataset with labels"
+            )
+        given = [
+            name for name in ("mask", "camera", "intrinsics", *RANGES) if getattr(self, name) is not None
+        ]
+        if self.fisheye:
+            given.append("fisheye")
+        implying = [option(name) for name in (["objects"] if self.objects else given)]
+        return resolve_settings(
+            network,
+            self.num_updates,
+            self.precision,
+            "as-validated" if self.start == "previous" else self.start,
+            self.finish,
+            fast=self.fast,
+            max_side=self.max_side,
+            needs_geometry=implying[0] if implying else needs_geometry,
+        )
+
+
+def read_fixed_mask(mask: PathName | np.ndarray | None) -> Mask | None:
+    """Read the user's mask of the pixels that are fixed to the camera, which are its bright ones."""
+    if mask is None:
+        return None
+    if not isinstance(mask, np.ndarray) and not Path(mask).is_file():
+        raise ValueError(f"{option('mask')} {mask}: no such file")
+    values = mask if isinstance(mask, np.ndarray) else read_full_depth(Path(mask))
+    if values.ndim not in (2, 3) or not values.size:
+        raise ValueError(f"mask: expected an image file or an array (H, W), got the shape {values.shape}")
+    values = values[..., :3].max(axis=2) if values.ndim == 3 else values
+    # Half of the maximum separates 0 from 1 or 255, also with the noise of a JPEG file.
+    fixed: Mask = values > values.max() / 2
+    if not 0 < fixed.mean() <= MAX_FIXED_FRAC:
+        warn(
+            f"{option('mask')} marks {fixed.mean():.0%} of the frame as fixed to the camera: it should be "
+            "white on the hood and other fixed parts, and black on the scene"
+        )
+    return fixed
+
+
+def to_matrix(intrinsics: Intrinsics | None) -> Matrix | None:
+    """Convert a camera matrix, or the four numbers fx, fy, cx and cy."""
+    if intrinsics is None:
+        return None
+    values = np.array(intrinsics, np.float64)
+    if values.shape == (4,):
+        fx, fy, cx, cy = values
+        values = np.array([[fx, 0, cx], [0, fy, cy], [0, 0, 1]])
+    is_matrix = values.shape == (3, 3) and np.allclose([values[1, 0], *values[2]], [0, 0, 0, 1])
+    if not (is_matrix and np.isfinite(values).all() and min(values[0, 0], values[1, 1]) >= 2):
+        raise ValueError(
+            f"{option('intrinsics')}: expected fx, fy, cx and cy in pixels, or their matrix K, "
+            f"got {np.asarray(intrinsics).tolist()}"
+        )
+    return values
+
+
+def to_camera(camera: object) -> Camera | None:
+    """Return a camera as it is, or read it from its file."""
+    if camera is None or isinstance(camera, Camera):
+        return camera
+    if not isinstance(camera, str | os.PathLike):
+        raise ValueError(
+            "camera: expected a camera file or the result of calibrate. Pass a matrix as intrinsics"
+        )
+    return read_camera(Path(camera))
+
+
+def require_positive(name: str, value: float | None) -> None:
+    """Raise a ValueError if an option is given and is not a positive number."""
+    if value is not None and not 0 < value < np.inf:
+        raise ValueError(f"{option(name)} is {value}: expected a positive number")

@@ -1,0 +1,124 @@
+"""A pair as a pinhole would have seen it, which all geometry assumes, and the way back to the frames."""
+
+from dataclasses import replace
+from typing import Any
+
+import cv2
+import numpy as np
+
+from semraft.data.frames import FramePair
+from semraft.geometry.camera import Camera
+from semraft.geometry.derived import share
+from semraft.geometry.rectification import Field, Rectifier
+from semraft.geometry.sizes import reduced_size, resize_flow, resize_mask, shrink
+from semraft.geometry.types import CameraMotion, Hints
+from semraft.inference.objects import Instances
+from semraft.inference.scene.dense import opencv_flow
+from semraft.sample import Estimate, Image, Mask
+from semraft.video.drive.camera.state import Step
+
+BORDER_PIXELS = 60_000
+"""The frame's border beyond the pinhole gets the flow of DIS at this size."""
+MIN_BORDER_FRAC = 0.002
+"""A smaller border gets the flow of its nearest pixels."""
+
+
+class Pinhole:
+    """Converts between the frames of a camera and its pinhole. Without distortion, nothing changes.
+
+    Args:
+        fixed: The pixels of the frames that the user has marked as fixed to the camera.
+
+    Attributes:
+        hints: The matrix K of the pinhole, and its pixels that show nothing of the scene.
+    """
+
+    def __init__(self, camera: Camera, fixed: Mask | None = None) -> None:
+        self.camera = camera
+        self._fixed = fixed
+        self._rectifier = None if camera.is_pinhole else Rectifier(camera)
+        self.hints = Hints(intrinsics=camera.intrinsics, fixed=fixed)
+        if (rectifier := self._rectifier) is not None:
+            hidden = (
+                rectifier.unseen if fixed is None else rectifier.unseen | rectifier.labels_to_pinhole(fixed)
+            )
+            self.hints = Hints(intrinsics=rectifier.intrinsics, fixed=hidden if hidden.any() else None)
+
+    def rectify_pair(self, pair: FramePair) -> FramePair:
+        """Return the pair with the pinhole's images."""
+        share(pair.image1, pair.image2)
+        if self._rectifier is None:
+            return pair
+        image1, image2 = map(self._rectifier.image_to_pinhole, (pair.image1, pair.image2))
+        return replace(pair, image1=image1, image2=image2)
+
+    def rectify_objects(self, objects: Instances) -> Instances:
+        """Return the objects in the pinhole's image. An object beyond it keeps one pixel at the border."""
+        if self._rectifier is None:
+            return objects
+        ids = self._rectifier.labels_to_pinhole(objects.ids)
+        ids[self._rectifier.unseen] = 0
+        is_lost = np.bincount(ids.ravel(), minlength=objects.count + 1)[1:] == 0
+        for at in np.flatnonzero(is_lost):
+            left, top, right, bottom = objects.boxes[at].tolist()
+            x, y = self._rectifier.point_to_pinhole((left + right) // 2, (top + bottom) // 2)
+            free = np.flatnonzero(ids[:, x] == 0)
+            ids[free[np.abs(free - y).argmin()] if len(free) else y, x] = at + 1
+        return replace(objects, ids=ids)
+
+    def rectify_flow(self, flow: Field) -> Field:
+        """Convert a flow of the frames."""
+        return flow if self._rectifier is None else self._rectifier.flow_to_pinhole(flow)
+
+    def rectify_motion(self, motion: CameraMotion) -> CameraMotion:
+        """Give a motion of the frames the pinhole's matrix K."""
+        return motion if self._rectifier is None else replace(motion, intrinsics=self._rectifier.intrinsics)
+
+    def restore_flow(self, flow: Field, size: tuple[int, ...]) -> Field:
+        """Convert a flow of the pinhole, which may be reduced, to the vectors of frames of this size."""
+        if self._rectifier is not None:
+            return self._rectifier.flow_to_frame(resize_flow(flow, self._rectifier.size))
+        return flow if flow.shape[:2] == size[:2] else flow * np.float32(size[1] / flow.shape[1])
+
+    def restore_step(self, step: Step) -> Step:
+        """Convert what a drive knows about a pair. The road stays with the pinhole."""
+        if (rectifier := self._rectifier) is None:
+            return step
+        fixed = self._fixed
+        if step.hints.fixed is not None:
+            found = rectifier.labels_to_frame(step.hints.fixed) & ~rectifier.beyond
+            fixed = found if fixed is None else found | fixed
+        hints = Hints(intrinsics=self.camera.intrinsics, fixed=fixed, is_stationary=step.hints.is_stationary)
+        travel = replace(step.travel, camera=rectifier.motion_to_frame(step.travel.camera))
+        return step._replace(hints=hints, travel=travel)
+
+    def restore_estimate(self, found: Estimate, pair: FramePair) -> Estimate:
+        """Convert the estimate of the pinhole's images to the frames of a pair."""
+        if (rectifier := self._rectifier) is None:
+            return found
+        flows = [rectifier.flow_to_frame(flow) for flow in found.flows]
+        self._fill_border(flows[-1], pair.image1, pair.image2)
+        others: dict[str, Any] = {
+            name: rectifier.labels_to_frame(values)
+            for name in ("occluded1", "labels1", "labels2", "uncertainty")
+            if (values := getattr(found, name)) is not None
+        }
+        if found.backward_flow is not None:
+            others["backward_flow"] = rectifier.flow_to_frame(found.backward_flow)
+            self._fill_border(others["backward_flow"], pair.image2, pair.image1)
+        if found.scene is not None:
+            others["scene"] = rectifier.scene_to_frame(found.scene, flows[-1])
+            others["moving1"] = None if found.moving1 is None else others["scene"].moving
+        return replace(found, flows=flows, **others)
+
+    def _fill_border(self, flow: Field, image1: Image, image2: Image) -> None:
+        """Write the flow of the pixels beyond the pinhole, with DIS started from their neighbors' flow."""
+        assert self._rectifier is not None
+        beyond = self._rectifier.beyond
+        size = reduced_size(flow.shape, BORDER_PIXELS)
+        if resize_mask(beyond, size).mean() > MIN_BORDER_FRAC and np.isfinite(flow).all():
+            first, second = (shrink(image, size) for image in (image1, image2))
+            border = opencv_flow(first, second, start=resize_flow(flow, size))
+            cv2.copyTo(resize_flow(border, flow.shape), beyond.view(np.uint8), flow)
+        if self._fixed is not None:
+            flow[self._fixed] = 0

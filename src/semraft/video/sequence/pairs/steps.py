@@ -1,0 +1,421 @@
+"""The three steps of each pair of a sequence, which a stream and a job share.
+
+`prepare` and `conclude` are cheap, keep state and see the pairs in order. `solve` does most of the work and
+may run for several pairs at once, so `prepare` may be several pairs ahead of `conclude`.
+"""
+
+from collections.abc import Collection, Iterable
+from concurrent.futures import Future
+from dataclasses import replace
+from itertools import takewhile
+
+import numpy as np
+
+from semraft.data.frames import FramePair
+from semraft.data.frames.scene_change import is_scene_change
+from semraft.geometry.camera import Camera
+from semraft.geometry.sizes import resize_mask, shrink
+from semraft.geometry.types import Region, Scene
+from semraft.inference.decoder_objects import DecoderSource
+from semraft.inference.finishing import Keep, estimate_pair, to_full_size, with_scene
+from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
+from semraft.inference.objects import Instances, ObjectSource, Tracker, moving_regions
+from semraft.inference.objects.sources import ModelSource
+from semraft.inference.objects.traffic import Outlook, follow_traffic
+from semraft.inference.scene.bars import find_picture
+from semraft.inference.segmentation import has_decoder
+from semraft.inference.settings import Settings, working_size
+from semraft.models.network import FlowNetwork
+from semraft.notices import option, warn
+from semraft.sample import Estimate, Image, Mask, required
+from semraft.video.drive.calibration.frames import FrameShape, scale_camera
+from semraft.video.drive.camera.agreement import adopt_travel
+from semraft.video.drive.camera.depth import use_known_depth
+from semraft.video.drive.camera.follower import CameraFollower, warm_up
+from semraft.video.drive.camera.mounting import REMEDIES
+from semraft.video.drive.camera.state import Step
+from semraft.video.drive.depth_map import DepthSources, keep_measured_depth
+from semraft.video.drive.objects.facts import CameraFacts
+from semraft.video.drive.objects.labels import mark_moving, useful_labels
+from semraft.video.drive.objects.motions import ObjectMotion, describe_objects
+from semraft.video.drive.objects.persistence import confirm_moving
+from semraft.video.drive.objects.reading import Reading
+from semraft.video.drive.objects.tracks import ObjectTracks, follow_objects
+from semraft.video.sequence.calibration.stated import state_camera
+from semraft.video.sequence.options import StreamOptions
+from semraft.video.sequence.pairs.classes import ClassFollower, ClassTask
+from semraft.video.sequence.pairs.pinhole import Pinhole
+from semraft.video.sequence.pairs.tasks import Handover, Rectified, StepsState, Task
+
+LARGE_PIXELS = 4_000_000
+"""Frames with more pixels get a notice that names the option for the working size."""
+
+
+class Steps:
+    """Predicts the pairs of one input.
+
+    Args:
+        settings: The result of `options.resolve`.
+        source: The source of each frame's objects.
+        state: An earlier value of the attribute `state`, to continue from.
+        outputs: The outputs of the network's heads that are needed.
+    """
+
+    def __init__(
+        self,
+        network: FlowNetwork,
+        options: StreamOptions,
+        settings: Settings,
+        source: ObjectSource | None = None,
+        state: StepsState | None = None,
+        outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
+    ) -> None:
+        self.network = network
+        self.options = options
+        self.settings = settings
+        self.source = source
+        state = state or StepsState()
+        self.state = state
+        """The state after the last pair that was concluded."""
+        self.uses_sequence = settings.finish == "rigid" and not options.independent
+        self._drive_state = state.drive
+        self._next_name = state.next_name
+        self._was_cut = state.was_cut
+        self._labeled, self._discovered = map(Tracker.from_state, (state.labeled, state.discovered))
+        self._tracks = state.labeled_tracks
+        self._key_frames = state.key_frames
+        self._last: Future[Handover] = Future()
+        self._last.set_result(state.handover)
+        self._is_warm = False
+        self._has_reported_fault = False
+        self._pinhole: Pinhole | None = None
+        self._pair_outputs = [name for name in outputs if name != "labels"]
+        self._classes = None
+        if "labels" in outputs and has_decoder(network):
+            averages = options.average_classes and not options.independent
+            # The second network of a comparison gets the objects of the first one's decoder.
+            gives_objects = isinstance(source, DecoderSource) and source.network is network
+            self._classes = ClassFollower(network, settings, averages, gives_objects, state.classes)
+        if state.camera is not None:
+            self.use_camera(state.camera)
+
+    def use_camera(self, camera: Camera) -> None:
+        """Take the following frames to come from this camera, which has their size."""
+        assert camera.size is not None
+        self._pinhole = Pinhole(camera, self.options.mask_for(camera.size))
+        height, width = camera.size
+        if height * width > LARGE_PIXELS and self.options.max_side is None:
+            warn(
+                f"frames of {width}x{height} pixels (width x height) take much time and memory: "
+                f"{option('max_side')} sets a smaller working size, and the flow keeps the frames' size"
+            )
+
+    def pinhole_for(self, image: Image) -> Pinhole:
+        """Return the pinhole of a frame. Another size gets the scaled camera, or else the stated one."""
+        if self._pinhole is None or self._pinhole.camera.size != image.shape[:2]:
+            shape = FrameShape.of(image)
+            scaled = None if self._pinhole is None else scale_camera(self._pinhole.camera, shape)
+            self.use_camera(scaled or state_camera(self.options, shape))
+        return required(self._pinhole)
+
+    def warm_up(self, pairs: Iterable[FramePair], first: Image) -> None:
+        """Start a new sequence with what its first pairs show, which `prepare` then gets again."""
+        pinhole = self.pinhole_for(first)
+        hints = pinhole.hints
+        alike = takewhile(lambda pair: pair.image1.shape == first.shape, pairs)
+        self._drive_state = warm_up(
+            map(pinhole.rectify_pair, alike),
+            hints.fixed,
+            hints.intrinsics,
+            pinhole.camera.height_m,
+            self.options.max_side,
+        )
+        self._is_warm = True
+
+    def forget_camera(self) -> None:
+        """Forget what the pairs so far have shown about the camera."""
+        self._drive_state = None
+
+    def prepare(
+        self,
+        pair: FramePair,
+        objects: Instances | None = None,
+        is_alone: bool = False,
+        is_stamped: bool = True,
+    ) -> Task:
+        """Learn from a pair's images, and find the objects of its first frame.
+
+        Args:
+            pair: The next pair. It continues the preceding pair if its `name` is that pair's `name2`.
+            objects: The caller's detections in the first frame, which take the place of the source's.
+            is_alone: The pair's sequence has no other pair.
+            is_stamped: The pair's duration comes from the times of its frames. Otherwise a repeated frame is
+                taken to be read twice, so that it takes none of the camera's time.
+        """
+        is_consecutive = pair.name == self._next_name
+        pinhole = self.pinhole_for(pair.image1)
+        flat = pinhole.rectify_pair(pair)
+        step = self._observe(flat, pinhole, is_consecutive, is_alone, is_stamped)
+        restored = pinhole.restore_step(step)
+        facts = _camera_facts(Rectified(pinhole, flat, step, None))
+        in_frames = facts._replace(
+            travel=restored.travel, intrinsics=pinhole.camera.intrinsics, fixed=restored.hints.fixed
+        )
+        classes = None if self._classes is None else self._classes.prepare(pair, is_consecutive, step.is_cut)
+        objects = self._label(pair, objects, is_consecutive, in_frames.outlook, classes)
+        rectified = Rectified(
+            pinhole, flat, step, None if objects is None else pinhole.rectify_objects(objects)
+        )
+        if step.is_cut:
+            self._labeled.reset()
+        settings = self.settings
+        if is_consecutive and self.state.start is not None:
+            settings = replace(settings, start=self.state.start)
+
+        follows = is_consecutive and not (step.is_cut or self._was_cut)
+        is_drive = self.uses_sequence and not (is_alone or step.is_cut)
+        if not follows:
+            self._tracks = {}
+        readings: list[Reading] = []
+        incomplete = frozenset[int]()
+        if rectified.objects is not None and is_drive:
+            readings = self._follow_labels(rectified, facts)
+            incomplete = self._find_incomplete(rectified.objects)
+
+        preceding = self._last if follows and self.uses_sequence else None
+        self._last = Future()
+        self._next_name = pair.name2
+        self._was_cut = step.is_cut
+        state = StepsState(
+            pair.name2,
+            step.is_cut,
+            self._drive_state,
+            self._labeled.state(),
+            labeled_tracks=self._tracks,
+            camera=pinhole.camera,
+            key_frames=self._key_frames,
+        )
+        return Task(
+            pair,
+            restored,
+            follows,
+            is_drive,
+            settings,
+            objects,
+            readings,
+            preceding,
+            self._last,
+            state,
+            rectified,
+            incomplete,
+            classes,
+        )
+
+    def _observe(
+        self, pair: FramePair, pinhole: Pinhole, follows: bool, is_alone: bool, is_stamped: bool
+    ) -> Step:
+        hints = pinhole.hints
+        if self._is_warm:
+            follows = True
+        self._is_warm = False
+        if is_alone or not self.uses_sequence:
+            return Step(hints, is_scene_change(pair.image1, pair.image2))
+        drive = CameraFollower(
+            hints.fixed, hints.intrinsics, self._drive_state, pinhole.camera.height_m, self.options.max_side
+        )
+        step = drive.observe(pair.image1, pair.image2, follows, pair.duration_s)
+        if is_stamped or not step.is_repeated:
+            self._drive_state = drive.state
+        if step.fault is not None and not self._has_reported_fault:
+            self._has_reported_fault = True
+            warn(f"pair {pair.name} and those like it have no speed, because {REMEDIES[step.fault]}")
+        return step._replace(travel=replace(step.travel, scale_std=pinhole.camera.scale_std))
+
+    def _label(
+        self,
+        pair: FramePair,
+        given: Instances | None,
+        follows: bool,
+        outlook: Outlook,
+        classes: ClassTask | None,
+    ) -> Instances | None:
+        if not follows:
+            self._labeled.reset()
+        if given is not None or (self.source is None and self._labeled.tracks):
+            return self._labeled.update(pair.image1, given)
+        if self.source is None:
+            return None
+        if isinstance(self.source, DecoderSource):
+            # The average needs the preceding pair's flow, and waiting for it would serialize the workers.
+            probabilities = None if classes is None else classes.probabilities1
+            found = self.source.find_objects(pair.image1, outlook.fixed, probabilities)
+            return self._labeled.update(pair.image1, found)
+        if self.options.independent:
+            return self._labeled.update(pair.image1, self.source.instances(pair.source, pair.image1))
+        if isinstance(self.source, ModelSource) and self.source.follows_traffic:
+            objects, self._key_frames = follow_traffic(
+                self.source, self._labeled, self._key_frames, pair.image1, outlook
+            )
+            return objects
+        return self._labeled.follow(self.source, pair.source, pair.image1)
+
+    def _follow_labels(self, rectified: Rectified, facts: CameraFacts) -> list[Reading]:
+        """Update the tracks of the labeled objects, whose motions then carry the labels to the next frame."""
+        pair = rectified.pair
+        objects = required(rectified.objects)
+        facts = facts._replace(carried=frozenset(objects.numbers) - self._labeled.outlined)
+        readings, self._tracks = follow_objects(self._tracks, objects, (pair.image1, pair.image2), facts)
+        if not facts.is_repeated:
+            numbered = zip(objects.numbers, readings, strict=True)
+            bodies = {number: one.matched or one.body for number, one in numbered if one.body is not None}
+            self._labeled.expect(bodies, rectified.pinhole.camera)
+        return readings
+
+    def _find_incomplete(self, objects: Instances) -> frozenset[int]:
+        """Return the objects that a model has outlined or the tracker has carried. A user's mask is exact."""
+        exact = () if isinstance(self.source, ModelSource | DecoderSource) else self._labeled.outlined
+        return frozenset(at for at, number in enumerate(objects.numbers, 1) if number not in exact)
+
+    def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
+        """Predict a pair. This waits for the preceding task, which must have been started before."""
+        try:
+            found = self._solve_rectified(task, keeps_all, backward)
+            found = task.rectified.pinhole.restore_estimate(found, task.pair)
+            return found if task.classes is None else required(self._classes).solve(task.classes, found)
+        finally:
+            task.release()
+
+    def _solve_rectified(self, task: Task, keeps_all: bool, backward: bool) -> Estimate:
+        _, pair, step, objects = task.rectified
+        images = pair.image1, pair.image2
+        size = images[0].shape
+        working = working_size(images[0].shape, task.settings)
+        ids = useful_labels(objects, task.readings)
+        handover = Handover()
+        bodies = tuple(one.body for one in task.readings)
+        hints = replace(step.hints, bodies=bodies, incomplete=task.incomplete)
+        keep: Keep = "all" if keeps_all else "last"
+        found = estimate_pair(
+            self.network,
+            *images,
+            task.settings,
+            ids,
+            hints,
+            keep,
+            backward,
+            stays_reduced=True,
+            outputs=self._pair_outputs,
+        )
+        before = Handover() if task.preceding is None else task.preceding.result()
+        if found.scene is None:
+            return to_full_size(found, size, hints)
+        scene = _mark_tracks(found.scene, task, working)
+        first, second = (shrink(image, working) for image in images)
+        fixed = _find_fixed_pixels(first, second, hints.fixed, scene.moving.shape)
+        if task.step.is_repeated:
+            handover = before
+        elif task.is_drive:
+            scene, depth = use_known_depth(before.depth, scene, first, second, fixed)
+            # The caller may change the arrays of the result.
+            handover = Handover(replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy()), depth)
+        task.handover.set_result(handover)
+        if task.is_drive and not task.step.is_repeated:
+            if before.scene is not None:
+                scene = confirm_moving(before.scene, scene, ids)
+            scene = adopt_travel(scene, step.travel.resized(size, scene.moving.shape), fixed)
+            sources = DepthSources(first, fixed, hints.road, step.travel.distance_m, objects, task.readings)
+            scene = keep_measured_depth(scene, sources)
+        return to_full_size(with_scene(found, scene), size, hints)
+
+    def conclude(self, task: Task, found: Estimate, regions: Instances | None) -> list[ObjectMotion]:
+        """Advance `state`. Given the result of `discover`, return the motions of all objects."""
+        pinhole = task.rectified.pinhole
+        motions: list[ObjectMotion] = []
+        tracks = self.state.discovered_tracks if task.follows and self.uses_sequence else {}
+        if not task.follows:
+            self._discovered.reset()
+        if regions is not None and found.scene is not None and not task.step.is_cut:
+            facts = _camera_facts(task.rectified)
+            if facts.travel.camera is None and found.scene.camera is not None:
+                camera = pinhole.rectify_motion(found.scene.camera)
+                facts = facts._replace(travel=replace(facts.travel, camera=camera))
+            motions += _describe_labeled(task, found.scene, facts)
+            if not task.step.is_repeated:
+                discovered, tracks = self._describe_discovered(task, found.scene, facts, regions, tracks)
+                motions += discovered
+        start = None
+        if self.options.start == "previous":
+            start = carried_forward(pinhole.rectify_flow(found.flows[-1]))
+        self.state = replace(
+            task.state,
+            discovered=self._discovered.state(),
+            discovered_tracks=tracks,
+            handover=task.handover.result(),
+            start=start,
+            classes=None if task.classes is None else task.classes.second.result(),
+        )
+        return motions
+
+    def _describe_discovered(
+        self, task: Task, scene: Scene, facts: CameraFacts, regions: Instances, tracks: ObjectTracks
+    ) -> tuple[list[ObjectMotion], ObjectTracks]:
+        pinhole, pair, _, _ = task.rectified
+        earlier = self.state.handover.scene
+        earlier_flow = None if earlier is None else pinhole.restore_flow(earlier.flow, scene.flow.shape)
+        regions = self._discovered.update(task.pair.image1, regions, earlier_flow)
+        flow = pinhole.rectify_flow(scene.flow) if regions.count else None
+        images = pair.image1, pair.image2
+        readings, tracks = follow_objects(
+            tracks, pinhole.rectify_objects(regions), images, facts, flow, is_labeled=False
+        )
+        return describe_objects(regions, readings, scene, facts, is_labeled=False), tracks
+
+
+def _describe_labeled(task: Task, scene: Scene, facts: CameraFacts) -> list[ObjectMotion]:
+    pinhole, pair, _, objects = task.rectified
+    if task.objects is None or objects is None:
+        return []
+    readings = task.readings
+    if not readings:
+        images = pair.image1, pair.image2
+        readings, _ = follow_objects({}, objects, images, facts, pinhole.rectify_flow(scene.flow))
+    return describe_objects(task.objects, readings, scene, facts)
+
+
+def _camera_facts(rectified: Rectified) -> CameraFacts:
+    pinhole, pair, step, _ = rectified
+    road = step.hints.road
+    return CameraFacts(
+        travel=replace(step.travel, duration_s=step.travel.duration_s or pair.duration_s),
+        intrinsics=required(pinhole.hints.intrinsics),
+        down=None if road is None or not road.plane.any() else road.plane / np.linalg.norm(road.plane),
+        height_m=pinhole.camera.height_m,
+        is_height_stated=pinhole.camera.height_certainty.source != "assumed",
+        fixed=step.hints.fixed,
+        is_repeated=step.is_repeated,
+        frame_s=pair.duration_s,
+    )
+
+
+def discover(task: Task, found: Estimate) -> Instances | None:
+    """Return the moving regions that no label covers. Like `solve`, this may run in any thread."""
+    return None if found.scene is None else moving_regions(found.scene.moving, task.objects)
+
+
+def _find_fixed_pixels(image1: Image, image2: Image, known: Mask | None, size: tuple[int, ...]) -> Region:
+    """Return the black bars of two images and their known fixed pixels, as one mask of a height and width."""
+    fixed = np.ones(image1.shape[:2], bool)
+    fixed[find_picture(image1, image2)] = False
+    if known is not None:
+        fixed |= resize_mask(known, fixed.shape)
+    return resize_mask(fixed, size)
+
+
+def _mark_tracks(scene: Scene, task: Task, working: tuple[int, ...]) -> Scene:
+    _, _, step, objects = task.rectified
+    if objects is None or not task.readings or scene.is_rejected:
+        return scene
+    if scene.moving.shape != working:  # The labels have exact outlines.
+        scene = scene.resized(working, step.hints.resized(objects.ids.shape, working).fixed)
+    reduced = Instances(resize_mask(objects.ids, working))
+    return mark_moving(scene, reduced, task.readings[: reduced.count])

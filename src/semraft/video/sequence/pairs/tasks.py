@@ -1,0 +1,95 @@
+"""The values that the steps of a sequence pass to each other, and from one pair to the next."""
+
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.data.frames import FramePair
+from semraft.geometry.camera import Camera
+from semraft.geometry.types import Scene
+from semraft.inference.objects import FIRST_DISCOVERED_ID, Instances, Tracker
+from semraft.inference.objects.traffic import KeyFrames
+from semraft.inference.settings import Settings
+from semraft.video.drive.camera.depth import KnownDepth
+from semraft.video.drive.camera.state import DriveState, Step
+from semraft.video.drive.objects.reading import Reading
+from semraft.video.drive.objects.tracks import ObjectTracks
+from semraft.video.sequence.pairs.classes import ClassTask, FrameClasses
+from semraft.video.sequence.pairs.pinhole import Pinhole
+
+
+@dataclass(frozen=True)
+class Handover:
+    """What `solve` passes from one pair to the next."""
+
+    scene: Scene | None = None
+    """The scene before `confirm_moving`."""
+    depth: KnownDepth | None = None
+
+
+@dataclass(frozen=True)
+class StepsState:
+    """What the pairs up to one pair leave for the next. No part of it is changed in place."""
+
+    next_name: str | None = None
+    was_cut: bool = False
+    drive: DriveState | None = None
+    labeled: dict[str, np.ndarray] = field(default_factory=Tracker().state)
+    discovered: dict[str, np.ndarray] = field(default_factory=Tracker(FIRST_DISCOVERED_ID).state)
+    labeled_tracks: ObjectTracks = field(default_factory=dict)
+    discovered_tracks: ObjectTracks = field(default_factory=dict)
+    handover: Handover = Handover()
+    start: np.ndarray | None = None
+    """The warm start of the next pair."""
+    camera: Camera | None = None
+    key_frames: KeyFrames = field(default_factory=KeyFrames)
+    classes: FrameClasses | None = None
+
+
+class Rectified(NamedTuple):
+    """A pair in the pixels of its pinhole, which are the frames' own if the lens has no distortion."""
+
+    pinhole: Pinhole
+    pair: FramePair
+    step: Step
+    objects: Instances | None
+
+
+@dataclass(frozen=True)
+class Task:
+    """A pair with everything that `solve` needs."""
+
+    pair: FramePair
+    step: Step
+    follows: bool
+    """Whether the pair continues the preceding pair, without a gap or a cut."""
+    is_drive: bool
+    """Whether the pair is part of a drive, and is neither a cut nor solved alone."""
+    settings: Settings
+    objects: Instances | None
+    readings: list[Reading]
+    """The tracks' estimates for `objects`. It is empty for a pair that is solved independently."""
+    preceding: Future[Handover] | None
+    handover: Future[Handover]
+    """`solve` sets this to the `preceding` of the next task."""
+    state: StepsState
+    """The state after `prepare`, which `conclude` completes."""
+    rectified: Rectified
+    """What the geometry works on. The other fields are in the pixels of the frames."""
+    incomplete: frozenset[int]
+    """The numbers in `objects` of those whose masks may lack parts."""
+    classes: ClassTask | None = None
+
+    @property
+    def camera(self) -> Camera:
+        """The camera of the frames."""
+        return self.rectified.pinhole.camera
+
+    def release(self) -> None:
+        """Let the next task continue, also if this task has failed. It would otherwise wait forever."""
+        if not self.handover.done():
+            self.handover.set_result(Handover())
+        if self.classes is not None and not self.classes.second.done():
+            self.classes.second.set_result(None)

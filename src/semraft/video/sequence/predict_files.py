@@ -1,0 +1,262 @@
+"""The implementation of `semraft predict`, which writes the flow of images, folders and videos."""
+
+import os
+from collections.abc import Generator, Sequence
+from contextlib import closing
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+import numpy as np
+from torch import nn
+
+from semraft.config.data import IdTable
+from semraft.config.formats import FORMATS, Format
+from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
+from semraft.data.frames import WHOLE, Cut, FramePairs
+from semraft.geometry.camera import Camera
+from semraft.inference.settings import Finish, NamedStart
+from semraft.models.custom import as_network
+from semraft.models.network import FlowNetwork
+from semraft.notices import inform, option, warn
+from semraft.results.report.drive_index import INDEX, find_drives, render_index
+from semraft.storage.atomic import write_text
+from semraft.storage.output_folder import OutputFolder
+from semraft.video.sequence.jobs.against import prepare_against
+from semraft.video.sequence.jobs.identity import identify_network
+from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.jobs.resume import remove_ended_journals, remove_workspace
+from semraft.video.sequence.jobs.summary import JobResult
+from semraft.video.sequence.options import Intrinsics, PathName, read_fixed_mask, to_camera, to_matrix
+from semraft.video.sequence.scheduling.dispatch import predict_all
+from semraft.video.sequence.scheduling.meter import PairBar
+from semraft.video.sequence.scheduling.recordings import (
+    Method,
+    list_recordings,
+    require_space_for_videos,
+)
+from semraft.video.sequence.writers.overlay import Overlay
+
+TRAFFIC_FORMATS = frozenset({"objects", "moving", "depth", "report"})
+"""The formats that are incomplete if moving vehicles are missed."""
+
+
+class PredictedFiles(NamedTuple):
+    """The result of `predict_files`. For several videos it holds their sums, and the last overlay."""
+
+    written: int
+    """The number of pairs that were predicted, including those before the job was resumed. For an input
+    without pairs, it is the number of images that were segmented."""
+    frames: FramePairs
+    """The input, with the frames that were left out and the notices about it."""
+    objects: str
+    """A description of the objects that were used; empty if none were."""
+    overlay: Overlay | None
+
+
+def predict_files(
+    model: nn.Module,
+    inputs: PathName | Sequence[PathName],
+    out: PathName | None = None,
+    *,
+    formats: Sequence[Format] | None = None,
+    overlay: PathName | None = None,
+    cut: Cut = WHOLE,
+    num_updates: int | None = None,
+    precision: str = "as-validated",
+    start: NamedStart | Literal["previous"] = "as-validated",
+    finish: Finish = "as-validated",
+    fast: bool = False,
+    objects: PathName = "",
+    label_table: IdTable | None = None,
+    label_model: str = DETECTOR,
+    mask_model: str | None = MASK_MODEL,
+    object_options: ObjectOptions | None = None,
+    max_side: int | None = None,
+    independent: bool = False,
+    mask: PathName | np.ndarray | None = None,
+    intrinsics: Intrinsics | None = None,
+    field_of_view: float | None = None,
+    camera_height: float | None = None,
+    frames_per_s: float | None = None,
+    overlay_scale: float | None = None,
+    track: int | None = None,
+    chapters: bool = False,
+    workers: int | None = None,
+    restart: bool = False,
+    jobs: int | Literal["auto"] | None = None,
+    ray: str = "",
+    camera: PathName | Camera | None = None,
+    fisheye: bool = False,
+    average_classes: bool = True,
+    against: nn.Module | None = None,
+) -> PredictedFiles:
+    """Predict the flow of two images, a folder of frames or videos, as `semraft predict` does.
+
+    The same call resumes a job that was interrupted. The notices about the input are also issued as a
+    `SemraftWarning`.
+
+    Args:
+        model: A network, as for `predict`.
+        inputs: Two image files, a folder of frames, one or more videos, or a folder of videos. A network
+            with a decoder also segments single images, and a folder of unrelated images.
+        out: The folder to write to. It is created if necessary.
+        formats: The files to write. Default: flo, kitti and color; for one pair also sheet.
+        overlay: A video file that shows the flow over the frames. Several videos add their names to it.
+        cut: The frames to use. A folder takes only `every`.
+        num_updates: Number of flow update iterations. Default: the value stored with the weights.
+        precision: The precision of the network. Default: the value stored with the weights.
+        start: The initial flow as for `predict`, or "previous" for the flow of the preceding pair.
+        finish: The post-processing, as for `predict`.
+        fast: Use the fast pipeline, as for `predict`.
+        objects: "detect", "decoder", or a file or folder with the objects of the frames.
+        label_table: The table of the class ids in the label images. By default it is recognized.
+        label_model: The model of "detect": a name on the Hugging Face Hub, or a folder.
+        mask_model: The model that turns a detector's boxes into masks, or None to use the boxes.
+        object_options: All options of `objects`, in place of the last three arguments.
+        max_side: The working size, as for `predict`.
+        independent: Solve each pair independently, as `predict` does.
+        mask: An image file or an array (H, W) that is bright on the parts that are fixed to the camera.
+        intrinsics: The lens, as for `Stream`.
+        field_of_view: The lens, as for `Stream`.
+        camera_height: The camera's height, as for `Stream`.
+        frames_per_s: The frame rate of the input. Default: the video's.
+        overlay_scale: The flow in pixels that has the overlay's full color. Default: chosen from the input.
+        track: The video track, counted from 0. Default: the main track.
+        chapters: Join consecutive videos into drives. A folder is split into trips by the times in the file
+            names, and named files are one drive.
+        workers: The number of pairs that are predicted at once. Default: one per core.
+        restart: Predict all pairs again instead of resuming.
+        jobs: The number of videos that are predicted at once, each in a process on the model's device, or
+            "auto" for as many as the cores and the memory allow. By default no process is started.
+        ray: The address of a Ray cluster that sees the same files, or "auto" for this machine's cluster.
+            Each video is a task.
+        camera: A camera file, or the result of `calibrate`. Without a stated lens, each drive measures its
+            lens in its turns, and writes the file NAME_camera.yaml.
+        fisheye: The lens, as for `Stream`.
+        average_classes: Average the decoder's class probabilities along the flow, as for `Stream`.
+        against: A second network. The overlay and the format "comparison" then show both flows and their
+            difference, and likewise the classes if both networks have a decoder.
+
+    Raises:
+        ValueError: The input or an option is invalid, or a file that semraft did not write would be
+            overwritten. Among several videos, one that fails is only reported in `frames.left_out`.
+        OSError: The files would not fit on the disk.
+
+    Examples:
+        >>> import cv2
+        >>> sample = semraft.open_dataset("world", split="val", size=(160, 320))[0]
+        >>> cv2.imwrite("1.png", sample.image1) and cv2.imwrite("2.png", sample.image2)
+        True
+        >>> model = semraft.load()
+        >>> semraft.predict_files(model, ["1.png", "2.png"], "flow", formats=["flo"]).written
+        1
+    """
+    if object_options is None:
+        object_options = ObjectOptions(label_table=label_table, model=label_model, mask_model=mask_model)
+    options = JobOptions(
+        num_updates=num_updates,
+        precision=precision,
+        start=start,
+        finish=finish,
+        fast=fast,
+        max_side=max_side,
+        independent=independent,
+        average_classes=average_classes,
+        mask=read_fixed_mask(mask),
+        intrinsics=to_matrix(intrinsics),
+        camera=to_camera(camera),
+        field_of_view=field_of_view,
+        fisheye=fisheye,
+        camera_height=camera_height,
+        frames_per_s=frames_per_s,
+        object_options=object_options,
+        objects=os.fspath(objects or ""),
+        out=None if out is None else Path(out),
+        formats=() if formats is None else tuple(formats),
+        overlay=None if overlay is None else Path(overlay),
+        overlay_scale=overlay_scale,
+        cut=cut,
+        track=track,
+        chapters=chapters,
+        workers=workers,
+        restart=restart,
+        jobs=jobs,
+        ray=ray,
+        compares=against is not None,
+    )
+    paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
+    results = run_jobs(as_network(model), paths, options, None if against is None else as_network(against))
+    first, *others = sorted(results, key=lambda result: result.number)
+    found = first.found
+    last = (first, *others)[-1]
+    for other in others:
+        for name in ("frames", "count", "sequences", "left_out", "damaged", "notices"):
+            setattr(found, name, getattr(found, name) + getattr(other.found, name))
+    left_out = [f"{len(found.left_out)} left out, such as {found.left_out[0]}"] if found.left_out else []
+    for notice in filter(None, (found.gaps, *found.notices, *left_out)):
+        warn(notice)
+    return PredictedFiles(sum(one.written for one in (first, *others)), found, last.objects, last.overlay)
+
+
+def run_jobs(
+    network: FlowNetwork, inputs: Sequence[Path], options: JobOptions, against: FlowNetwork | None = None
+) -> Generator[JobResult, None, None]:
+    """Check the options, and yield the result of each input as it ends.
+
+    A video among several may fail without an exception.
+    """
+    settings = options.resolve_outputs(network)
+    for path in inputs:
+        if not path.exists():
+            raise ValueError(f"{path} does not exist")
+        if options.overlay is not None and options.overlay.exists() and options.overlay.samefile(path):
+            raise ValueError(
+                f"{option('overlay')} {options.overlay} is the video itself: give it another name"
+            )
+    method = Method(network, identify_network(network), options, settings)
+    if against is not None:
+        method = method._replace(against=prepare_against(network, against, options))
+    recordings = list_recordings(inputs, options)
+    require_space_for_videos(recordings, options)
+    is_one_pair = len(inputs) == 2 and not recordings[0].name
+    is_drive = settings.finish == "rigid" and not (options.independent or is_one_pair)
+    shows_traffic = options.overlay is not None or not TRAFFIC_FORMATS.isdisjoint(options.formats)
+    if is_drive and shows_traffic and not options.objects:
+        remedy = option("objects", "detect")
+        inform(f"without labels, traffic that drives along the road is mostly missed: add {remedy}")
+    remove_ended_journals(options.home)
+    numbers = {recording.name: number for number, recording in enumerate(recordings)}
+    workspaces = []
+    problems = []
+    with (
+        PairBar({one.name: one.pairs for one in recordings}) as bar,
+        closing(predict_all(method, recordings, bar)) as results,
+    ):
+        for result in results:
+            if len(recordings) > 1:
+                bar.end(result.name, result.written)
+            else:
+                bar.close()
+            workspaces.append(result.workspace)
+            if not result.written:
+                problems += result.found.left_out[:1]
+            yield result._replace(number=numbers.get(result.name, 0))
+    if options.out is None:  # Without an output folder, nothing but the overlays remains.
+        for workspace in filter(None, workspaces):
+            remove_workspace(workspace)
+    elif "report" in options.formats:
+        _write_index(options.out, sorted(problems), is_needed=len(recordings) > 1)
+
+
+def _write_index(out: Path, problems: Sequence[str], is_needed: bool) -> None:
+    """List the pages of all calls that have written to a folder, if there are several."""
+    folder = OutputFolder(out)
+    ending = FORMATS["report"].ending
+    drives = find_drives(out, (out / file for file in folder.own if file.endswith(ending)))
+    if not drives or not (is_needed or len(drives) > 1 or INDEX in folder.own):
+        return
+    if INDEX not in folder.own and (out / INDEX).exists():
+        warn(f"{out / INDEX} was not written by semraft, so it stays: `semraft view` lists the drives")
+        return
+    write_text(folder.claim(INDEX), render_index(drives, problems))
+    inform(f"index: {out / INDEX}")

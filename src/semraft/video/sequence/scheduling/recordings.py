@@ -1,0 +1,186 @@
+"""The inputs of one call that are each a job of their own, and how one of them is predicted."""
+
+import errno
+import math
+import os
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import chain
+from pathlib import Path
+from typing import NamedTuple, TypeGuard
+
+import numpy as np
+import torch
+
+from semraft.config.formats import formats_that_need
+from semraft.data.frames import Cut, FramePairs
+from semraft.data.frames.lengths import read_length
+from semraft.data.frames.reading import pairs_at
+from semraft.engine.tasks import SlotFailed
+from semraft.engine.worker import WorkerLost
+from semraft.inference.settings import Settings
+from semraft.models.network import FlowNetwork
+from semraft.notices import inform, option
+from semraft.video.sequence.jobs.against import Against
+from semraft.video.sequence.jobs.clips import Clip, find_recordings
+from semraft.video.sequence.jobs.identity import NetworkIdentity
+from semraft.video.sequence.jobs.job import Job
+from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.jobs.photographs import find_photographs, segment_photographs, segment_unpaired
+from semraft.video.sequence.jobs.summary import JobResult
+from semraft.video.sequence.scheduling.disk import Extent, has_space, require_space
+from semraft.video.sequence.scheduling.meter import Meter
+
+DEVICE_ERROR = re.compile(r"\b(CUDA|cuDNN|CUDNN_|CUBLAS_|HIP error|MPS backend out of memory)")
+"""The words by which a RuntimeError of torch names an accelerator or its libraries."""
+SAMPLED_PAIRS = 20
+"""Before a folder is rejected for lack of space, the size of its frames is read from this many pairs."""
+
+
+class Method(NamedTuple):
+    """How every input of a call is predicted."""
+
+    network: FlowNetwork
+    identity: NetworkIdentity
+    options: JobOptions
+    settings: Settings
+    against: Against | None = None
+
+
+class Recording(NamedTuple):
+    """One of several videos with its chapters, or else the only input of a call, which has no name."""
+
+    paths: tuple[Path, ...]
+    name: str = ""
+    overlay: Path | None = None
+    heading: str = ""
+    """The line that announces it."""
+    pairs: int = 0
+    """The number of pairs, which may be an estimate, or 0 if it is not known."""
+    pixels: int = 0
+    """The number of pixels of a frame, or 0 if it is not known."""
+    refusal: str = ""
+    """Why it must not be predicted."""
+
+
+def list_recordings(inputs: Sequence[Path], options: JobOptions) -> list[Recording]:
+    """Return the videos if the inputs are several or a folder of them, and else the one input."""
+    videos = find_recordings(inputs, options.chapters, options.track, options.frames_per_s)
+    recordings = []
+    for number, (paths, name) in enumerate(videos.items(), 1):
+        overlay = options.overlay
+        refusal = ""
+        if overlay is not None and len(videos) > 1:
+            overlay = overlay.with_stem(f"{overlay.stem}_{name.replace('/', '_')}")
+        if overlay is not None and overlay.exists() and any(map(overlay.samefile, chain(*videos))):
+            refusal = f"its overlay would overwrite the video {overlay}"
+        heading = f"video {number} of {len(videos)}: {' + '.join(map(str, paths))}"
+        recordings.append(Recording(paths, name, overlay, heading, *_read_extent(paths, options), refusal))
+    return recordings or [Recording(tuple(inputs), overlay=options.overlay)]
+
+
+def require_space_for_videos(recordings: Sequence[Recording], options: JobOptions) -> None:
+    """Call `require_space` for several videos. If they seem not to fit, their frames are counted first."""
+    videos = [one for one in recordings if one.name and not one.refusal]
+    if not has_space([extent_of(one, options.cut) for one in videos], options):
+        inform("counting the frames of the videos, because the disk may be too small")
+        videos = [one._replace(pairs=_read_extent(one.paths, options, exact=True)[0]) for one in videos]
+    require_space([extent_of(one, options.cut) for one in videos], options)
+
+
+def _read_extent(paths: Sequence[Path], options: JobOptions, exact: bool = False) -> tuple[int, int]:
+    """Return the number of a recording's selected pairs, and the pixels of a frame."""
+    frames = 0
+    for path in paths:
+        if (length := read_length(path, options.track, exact)) is None:  # The job reports it.
+            return 0, 0
+        frames += length.frames
+        pixels = math.prod(length.size)
+    first, last, every = options.cut
+    selected = range(first, frames if last is None else min(last + 1, frames), max(every, 1))
+    return max(len(selected) - 1, 0), pixels
+
+
+def extent_of(recording: Recording, cut: Cut) -> Extent:
+    """Return how much of a video is to be predicted."""
+    names = (f"{recording.name}_{cut.first + at * cut.every:06d}" for at in range(recording.pairs))
+    return Extent(recording.name, recording.pairs, recording.pixels, names, recording.overlay)
+
+
+def _extent_of_clip(clip: Clip, overlay: Path | None, samples: int = 1) -> Extent:
+    """Return how much of an input is to be predicted. A folder counts with its smallest sampled frame."""
+    found = clip.found
+    if found.video is not None:
+        return extent_of(
+            Recording((), clip.name, overlay, pairs=found.count, pixels=math.prod(found.video.size)), clip.cut
+        )
+    places = np.unique(np.linspace(0, found.count - 1, samples).astype(int)).tolist()
+    pairs = (pair for at in places for pair in pairs_at(found, clip.cut, at))
+    pixels = min((math.prod(pair.image1.shape[:2]) for pair in pairs), default=0)
+    return Extent(clip.name, found.count, pixels, (found.names[file] for file, _ in found.files), overlay)
+
+
+def predict_recording(method: Method, recording: Recording, meter: Meter, in_slot: bool = False) -> JobResult:
+    """Predict one input. The result of an input with a name reports its failure, unless the disk is full.
+
+    Args:
+        in_slot: The call runs in a slot of an engine, so a failure of the device is raised too.
+    """
+    if not recording.name:
+        return _predict(method, recording, meter)
+    inform(recording.heading)
+    try:
+        return _predict(method, recording, meter)
+    except Exception as error:  # Whatever one video causes must not cost the hours of the others.
+        if is_disk_full(error) or needs_traceback(error) or (in_slot and is_device_failure(error)):
+            raise
+        return failed_result(recording, error)
+
+
+def is_disk_full(error: Exception) -> TypeGuard[OSError]:
+    """Return whether an error is a full disk or quota, which would fail every other video too."""
+    return isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT)
+
+
+def is_device_failure(error: BaseException) -> bool:
+    """Return whether an error or its cause is a full or broken accelerator, rather than a faulty input."""
+    if isinstance(error, torch.OutOfMemoryError | SlotFailed):
+        return True
+    if isinstance(error, RuntimeError) and DEVICE_ERROR.search(str(error)):
+        return True
+    return error.__cause__ is not None and is_device_failure(error.__cause__)
+
+
+def needs_traceback(error: Exception) -> bool:
+    """Return whether an error is unexpected, and the user has asked for tracebacks."""
+    return not isinstance(error, ValueError) and bool(os.environ.get("SEMRAFT_TRACEBACK"))
+
+
+def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:
+    if recording.refusal:
+        raise ValueError(recording.refusal)
+    options = replace(method.options, overlay=recording.overlay)
+    if not recording.name and (photographs := find_photographs(recording.paths, method.network, options)):
+        return segment_photographs(photographs, method.network, options, method.settings)
+    clip = Clip(recording.paths, options, recording.name)
+    if recording.name and not clip.found.count and not clip.found.left_out:
+        clip.found.left_out.append(f"{recording.paths[0]} has fewer than two frames")
+    if clip.found.count == 1 and (metric := formats_that_need("drive") & set(options.formats)):
+        raise ValueError(f"{option('formats')} {min(metric)} needs a drive, but there is only one pair")
+    options = replace(options, formats=options.choose_formats(clip.found.count))
+    if not recording.name and clip.found.count > 1:
+        samples = 1 if has_space([_extent_of_clip(clip, recording.overlay)], options) else SAMPLED_PAIRS
+        require_space([_extent_of_clip(clip, recording.overlay, samples)], options)
+    result = Job(method.network, clip, options, method.settings, method.identity, meter, method.against).run()
+    return segment_unpaired(result, clip.found, method.network, method.options, method.settings)
+
+
+def failed_result(recording: Recording, error: BaseException) -> JobResult:
+    """Return the result of an input that was not predicted, with the reason in one line."""
+    reason = " ".join(str(error).split("\n"))
+    if not isinstance(error, ValueError | OSError | WorkerLost):
+        reason = f"{type(error).__name__}: {reason}"
+    if not any(str(path) in reason for path in recording.paths):
+        reason = f"{recording.paths[0]}: {reason}"
+    return JobResult(recording.name, FramePairs(frames=0, count=0, left_out=[reason], damaged=1))

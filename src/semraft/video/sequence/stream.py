@@ -1,0 +1,286 @@
+"""The flow of a live camera or of any other source of frames, one frame at a time."""
+
+from collections.abc import Callable
+from copy import deepcopy
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Any, Literal, NamedTuple
+
+import numpy as np
+from torch import nn
+
+from semraft.data.frames import FramePair
+from semraft.geometry.camera import Camera
+from semraft.geometry.types import Scene
+from semraft.inference.conversions import AnyImage, FlowArray, to_images
+from semraft.inference.decoder_objects import open_network_objects
+from semraft.inference.objects import AnyObjects, Instances, ObjectOptions, to_instances
+from semraft.inference.settings import Finish, NamedStart
+from semraft.models.custom import as_network
+from semraft.notices import warn
+from semraft.sample import Image
+from semraft.storage.pickles import accepts_old_pickles
+from semraft.video.drive.camera.travel import metric_depth
+from semraft.video.drive.objects.motions import ObjectMotion
+from semraft.video.sequence.options import (
+    Intrinsics,
+    PathName,
+    StreamOptions,
+    read_fixed_mask,
+    to_camera,
+    to_matrix,
+)
+from semraft.video.sequence.pairs.clock import Clock, to_stamp
+from semraft.video.sequence.pairs.steps import Steps, discover
+from semraft.video.sequence.pairs.tasks import Task
+from semraft.video.sequence.writers.tables import REPEATED, measured_travel
+
+
+@accepts_old_pickles
+@dataclass(frozen=True, kw_only=True, eq=False)
+class StreamResult:
+    """The result for the two latest frames. Arrays and boxes are on the grid of the earlier frame.
+
+    The arrays belong to the caller, who may change them.
+    """
+
+    frame: int
+    """The number of the earlier frame, counted from 0."""
+    flow: np.ndarray
+    """The flow (H, W, 2) to the later frame, in pixels."""
+    scene: Scene | None
+    """The status, confidence, moving mask, camera motion and depth. It is None unless `finish` is "rigid"."""
+    objects: list[ObjectMotion]
+    """The labeled objects, followed by the moving objects that no label covers."""
+    is_cut: bool
+    """Whether the two frames show different scenes, so that their flow is not meaningful."""
+    is_repeated: bool = False
+    """Whether the later frame is a copy of the earlier one. The scene's status is then "unknown"."""
+    speed_m_s: float | None = None
+    """The camera's speed, or None if it or the time between the frames is not known."""
+    speed_std_m_s: float | None = None
+    """The standard deviation of the speed, which includes the uncertainty of an assumed lens or height."""
+    distance_m: float | None = None
+    """The distance that the camera has moved between the frames, or None if it is not known."""
+    labels1: np.ndarray | None = None
+    """The classes (H, W) of the earlier frame as in `segment`, or None if the network has no decoder."""
+    labels2: np.ndarray | None = None
+    """The classes of the later frame, on its own grid. They are the `labels1` of the next result."""
+    occluded1: np.ndarray | None = None
+    """The occlusion head's mask (H, W) of the pixels that the later frame does not show. It is None if the
+    network has no such head, and with `fast`."""
+    uncertainty: np.ndarray | None = None
+    """The expected error (H, W) of SEA-RAFT's own flow in pixels, as in `estimate`. It is None for RAFT, and
+    if `fast` has replaced the network."""
+
+    @cached_property
+    def depth_m(self) -> np.ndarray | None:
+        """The depth (H, W) in meters, with NaN where it is not known. It is computed from `scene`, if any."""
+        return None if self.scene is None else metric_depth(self.scene, self.distance_m)
+
+
+class _Frame(NamedTuple):
+    image: Image
+    objects: Instances | None
+    time_s: float | None
+
+
+class Stream:
+    """Predicts the flow between consecutive frames from past frames only, in constant memory.
+
+    The stream learns from its frames what is fixed to the camera and how the road moves, so its results
+    improve during the first second of a drive.
+
+    Args:
+        model: A network, as for `predict`.
+        objects: "detect" to label the frames with a pretrained model, "decoder" to use the network's
+            decoder, or a function that takes a frame and returns its objects in any form that `push` takes.
+        fast: Use the fast pipeline, as for `predict`.
+        frames_per_s: The camera's frame rate, for speeds and times in seconds if `push` gets no `time_s`.
+            OpenCV's 0 and -1 mean that it is not known. A repeated frame then takes no time, so a file
+            whose rate was raised by repeating frames needs `time_s`.
+        mask: An image file or an array (H, W) that is bright on the parts that are fixed to the camera.
+        intrinsics: The camera's matrix K (3, 3), or its values (fx, fy, cx, cy), in the frames' pixels.
+        field_of_view: The horizontal field of view in degrees, in place of `intrinsics`. Default: 80.
+        camera_height: The camera's height above the road in meters. Speeds and distances are proportional
+            to it. Default: 1.3.
+        independent: Solve each pair independently, as `predict` does.
+        max_side: The working size, as for `predict`.
+        num_updates: Number of flow update iterations. Default: the value stored with the weights.
+        precision: The precision of the network. Default: the value stored with the weights.
+        start: The initial flow as for `predict`, or "previous" for the flow of the preceding pair.
+        finish: The post-processing, as for `predict`. Default: "rigid", which the scene and objects need.
+        object_options: The options of "detect" and "decoder".
+        camera: A camera file or the result of `calibrate`, in place of the lens's other options. A stream
+            does not calibrate itself, so without a lens its speeds are uncertain by a third.
+        fisheye: `field_of_view` or `intrinsics` describes an equidistant fisheye lens.
+        average_classes: Average the decoder's class probabilities along the flow, which reduces flicker.
+            The average starts again at a cut, and `independent` turns it off.
+
+    Raises:
+        ValueError: An option is invalid.
+
+    Examples:
+        >>> sample = semraft.open_dataset("world", split="val", size=(96, 192))[0]
+        >>> stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)
+        >>> stream.push(sample.image1, objects=sample.instances1) is None
+        True
+        >>> stream.push(sample.image2).flow.shape
+        (96, 192, 2)
+    """
+
+    def __init__(
+        self,
+        model: nn.Module,
+        objects: Literal["detect", "decoder"] | Callable[[Image], Any] | None = None,
+        *,
+        fast: bool = False,
+        frames_per_s: float | None = None,
+        mask: PathName | np.ndarray | None = None,
+        intrinsics: Intrinsics | None = None,
+        field_of_view: float | None = None,
+        camera_height: float | None = None,
+        independent: bool = False,
+        max_side: int | None = None,
+        num_updates: int | None = None,
+        precision: str = "as-validated",
+        start: NamedStart | Literal["previous"] = "as-validated",
+        finish: Finish = "rigid",
+        object_options: ObjectOptions = ObjectOptions(),
+        camera: PathName | Camera | None = None,
+        fisheye: bool = False,
+        average_classes: bool = True,
+    ) -> None:
+        self._detect = objects if callable(objects) else None
+        uses_model = isinstance(objects, str) and objects in ("detect", "decoder")
+        if objects is not None and self._detect is None and not uses_model:
+            raise ValueError(
+                'objects: expected "detect", "decoder" or a function. Pass detections to push(frame, objects)'
+            )
+        if frames_per_s in (0, -1):
+            frames_per_s = None
+        options = StreamOptions(
+            num_updates=num_updates,
+            precision=precision,
+            start=start,
+            finish=finish,
+            fast=fast,
+            max_side=max_side,
+            independent=independent,
+            average_classes=average_classes,
+            mask=read_fixed_mask(mask),
+            intrinsics=to_matrix(intrinsics),
+            camera=to_camera(camera),
+            field_of_view=field_of_view,
+            fisheye=fisheye,
+            camera_height=camera_height,
+            frames_per_s=frames_per_s,
+            object_options=object_options,
+        )
+        network = as_network(model)
+        settings = options.resolve(network, "" if objects is None else "objects")
+        source = None
+        if isinstance(objects, str):
+            source = open_network_objects(network, settings, objects, None, object_options, not independent)
+        self._steps = Steps(network, options, settings, source, outputs=options.head_outputs)
+        self._class_names = network.class_names
+        self._frames = 0
+        self._clock = Clock(frames_per_s)
+        self._latest: _Frame | None = None
+        self._was_rejected = False
+
+    @property
+    def class_names(self) -> tuple[str, ...]:
+        """The name of each id in `labels1` and `labels2`. It is empty if the network has no decoder."""
+        return self._class_names
+
+    def push(
+        self, frame: AnyImage, objects: AnyObjects | None = None, *, time_s: float | None = None
+    ) -> StreamResult | None:
+        """Add a frame, and return the result for the preceding frame and this one.
+
+        A pair that shows no rigid scene issues a `SemraftWarning`, unless the pair before it did.
+
+        Args:
+            frame: An RGB image as for `predict`, or a gray or RGBA array. The stream keeps a copy.
+            objects: The objects of this frame as masks, boxes or a detector's result, as for `predict`. They
+                appear in the next result. Without them, the latest objects are carried along the flow.
+            time_s: The time at which the frame was taken, in seconds on any clock. With it, frames may be
+                dropped. If it goes back or stays the same, the pair lasts as long as the pairs before it,
+                and after more than 2 s its duration is unknown. Each of these faults is reported once.
+
+        Returns:
+            None for the first frame, and for the first after `reset` or a change of the frame size.
+
+        Raises:
+            ValueError: An argument has a wrong type or size. The frame is then ignored.
+        """
+        time_s = to_stamp(time_s)
+        image, *others = (np.array(one) for one in to_images("frame", _to_rgb(frame)))
+        if others:
+            raise ValueError(f"frame: expected one image, got a batch of {len(others) + 1}")
+        if objects is None and self._detect is not None:
+            objects = self._detect(image.copy())  # A detector may draw on its image.
+        if objects is not None and self._steps.settings.finish != "rigid":
+            raise ValueError(f"objects requires finish 'rigid', but got {self._steps.settings.finish!r}")
+        instances = None if objects is None else deepcopy(to_instances(objects, image.shape))
+        if self._latest is not None and self._latest.image.shape != image.shape:
+            warn(f"frame {self._frames} has another size than the frame before it: the stream starts again")
+            self.reset()
+        self._steps.pinhole_for(image)
+        before = self._latest
+        self._latest = _Frame(image, instances, time_s)
+        number = self._frames - 1
+        self._frames = self._frames + 1
+        if before is None:
+            return None
+        return self._predict(self._prepare(number, before, self._latest), number)
+
+    def _prepare(self, number: int, first: _Frame, second: _Frame) -> Task:
+        duration_s, is_stamped = self._clock.measure(first.time_s, second.time_s)
+        name, name2 = str(number), str(number + 1)
+        pair = FramePair(name, first.image, second.image, name2, number, first.time_s, duration_s)
+        task = self._steps.prepare(pair, first.objects, is_stamped=is_stamped)
+        if not (is_stamped or task.step.is_repeated) and self._steps.settings.finish == "rigid":
+            self._clock.explain(first.time_s, second.time_s, duration_s)
+        return task
+
+    def _predict(self, task: Task, number: int) -> StreamResult:
+        found = self._steps.solve(task)
+        step = task.step
+        travel = measured_travel(task.step)
+        motions = self._steps.conclude(task, found, discover(task, found))
+        scene = found.scene
+        was_rejected = self._was_rejected
+        self._was_rejected = scene is not None and scene.is_rejected
+        if scene is not None and scene.is_rejected and not was_rejected:
+            warn(f"frames {number} and {number + 1} are not refined by the geometry: {scene.reason}")
+        if scene is not None and step.is_repeated and not scene.is_rejected:
+            scene = replace(scene, status="unknown", reason=REPEATED)
+        return StreamResult(
+            frame=number,
+            flow=found.flows[-1].copy().view(FlowArray),
+            scene=scene,
+            objects=deepcopy(motions),
+            is_cut=step.is_cut,
+            is_repeated=step.is_repeated,
+            speed_m_s=travel.speed_m_s,
+            speed_std_m_s=travel.speed_std_m_s,
+            distance_m=travel.distance_m,
+            labels1=found.labels1,
+            labels2=found.labels2,
+            occluded1=found.occluded1,
+            uncertainty=found.uncertainty,
+        )
+
+    def reset(self) -> None:
+        """Forget the past frames, as for another camera. Frame numbers and object ids go on counting."""
+        self._latest = None
+        self._steps.forget_camera()
+
+
+def _to_rgb(frame: AnyImage) -> AnyImage:
+    """Convert an array with one channel or four, as cameras deliver it, and return anything else as it is."""
+    if not isinstance(frame, np.ndarray) or frame.ndim < 2 or frame.shape[2:] not in ((), (1,), (4,)):
+        return frame
+    return np.broadcast_to(np.atleast_3d(frame)[..., :3], (*frame.shape[:2], 3))

@@ -1,0 +1,141 @@
+"""The texts of the overlay: the camera's speed, and a label for each moving object."""
+
+import math
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import cv2
+
+from semraft.sample import Image
+from semraft.video.drive.objects.motions import ObjectMotion
+from semraft.video.sequence.writers.tables import PairFacts
+
+SHORT_TIME_S = 4.0
+"""A longer time to collision is not shown."""
+MAX_LABELS = 6
+"""Only this many objects get a label, the nearest first."""
+MAX_ROWS = 3
+"""A label is at most this many of its heights above or below its object."""
+LEGEND_PARTS = 7
+"""The side of the color wheel in the lower right corner is the frame's shorter side divided by this."""
+PLATE = 20, 20, 20
+URGENT_PLATE = 170, 0, 0
+INK = 255, 255, 255
+
+Rectangle = tuple[int, int, int, int]
+"""The left, top, right and bottom edge."""
+
+
+class Caption(NamedTuple):
+    """A text, and the pixel at which its lower left corner should be."""
+
+    text: str
+    x: int
+    y: int
+    is_urgent: bool = False
+    box: Rectangle | None = None
+    """The object that it describes, which no text may cover. An object without a label has an empty text."""
+
+
+Captions = tuple[Caption, ...]
+
+
+def caption_pair(facts: PairFacts, is_drive: bool) -> Captions:
+    """Return the speed, and then a caption for each object, from the nearest to the farthest."""
+    captions = []
+    about = "~" if facts.lens is not None and facts.lens.has_assumed_lens else ""
+    if is_drive and facts.pair.duration_s:
+        speed_m_s = facts.travel.speed_m_s
+        speed = "? km/h" if speed_m_s is None else f"{round(3.6 * speed_m_s)} km/h"
+        captions.append(Caption(f"{about}{speed} (lens assumed)" if about and speed_m_s else speed, 0, 0))
+    labels = 0
+    for one in sorted(facts.objects, key=lambda one: (_rough_distance_m(one, facts.objects), -one.box[3])):
+        caption = Caption("", *one.box[:2], box=one.box)
+        if one.is_moving and labels < MAX_LABELS:
+            caption = _label(one, about)
+            labels += bool(caption.text)
+        captions.append(caption)
+    return tuple(captions)
+
+
+def _rough_distance_m(one: ObjectMotion, objects: list[ObjectMotion]) -> float:
+    """Return an object's distance, or else the distance of the nearest object whose foot is not lower."""
+    if one.distance_m is not None:
+        return one.distance_m
+    behind = [other.distance_m for other in objects if other.distance_m and other.box[3] <= one.box[3]]
+    return min(behind, default=math.inf)
+
+
+def _label(one: ObjectMotion, about: str) -> Caption:
+    time_s = one.time_to_collision_s
+    is_urgent = one.is_on_collision_course and time_s is not None and time_s < SHORT_TIME_S
+    name = one.class_name[:16].encode("ascii", "replace").decode()  # OpenCV's font may have no other letters.
+    distance = "" if one.distance_m is None else f"{about}{one.distance_m:.0f} m"
+    text = " ".join(filter(None, [name, distance, f"{time_s:.1f} s" if is_urgent else ""]))
+    return Caption(text, *one.box[:2], is_urgent, one.box)
+
+
+def draw_captions(image: Image, captions: Captions) -> None:
+    """Draw each text on a dark plate that covers no object and no earlier text, if there is room for it."""
+    scale = max(min(image.shape[:2]) / 800, 0.35)
+    font = cv2.FONT_HERSHEY_SIMPLEX, scale
+    line_px = round(scale + 0.5)
+    pad = round(8 * scale)
+    taken = [one.box for one in captions if one.box is not None]
+    if taken:
+        height, width = image.shape[:2]
+        side = min(height, width) // LEGEND_PARTS
+        taken.append((width - side, height - side, width, height))
+    placed = []
+    for caption in (one for one in captions if one.text):
+        text_width, text_height = cv2.getTextSize(caption.text, *font, line_px)[0]
+        free = (
+            one
+            for one in _places(caption, text_width + 2 * pad, text_height + 2 * pad, image.shape)
+            if not any(_overlap(one, other) for other in taken)
+        )
+        if (plate := next(free, None)) is not None:
+            taken.append(plate)
+            placed.append((caption, plate))
+    for caption, plate in placed:  # The lines pass behind the plates.
+        if caption.box is not None:
+            cv2.line(image, *_leader(plate, caption.box), INK, line_px, cv2.LINE_AA)
+    for caption, (left, top, right, bottom) in placed:
+        image[top:bottom, left:right] = URGENT_PLATE if caption.is_urgent else PLATE
+        cv2.putText(image, caption.text, (left + pad, bottom - pad), *font, INK, line_px, cv2.LINE_AA)
+
+
+def _places(caption: Caption, width: int, height: int, size: tuple[int, ...]) -> Iterator[Rectangle]:
+    """Yield the places in an image for a plate of this width and height, the best first."""
+    if caption.box is None:
+        corners = [(caption.x, caption.y - height), (size[1], 0), (0, size[0])]
+    else:
+        left, top, right, bottom = caption.box
+        gap = height // 4
+        rows = [
+            y
+            for n in range(MAX_ROWS)
+            for y in (top - (n + 1) * (height + gap), bottom + gap + n * (height + gap))
+        ]
+        middle = (left + right) // 2
+        corners = [(x, y) for y in rows for x in (middle - width // 2, middle - width, middle)]
+        corners += [(right + gap, top), (left - gap - width, top)]
+    for x, y in corners:
+        x = max(min(x, size[1] - width), 0)
+        y = max(min(y, size[0] - height), 0)
+        yield x, y, x + width, y + height
+
+
+def _overlap(one: Rectangle, other: Rectangle) -> bool:
+    return one[0] < other[2] and other[0] < one[2] and one[1] < other[3] and other[1] < one[3]
+
+
+def _leader(plate: Rectangle, box: Rectangle) -> tuple[tuple[int, int], tuple[int, int]]:
+    """Return the ends of the line from a plate to the nearest edge of its object."""
+
+    def nearest(x: int, y: int, rectangle: Rectangle) -> tuple[int, int]:
+        return min(max(x, rectangle[0]), rectangle[2]), min(max(y, rectangle[1]), rectangle[3])
+
+    start = nearest((box[0] + box[2]) // 2, (box[1] + box[3]) // 2, plate)
+    left, top, right, bottom = box
+    return start, nearest(*start, (left - 2, top - 2, right + 1, bottom + 1))

@@ -1,0 +1,182 @@
+"""Record each pair of a drive for its page, in constant memory."""
+
+import math
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import cv2
+import numpy as np
+
+from semraft.data.frames import FramePairs
+from semraft.geometry.camera import Camera
+from semraft.geometry.sizes import resize
+from semraft.results.report.drive_log import CAUSES, ROW, Encounter, printable
+from semraft.results.report.drive_page import write_drive_page
+from semraft.sample import Image
+from semraft.video.drive.camera.mounting import REMEDIES, Fault
+from semraft.video.drive.objects.motions import ObjectMotion
+from semraft.video.sequence.calibration.stated import describe_uncertain_scale
+from semraft.video.sequence.writers.tables import PairFacts
+from semraft.video.sequence.writers.trajectory import Waypoint
+
+LOG = "log"
+"""The file of the rows in a job's workspace."""
+MAX_ENCOUNTERS = 12
+MAX_CAMERAS = 20
+MIN_SIGHTINGS = 4
+"""An object must have a distance in this many pairs in a row, because a false one rarely lasts."""
+SAME_ENCOUNTER_S = 2.0
+"""Of the objects within this time, only the nearest is kept, because a track may change its id."""
+UNTIMED_PAIR_S = 0.1
+"""The duration that this rule assumes for a pair without times."""
+PICTURE_SIDE_PX = 400
+PICTURE_QUALITY = 75
+
+
+@dataclass(frozen=True)
+class Logbook:
+    """The state that is accumulated over the pairs, in addition to their rows."""
+
+    rows: int = 0
+    sightings: dict[int, int] = field(default_factory=dict)
+    """For each object of the last pair, the number of consecutive pairs in which it had a distance."""
+    encounters: tuple[Encounter, ...] = ()
+    """The closest so far, from the nearest."""
+    cameras: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """The first different descriptions of the camera, each after the name of its first pair."""
+    scale_warning: str = ""
+    """The warning for the first camera whose lens or height is assumed or weakly measured."""
+    faults: tuple[Fault, ...] = ()
+
+
+def format_row(facts: PairFacts, every: int, before: Waypoint, after: Waypoint, guesses: list[str]) -> bytes:
+    """Return the row of a pair.
+
+    Args:
+        every: The difference of the numbers of the pair's frames.
+        before: The end of the path before the pair.
+        after: The end of the path that `extend_path` has returned for the pair.
+        guesses: What `extend_path` has guessed for the pair.
+    """
+    travel = facts.travel
+    row = np.zeros((), ROW)
+    row["is_timed"] = facts.time_s is not None and bool(facts.pair.duration_s)
+    row["time"] = facts.time_s if row["is_timed"] else facts.frame
+    row["duration"] = facts.pair.duration_s if row["is_timed"] else every
+    row["speed_m_s"] = math.nan if travel.speed_m_s is None else travel.speed_m_s
+    row["speed_std_m_s"] = travel.speed_std_m_s or 0
+    row["right_m"], row["ahead_m"], row["turn_rad"] = _step_over_ground(facts, before, after)
+    row["cause"] = list(CAUSES).index(_cause(facts))
+    row["is_bridged"] = "bridged" in guesses
+    row["is_broken"] = "broken" in guesses
+    return row.tobytes()
+
+
+def log_camera(book: Logbook, name: str, camera: Camera) -> Logbook:
+    """Return the logbook with the camera of a sequence, which starts with the pair of this name."""
+    lines = tuple(printable(line) for line in camera.describe())
+    cameras = book.cameras
+    if len(cameras) < MAX_CAMERAS and all(lines != known for _, known in cameras):
+        cameras = (*cameras, (printable(name), lines))
+    return replace(
+        book, cameras=cameras, scale_warning=book.scale_warning or describe_uncertain_scale(camera)
+    )
+
+
+def write_page(path: Path, name: str, log: Path, book: Logbook, found: FramePairs, objects: str) -> None:
+    """Write the page of a finished drive from its logbook and the file of its rows."""
+    camera = [
+        line if len(book.cameras) == 1 else f"from {first} on, {line}"
+        for first, lines in book.cameras
+        for line in lines
+    ]
+    notes = [f"Some pairs have no speed, because {REMEDIES[fault]}." for fault in book.faults]
+    if found.left_out:
+        notes.append(f"Parts of the input were left out, such as {found.left_out[0]}")
+    rows = np.fromfile(log, ROW, book.rows)
+    write_drive_page(path, name, rows, book.encounters, camera, notes, objects, book.scale_warning)
+
+
+def log_pair(book: Logbook, facts: PairFacts) -> Logbook:
+    """Return the logbook after a pair."""
+    if facts.step.fault is not None and facts.step.fault not in book.faults:
+        book = replace(book, faults=(*book.faults, facts.step.fault))
+    if facts.step.is_repeated:
+        return replace(book, rows=book.rows + 1)
+    placed = [one for one in facts.objects if one.distance_m is not None]
+    sightings = {int(one.id): book.sightings.get(one.id, 0) + 1 for one in placed}
+    met = [one for one in placed if sightings[one.id] >= MIN_SIGHTINGS and _is_met(one, facts)]
+    encounters = book.encounters
+    if met:
+        encounters = _add_encounter(book, min(met, key=lambda one: one.distance_m or 0), facts)
+    return replace(book, rows=book.rows + 1, sightings=sightings, encounters=encounters)
+
+
+def _cause(facts: PairFacts) -> str:
+    """Return the key of `CAUSES` for a pair."""
+    if facts.travel.speed_m_s is not None:
+        return "measured"
+    if not facts.pair.duration_s:
+        return "untimed"
+    if facts.step.fault is not None:
+        return "mounting"
+    if facts.status in CAUSES:
+        return facts.status
+    return "no scale" if facts.scene.has_road else "no road"
+
+
+def _step_over_ground(facts: PairFacts, before: Waypoint, after: Waypoint) -> tuple[float, float, float]:
+    """Return the meters to the right and ahead, and the turn, in the road's plane.
+
+    The poses themselves would not do for a map, because over minutes their pitch and roll drift.
+    """
+    road = facts.step.hints.road
+    down = np.array([0.0, 1.0, 0.0])
+    if road is not None and road.plane.any():
+        down = road.plane / np.linalg.norm(road.plane)
+    right = np.cross(down, (0, 0, 1))
+    right /= np.linalg.norm(right) or 1
+    step = np.linalg.inv(before.pose) @ after.pose
+    turn = cv2.Rodrigues(step[:3, :3])[0].ravel()
+    return float(right @ step[:3, 3]), float(np.cross(right, down) @ step[:3, 3]), float(down @ turn)
+
+
+def _is_met(one: ObjectMotion, facts: PairFacts) -> bool:
+    """Return whether an object moves or is straight ahead. Parked cars would hide all other encounters."""
+    focus = None if facts.camera is None else facts.camera.focus_of_expansion
+    ahead_px = facts.pair.image1.shape[1] / 2 if focus is None else focus[0]
+    return bool(one.is_moving or one.box[0] <= ahead_px < one.box[2])
+
+
+def _add_encounter(book: Logbook, one: ObjectMotion, facts: PairFacts) -> tuple[Encounter, ...]:
+    """Return the closest encounters, with this object if it is among them."""
+    assert one.distance_m is not None
+    near_rows = SAME_ENCOUNTER_S / (facts.pair.duration_s or UNTIMED_PAIR_S)
+    same = [old for old in book.encounters if old.object_id == one.id or book.rows - old.row < near_rows]
+    others = [old for old in book.encounters if old not in same]
+    to_beat = [*same, *others[MAX_ENCOUNTERS - 1 :]]
+    if any(old.distance_m <= one.distance_m for old in to_beat):
+        return book.encounters
+    # An object in another lane also reaches the camera's plane, but it does not collide.
+    time_s = one.time_to_collision_s if one.is_on_collision_course else None
+    new = Encounter(
+        row=book.rows,
+        name=printable(facts.pair.name),
+        object_id=int(one.id),
+        class_name=printable(one.class_name),
+        distance_m=float(one.distance_m),
+        time_to_collision_s=None if time_s is None else float(time_s),
+        is_moving=bool(one.is_moving),
+        picture=_draw(facts.pair.image1, one.box),
+    )
+    return tuple(sorted([*others, new], key=lambda kept: kept.distance_m)[:MAX_ENCOUNTERS])
+
+
+def _draw(frame: Image, box: tuple[int, int, int, int]) -> bytes:
+    scale = min(PICTURE_SIDE_PX / max(frame.shape[:2]), 1)
+    size = max(round(frame.shape[0] * scale), 1), max(round(frame.shape[1] * scale), 1)
+    picture = cv2.cvtColor(resize(frame, size), cv2.COLOR_RGB2BGR)
+    left, top, right, bottom = (round(edge * scale) for edge in box)
+    for color, width_px in (((0, 0, 0), 4), ((0, 215, 255), 2)):
+        cv2.rectangle(picture, (left, top), (right, bottom), color, width_px)
+    return cv2.imencode(".jpg", picture, [cv2.IMWRITE_JPEG_QUALITY, PICTURE_QUALITY])[1].tobytes()

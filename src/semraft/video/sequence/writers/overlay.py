@@ -1,0 +1,274 @@
+"""Write a video that shows the flow over its frames, with one color scale for all frames."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, replace
+from fractions import Fraction
+from functools import lru_cache
+from pathlib import Path
+from types import TracebackType
+from typing import NamedTuple
+
+import av
+import cv2
+import numpy as np
+from av.container import OutputContainer
+
+from semraft.data.files.pictures import decode
+from semraft.inference.objects import moving_regions
+from semraft.ops.color import color_wheel_legend
+from semraft.sample import Flow, Image, Mask
+from semraft.storage.atomic import atomic_path
+from semraft.video.sequence.writers.captions import LEGEND_PARTS, Caption, Captions, Rectangle, draw_captions
+
+_H264 = [name for name in ("libx264", "libopenh264") if name in av.codecs_available]
+CODECS = {".mp4": (*_H264, "libvpx-vp9")[0], ".avi": "mjpeg", ".webm": "libvpx-vp9"}
+"""FFmpeg's encoder for each extension. Every player opens H.264, but not every build of PyAV encodes it."""
+ENCODER_OPTIONS = {
+    "libx264": {"crf": "21", "preset": "superfast", "bf": "0", "x264-params": "stitchable=1"},
+    "libopenh264": {"rc_mode": "off", "qmin": "22", "qmax": "22"},
+    "libvpx-vp9": {"crf": "24", "b": "0", "deadline": "realtime", "cpu-used": "7", "lag-in-frames": "0"},
+    "mjpeg": {"qmin": "3", "qmax": "3"},
+}
+"""Options for fast encoding at a constant quality. No frames are reordered, so that parts can be joined."""
+BT601 = 6
+"""FFmpeg's number for the BT.601 color matrix (AVCOL_SPC_SMPTE170M)."""
+FLOW_FRAC = 0.6
+"""The strength of the flow's colors. They tint the grayscale frame and leave its brightness as it is."""
+COMMENT = "semraft overlay"
+"""The comment in the file's metadata, which keeps an overlay from being taken for an input."""
+PART_FRAMES = 30
+"""The number of frames in each part of an `OverlayParts`."""
+SCALE_QUANTILE = 0.7
+"""The quantile of the sampled pairs that sets the scale. It is below the top, where cuts and jumps are."""
+WHEEL_RADIUS = 256
+"""The colors are looked up in a color wheel of this radius, which is faster than computing them."""
+
+
+@lru_cache(maxsize=4)
+def _wheel(side: int) -> Image:
+    """Return the color wheel with the brightness of a middle gray everywhere."""
+    colors = color_wheel_legend(side).astype(np.float32)
+    tints = FLOW_FRAC * (colors - cv2.cvtColor(colors, cv2.COLOR_RGB2GRAY)[..., None])
+    return np.asarray((128 + tints).round().clip(0, 255), np.uint8)
+
+
+class Overlay:
+    """A context manager that writes frames, tinted with the colors of their flow, to a video file.
+
+    The file is written atomically. After an error, or without any frame, no file is created.
+
+    Args:
+        path: The output file. Its extension selects the format: .mp4, .webm or .avi.
+        frames_per_s: The frame rate.
+        fastest_px: The flow magnitude, in pixels, at which the colors are fully saturated.
+        pixel_aspect: The width of a pixel divided by its height.
+
+    Raises:
+        ValueError: If the extension is not supported.
+    """
+
+    def __init__(
+        self, path: Path, frames_per_s: float, fastest_px: float, pixel_aspect: Fraction = Fraction(1)
+    ) -> None:
+        self.codec = choose_codec(path)
+        self.path, self.frames_per_s, self.fastest_px = path, frames_per_s, fastest_px
+        self.pixel_aspect, self.rate = pixel_aspect, Fraction(frames_per_s).limit_denominator(1001)
+        self.frames = 0
+        # PyAV cannot store the aspect in a WebM file, so its pixels are made square.
+        self._stretch = pixel_aspect if path.suffix.lower() == ".webm" else Fraction(1)
+        self.size: tuple[int, int] | None = None
+        """The height and width to which all frames are scaled. By default the first frame sets it."""
+        self._stream: av.VideoStream | None = None
+        self._open_files = ExitStack()
+
+    def write(self, frame: Image, flow: Flow) -> None:
+        """Append a frame and its flow."""
+        self.append(self.picture(frame, flow))
+
+    def append(self, picture: Image) -> None:
+        """Append a result of `picture`."""
+        self.size = self.size or (picture.shape[0], round(picture.shape[1] * self._stretch))
+        if picture.shape[:2] != self.size:
+            picture = np.asarray(cv2.resize(picture, self.size[::-1], interpolation=cv2.INTER_AREA))
+        if self.codec in _H264:  # The profile that players support needs even sides.
+            picture = np.pad(picture, ((0, self.size[0] % 2), (0, self.size[1] % 2), (0, 0)), "edge")
+        if self._stream is None:
+            self._stream = self._open(*picture.shape[:2])
+        encoded = av.VideoFrame.from_ndarray(picture, format="rgb24")
+        encoded.pts = self.frames
+        self._container.mux(self._stream.encode(encoded))
+        self.frames += 1
+
+    def picture(self, frame: Image, flow: Flow, moving: Mask | None = None) -> Image:
+        """Tint the grayscale frame with the flow colors, outline moving objects, and draw the legend."""
+        gray = cv2.cvtColor(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
+        # Faster flow keeps the full color. Darkening it would draw a false edge on the near road.
+        x, y = cv2.split(flow)
+        scale = np.float32(WHEEL_RADIUS - 1) / np.maximum(cv2.magnitude(x, y), np.float32(self.fastest_px))
+        places = x * scale + WHEEL_RADIUS, y * scale + WHEEL_RADIUS
+        colors = cv2.remap(_wheel(2 * WHEEL_RADIUS + 1), *places, cv2.INTER_NEAREST)
+        image = cv2.addWeighted(colors, 1, gray, 1, -128).astype(np.uint8)
+        short_side = min(frame.shape[:2])
+        line_px = max(round(short_side / 400), 1)
+        if moving is not None and moving.any():
+            regions = (moving_regions(moving).ids > 0).view(np.uint8)
+            outlines, _ = cv2.findContours(regions, cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
+            for color, width_px in (((0, 0, 0), 2 * line_px), ((255, 255, 255), line_px)):
+                cv2.drawContours(image, outlines, -1, color, width_px, cv2.LINE_AA)
+        side = short_side // LEGEND_PARTS
+        height, width = image.shape[:2]
+        image[-side:, -side:] = _wheel(side)
+        draw_captions(image, (Caption(f"{self.fastest_px:.1f} px", width, height - side),))
+        return image
+
+    def _open(self, height: int, width: int) -> av.VideoStream:
+        """Create the temporary file and its video stream."""
+        self._container = self._open_files.enter_context(_create_video(self.path))
+        stream = self._container.add_stream(self.codec, self.rate, dict(ENCODER_OPTIONS[self.codec]))
+        assert isinstance(stream, av.VideoStream)
+        context = stream.codec_context
+        context.height, context.width = height, width
+        context.sample_aspect_ratio = self.pixel_aspect / self._stretch
+        context.pix_fmt = "yuvj420p" if self.codec == "mjpeg" else "yuv420p"
+        # FFmpeg converts RGB with the BT.601 matrix. Without this tag, browsers assume BT.709 for HD video.
+        context.colorspace = BT601
+        context.thread_count = 1  # The encoded bytes would depend on the number of cores.
+        self._open_files.push(self._flush)
+        return stream
+
+    def _flush(self, kind: type[BaseException] | None, *_: object) -> None:
+        """Write the frames that the encoder still holds."""
+        if kind is None and self._stream is not None:
+            self._container.mux(self._stream.encode(None))
+
+    def __enter__(self) -> "Overlay":
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._open_files.__exit__(kind, error, trace)
+
+
+class Drawing(NamedTuple):
+    """One image of an overlay, before its captions are drawn."""
+
+    jpeg: bytes
+    flow_panel: Rectangle
+    """The part of the image to which the positions of the captions refer."""
+
+
+@dataclass(frozen=True)
+class OverlayState:
+    """How far an `OverlayParts` has come."""
+
+    fastest_px: float
+    size: tuple[int, int] | None = None
+    parts: int = 0
+    """The number of complete parts."""
+    pictures: tuple[tuple[Drawing, Captions], ...] = ()
+    """The images of the incomplete part, with their captions."""
+    latest: tuple[Drawing, Captions] | None = None
+
+
+class OverlayParts(ExitStack):
+    """Writes an overlay in parts, so that a job that resumes from `state` ends with the same bytes.
+
+    An encoder cannot be saved. Each part therefore has a new one, and the state holds its input so far.
+    The parts are kept in `folder` until `join` writes the `overlay`.
+    """
+
+    def __init__(self, overlay: Overlay, folder: Path, state: OverlayState) -> None:
+        super().__init__()
+        self.overlay, self.folder, self.state = overlay, folder, replace(state, pictures=())
+        for picture, captions in state.pictures:
+            self.append(picture, captions)
+
+    def append(self, picture: Drawing, captions: Captions = ()) -> None:
+        """Append an image, with the captions that are known only once the pairs are in order."""
+        state, whole = self.state, self.overlay
+        if not state.pictures:
+            path = part_path(self.folder, state.parts, whole.path)
+            self._part = self.enter_context(Overlay(path, whole.frames_per_s, 1.0, whole.pixel_aspect))
+            self._part.size = state.size
+        image = cv2.cvtColor(decode(whole.path, picture.jpeg, cv2.IMREAD_COLOR), cv2.COLOR_BGR2RGB)
+        left, top, right, bottom = picture.flow_panel
+        draw_captions(image[top:bottom, left:right], captions)
+        self._part.append(image)
+        latest = picture, captions
+        self.state = replace(state, size=self._part.size, pictures=(*state.pictures, latest), latest=latest)
+        if len(self.state.pictures) == PART_FRAMES:
+            self._end_part()
+
+    def _end_part(self) -> None:
+        self.close()
+        self.state = replace(self.state, parts=self.state.parts + 1, pictures=())
+
+    def join(self) -> None:
+        """Copy all parts into the overlay's file, without encoding them again."""
+        if self.state.pictures:
+            self._end_part()
+        if not self.state.parts:
+            return
+        with _create_video(self.overlay.path) as container:
+            stream, frames = None, 0
+            for number in range(self.state.parts):
+                with av.open(str(part_path(self.folder, number, self.overlay.path).absolute())) as part:
+                    stream = stream or self._add_stream(container, part.streams.video[0])
+                    for packet in (packet for packet in part.demux() if packet.size):
+                        packet.stream, packet.time_base = stream, 1 / self.overlay.rate
+                        packet.pts, packet.dts, packet.duration = frames, frames, 1
+                        container.mux(packet)
+                        frames += 1
+
+    def _add_stream(self, container: OutputContainer, template: av.VideoStream) -> av.stream.Stream:
+        if self.overlay.path.suffix.lower() != ".webm":
+            return container.add_stream_from_template(template, opaque=True)
+        # A copied stream would lose the frame rate, which WebM stores apart from the time stamps.
+        width, height = template.width, template.height
+        return container.add_mux_stream("vp9", self.overlay.rate, width=width, height=height)
+
+
+def part_path(folder: Path, number: int, overlay: Path) -> Path:
+    """Return the file of one part of an overlay."""
+    return folder / f"part_{number:06d}{overlay.suffix}"
+
+
+def choose_codec(path: Path) -> str:
+    """Return the encoder for a file's extension, or raise a ValueError if there is none."""
+    if (codec := CODECS.get(path.suffix.lower())) is None:
+        raise ValueError(f"{path}: the extension selects the format and must be one of {', '.join(CODECS)}")
+    if codec not in av.codecs_available:
+        raise ValueError(f"{path}: this build of PyAV has no {codec} encoder. Write an .avi file")
+    return codec
+
+
+def choose_scale(flows: Iterable[Flow]) -> float:
+    """Return the flow magnitude for full saturation from the flows of some pairs. It is at least 1 px."""
+    fastest = [np.percentile(np.hypot(*flow[::4, ::4].T), 99) for flow in flows]
+    return max(float(np.quantile(fastest or [0], SCALE_QUANTILE, method="lower")), 1.0)
+
+
+def is_overlay(path: Path) -> bool:
+    """Return whether semraft wrote a video."""
+    with suppress(OSError, av.FFmpegError), av.open(str(path.absolute()), metadata_errors="replace") as video:
+        return COMMENT in video.metadata.values()
+    return False
+
+
+@contextmanager
+def _create_video(path: Path) -> Iterator[OutputContainer]:
+    """Write a video file atomically, and without the random ids that would make two runs differ."""
+    kind = path.suffix.lower()[1:]
+    options = {"fflags": "+bitexact"} | ({"movflags": "+faststart"} if kind == "mp4" else {})
+    # FFmpeg opens the file itself, because PyAV prints a traceback when a Python file fails twice.
+    with atomic_path(path) as partial:
+        container = av.open(str(partial.absolute()), "w", format=kind, container_options=options)
+        container.metadata["comment"] = COMMENT
+        try:
+            yield container
+            container.close()
+        finally:
+            with suppress(OSError, av.FFmpegError):  # After an error, the file is deleted anyway.
+                container.close()

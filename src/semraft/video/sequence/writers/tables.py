@@ -1,0 +1,122 @@
+"""The rows of the two tables of a sequence: the objects of each frame, and the camera's motion."""
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.data.frames import FramePair
+from semraft.geometry.camera import Camera
+from semraft.geometry.types import CameraMotion, Scene
+from semraft.storage.spreadsheet import format_csv
+from semraft.video.drive.camera.state import Step
+from semraft.video.drive.camera.travel import Travel
+from semraft.video.drive.objects.motions import ObjectMotion
+
+Row = Sequence[str | float | None]
+SHARED_COLUMNS = ("name", "frame", "time_s")
+"""The first columns of each table, which identify the first frame of the pair."""
+REPEATED = "the second frame is a copy of the first"
+
+
+class PairFacts(NamedTuple):
+    """What the tables report about a pair."""
+
+    pair: FramePair
+    frame: int
+    time_s: float | None
+    step: Step
+    scene: Scene
+    objects: list[ObjectMotion]
+    lens: Camera | None = None
+    """The camera's lens and height."""
+
+    @property
+    def status(self) -> str:
+        """The scene's status, unless the frames themselves explain the pair."""
+        return "cut" if self.step.is_cut else "repeated" if self.step.is_repeated else self.scene.status
+
+    @property
+    def travel(self) -> Travel:
+        """The camera's travel."""
+        return measured_travel(self.step)
+
+    @property
+    def camera(self) -> CameraMotion | None:
+        """The ego-motion as estimated from the drive or else from the pair, or None if it is unknown."""
+        if self.travel.camera is not None:
+            return self.travel.camera
+        return self.scene.camera if self.status in ("driving", "standing") else None
+
+
+def measured_travel(step: Step) -> Travel:
+    """Return the travel of a pair. It is unknown for a cut or a repeated frame."""
+    return Travel() if step.is_cut or step.is_repeated else step.travel
+
+
+class Table(NamedTuple):
+    """The columns of a table after `SHARED_COLUMNS`, and the function that returns the rows of a pair."""
+
+    columns: str
+    rows: Callable[[PairFacts], list[Row]]
+
+    def header(self) -> bytes:
+        """Return the first line of the file."""
+        return format_csv([[*SHARED_COLUMNS, *self.columns.split()]]).encode()
+
+    def lines(self, facts: PairFacts) -> bytes:
+        """Return the lines of a pair. An unknown value is an empty cell, and a truth value is 0 or 1."""
+        rows = ([facts.pair.name, facts.frame, facts.time_s, *row] for row in self.rows(facts))
+        return format_csv(map(_cell, row) for row in rows).encode(errors="surrogateescape")
+
+
+def _cell(value: str | float | None) -> str | float:
+    if value is None or isinstance(value, str):
+        return value or ""
+    return int(value) if isinstance(value, int) else round(float(value), 4) + 0.0  # Adding 0 turns -0 into 0.
+
+
+def _object_rows(facts: PairFacts) -> list[Row]:
+    return [
+        [
+            *(one.id, "labeled" if one.is_labeled else "discovered", one.class_name, *one.box, *one.flow),
+            *(one.relative_flow or (None, None)),
+            one.is_moving if one.is_motion_known else None,
+            *(one.time_to_collision_frames, one.time_to_collision_s),
+            *(one.distance_m, one.speed_m_s),
+        ]
+        for one in facts.objects
+    ]
+
+
+def _pair_rows(facts: PairFacts) -> list[Row]:
+    scene = facts.scene
+    camera = facts.camera
+    travel = facts.travel
+    focus: Row = (None, None)
+    angles: Row = (None, None, None)
+    if camera is not None:
+        focus = camera.focus_of_expansion or focus
+        # The camera turns the other way than the points do.
+        pitch, yaw, roll = np.degrees(cv2.Rodrigues(camera.rotation.T)[0]).ravel().tolist()
+        angles = yaw, pitch, roll
+    mean_px = cv2.mean(cv2.magnitude(*cv2.split(scene.flow)))[0]
+    moving_frac = np.count_nonzero(scene.moving) / scene.moving.size
+    reason = REPEATED if facts.step.is_repeated else scene.reason
+    speeds = travel.speed_m_s, travel.speed_std_m_s
+    return [[facts.status, scene.has_road, *focus, *angles, mean_px, moving_frac, reason, *speeds]]
+
+
+TABLES = {
+    "objects": Table(
+        "id source class left top right bottom flow_x flow_y relative_x relative_y moving "
+        "time_to_collision_frames time_to_collision_s distance_m speed_m_s",
+        _object_rows,
+    ),
+    "pairs": Table(
+        "status road focus_x focus_y yaw_deg pitch_deg roll_deg mean_flow_px moving_frac reason "
+        "speed_m_s speed_std_m_s",
+        _pair_rows,
+    ),
+}

@@ -1,0 +1,103 @@
+"""Exact ids are never merged, erased or split."""
+
+import cv2
+import numpy as np
+import pytest
+
+import semraft
+from semraft import SemraftWarning
+from semraft.inference.objects import to_instances
+from semraft.inference.objects.instances import number_values
+from semraft.storage.output_folder import OutputFolder
+from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
+from tests.unit.inference.objects.test_masks import OUTLINE, WHITE, jpeg, mots, soft
+
+pytestmark = pytest.mark.filterwarnings("error")
+
+
+def crowd(seed, first=1):
+    """Draw small objects that touch and hide each other. Some have a second part far away."""
+    rng, ids = np.random.default_rng(seed), np.zeros(SIZE, np.int64)
+    for number in first + rng.permutation(rng.integers(2, 14)):
+        top, left, (height, width) = rng.integers(40, 48), rng.integers(60, 90), rng.integers(2, 9, 2)
+        ids[top : top + height, left : left + width] = number
+    if seed % 2:
+        ids[5:17, 5:17] = ids[70:82, 120:132] = first + 20
+    return ids
+
+
+def assert_same_objects(found, ids):
+    np.testing.assert_array_equal(found.ids, number_values(ids)[0])
+
+
+@pytest.mark.parametrize("dtype", [np.uint8, np.uint16, np.int32, np.int64])
+@pytest.mark.parametrize("first", [1, 100, 230])
+def test_the_ids_of_an_array(dtype, first):
+    for seed in range(20):
+        assert_same_objects(to_instances(crowd(seed, first).astype(dtype), SIZE), crowd(seed, first))
+
+
+@pytest.mark.parametrize(("dtype", "stated"), [(np.uint8, "instances"), (np.uint16, "auto")])
+def test_the_ids_of_an_image(dtype, stated, tmp_path):
+    for seed in range(10):
+        cv2.imwrite(str(tmp_path / f"{seed}.png"), crowd(seed).astype(dtype))
+    source = open_for_video(tmp_path, 11, objects_format=stated)
+    for seed in range(10):
+        assert_same_objects(source.instances(seed, FRAME), crowd(seed))
+
+
+def test_small_neighbors_in_an_image_are_no_interpolated_edges(tmp_path):
+    for seed in range(0, 20, 2):
+        cv2.imwrite(str(tmp_path / "0.png"), crowd(seed).astype(np.uint8))
+        assert_same_objects(open_for_video(tmp_path / "0.png").instances(0, FRAME), crowd(seed))
+
+
+def test_an_image_that_semraft_wrote_has_no_void(tmp_path):
+    ids = np.where(OUTLINE, 255, CARS).astype(np.uint16)
+    cv2.imwrite(str(OutputFolder(tmp_path).claim("instances/clip_000000.png")), ids)
+    assert_same_objects(open_for_video(tmp_path).instances(0, FRAME), ids)
+
+
+@pytest.mark.parametrize("number", [255, -1, 10000, 65535])
+def test_an_object_may_have_the_number_of_void(number):
+    with pytest.warns(SemraftWarning, match=f"{number} is shaped like an object"):
+        assert_two_cars(to_instances(np.array([0, 1, number])[CARS], SIZE))
+
+
+@pytest.mark.parametrize("number", [255, -1])
+@pytest.mark.parametrize("where", [OUTLINE, np.s_[85:], np.s_[:, :8], CARS == 0], ids=range(4))
+def test_void_is_background_with_a_notice(number, where):
+    ids = CARS.astype(np.int32)
+    ids[where] = number
+    with pytest.warns(SemraftWarning, match=f"{number} .*background"):
+        assert_two_cars(to_instances(ids, SIZE), 0.99)
+
+
+def test_a_region_that_mots_ignores_is_background():
+    ids = mots()
+    ids[:, 30:][ids[:, 30:] == 10000] = 0
+    with pytest.warns(SemraftWarning, match="10000 .*background"):
+        assert_two_cars(to_instances(ids, SIZE))
+
+
+@pytest.mark.parametrize(
+    ("dtype", "is_hidden", "count"), [(np.int32, False, 1), (np.uint8, True, 1), (np.uint8, False, 2)]
+)
+def test_the_only_number_is_1(dtype, is_hidden, count):
+    ids = (CARS == 1 if is_hidden else CARS > 0).astype(dtype)
+    ids[:, 114:118] *= not is_hidden
+    with pytest.warns(SemraftWarning, match="the number 1"):
+        assert to_instances(ids, SIZE).count == count
+
+
+@pytest.mark.parametrize("mask", [soft(WHITE), jpeg(WHITE)])
+def test_a_soft_mask_is_no_set_of_ids(mask):
+    with pytest.warns(SemraftWarning, match="soft mask"):
+        assert_two_cars(to_instances(mask, SIZE), 0.8)
+
+
+@pytest.mark.extended
+def test_the_instances_of_synthetic_scenes():
+    scenes = semraft.open_dataset("world", split="val", size=(160, 320))
+    for ids in (scenes[at].instances1 for at in range(40)):
+        assert_same_objects(to_instances(ids, ids.shape), ids)

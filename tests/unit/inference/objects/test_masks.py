@@ -1,0 +1,175 @@
+"""Label images as tools and datasets save them."""
+
+import cv2
+import numpy as np
+import pytest
+
+from semraft import SemraftWarning
+from semraft.data.files.pictures import write_palette
+from semraft.data.labels.taxonomy import CITYSCAPES_CLASSES, PALETTE
+from semraft.sample import DamagedFile
+from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
+
+WHITE = (CARS > 0) * np.uint8(255)
+COLORS = np.uint8([[0, 0, 0], [30, 200, 40], [220, 60, 200]])
+NOISE = np.random.default_rng(0).integers(0, 256, (*SIZE, 3), np.uint8)
+STREET = np.repeat(np.uint8([23, 11, 7]), [28, 26, 42])[:, None]
+CITYSCAPES = np.where(CARS, np.uint8(26), STREET)
+OUTLINE = cv2.morphologyEx(CARS, cv2.MORPH_GRADIENT, np.ones((5, 5))) > 0
+
+
+def soft(image):
+    small = cv2.resize(image, None, fx=0.25, fy=0.25, interpolation=cv2.INTER_AREA)
+    return cv2.resize(small, SIZE[::-1])
+
+
+def jpeg(image):
+    return cv2.imdecode(cv2.imencode(".jpg", image, [cv2.IMWRITE_JPEG_QUALITY, 75])[1], cv2.IMREAD_UNCHANGED)
+
+
+def mots():
+    ids = np.uint16([0, 1001, 2007])[CARS]
+    ids[:30] = 10000
+    return ids
+
+
+def read(tmp_path, image, name="mask.png", **options):
+    assert cv2.imwrite(str(tmp_path / name), image)
+    return open_for_video(tmp_path / name, **options).instances(0, FRAME)
+
+
+EXACT = {
+    "numbers": CARS,
+    "numbers in 16 bits": 700 * CARS.astype(np.uint16),
+    "numbers in three channels": np.dstack([CARS] * 3),
+    "gray levels": np.uint8([0, 128, 255])[CARS],
+    "mask": WHITE,
+    "mask of ones": WHITE // 255,
+    "mask in 16 bits": WHITE * np.uint16(257),
+    "mask in three channels": np.dstack([WHITE] * 3),
+    "opaque mask": np.dstack([WHITE] * 3 + [WHITE | 255]),
+    "mask in alpha": np.dstack([0 * WHITE] * 3 + [WHITE]),
+    "cut-out": np.dstack([NOISE, WHITE]),
+    "red mask": np.dstack([0 * WHITE, 0 * WHITE, WHITE]),
+    "colors": COLORS[CARS],
+    "colors on white": np.where(CARS[..., None], COLORS[CARS], np.uint8(255)),
+    "colors on purple": np.uint8([[84, 1, 68], [140, 145, 33], [37, 231, 253]])[CARS],
+    "translucent colors": np.dstack([COLORS[CARS], WHITE // 2]),
+    "numbers on 255": np.uint8([255, 0, 1])[CARS],
+    "class number": 7 * (WHITE // 255),
+    "void outline": np.where(OUTLINE, np.uint8(255), CARS),
+    "void outline in color": np.where(OUTLINE[..., None], np.uint8([192, 224, 224]), COLORS[CARS]),
+    "mots": mots(),
+    "bdd100k": np.dstack([0 * CARS, 0 * CARS, WHITE // 85, CARS]),
+    "cityscapes ids": CITYSCAPES,
+    "cityscapes colors": np.uint8([entry.color[::-1] for entry in CITYSCAPES_CLASSES])[CITYSCAPES],
+    "cityscapes instances": np.where(CARS, CARS + np.uint16(26000), CITYSCAPES),
+    "kitti instances": np.uint16(256) * CITYSCAPES + CARS,
+}
+BLURRED = {
+    "soft mask": soft(WHITE),
+    "probabilities": cv2.GaussianBlur(WHITE, (0, 0), 3) // 10 * 9 + 5,
+    "soft mask in 16 bits": soft(WHITE * np.uint16(257)),
+    "soft gray levels": soft(np.uint8([0, 120, 240])[CARS]),
+    "interpolated numbers": soft(CARS),
+    "interpolated class number": soft(WHITE // 255 * 26),
+    "soft colors": soft(COLORS[CARS]),
+    "jpeg mask": jpeg(WHITE),
+    "jpeg colors": jpeg(COLORS[CARS]),
+}
+
+
+@pytest.mark.parametrize("kind", [*EXACT, *BLURRED])
+def test_every_kind_of_image_gives_the_two_cars(kind, tmp_path):
+    assert_two_cars(read(tmp_path, (EXACT | BLURRED)[kind]), 0.99 if kind in EXACT else 0.8)
+
+
+@pytest.mark.parametrize("name", ["mask.jpg", "mask.bmp", "mask.webp"])
+def test_other_file_formats(name, tmp_path):
+    assert_two_cars(read(tmp_path, WHITE, name), 0.95)
+
+
+@pytest.mark.parametrize(
+    ("ids", "palette"),
+    [
+        (np.where(OUTLINE, np.uint8(255), CARS), np.vstack([COLORS, np.full((253, 3), 200, np.uint8)])),
+        (1 - WHITE // 255, np.uint8([[255] * 3, [0] * 3])),
+        (np.where(CARS, np.uint8(10), np.uint8(255)), PALETTE),
+    ],
+)
+def test_palettes(ids, palette, tmp_path):
+    write_palette(tmp_path / "mask.png", ids, palette)
+    assert_two_cars(open_for_video(tmp_path / "mask.png").instances(0, FRAME), 0.99)
+
+
+def test_classes_and_track_ids_are_kept(tmp_path):
+    assert read(tmp_path, EXACT["bdd100k"], label_table="bdd100k-panoptic").classes == ("car", "car")
+    assert read(tmp_path, mots()).track_ids.tolist() == [1001, 2007]
+    assert read(tmp_path, CARS).track_ids is None
+    train_ids = np.where(CARS, 13, 2).astype(np.uint16)
+    assert read(tmp_path, train_ids, label_table="train-ids").classes == ("car", "car")
+
+
+def test_instances_of_viper_give_the_cars_and_no_signs(tmp_path):
+    colors = np.dstack([CARS, 0 * CARS, WHITE // 255 * 24])
+    colors[:20, :20] = 7, 1, 14
+    (tmp_path / "inst").mkdir()
+    assert_two_cars(read(tmp_path / "inst", colors))
+
+
+def test_a_partly_hidden_object_stays_one(tmp_path):
+    hidden = CARS.copy()
+    hidden[:, 114:118] = 0
+    assert_two_cars(read(tmp_path, hidden), 0.85)
+
+
+def test_an_inverted_mask_is_reported_and_can_be_overruled(tmp_path):
+    with pytest.warns(SemraftWarning, match="inverted"):
+        assert_two_cars(read(tmp_path, ~WHITE))
+    assert_two_cars(read(tmp_path, ~WHITE, objects_format="inverted-mask"))
+    with pytest.warns(SemraftWarning, match="85%"):
+        np.testing.assert_array_equal(read(tmp_path, ~WHITE, objects_format="mask").ids, CARS == 0)
+
+
+def test_a_mask_of_another_resolution_is_resized(tmp_path):
+    with pytest.warns(SemraftWarning, match="80x48"):
+        assert_two_cars(read(tmp_path, WHITE[::2, ::2]))
+
+
+def test_unknown_classes_are_chosen_by_number(tmp_path):
+    assert_two_cars(read(tmp_path, CITYSCAPES + 100, object_classes=("126",)))
+
+
+@pytest.mark.parametrize(
+    ("image", "name", "named"),
+    [
+        (CITYSCAPES + 100, "mask.png", "label_table"),
+        (NOISE, "mask.png", "photograph"),
+        (WHITE[:48], "mask.png", "160x48"),
+        (CARS * 5, "mask.jpg", "PNG"),
+    ],
+)
+def test_what_cannot_be_read_is_named(image, name, named, tmp_path):
+    with pytest.raises(ValueError, match=f"{name}.*{named}"):
+        read(tmp_path, image, name)
+
+
+def test_no_object_is_never_silent(tmp_path):
+    with pytest.warns(SemraftWarning, match="no object"):
+        assert read(tmp_path, 0 * WHITE).count == 0
+
+
+def test_a_truncated_mask_is_found_before_the_work(tmp_path):
+    for number in range(30):
+        cv2.imwrite(str(tmp_path / f"{number}.png"), WHITE)
+    (tmp_path / "17.png").write_bytes((tmp_path / "17.png").read_bytes()[:-30])
+    with pytest.raises(DamagedFile, match=r"17\.png"):
+        open_for_video(tmp_path, 30)
+
+
+def test_the_fingerprint_follows_the_content(tmp_path):
+    prints = []
+    for image in (WHITE, WHITE, CARS):
+        cv2.imwrite(str(tmp_path / "0.png"), image)
+        prints.append(open_for_video(tmp_path).fingerprint)
+    assert prints[0] == prints[1] != prints[2]

@@ -1,0 +1,127 @@
+"""Which label belongs to which frame."""
+
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+from semraft import SemraftWarning
+from semraft.inference.objects import InputFrames
+from semraft.inference.objects.matching import LabelNames, match_frames
+from tests.unit.inference.objects.drawn import CARS, FRAME, assert_two_cars, open_for_video
+
+
+def named(pattern, numbers):
+    return [pattern.format(number) for number in numbers]
+
+
+def of_video(names, video="clip.mp4", start=None, **kind):
+    found = match_frames(InputFrames.of_video(Path(video), 5, None), LabelNames(names, **kind), start).labels
+    return [found.get(frame, [None])[0] for frame in range(4)]
+
+
+def of_images(frames, names, **kind):
+    paths = [Path(f"/data/{frame}.png") for frame in frames]
+    found = match_frames(InputFrames.of_images(paths, None), LabelNames(names, **kind)).labels
+    return [found.get(path, [None])[0] for path in paths]
+
+
+@pytest.mark.parametrize(
+    ("video", "pattern", "numbers", "first"),
+    [
+        ("2024_0501_120059_F.MP4", "{:05d}", range(5), 0),
+        ("2024_0501_120059_F.MP4", "2024_0501_120059_F_{:06d}", range(4), 0),
+        ("2024_0501_120059_F.MP4", "labels/2024_0501_120059_F_{}", range(1, 5), 1),
+        ("3.mp4", "3_{}", range(1, 6), 1),
+        ("3.mp4", "{}", range(5), 0),
+        ("clip.mp4", "frame{:04d}", range(1, 6), 1),
+        ("clip.mp4", "cam1_{}_mask_v2", range(5), 0),
+        ("clip.mp4", "clip_{:06d}", range(1, 4), 0),
+        ("clip.mp4", "{:03d}", (0, 1, 3), 0),
+        ("clip.mp4", "{:03d}", (2, 5), 1),
+    ],
+)
+def test_the_start_of_the_numbers_is_found(video, pattern, numbers, first):
+    expected = [pattern.format(number) if number in numbers else None for number in range(first, first + 4)]
+    assert of_video(named(pattern, numbers), video) == expected
+
+
+def test_an_open_start_is_asked_for_unless_the_format_has_a_rule():
+    names = named("{}", (1, 2, 3))
+    with pytest.raises(ValueError, match="objects_start"):
+        of_video(names)
+    assert of_video(names, start=0) == of_video(names, are_rows=True, first_number=0) == [None, *names]
+    assert of_video(names, start=1) == of_video(names, are_rows=True, first_number=1) == [*names, None]
+
+
+@pytest.mark.parametrize("pattern", ["{}_{{:06d}}", "{}/{{}}"])
+def test_a_video_takes_only_its_own_labels(pattern):
+    own, *others = (named(pattern.format(video), range(5)) for video in ("clip", "clip2", "clip_2", "rear"))
+    assert of_video([*np.ravel(others), *own]) == own[:4]
+    with pytest.raises(ValueError, match="several sequences"):
+        of_video([*others[2], *named(pattern.format("side"), range(5))])
+
+
+def test_labels_beyond_the_video_are_reported():
+    with pytest.warns(SemraftWarning, match="up to 8"):
+        of_video(named("{}", range(9)))
+
+
+@pytest.mark.parametrize(
+    ("frames", "labels"), [(range(4), range(1, 5)), (range(1, 5), range(4)), (range(70, 110, 10), range(4))]
+)
+def test_images_and_labels_that_count_differently_are_matched_in_order(frames, labels):
+    with pytest.warns(SemraftWarning, match="objects_start"):
+        assert of_images(named("{:05d}", frames), named("{:05d}", labels)) == named("{:05d}", labels)
+
+
+def test_each_sequence_has_its_own_start():
+    frames = [*named("a/img/{:03d}", range(3)), *named("b/img/{:03d}", range(1, 4))]
+    rows = [*named("a/gt/{}", range(1, 4)), *named("b/gt/{}", range(1, 4))]
+    assert of_images(frames, rows, are_rows=True, first_number=1) == rows
+
+
+@pytest.mark.parametrize(
+    ("files", "frames", "expected"),
+    [
+        (["a/0001", "b/0001"], ["b/0001"], ["b/0001"]),
+        (["a/0001", "b/0002"], ["b/0001"], [None]),
+        (["aachen_1_19_gtFine", "bonn_2_19_gtFine"], ["bonn_1_19_leftImg8bit"], [None]),
+        (["Camera_0/gt_00001", "Camera_1/gt_00001"], ["0/Camera_1/rgb_1"], ["Camera_1/gt_00001"]),
+        (["000010", "000020"], ["000020_10"], ["000020"]),
+        (["000010_10", "000030_10"], ["000020_10", "000020_11"], [None, None]),
+        (["000010_10", "000020_10"], ["000020_10", "000020_11"], ["000020_10", None]),
+        (["seg_1", "seg_2", "legend"], ["frame_0002"], ["seg_2"]),
+        (["1", "3"], ["0", "1", "2", "3"], [None, "1", None, "3"]),
+        (["left", "right"], ["right"], ["right"]),
+        (["0_jpg.rf.3f9a0c", "1_jpg.rf.77b2e1"], ["0", "1"], ["0_jpg.rf.3f9a0c", "1_jpg.rf.77b2e1"]),
+        (["cave/1"], ["clean/cave/1", "final/cave/1"], ["cave/1", "cave/1"]),
+    ],
+)
+def test_a_frame_never_gets_the_labels_of_another(files, frames, expected):
+    assert of_images(frames, files) == expected
+
+
+def test_two_sequences_do_not_share_one_label():
+    with pytest.raises(ValueError, match=r"cave[/\\]1 and .*alley[/\\]1"):
+        of_images(["cave/1", "alley/1"], ["1"])
+
+
+@pytest.mark.parametrize("pattern", ["{0:05d}/{1}", "{0:05d}_{1}", "{0:04d}_car_{1:02d}", "{1:03d}/{0:05d}"])
+def test_one_file_for_each_object(pattern, tmp_path):
+    for frame, number in ((0, 1), (0, 2), (1, 1), (2, 2)):
+        path = tmp_path / f"{pattern.format(frame, number - 1)}.png"
+        path.parent.mkdir(exist_ok=True)
+        cv2.imwrite(str(path), (number == CARS) * np.uint8(255))
+    source = open_for_video(tmp_path, 4)
+    assert_two_cars(source.instances(0, FRAME))
+    np.testing.assert_array_equal(source.instances(2, FRAME).ids, CARS == 2)
+
+
+def test_a_missing_file_is_a_frame_without_objects(tmp_path):
+    for number in (0, 1, 3):
+        cv2.imwrite(str(tmp_path / f"{number}.png"), CARS)
+    with pytest.warns(SemraftWarning, match="1 of 4 frames, such as frame 2"):
+        source = open_for_video(tmp_path, 5)
+    assert [source.instances(frame, FRAME).count for frame in range(4)] == [2, 2, 0, 2]

@@ -1,0 +1,100 @@
+"""Stable ids, and masks between key frames."""
+
+import io
+from dataclasses import replace
+from types import SimpleNamespace
+
+import cv2
+import numpy as np
+import pytest
+
+from semraft.inference.objects import Instances, Tracker, moving_regions
+from tests.unit.inference.objects.drawn import CARS, SIZE
+
+TEXTURE = cv2.resize(np.random.default_rng(0).integers(0, 256, (24, 40, 3), np.uint8), SIZE[::-1])
+
+
+def frame(number):
+    """Car 1 drives left and car 2 right. Their numbers swap in every other frame."""
+    image, ids = TEXTURE[::-1].copy(), np.zeros(SIZE, np.int32)
+    for car, speed in ((1, -2), (2, 3)):
+        mask = np.roll(car == CARS, speed * number, axis=1)
+        image[mask], ids[mask] = np.roll(TEXTURE, speed * number, axis=1)[mask], car
+    found = (
+        Instances(np.array([0, 2, 1], np.int32)[ids], ("bus", "car"))
+        if number % 2
+        else Instances(ids, ("car", "bus"))
+    )
+    return image, found, ids
+
+
+def track_map(found):
+    return np.append(0, found.track_ids)[found.ids]
+
+
+@pytest.mark.parametrize("every", [1, 3])
+def test_objects_keep_their_ids_and_follow_the_images(every):
+    asked, tracker = [], Tracker()
+    source = SimpleNamespace(
+        description="",
+        fingerprint="",
+        finish=list,
+        every=every,
+        skipped=frozenset(),
+        instances=lambda number, _: asked.append(number) or frame(number)[1],
+    )
+    for number in range(8):
+        image, _, true = frame(number)
+        found = tracker.follow(source, number, image)
+        assert np.mean(track_map(found) != true) < 0.1 * np.mean(true > 0)
+        assert dict(zip(found.track_ids.tolist(), found.classes, strict=True)) == {1: "car", 2: "bus"}
+    assert asked == list(range(0, 8, every))
+
+
+def test_a_missed_object_gets_its_id_back_and_a_cut_does_not():
+    tracker = Tracker()
+    tracker.update(*frame(0)[:2])
+    assert tracker.update(frame(1)[0], Instances.empty(SIZE)).count == 0
+    assert tracker.update(frame(2)[0], None).count == 0
+    assert tracker.update(*frame(3)[:2]).track_ids.tolist() == [2, 1]
+    tracker.reset()
+    assert tracker.update(*frame(4)[:2]).track_ids.tolist() == [3, 4]
+
+
+@pytest.mark.parametrize(("misses", "ids"), [(3, [1, 2]), (4, [3, 4])])
+def test_a_track_ends_after_three_misses(misses, ids):
+    tracker, (image, found, _) = Tracker(), frame(0)
+    tracker.update(image, found)
+    for _ in range(misses):
+        tracker.update(image, Instances.empty(SIZE))
+    assert tracker.update(image, found).track_ids.tolist() == ids
+
+
+def test_the_users_track_ids_are_kept():
+    tracker = Tracker()
+    tracker.update(frame(0)[0], replace(frame(0)[1], track_ids=np.array([40, 0])))
+    assert sorted(tracker.update(frame(1)[0], None).track_ids) == [0, 40]
+    assert tracker.update(
+        frame(2)[0], replace(frame(2)[1], track_ids=np.array([9, -1]))
+    ).track_ids.tolist() == [9, 0]
+
+
+def test_a_restored_tracker_continues_exactly():
+    tracker, file = Tracker(), io.BytesIO()
+    tracker.update(frame(0)[0], replace(frame(0)[1], scores=np.array([0.9, 0.7])))
+    tracker.update(frame(1)[0], None)
+    np.savez(file, **tracker.state())
+    restored = Tracker.from_state(np.load(io.BytesIO(file.getvalue())))
+    for image, detections in ((frame(2)[0], None), frame(3)[:2]):
+        np.testing.assert_equal(
+            vars(restored.update(image, detections)), vars(tracker.update(image, detections))
+        )
+
+
+def test_moving_regions_are_those_without_a_label():
+    moving = cv2.dilate(CARS, np.ones((3, 3))) > 0
+    moving[0, 0] = True
+    assert moving_regions(moving).count == 2
+    assert moving_regions(moving, Instances((CARS == 1).astype(np.int32))).boxes.tolist() == [
+        [15, 43, 57, 77]
+    ]

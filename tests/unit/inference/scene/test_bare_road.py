@@ -1,0 +1,43 @@
+"""Flat road keeps the road's flow, and a car beside it keeps its own."""
+
+import cv2
+import numpy as np
+
+from semraft.inference.scene import CameraMotion, Hints, RoadMotion
+from semraft.inference.scene.pipeline import refine_scene
+from tests.unit.inference.scene.street import CAMERA_HEIGHT_M, LENS, street
+
+ROAD = RoadMotion(
+    CameraMotion(LENS, np.eye(3), np.array([0, 0, -1.0])), np.array([0, 0.8 / CAMERA_HEIGHT_M, 0])
+)
+
+
+def test_flat_road_does_not_take_the_flow_of_a_car_that_keeps_its_distance():
+    scene = street(car_m=(0.0, 0.0, 0.8))
+    car = scene.objects == 1
+    bare = scene.road.copy()
+    bare[:, 190:] = False
+    # Faint dirt on the windshield matches at the car's flow, which is zero.
+    dirt = cv2.GaussianBlur(np.random.default_rng(0).normal(0, 9, bare.shape), (0, 0), 1.5)
+    asphalt = (70 + dirt[..., None]).astype(np.uint8)
+    door = np.s_[85:102, 120:150]
+    images = [np.where(bare[..., None], asphalt, image) for image in scene[:2]]
+    for image in images:
+        image[door] = 70
+    given = np.where(bare[..., None], np.float32(0), scene.flow)
+    found = refine_scene(*images, given, hints=Hints(road=ROAD))
+    away = bare & (cv2.dilate(car.astype(np.uint8), np.ones((17, 17))) == 0)
+    away[:90] = False
+    assert (scene.errors(found.flow)[away] > 2).mean() < 0.03
+    assert not found.moving[away].any()
+    assert (scene.errors(found.flow)[car] > 1).mean() < 0.1
+    assert scene.errors(found.flow)[door].max() < 1
+
+
+def test_drops_all_over_the_windshield_are_not_traffic():
+    scene = street()
+    drops = cv2.GaussianBlur(np.random.default_rng(0).normal(0, 200, scene.road.shape), (0, 0), 1.5)
+    images = [(0.1 * image + 110 + drops[..., None]).clip(0, 255).astype(np.uint8) for image in scene[:2]]
+    found = refine_scene(*images, np.zeros_like(scene.flow), hints=Hints(road=ROAD))
+    assert found.moving[scene.road].mean() < 0.02
+    assert (scene.errors(found.flow)[scene.road] > 2).mean() < 0.05

@@ -1,0 +1,227 @@
+"""Every convolution algorithm against conv2d in float64, in values and gradients."""
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import numpy as np
+import pytest
+import torch
+from jaxtyping import Float64
+from torch import Tensor
+from torch.nn import functional as F
+from torch.utils._python_dispatch import TorchDispatchMode
+
+from semraft.ops.kernels.conv2d import (
+    Convolution,
+    autocast,
+    convolve,
+    in_parts,
+    one_size,
+    prepare,
+    prepare_all,
+)
+from semraft.ops.kernels.cpu import winograd
+from semraft.ops.kernels.cpu import winograd_transforms as kernels
+
+SIZES = pytest.mark.parametrize("kernel", [(3, 3), (1, 5), (5, 1), (1, 1), (7, 7)])
+# The tiles do not divide the size, and the channel counts are unequal and not powers of two.
+BATCH, IN, OUT, HEIGHT, WIDTH = 2, 33, 42, 37, 30
+
+
+def make(kernel: tuple[int, int], dtype: torch.dtype = torch.float32) -> tuple[Tensor, Tensor, Tensor]:
+    generator = torch.Generator().manual_seed(11)
+    x = torch.randn(BATCH, IN, HEIGHT, WIDTH, generator=generator)
+    weight = torch.randn(OUT, IN, *kernel, generator=generator) / (IN * kernel[0] * kernel[1]) ** 0.5
+    return tuple(
+        value.to(dtype).requires_grad_() for value in (x, weight, torch.randn(OUT, generator=generator))
+    )
+
+
+def in_float64(kernel: tuple[int, int]) -> tuple[Tensor, tuple[Tensor, ...], Tensor]:
+    """Return the values and gradients of conv2d in float64, and the output gradient that was used."""
+    x, weight, bias = make(kernel, torch.float64)
+    y = F.conv2d(x, weight, bias, padding=(kernel[0] // 2, kernel[1] // 2))
+    gradient = torch.randn(y.shape, generator=torch.Generator().manual_seed(2), dtype=torch.float64)
+    return y.detach(), torch.autograd.grad(y, (x, weight, bias), gradient), gradient
+
+
+@SIZES
+@pytest.mark.parametrize("threads", [1, 3])
+def test_values_and_gradients(kernel: tuple[int, int], threads: int) -> None:
+    """The weight gradient sums n = 2220 products, so its error is 4.8 * 2^-24 * sqrt(n / 6) = 6e-6."""
+    expected, gradients_expected, gradient = in_float64(kernel)
+    x, weight, bias = make(kernel)
+    used = torch.get_num_threads()
+    torch.set_num_threads(threads)
+    try:
+        prepared = prepare(weight, bias, x)
+        y = convolve(x, prepared)
+        gradients = torch.autograd.grad(y, (x, weight, bias), gradient.float())
+    finally:
+        torch.set_num_threads(used)
+    assert (prepared.spectrum is not None) == (kernel in winograd.KERNELS)
+    for found, value in zip((y, *gradients), (expected, *gradients_expected), strict=True):
+        assert float((found.detach() - value).abs().max() / value.abs().max()) < 1e-5
+
+
+def matrix(transform: Callable[..., Sequence[float]], size: int) -> Float64[np.ndarray, "results size"]:
+    """Return the matrix of a tile transform."""
+    columns = [transform.py_func(*unit) for unit in np.eye(size, dtype=np.float32)]
+    return np.array(columns, np.float64).T
+
+
+def magnification(taps: int) -> float:
+    """Return the RMS factor by which a tile's transforms amplify rounding errors, relative to conv2d.
+
+    The error of product p is proportional to its size, which row p of B^T and G determines, and it enters
+    output j with weight A_jp. In two dimensions the factor is squared.
+    """
+    inputs, outputs = {3: (kernels.input_6, kernels.output_6), 5: (kernels._input_8, kernels._output_8)}[taps]
+    points = winograd.TILE + taps - 1
+    to_points, from_points = matrix(inputs, points), matrix(outputs, points)
+    products = np.square(to_points).sum(1) * np.square(winograd.evaluation(taps).numpy()).sum(1)
+    return float(np.sqrt((np.square(from_points) * products).sum(1).mean() / taps))
+
+
+def test_points_magnify_rounding_little() -> None:
+    """These points amplify rounding by 2.19 and 4.37; the paper's points for three taps would give 3.28."""
+    assert magnification(3) < 2.2
+    assert magnification(5) < 4.4
+
+
+@pytest.mark.parametrize("channels", [32, 512])
+@pytest.mark.parametrize("kernel", winograd.KERNELS)
+def test_rounding_is_that_of_sums_of_64_channels(kernel: tuple[int, int], channels: int) -> None:
+    """A sum of n random numbers has a relative error of u * sqrt(n / 6), where u = 2^-24.
+
+    The transforms add about 2 u and amplify the total.
+    """
+    generator = torch.Generator().manual_seed(5)
+    x = torch.randn(1, channels, 33, 34, generator=generator)
+    weight = (
+        torch.randn(48, channels, *kernel, generator=generator) / (channels * kernel[0] * kernel[1]) ** 0.5
+    )
+    with Summed() as summed:
+        found = winograd.convolve([x], kernel, winograd.spectrum(weight), None, None)
+    assert max(summed.lengths) == min(channels, winograd.SUMMED)
+    expected = F.conv2d(x.double(), weight.double(), padding=(kernel[0] // 2, kernel[1] // 2))
+    error = float((found - expected).square().mean().sqrt() / expected.square().mean().sqrt())
+    sums = (min(channels, winograd.SUMMED) / 6 + channels / winograd.SUMMED / 6) ** 0.5
+    magnified = magnification(max(kernel)) ** (2 if min(kernel) > 1 else 1)
+    assert error < 2**-24 * magnified * (sums + 2)
+
+
+class Summed(TorchDispatchMode):
+    """Records the inner dimension of each batched matrix product."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.lengths: list[int] = []
+
+    def __torch_dispatch__(self, function: Any, types: Any, arguments: Any = (), options: Any = None) -> Any:
+        if function.overloadpacket in (torch.ops.aten.bmm, torch.ops.aten.baddbmm, torch.ops.aten.baddbmm_):
+            self.lengths.append(arguments[-1].shape[1])
+        return function(*arguments, **(options or {}))
+
+
+@pytest.mark.parametrize("kernel", winograd.KERNELS)
+def test_the_middle_tap_alone_gives_the_input_back(kernel: tuple[int, int]) -> None:
+    weight = torch.zeros(1, 1, *kernel)
+    weight[..., kernel[0] // 2, kernel[1] // 2] = 1
+    x = torch.randn(2, 1, 9, 14)
+    y = winograd.convolve([x], kernel, winograd.spectrum(weight), None, None)
+    torch.testing.assert_close(y, x, rtol=0, atol=1e-5)
+
+
+def test_small_inputs_and_half_precision_go_the_direct_way() -> None:
+    """Winograd's transforms cost more than they save on small inputs, and lose digits in half precision."""
+    _, weight, bias = make((3, 3))
+    assert prepare(weight, bias, torch.zeros(1, IN, 16, 16)).spectrum is None
+    large = torch.zeros(1, IN, 64, 64)
+    assert prepare(weight, bias, large).spectrum is not None
+    assert prepare(weight[:16], None, large).spectrum is None
+    assert prepare(weight.double(), bias, large.double()).spectrum is None
+    with torch.autocast("cpu", dtype=torch.bfloat16):
+        prepared = prepare(weight, bias, large)
+        assert prepared.spectrum is None
+        assert convolve(large, prepared).dtype == torch.bfloat16
+
+
+def test_inference_prepares_no_gradient() -> None:
+    _, weight, bias = make((3, 3))
+    with torch.no_grad():
+        prepared = prepare(weight, bias, torch.zeros(1, IN, 64, 64))
+    assert prepared.spectrum is not None
+    assert prepared.mirrored_spectrum is None
+    with torch.inference_mode():
+        assert convolve(torch.zeros(1, IN, 64, 64), prepared).shape == (1, OUT, 64, 64)
+
+
+@pytest.mark.parametrize("stride", [1, 2])
+def test_the_module_is_a_conv2d(stride: int) -> None:
+    layer = Convolution(4, 6, 3, stride)
+    x = torch.randn(2, 4, 9, 12)
+    torch.testing.assert_close(layer(x), F.conv2d(x, layer.weight, layer.bias, stride, padding=1))
+    prepared = prepare_all(torch.nn.Sequential(layer, torch.nn.ReLU()), x)
+    assert prepared.keys() == ({layer} if stride == 1 else set())  # `convolve` has no stride.
+
+
+def test_gradients_accumulate_over_uses_of_one_kernel() -> None:
+    x, weight, bias = make((3, 3))
+    prepared = prepare(weight, bias, x)
+    (twice,) = torch.autograd.grad((convolve(x, prepared) + convolve(x, prepared)).sum(), weight)
+    (once,) = torch.autograd.grad(convolve(x, prepare(weight, bias, x)).sum(), weight)
+    torch.testing.assert_close(twice, 2 * once)
+
+
+@pytest.mark.parametrize("kernel", [(3, 3), (1, 5), (1, 1)])
+def test_parts_are_their_channels_one_after_the_other(kernel: tuple[int, int]) -> None:
+    x, weight, bias = make(kernel)
+    parts = [part.detach().requires_grad_() for part in x.split([20, 13], dim=1)]
+    prepared = prepare(weight, bias, x)
+    y, whole = convolve(parts, prepared), convolve(x, prepared)
+    torch.testing.assert_close(y, whole, rtol=0, atol=1e-6)
+    gradients = torch.autograd.grad(y.square().sum(), [*parts, weight], retain_graph=True)
+    of_x, of_weight = torch.autograd.grad(whole.square().sum(), [x, weight])
+    torch.testing.assert_close(torch.cat(gradients[:2], dim=1), of_x)
+    torch.testing.assert_close(gradients[2], of_weight)
+
+
+def test_parts_are_read_more_finely_than_half_precision() -> None:
+    """The inputs are near 30, where bfloat16 has steps of 1/8, and the weights cancel their common part."""
+    torch.manual_seed(0)
+    x = 30 + torch.rand(1, 2, 9, 11)
+    layer = Convolution(2, 5, 3, reads_parts=True)
+    with torch.no_grad():
+        layer.weight.sub_(layer.weight.mean((2, 3), keepdim=True))
+    outputs, gradients = [], []
+    for half in (False, True):
+        with torch.autocast("cpu", dtype=torch.bfloat16, enabled=half):
+            found = layer(in_parts(x))[..., 1:-1, 1:-1].float()
+        outputs.append(found)
+        gradients.extend(torch.autograd.grad(found.square().sum(), layer.weight))
+    assert torch.equal(in_parts(x), x)
+    for exact, found in (outputs, gradients):
+        assert (found - exact).norm() < 0.02 * exact.norm()
+
+
+def test_autocast_is_off_in_full_precision() -> None:
+    a = torch.ones(3, 3)
+    with autocast(a.device, "float32"):
+        assert (a @ a).dtype == torch.float32
+    with autocast(a.device, "bfloat16"):
+        assert (a @ a).dtype == torch.bfloat16
+
+
+def test_algorithms_are_chosen_for_one_size_inside_only() -> None:
+    before, inside = torch.backends.cudnn.benchmark, []
+
+    def stopped() -> None:
+        with one_size():
+            inside.append(torch.backends.cudnn.benchmark)
+            raise RuntimeError("stopped")
+
+    with pytest.raises(RuntimeError, match="stopped"):
+        stopped()
+    assert inside == [True]
+    assert torch.backends.cudnn.benchmark == before

@@ -1,0 +1,226 @@
+"""A verdict accounts for the initial weights and for the control that does not use the labels."""
+
+import html
+import json
+import math
+import re
+import shutil
+
+import pytest
+
+from semraft.config import changed, with_terms
+from semraft.config.run import HEADS
+from semraft.config.term import LABEL_TERMS
+from semraft.losses.terms import TERMS
+from semraft.results.analysis.controls import find_control
+from semraft.results.analysis.runs import load_run
+from semraft.results.analysis.wording import HEAD_WORDS, TERM_WORDS, describe_difference
+from semraft.results.report.report import write_report
+from semraft.runs.find import find_runs
+from semraft.studies.experiments.catalog import STUDIES
+from tests.unit.results.analysis.fake_runs import make_config, make_environment, make_run, make_study
+
+CENSUS, LABELS = "census:1,where=unsupervised", "signed-distance:1"
+TERMS_OF = {"base": (), "census": (CENSUS,), "both": (CENSUS, LABELS)}
+TERMS_OF |= {"v1": ("semantic-v1:1",), "control": ("semantic-v1:1,labels=none",)}
+NOISE = (0.0, 0.02, -0.02)
+
+
+def plant(folder, start_epe, **effects):
+    """Write a fine-tuning study whose base ends at an EPE of 2.01 px."""
+    configs = {
+        name: with_terms(changed(make_config(), model={"weights": "small"}), *TERMS_OF[name])
+        for name in effects
+    }
+    noisy = {
+        name: [effect + NOISE[(k + n) % 3] for k in range(3)]
+        for n, (name, effect) in enumerate(effects.items())
+    }
+    study = make_study(folder, noisy, scenes=12, configs=configs, validated=(400,))
+    if start_epe:
+        environment = make_environment([f"s/{number:03d}" for number in range(12)], seed=0)
+        path = study / "initial" / "runs" / "base-seed0"
+        hard = [0.4 * math.sin(number) for number in range(12)]
+        make_run(
+            path,
+            epe=start_epe,
+            steps=(),
+            validated=(0,),
+            environment=environment,
+            config=configs["base"],
+            by_scene=hard,
+        )
+    return study
+
+
+def report(study):
+    """Return the terminal text, the text of the page's header and first section, the page and the summary."""
+    text = write_report([study], study / "report.html")
+    page = (study / "report.html").read_text("utf-8")
+    header = html.unescape(re.sub(r"<[^>]+>", "", page.partition("<header>")[2].partition("</section>")[0]))
+    summary = json.loads((study / "summary.json").read_text("utf-8"))
+    return " ".join(text.split()), " ".join(header.split()), page, summary
+
+
+def test_a_winner_that_ends_worse_than_its_start_is_reported(tmp_path):
+    text, header, page, summary = report(plant(tmp_path, 1.5, base=0.0, census=-0.3))
+    for shown in (text, header):
+        assert "census is better than base" in shown
+        assert re.search(r"1\.500 px .*every variant ends worse than it began", shown)
+    assert [entry["state"] for entry in summary["initial"]["changes"]] == ["worse", "worse"]
+    assert "initial weights - 0 1.500*" in text
+    for section in ("results", "differences", "pairs", "map", "curves"):
+        assert "initial weights" in page.partition(f'<section id="{section}"')[2].partition("</section>")[0]
+    assert len(find_runs(tmp_path)) == 6
+
+
+def test_each_variant_is_compared_with_the_start(tmp_path):
+    *_, summary = report(plant(tmp_path, 1.7, base=0.0, census=-0.3, both=-0.6))
+    (sentence,) = summary["verdict"]["initial"]
+    assert re.search("base and census end worse .*not significant for census.*both ends better", sentence)
+
+
+@pytest.mark.parametrize(
+    ("both", "claim"), [(-0.3, "control census explains the gain"), (-0.6, "labels help")]
+)
+def test_a_claim_about_labels_rests_on_the_control(tmp_path, both, claim):
+    text, header, _, summary = report(plant(tmp_path, 2.5, base=0.0, census=-0.3, both=both))
+    assert [(entry["variant"], entry["against"]) for entry in summary["controls"]] == [("both", "census")]
+    for shown in (text, header):
+        assert claim in shown
+        assert re.search(r"adds a photometric loss .* and a loss that aligns the class", shown)
+
+
+def test_a_missing_control_and_a_missing_start_are_reported(tmp_path):
+    text, header, _, summary = report(plant(tmp_path, None, base=0.0, both=-0.3))
+    assert summary["initial"]["missing"] == ["base", "both"]
+    for shown in (text, header):
+        assert "both cannot be credited to the labels" in shown
+        assert "initial weights is missing" in shown
+
+
+def test_a_run_outside_a_study_uses_its_own_first_validation(tmp_path):
+    run = make_run(tmp_path / "run", validated=(0, 400))
+    text = " ".join(write_report([run], tmp_path / "report.html").split())
+    assert re.search(r"From 3\.000 px .* ends better than it began \(2\.000 px", text)
+
+
+def test_a_start_that_was_scored_on_other_pairs_is_not_used(tmp_path):
+    study = plant(tmp_path, 1.5, base=0.0)
+    shutil.rmtree(study / "initial")
+    config = changed(make_config(), model={"weights": "small"})
+    make_run(study / "initial" / "runs" / "base-seed0", steps=(), validated=(0,), config=config)
+    assert report(study)[-1]["initial"]["missing"] == ["base"]
+
+
+def test_a_control_may_differ_only_in_what_uses_labels(tmp_path):
+    def run(name, *terms, **changes):
+        return load_run(
+            make_run(tmp_path / name, config=changed(with_terms(make_config(), *terms), **changes))
+        )
+
+    base, both = run("base"), run("both", "census:1,where=things", LABELS)
+    others = {
+        "stronger": run("stronger", "census:2"),
+        "longer": run("longer", "census:1", optim={"steps": 800}),
+        "other-pixels": run("other-pixels", CENSUS),
+        "on-things": run("on-things", "census:1,where=things"),
+    }
+    assert find_control(both, base, others) is None
+    assert find_control(both, base, others | {"census": run("census", "census:1")}) == "census"
+    assert "number of steps from 400 to 800" in describe_difference(others["longer"], base)
+
+
+@pytest.mark.parametrize(
+    ("effects", "claim"),
+    [
+        ({"control": -0.3}, "No effect of the labels"),
+        ({"control": 0.0}, "The labels help"),
+        ({"control": -0.6}, "The labels do harm"),
+        ({}, "v1 cannot be credited to the labels"),
+    ],
+)
+def test_the_answer_says_whether_v1_helps_and_whether_the_labels_do(tmp_path, effects, claim):
+    *_, summary = report(plant(tmp_path, 2.5, base=0.0, v1=-0.3, **effects))
+    of_v1, of_labels = summary["verdict"]["headline"].split(". ")
+    assert re.search("v1 (is|and control are) better than base", of_v1)
+    assert claim in of_labels
+    assert [entry["against"] for entry in summary["controls"]] == list(effects)
+
+
+def test_beating_a_harmful_control_is_no_gain(tmp_path):
+    text, header, *_ = report(plant(tmp_path, 2.5, base=0.0, v1=0.0, control=0.6))
+    for shown in (text, header):
+        assert "labels help" not in shown
+        assert "no overall gain is shown: v1 is better than control" in shown
+
+
+def test_an_unfinished_control_credits_nothing_to_the_labels(tmp_path):
+    study = plant(tmp_path, 2.5, base=0.0, v1=-0.3, control=0.0)
+    shutil.rmtree(study / "runs" / "control-seed2")
+    assert "cannot be credited" in report(study)[-1]["verdict"]["headline"]
+
+
+@pytest.mark.parametrize(
+    ("term", "candidate", "expected"),
+    [
+        ("semantic-v1:1", "semantic-v1:0.5,labels=none", None),
+        ("semantic-v1:1,normalize=valid", "semantic-v1:1,labels=none", None),
+        ("smoothness:1,boundary=instance,mask=same-label", "smoothness:1,labels=none", "candidate"),
+        ("semantic-v1:1,mask=same-label", "semantic-v1:1,labels=none,mask=flow", None),
+        ("label-warp:1", "smoothness:1,labels=none", "base"),
+        ("census:1,mask=same-label", "census:1", None),
+        ("census:1,mask=same-label", "census:1,mask=none", "candidate"),
+        ("class-weight:0.5", "class-weight:0.5,labels=none", "candidate"),
+        ("class-weight:0.5,classes=car", "class-weight:0.5,classes=car,labels=none", "candidate"),
+        ("class-weight:0.5,classes=car", "class-weight:0.5,labels=none", None),
+        ("class-weight:0.5", "class-weight:0.1,labels=none", None),
+        ("class-weight:0.5", "class-weight:0.5,classes=road+building+vegetation+car", None),
+        ("class-weight:0.5", "boundary-weight:0.5,labels=none", None),
+    ],
+)
+def test_a_control_keeps_what_a_term_does_without_labels(tmp_path, term, candidate, expected):
+    runs = {
+        name: load_run(make_run(tmp_path / name, config=with_terms(make_config(), *terms)))
+        for name, terms in {"base": (), "run": (term,), "candidate": (candidate,)}.items()
+    }
+    assert find_control(runs["run"], runs["base"], runs) == expected
+
+
+@pytest.mark.parametrize(
+    ("data", "expected"),
+    [
+        ({}, None),
+        ({"truth": "static"}, None),
+        ({"truth_frac": 0.5}, None),
+        ({"truth_frac": 0.0}, "candidate"),
+    ],
+)
+def test_pixels_without_ground_truth_are_a_control_only_if_they_are_all_pixels(tmp_path, data, expected):
+    runs = {
+        name: load_run(
+            make_run(tmp_path / name, config=changed(with_terms(make_config(), *terms), data=data))
+        )
+        for name, terms in {"base": (), "run": ("census:1,where=things",), "candidate": (CENSUS,)}.items()
+    }
+    assert find_control(runs["run"], runs["base"], runs) == expected
+
+
+@pytest.mark.parametrize("study", ["viper-mini", "viper-next"])
+def test_each_card_has_its_own_words_and_no_name_of_a_setting(tmp_path, study):
+    base, *others = (
+        load_run(make_run(tmp_path / name, config=config)) for name, config in STUDIES[study].variants.items()
+    )
+    cards = {describe_difference(run, base) for run in others}
+    assert len(cards) == len(others)
+    assert not re.search(r"[-_.=:]|muon", " ".join(cards))
+
+
+def test_every_term_and_head_has_words():
+    assert TERM_WORDS.keys() == TERMS.keys()
+    assert HEAD_WORDS.keys() == set(HEADS)
+
+
+def test_the_list_of_label_terms_matches_the_terms():
+    reading = {name for name, term in TERMS.items() if "labels1" in term.needs}
+    assert reading | {"temporal-consistency"} == set(LABEL_TERMS)

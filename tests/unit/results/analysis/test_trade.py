@@ -1,0 +1,158 @@
+"""The answer covers all pixels and the people and vehicles, and never calls a trade simply better."""
+
+import html
+import re
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from semraft.compat.object_scores import add_objects
+from semraft.config import with_terms
+from semraft.metrics import measure, pool
+from semraft.ops.classes import CLASSES
+from semraft.results.analysis.summary import compare, finished_runs
+from semraft.results.report.report import write_page
+from semraft.results.report.tables import tables
+from semraft.results.report.terminal import final_table
+from semraft.results.report.trade_plot import trade_plots
+from tests.unit.results.analysis.fake_runs import SPLIT, make_config, make_study, scale
+
+TERMS = {"base": (), "objects": ("class-weight:0.5",), "control": ("class-weight:0.5,labels=none",)}
+NOISE = (0.0, 0.004, -0.004)
+TRADE = "better on people and vehicles but worse on all pixels"
+
+
+@pytest.fixture(scope="module")
+def equal_runs(tmp_path_factory):
+    """Return three variants that differ only by noise. Like old runs, they have scores only by class."""
+    configs = {name: with_terms(make_config(), *terms) for name, terms in TERMS.items()}
+    effects = {name: np.roll(NOISE, shift) for shift, name in enumerate(TERMS)}
+    folder = tmp_path_factory.mktemp("trade")
+    return finished_runs(make_study(folder, effects, 12, kind=np.zeros(12), configs=configs))
+
+
+def planted(runs, **factors):
+    """Scale the errors of the named variants by (all pixels, objects). Each run measures the objects."""
+    scaled = []
+    for run in runs:
+        overall, objects = factors.get(run.name.partition("-seed")[0], (1, 1))
+        run = scale(run, SPLIT, {"epe": overall, "epe_car": objects, "epe_moving": objects})
+        add_objects(run.final(SPLIT)[1])
+        scaled.append(run)
+    return scaled
+
+
+def result_of(numbers):
+    return numbers["verdict"]["results"][0]
+
+
+@pytest.mark.parametrize("metric", ["epe", "epe_objects", "epe_moving", "fl", "epe_occluded"])
+@pytest.mark.parametrize("factors", [(1.1, 0.8), (0.9, 1.2)])
+def test_a_trade_is_a_trade_whichever_metric_decides(equal_runs, metric, factors):
+    numbers = compare(planted(equal_runs, objects=factors), {}, "base", metric=metric)
+    won, lost = ("epe_objects", "epe") if factors[0] > 1 else ("epe", "epe_objects")
+    for entry in (result_of(numbers), *numbers["controls"]):
+        assert entry["state"] == "trade"
+        assert won in entry["better_in"]
+        assert lost in entry["worse_in"]
+    assert numbers["controls"][0]["claim"] == "trade"
+    for name in ("headline", "answer", "text"):
+        assert " but worse " in numbers["verdict"][name]
+        assert not re.search(
+            r"better than (its )?(base|control)(?! on | in )\b|labels help", numbers["verdict"][name]
+        )
+
+
+def test_the_page_and_the_terminal_give_both_changes_with_their_intervals(equal_runs, tmp_path):
+    runs = planted(equal_runs, objects=(1.1, 0.8))
+    numbers = compare(runs, {}, "base")
+    write_page(runs, numbers, tmp_path / "report.html")
+    page = html.unescape(re.sub(r"<[^>]+>", " ", (tmp_path / "report.html").read_text(encoding="utf-8")))
+    change = r" %, interval \S+ % to \S+ %"
+    for text in (page, final_table(runs, numbers)):
+        text = " ".join(text.replace("\N{MINUS SIGN}", "-").split())
+        for reference in ("base", "control"):
+            assert re.search(rf"objects {reference} \+10\.0{change} -20\.0{change} (▲▼ )?{TRADE}", text)
+            assert f"{reference} on people and vehicles by 20.0 %, but worse on all pixels by 10.0 %" in text
+    assert "is better than base on people and vehicles but worse on all pixels at step" in page
+
+
+@pytest.mark.parametrize(("metric", "state"), [("epe", "undecided"), ("epe_objects", "better")])
+def test_a_gain_only_on_the_objects_is_called_just_that(equal_runs, metric, state):
+    numbers = compare(planted(equal_runs, objects=(1, 0.8)), {}, "base", metric=metric)
+    result = result_of(numbers)
+    assert (result["state"], result["better_in"], result["worse_in"]) == (state, ["epe_objects"], [])
+    assert result["outcome"] == "better on people and vehicles, with no significant difference on all pixels"
+    assert "The labels help on people and vehicles:" in numbers["verdict"]["headline"]
+
+
+@pytest.mark.parametrize(
+    ("objects", "control", "claim"),
+    [
+        ((0.9, 0.8), (1, 1), "better"),
+        ((1.1, 0.8), (1.1, 1), "trade"),
+        ((1.1, 0.8), (1.3, 1), "trade"),
+        ((1, 1), (1, 1.2), "no gain"),
+        ((1, 1.2), (1, 1), "worse"),
+        ((1.1, 0.8), (1.1, 0.8), "undecided"),
+    ],
+)
+def test_the_claim_about_labels_covers_both_errors_and_both_references(equal_runs, objects, control, claim):
+    numbers = compare(planted(equal_runs, objects=objects, control=control), {}, "base")
+    assert [(test["against"], test["claim"]) for test in numbers["controls"]] == [("control", claim)]
+
+
+@pytest.mark.parametrize(("metric", "tests"), [("epe", 4), ("epe_objects", 4), ("epe_moving", 6)])
+def test_the_correction_counts_every_metric_of_the_answer(equal_runs, metric, tests):
+    numbers = compare(planted(equal_runs, objects=(1.01, 0.99)), {}, "base", metric=metric)
+    family = [entry for entry in numbers["comparisons"] if entry["metric"] in (metric, "epe", "epe_objects")]
+    first = min(family, key=lambda entry: entry["crossed"]["p"])
+    assert first["p_holm"] == pytest.approx(tests * first["crossed"]["p"])
+
+
+def test_earlier_steps_and_the_initial_weights_show_the_trade_too(equal_runs):
+    runs = planted(equal_runs, objects=(1.1, 0.8))
+    start = planted(equal_runs[:1])[0]
+    start = replace(start, logged={SPLIT: {0: start.final(SPLIT)[1]}})
+    numbers = compare(runs, {}, "base", metric="epe_objects", scored=[start])
+    last = [entry for entry in numbers["by_step"] if (entry["step"], entry["variant"]) == (400, "objects")]
+    assert [entry["outcome"] for entry in last] == [TRADE]
+    assert result_of(numbers)["from_initial"] == "trade"
+    assert re.search(rf"objects ends at \S+ px \({TRADE}\)", numbers["verdict"]["initial"][0])
+
+
+def test_old_runs_get_the_region_only_beside_a_new_run_or_if_it_decides(equal_runs):
+    def old():
+        return [scale(run, SPLIT, {}) for run in equal_runs]
+
+    runs = old()
+    numbers = compare(runs, {}, "base")
+    assert result_of(numbers)["not_measured"] == ["epe_objects"]
+    assert "people and vehicles is not measured" in " ".join(final_table(runs, numbers).split())
+    assert not list(trade_plots(tables(numbers), "base"))
+    assert result_of(compare(old(), {}, "base", metric="epe_objects"))["metric"] == "epe_objects"
+    mixed = old()[:3] + planted(equal_runs[3:], objects=(1.1, 0.8))
+    assert result_of(compare(mixed, {}, "base"))["outcome"] == TRADE
+
+
+def test_the_classes_of_an_old_run_pool_to_the_scores_of_a_new_one(rng):
+    flow, flow_gt = rng.normal(0, 3, (2, 9, 14, 2))
+    labels = rng.integers(0, 11, (9, 14), dtype=np.uint8)
+    names = [entry.name for entry in CLASSES]
+    new = pool([measure(flow, flow_gt, rng.random((9, 14)) < 0.8, labels=labels, class_names=names)])
+    old = {name: value for name, value in new.items() if not name.endswith("_objects")}
+    add_objects(old)
+    assert {"epe_objects", "fl_objects", "valid_objects"} <= old.keys()
+    assert old == pytest.approx({name: new[name] for name in old})
+
+
+def test_the_plot_has_every_run_where_its_errors_are(equal_runs):
+    (plot,) = trade_plots(tables(compare(planted(equal_runs, objects=(1.1, 0.8)), {}, "base")), "base")
+    assert [(row.variant, *row.seeds) for row in plot.runs] == [(name, k) for name in TERMS for k in range(3)]
+    base, objects, _ = (
+        [axis.at(row.metrics[axis.metric]) for axis in (plot.x, plot.y)] for row in plot.means
+    )
+    assert (plot.x.metric, plot.y.metric) == ("epe", "epe_objects")
+    assert plot.x.start < base[0] < objects[0] < plot.x.end
+    assert plot.y.end < base[1] < objects[1] < plot.y.start  # The y of an SVG image points down.

@@ -1,0 +1,151 @@
+"""The zero-flow floor, oversized updates, the evidence that rules a cause out, and folders of runs."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from semraft.cli import main
+from semraft.config import changed
+from semraft.results.diagnosis.diagnose import diagnose
+from semraft.results.diagnosis.zero_flow import largest_update
+from semraft.system.quoting import shell_command
+from tests.unit.results.diagnosis.made_runs import CONFIG, health, made, pulse, set_from, write_run
+
+FLOOR = 2.0
+
+
+def scored(epe_by_step, split="world-val", floor=FLOOR):
+    return [
+        {"step": step, "split": split, "epe": epe, "zero_flow_epe": floor}
+        for step, epe in epe_by_step.items()
+    ]
+
+
+def diagnosed(folder, metrics, steps, update=1e-4, **optim):
+    """Diagnose a run that has reached its last validation, and whose first update had the given size."""
+    config = changed(CONFIG, optim={"steps": steps, **optim})
+    pulses = [{"step": step, "gradient_norm": 1.0} for step in range(1, metrics[-1]["step"] + 1)]
+    healths = [{"step": 1, "moved_update": update}]
+    return diagnose(write_run(folder / "run", config=config, pulses=pulses, healths=healths, metrics=metrics))
+
+
+def names(causes):
+    return [cause.name for cause in causes]
+
+
+@pytest.mark.parametrize(
+    ("epe_by_step", "steps", "since"),
+    [
+        ({100: 2.4, 200: 2.1}, 200, 100),
+        ({100: 2.4, 200: 1.9}, 200, None),
+        ({100: 1.5, 200: 2.0}, 200, 200),
+        ({100: 1.5, 200: None}, 200, 200),  # The prediction was not finite.
+        ({50: 2.4, 100: 2.1}, 100, None),  # Too early.
+        ({50: 19.0, 100: 11.0}, 100, 50),  # Early, but far above the floor.
+        ({4: 19.0}, 4, None),
+        ({100: 1.5, 200: 2.1}, 400, None),  # One validation in the middle of a run is not enough.
+        ({100: 2.4, 200: 2.1}, 400, 100),
+        ({200: 2.4, 400: 2.1}, 10_000, None),  # The warm-up is not over.
+    ],
+)
+def test_when_a_run_must_beat_zero_flow(tmp_path, epe_by_step, steps, since):
+    verdict = diagnosed(tmp_path, scored(epe_by_step), steps).verdict
+    assert (verdict.state, verdict.first_step) == ("healthy" if since is None else "worse", since)
+
+
+def test_every_validation_set_has_its_own_floor(tmp_path):
+    found = diagnosed(tmp_path, [*scored({200: 1.0}), *scored({200: 1.0}, "kitti", floor=0.9)], 200)
+    assert [symptom.evidence.split(":")[0] for symptom in found.verdict.symptoms] == ["kitti"]
+    assert found.likely[0].name == "validation-differs"
+
+
+def test_an_extension_that_beats_zero_flow_is_healthy(tmp_path):
+    found = diagnosed(tmp_path, scored({200: 2.5, 400: 1.0}), 400, restarts=((200, 2e-3),))
+    assert found.verdict.state == "healthy"
+
+
+def test_without_a_recorded_floor_the_training_batches_are_used(tmp_path):
+    """Runs of release 0.1.0 and runs without validation have no zero-flow score."""
+    bad = pulse({"epe_px": 30.0, "first_epe_px": 30.0}, onset=1)
+    assert names(diagnose(write_run(tmp_path / "run", pulses=bad)).verdict.symptoms) == [
+        "no-better-than-zero-flow"
+    ]
+
+
+def test_the_first_update_is_scaled_to_the_highest_rate_so_far():
+    assert largest_update(made()) == pytest.approx(25e-3, rel=0.01)  # The schedule starts at peak / 25.
+    assert largest_update(made(pulse()[:1])) == pytest.approx(1e-3)
+    assert largest_update(made(healths=health()[1:])) is None
+
+
+@pytest.mark.parametrize(
+    ("update", "epe", "steps", "cause"),
+    [(0.4, 1.9, 20, "rate-too-high"), (0.4, 1.0, 20, None), (1e-4, 2.5, 200, "too-little-training")],
+)
+def test_the_size_of_the_updates_decides_the_cause(tmp_path, update, epe, steps, cause):
+    found = diagnosed(tmp_path, scored({steps: epe}), steps, update)
+    assert names(found.likely[:1]) == ([cause] if cause else [])
+    assert "rate-too-high" not in names(found.ruled_out)
+
+
+@pytest.mark.parametrize(("weights", "state"), [("", "healthy"), ("small", "worse")])
+def test_pretrained_weights_tolerate_smaller_updates(tmp_path, weights, state):
+    config = changed(CONFIG, model={"weights": weights})
+    lines = {"pulses": pulse(), "healths": [{"step": 1, "moved_update": 0.01}], "metrics": scored({120: 1.9})}
+    assert diagnose(write_run(tmp_path / "run", config=config, **lines)).verdict.state == state
+
+
+def test_oversized_updates_rank_before_the_overflow_that_they_cause(tmp_path):
+    lines = {"pulses": set_from(pulse(), correlation_abs_max=1e6), "metrics": scored({120: 9.0})}
+    found = diagnose(write_run(tmp_path / "run", healths=[{"step": 1, "moved_update": 1.0}], **lines))
+    assert names(found.likely[:2]) == ["rate-too-high", "half-overflow"]
+    assert (found.verdict.first_step, names(found.verdict.causes)) == (
+        1,
+        ["oversized-updates", "half-overflow"],
+    )
+
+
+def test_a_short_run_rules_out_nothing_that_it_cannot_show(tmp_path):
+    lines = {"pulses": pulse()[:2], "healths": health()[:1], "metrics": scored({2: 2.5})}
+    found = diagnose(write_run(tmp_path / "run", **lines))
+    assert found.verdict.state == "healthy"
+    assert any("not beat zero" in note for note in found.notes)
+    unknown = {"rate-too-high", "overfitting", "swapped-flow", "label-resize", "too-few-refinements"}
+    assert unknown <= set(names(found.not_judged))
+
+
+@pytest.mark.parametrize(("gradient_norm", "state"), [(1.0, "healthy"), (0.0, "worse")])
+def test_a_run_without_ground_truth_learns_if_a_term_has_a_gradient(tmp_path, gradient_norm, state):
+    lines = set_from(pulse(), onset=1, trusted_frac=0.0, gradient_norm=gradient_norm)
+    found = diagnose(write_run(tmp_path / "run", pulses=lines, healths=health()))
+    assert found.verdict.state == state
+    assert not {"swapped-flow", "term-too-heavy"} & set(names(found.ruled_out))
+
+
+def test_the_list_of_checks_is_behind_an_option(tmp_path, capsys):
+    run = write_run(tmp_path / "run", pulses=pulse(), healths=health(), metrics=scored({120: 1.0}))
+    assert main.run(["diagnose", str(run)]) == 0
+    short = capsys.readouterr().out
+    assert len(short.splitlines()) <= 7
+    assert main.run(["diagnose", str(run), "--checks"]) == 0
+    assert ("swapped flow" in short, "swapped flow" in capsys.readouterr().out) == (False, True)
+
+
+def test_a_folder_of_runs_gets_one_line_per_run(tmp_path, capsys):
+    runs = tmp_path / "runs"
+    write_run(runs / "good", pulses=pulse())
+    write_run(runs / "bad one", config=replace(CONFIG, seed=1), pulses=set_from(pulse(), rate_ratio=30.0))
+    (tmp_path / "other").mkdir()
+    (tmp_path / "other" / "config.json").write_text("{}")
+    assert main.run(["diagnose", str(tmp_path)]) == 0
+    title, bad, good, details = capsys.readouterr().out.splitlines()
+    assert ("1 of 2" in title, "learning rate" in bad, "healthy" in good) == (True, True, True)
+    assert details.endswith(shell_command("semraft", "diagnose", runs / "bad one"))
+    (runs / "good" / "pulse.jsonl").write_text("corrupt\n")
+    assert main.run(["diagnose", str(tmp_path), "--json"]) == 1
+    found = json.loads(capsys.readouterr().out)
+    assert ([run["state"] for run in found["runs"]], list(found["unreadable"])) == (
+        ["worse"],
+        [str(runs / "good")],
+    )

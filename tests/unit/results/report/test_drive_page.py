@@ -1,0 +1,132 @@
+"""The page of a drive and the index, from rows whose figures are known."""
+
+import json
+import threading
+from urllib.error import HTTPError
+from urllib.request import ProxyHandler, build_opener
+
+import numpy as np
+import pytest
+
+from semraft.results.report.drive_index import find_drives, read_summary, render_index
+from semraft.results.report.drive_log import CAUSES, ROW, Encounter
+from semraft.results.report.drive_map import draw_map
+from semraft.results.report.drive_page import write_drive_page
+from semraft.results.report.figures import format_clock
+from semraft.results.report.viewer import FILES, make_server
+from semraft.system import IS_LINUX
+from tests.unit.results.analysis.page import Page
+
+HOSTILE = "<img src=x onerror=alert(1)>\"'&amp;#?%41"
+
+
+def make_rows(count, speed_m_s=10.0, rate=10):
+    rows = np.zeros(count, ROW)
+    rows["time"] = np.arange(count) / rate
+    rows["duration"] = 1 / rate
+    rows["is_timed"] = True
+    rows["speed_m_s"] = speed_m_s
+    rows["speed_std_m_s"] = 0.5
+    rows["ahead_m"] = speed_m_s / rate
+    return rows
+
+
+def lose_speed(rows, where, cause):
+    rows["speed_m_s"][where] = np.nan
+    rows["cause"][where] = list(CAUSES).index(cause)
+    rows["is_bridged"][where] = cause != "repeated"
+
+
+def encounter(row, name="a_000001", picture=b"jpeg"):
+    return Encounter(row, name, 1, name, 4.25, 1.5, is_moving=True, picture=picture)
+
+
+def write(path, rows, name="a", encounters=()):
+    write_drive_page(path, name, rows, encounters, [f"lens of {name}"], [name], name)
+    return Page(path.read_text("utf-8"))
+
+
+def test_the_page_shows_the_speed_and_what_is_not_known(tmp_path):
+    rows = make_rows(700)
+    rows["speed_m_s"][600:] = 20
+    lose_speed(rows, slice(100, 150), "no road")
+    lose_speed(rows, 120, "cut")
+    lose_speed(rows, 300, "repeated")
+    rows["time"][650:] += 3
+    page = write(tmp_path / "a_report.html", rows, encounters=[encounter(615)])
+    chart = json.loads(next(tag["data-chart"] for _, tag in page.tags if "data-chart" in tag))
+    (line,) = chart["lines"]
+    assert (line["y"][0], line["spread"][0], line["y"][110], line["y"][-1]) == (36, 1.8, None, 72)
+    assert chart["shaded"] == [[10, 15], [65, 68]]
+    assert [mark["step"] for mark in chart["marks"]] == [61.5]
+    assert "0:10.00:15.05.00 sno road is found1:05.01:08.03.00 sframes are missing" in page.text
+    assert "4.2 m at 1:01.5" in page.text
+    assert "lens of a" in page.text
+    summary = read_summary(tmp_path / "a_report.html")
+    assert (summary.duration_s, summary.distance_m, summary.top_km_h) == (73, 649, 72)
+    assert summary.no_speed_frac == pytest.approx(8 / 73, abs=1e-4)
+
+
+def test_a_drive_without_a_speed_reports_no_zero(tmp_path):
+    rows = make_rows(20, speed_m_s=0)
+    lose_speed(rows, slice(None), "no texture")
+    page = write(tmp_path / "a_report.html", rows)
+    summary = read_summary(tmp_path / "a_report.html")
+    assert (summary.distance_m, summary.mean_km_h, summary.no_speed_frac) == (None, None, 1)
+    assert not {"svg", "figure", "script"} & {tag for tag, _ in page.tags}
+
+
+def test_the_map_turns_right_and_has_a_true_scale():
+    rows = make_rows(150)
+    rows["turn_rad"][99] = np.pi / 2
+    lose_speed(rows, slice(120, 130), "no road")
+    drawn = draw_map(rows, [100])
+    units_per_m = drawn.bar / float(drawn.bar_label.removesuffix(" m"))
+    assert np.subtract(drawn.marks[0], drawn.start) / units_per_m == pytest.approx((0, -100), abs=0.3)
+    assert np.subtract(drawn.end, drawn.start) / units_per_m == pytest.approx((50, -100), abs=0.3)
+    assert (drawn.measured.count("M"), drawn.bridged.count("L")) == (2, 10)
+
+
+def test_the_page_of_an_hour_is_small(tmp_path):
+    """The speed is lost in every other pair, and the pictures have the size of pure noise."""
+    random = np.random.default_rng(0)
+    rows = make_rows(60 * 3600, rate=60)
+    rows["speed_m_s"] = random.uniform(0, 40, len(rows))
+    rows["turn_rad"] = random.normal(0, 0.01, len(rows))
+    lose_speed(rows, slice(0, 20_000, 2), "not rigid")
+    encounters = [encounter(1000 * at, picture=random.bytes(100_000)) for at in range(12)]
+    write_drive_page(tmp_path / "a_report.html", "a", rows, encounters, [])
+    assert (tmp_path / "a_report.html").stat().st_size < 2_000_000
+
+
+def test_names_stay_text_and_the_viewer_serves_only_the_pages_of_drives(tmp_path):
+    name = f"{HOSTILE}\udcff" if IS_LINUX else "'&amp;#%41"  # Other systems forbid some of these characters.
+    path = tmp_path / f"{name}_report.html"
+    page = write(path, make_rows(30), f"{HOSTILE}\udcff", [encounter(3, HOSTILE)])
+    (tmp_path / "mine_report.html").write_text("private")
+    (tmp_path / "a.png").touch()
+    index = Page(render_index(find_drives(tmp_path, tmp_path.iterdir()), [HOSTILE]))
+    for one in (page, index):
+        assert HOSTILE in one.text
+        assert not any("onerror" in tag or tag.get("src", "data:")[:5] != "data:" for _, tag in one.tags)
+    with make_server(tmp_path, 0) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+
+        def get(address):
+            url = f"http://127.0.0.1:{server.server_address[1]}/{address.lstrip('/')}"
+            with build_opener(ProxyHandler({})).open(url) as response:
+                return response.read()
+
+        files, link = [tag["href"] for name, tag in Page(get("/").decode()).tags if name == "a"]
+        assert get(link) == path.read_bytes()
+        assert files == FILES
+        assert b"a.png" in get(FILES)
+        with pytest.raises(HTTPError, match="404") as refused:
+            get("mine_report.html")
+        refused.value.close()
+        server.shutdown()
+
+
+@pytest.mark.parametrize(("seconds", "text"), [(5.24, "0:05.2"), (59.97, "1:00.0"), (3665, "1:01:05.0")])
+def test_times_read_as_in_a_video_player(seconds, text):
+    assert format_clock(seconds) == text

@@ -1,0 +1,134 @@
+"""The report explains the semantic loss, compares earlier steps, and suits runs that train only heads."""
+
+import json
+import shutil
+
+import numpy as np
+import pytest
+
+from semraft.cli.main import run as run_command
+from semraft.config import ModelConfig
+from semraft.results.report.report import write_report
+from semraft.runs.pair_scores import write_pair_scores
+from tests.unit.results.analysis.fake_runs import (
+    SPLIT,
+    make_config,
+    make_pair,
+    make_rows,
+    make_scores,
+    make_study,
+)
+from tests.unit.results.analysis.page import Page
+
+V1 = "semantic-v1"
+
+
+def write_lines(path, lines, mode="w"):
+    with path.open(mode) as file:
+        file.writelines(json.dumps(line) + "\n" for line in lines)
+
+
+def render(study, **options):
+    write_report([study], study / "report.html", **options)
+    return Page((study / "report.html").read_text("utf-8"))
+
+
+def lines_of(page, title):
+    (chart,) = [a["data-chart"] for _, a in page.tags if a.get("aria-label") == f"{title} over step"]
+    return json.loads(chart)["lines"]
+
+
+@pytest.fixture
+def study(tmp_path):
+    """Write a study in which V1 is 0.3 px better at step 200, and 0.5 px worse at the end."""
+    study = make_study(tmp_path, {"base": (0, 0, 0), V1: (0.49, 0.5, 0.51)}, scenes=10, validated=(400,))
+    for run in (study / "runs").iterdir():
+        gains = 0.29 + int(run.name[-1]) / 100 + np.linspace(-0.2, 0.2, 10)
+        epes = 3 - gains * (V1 in run.name)
+        ids = [f"s/{number:03d}" for number in range(10)]
+        write_pair_scores(run, 200, make_rows(epes.tolist(), ids))
+        write_pair_scores(run, 400, make_rows([3 + 0.5 * (V1 in run.name)] * 10, ids))
+        write_lines(run / "metrics.jsonl", [{"step": 200, "split": SPLIT, **make_scores(epes.mean())}], "a")
+    return study
+
+
+def test_the_difference_is_plotted_with_its_interval_over_seeds_and_scenes(study):
+    page = render(study)
+    assert [(e["step"], e["state"]) for e in page.summary["by_step"]] == [(200, "better"), (400, "worse")]
+    line, _ = lines_of(page, f"overall EPE on {SPLIT}: {V1} minus base")
+    assert line["y"] == pytest.approx([-0.3, 0.5])
+    half_px = 2.262 * np.linspace(-0.2, 0.2, 10).std(ddof=1) / 10**0.5  # The scenes dominate the variation.
+    assert [end[0] for end in line["interval"]] == pytest.approx([-0.3 - half_px, -0.3 + half_px], abs=0.002)
+
+
+def test_a_step_is_judged_with_the_runs_that_failed_later_and_keeps_the_summary(study):
+    render(study)
+    summary = (study / "summary.json").read_text("utf-8")
+    failed = study / "runs" / f"{V1}-seed1" / "metrics.jsonl"
+    write_lines(
+        failed,
+        [line for line in map(json.loads, failed.read_text("utf-8").splitlines()) if line["step"] < 400],
+    )
+    page = render(study, step=200)
+    assert page.summary["verdict"]["headline"].startswith(
+        f"On {SPLIT} at step 200, {V1} is better than base by 10.0 %."
+    )
+    assert page.summary["variants"][V1] == [0, 1, 2]
+    assert "not a fair test" in page.html.partition("</header>")[0]
+    assert (study / "summary.json").read_text("utf-8") == summary
+
+
+def test_an_earlier_step_shows_no_images_of_the_last_step(study):
+    assert "img" not in dict(render(study / "runs", step=200).tags)
+
+
+def test_a_step_without_a_validation_is_rejected(study, capsys):
+    assert run_command(["report", str(study), "--step", "300", "--out", str(study / "report.html")]) in (1, 2)
+    assert "200, 400" in capsys.readouterr().err
+
+
+def test_runs_without_earlier_scores_per_pair_get_no_verdict_there(study):
+    for run in (study / "runs").iterdir():
+        shutil.rmtree(run / "validations")
+    early, last = render(study).summary["by_step"]
+    assert (early["reason"], early["interval"]["basis"]) == ("no-scene-scores", "only-seeds")
+    assert last["state"] == "worse"
+
+
+@pytest.mark.parametrize(("value", "said"), [(0.1, "would not lower"), (1.2, "by 75")])
+def test_the_semantic_loss_is_drawn_beside_its_value_on_the_ground_truth(study, value, said):
+    for seed in range(3):
+        measured = {f"floor_{V1}": 0.2 + seed / 10, f"value_{V1}": value}
+        lines = [{"step": step, **measured} for step in (1, 60)]
+        write_lines(study / "runs" / f"{V1}-seed{seed}" / "health.jsonl", lines)
+    page = render(study)
+    assert [line["y"] for line in lines_of(page, f"{V1} loss of {V1}")] == [[value, value], [0.3, 0.3]]
+    assert said in page.text
+    assert ("hardly fall" in page.text) == (value < 0.3)
+
+
+def test_the_headline_names_a_better_mean_than_the_winner_s(tmp_path):
+    effects = {"base": (0, 0, 0), "steady": (-0.2, -0.21, -0.19), "erratic": (-1.2, 0.1, -0.1)}
+    text = write_report([make_study(tmp_path, effects)], tmp_path / "report.html")
+    answer = " ".join(text.rpartition("Answer:")[2].split())
+    assert "steady is better" in answer
+    assert "erratic has the best mean" in answer
+
+
+def test_runs_that_train_only_heads_are_judged_by_their_miou(tmp_path):
+    model = ModelConfig(weights="small", heads=("segmentation", "warp-occlusion"), freeze=("flow",))
+    configs = {name: make_config(name, model=model) for name in ("base", "other")}
+    study = make_study(tmp_path, {"base": (0,), "other": (0,)}, configs=configs)
+    covered = {"covered_precision_pct": 30, "covered_recall_pct": 20, "covered_f1_pct": 24}
+    for run in (study / "runs").iterdir():
+        scores = {"miou_pct": 50 if "base" in run.name else 60, "temporal_consistency_pct": 95, **covered}
+        line = {"step": 400, "split": SPLIT, "valid": 0, "epe": None, "occlusion_f1_pct": 75}
+        write_lines(run / "metrics.jsonl", [line | scores])
+        for path in run.glob("pairs/*/*.npz"):
+            still = make_pair(path.stem)
+            np.savez(path, **still | {"image2": still["image1"], "valid": np.zeros_like(still["valid"])})
+    page = render(study)
+    (result,) = page.summary["verdict"]["results"]
+    assert (result["metric"], result["difference"]) == ("miou_pct", 10)
+    assert list(dict.fromkeys(a["data-metric"] for _, a in page.tags if "data-metric" in a)) == list(scores)
+    assert not [a for tag, a in page.tags if tag == "img" and a["alt"].startswith(("Flow", "Error"))]

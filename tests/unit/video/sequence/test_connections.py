@@ -1,0 +1,97 @@
+"""Each stage of a drive reaches the results of a stream and its tables."""
+
+from dataclasses import replace
+from functools import cache
+
+import numpy as np
+import pytest
+
+import semraft
+from semraft.video.sequence.pairs import steps
+from semraft.video.sequence.writers.tables import TABLES
+from tests.unit.video.drive.test_speed import film
+from tests.unit.video.sequence.drives import drive_pairs
+from tests.unit.video.sequence.test_measures import facts_of
+
+
+def push_all(pairs, has_labels=False, **options):
+    first = pairs[0]
+    options |= {"intrinsics": first.intrinsics, "camera_height": 1 / np.linalg.norm(first.road_plane)}
+    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=first.footage.frames_per_s, **options)
+    stream.push(first.sample.image1, first.sample.instances1 if has_labels else None)
+    return [stream.push(one.sample.image2, one.sample.instances2 if has_labels else None) for one in pairs]
+
+
+def turn():
+    return film("turn")[0][:6]
+
+
+@cache
+def labeled_turn():
+    return push_all(turn(), has_labels=True)
+
+
+def mean_error(results, select):
+    errors = (
+        np.linalg.norm(np.asarray(result.flow) - pair.sample.flow, axis=2)[select(pair.sample)].mean()
+        for result, pair in zip(results, turn(), strict=True)
+    )
+    return np.mean(list(errors)[2:])
+
+
+@pytest.mark.extended
+def test_a_stream_beats_independent_pairs_on_pixels_that_leave_the_image(monkeypatch):
+    def leaving(sample):
+        return sample.valid & ~sample.valid_noc & ~sample.moving1
+
+    results, alone = push_all(turn()), push_all(turn(), independent=True)
+    assert mean_error(results, leaving) < 0.6 * mean_error(alone, leaving)
+    for result, pair in list(zip(results, turn(), strict=True))[2:]:
+        np.testing.assert_allclose(result.scene.camera.rotation, pair.rotation, atol=2e-3)
+    monkeypatch.setattr(steps, "use_known_depth", lambda known, scene, *images: (scene, None))
+    assert mean_error(results, leaving) < 0.95 * mean_error(push_all(turn()), leaving)
+
+
+@pytest.mark.parametrize("stage", ["confirm_moving", "mark_moving"])
+def test_the_stages_that_correct_the_moving_pixels_decide_the_result(stage, monkeypatch):
+    def mark_all(*arguments):
+        scene = original(*arguments)
+        return replace(scene, moving=np.ones_like(scene.moving))
+
+    original = getattr(steps, stage)
+    monkeypatch.setattr(steps, stage, mark_all)
+    sample, last = drive_pairs()[1].sample, push_all(drive_pairs()[:2], has_labels=True)[-1]
+    assert last.scene.moving[sample.instances1 > 0].all()
+
+
+def test_the_tracks_learn_which_outlines_were_only_carried(monkeypatch):
+    carried, follow = [], steps.follow_objects
+
+    def record(earlier, objects, images, view, *flow, is_labeled=True):
+        carried.extend([bool(view.carried)] * is_labeled)
+        return follow(earlier, objects, images, view, *flow, is_labeled=is_labeled)
+
+    monkeypatch.setattr(steps, "follow_objects", record)
+    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)
+    for at, pair in enumerate(drive_pairs()[:4]):
+        stream.push(pair.sample.image1, None if at == 1 else pair.sample.instances1)
+    assert carried == [False, True, False]
+
+
+@pytest.mark.extended
+def test_the_tracks_give_the_cars_of_a_turn_their_flow_speed_and_distance():
+    assert mean_error(labeled_turn(), lambda sample: sample.valid & (sample.instances1 > 0)) < 1.2
+    cars = [one for one in labeled_turn()[-1].objects if one.is_labeled and one.mask.sum() > 400]
+    assert [one.is_moving for one in cars] == [True, True]
+    for car in cars:
+        left, top, right, bottom = car.box
+        nearest_m = 1 / np.quantile(turn()[-1].inverse_depth[top:bottom, left:right][car.mask], 0.9)
+        assert car.distance_m == pytest.approx(nearest_m, rel=0.4)
+
+
+@pytest.mark.extended
+def test_the_table_of_objects_has_each_measure_in_its_column():
+    measures = {"time_to_collision_frames": 30, "time_to_collision_s": 3, "distance_m": 12, "speed_m_s": 4}
+    one = replace(labeled_turn()[-1].objects[0], **measures)
+    (row,) = TABLES["objects"].rows(facts_of(objects=[one]))
+    assert measures.items() <= dict(zip(TABLES["objects"].columns.split(), row, strict=True)).items()

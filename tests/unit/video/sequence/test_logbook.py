@@ -1,0 +1,138 @@
+"""What a job records for the page of a drive."""
+
+from dataclasses import replace
+from unittest.mock import Mock
+
+import numpy as np
+import pytest
+
+import semraft
+from semraft.data.frames import FramePairs
+from semraft.geometry.camera import ASSUMED_FOCAL_LENGTH, ASSUMED_HEIGHT, STATED, Certainty
+from semraft.geometry.lens import centered_intrinsics
+from semraft.notices import SemraftWarning
+from semraft.results.report.drive_index import read_summary
+from semraft.results.report.drive_log import CAUSES, ROW
+from semraft.video.drive.objects.motions import ObjectMotion
+from semraft.video.sequence.writers import logbook
+from semraft.video.sequence.writers.trajectory import Waypoint, extend_path
+from tests.unit.data.frames.clips import write_clip
+from tests.unit.results.analysis.page import Page
+from tests.unit.video.sequence.drives import drive_frames
+from tests.unit.video.sequence.test_measures import facts_of
+
+
+def car(number, distance_m, is_moving=True, left=40):
+    return ObjectMotion(
+        id=number,
+        is_labeled=True,
+        class_name="car",
+        box=(left, 10, left + 10, 20),
+        mask=np.ones((10, 10), bool),
+        flow=(0.0, 0.0),
+        relative_flow=None,
+        is_moving=is_moving,
+        time_to_collision_frames=None,
+        time_to_collision_s=None,
+        distance_m=distance_m,
+    )
+
+
+def encounters_of(objects_by_pair):
+    book = logbook.Logbook()
+    for number, objects in enumerate(objects_by_pair):
+        book = logbook.log_pair(book, facts_of(number, objects=objects))
+    return [(one.object_id, one.row, one.distance_m) for one in book.encounters]
+
+
+def test_an_encounter_is_a_lasting_object_at_its_least_distance():
+    passing = [
+        [car(1, distance), car(2, 1.0, is_moving=False), car(3, None)]
+        for distance in (9.0, 8.0, 7.0, 6.0, 5.0, 6.0)
+    ]
+    flicker = 3 * [[car(4, 0.5)]]
+    ahead = 5 * [[car(5, 3.0, is_moving=False, left=-5)]]  # The test's focus of expansion is at x = 0.
+    renumbered = 4 * [[car(6, 2.0)]]
+    assert encounters_of([*passing, *flicker, *ahead]) == [(5, 12, 3.0), (1, 4, 5.0)]
+    overlapping = [[*one, *other] for one, other in zip([*ahead, []], [[], [], *renumbered], strict=True)]
+    assert encounters_of(overlapping) == [(6, 5, 2.0)]
+
+
+def test_only_the_closest_encounters_are_kept():
+    distances = np.random.default_rng(0).permutation(40) + 1.0
+    found = encounters_of(
+        [[car(at, float(distance))] for at, distance in enumerate(distances) for _ in range(5)]
+    )
+    assert [distance for _, _, distance in found] == list(range(1, logbook.MAX_ENCOUNTERS + 1))
+
+
+def test_a_row_has_the_step_and_the_turn_to_the_right():
+    facts = facts_of(3, distance_m=2.0, turn_deg=(0, 10, 0))
+    after, _, guesses = extend_path(Waypoint(), facts, 1, "")
+    (row,) = np.frombuffer(logbook.format_row(facts, 1, Waypoint(), after, guesses), ROW)
+    assert (row["time"], row["speed_m_s"], row["ahead_m"]) == pytest.approx((1.5, 4, 2))
+    assert np.degrees(row["turn_rad"]) == pytest.approx(10)
+    lost = facts_of(distance_m=None)
+    (row,) = np.frombuffer(logbook.format_row(lost, 1, Waypoint(), after, ["bridged"]), ROW)
+    assert (list(CAUSES)[row["cause"]], row["is_bridged"]) == ("no scale", True)
+
+
+def test_a_sideways_step_is_positive_to_the_right():
+    pose = np.eye(4)
+    pose[:3, 3] = 0.5, 0, 2
+    (row,) = np.frombuffer(logbook.format_row(facts_of(), 1, Waypoint(), Waypoint(pose=pose), []), ROW)
+    assert (row["right_m"], row["ahead_m"]) == pytest.approx((0.5, 2))
+
+
+@pytest.mark.parametrize(("collides", "expected_s"), [(True, 0.4), (False, None)])
+def test_only_an_object_on_a_collision_course_has_a_time_to_collision(collides, expected_s):
+    one = replace(car(1, 5.0), time_to_collision_s=0.4, is_on_collision_course=collides)
+    book = logbook.Logbook()
+    for number in range(logbook.MIN_SIGHTINGS):
+        book = logbook.log_pair(book, facts_of(number, objects=[one]))
+    assert book.encounters[0].time_to_collision_s == expected_s
+
+
+@pytest.mark.parametrize(
+    ("lens", "height", "scale_std", "named"),
+    [
+        (ASSUMED_FOCAL_LENGTH, STATED, None, "lens is assumed"),
+        (Certainty("measured", 0.12), STATED, None, "lens is weakly measured"),
+        (STATED, ASSUMED_HEIGHT, None, "height is assumed"),
+        (STATED, Certainty("measured", 0.12), None, "height is weakly measured"),
+        (Certainty("measured", 0.03), STATED, None, ""),
+        (ASSUMED_FOCAL_LENGTH, ASSUMED_HEIGHT, 0.04, ""),
+    ],
+)
+def test_the_header_of_the_page_warns_of_an_uncertain_scale(tmp_path, lens, height, scale_std, named):
+    camera = semraft.Camera(size=(40, 60), intrinsics=centered_intrinsics((40, 60)))
+    camera = replace(camera, focal_certainty=lens, height_certainty=height, measured_scale_std=scale_std)
+    book = logbook.log_pair(logbook.log_camera(logbook.Logbook(), "0", camera), facts_of())
+    (tmp_path / "log").write_bytes(logbook.format_row(facts_of(), 1, Waypoint(), Waypoint(), []))
+    logbook.write_page(tmp_path / "page.html", "a", tmp_path / "log", book, Mock(FramePairs, left_out=()), "")
+    header = (tmp_path / "page.html").read_text("utf-8").partition("</header>")[0]
+    assert named in header
+    assert ("--known-speed" in header) == bool(named)
+
+
+@pytest.mark.filterwarnings("ignore:.*no rigid scene")
+@pytest.mark.extended
+def test_several_videos_get_an_index_that_never_replaces_a_file_of_the_user(tmp_path):
+    def predict():
+        semraft.predict_files(semraft.load(), tmp_path / "in", out, formats=["report"], fast=True)
+
+    out = tmp_path / "out"
+    (tmp_path / "in" / "day").mkdir(parents=True)
+    for name in ("a.mp4", "day/b #1.mp4"):
+        write_clip(tmp_path / "in" / name, drive_frames()[:3])
+    out.mkdir()
+    (out / "index.html").write_text("mine")
+    with pytest.warns(SemraftWarning, match="index.html"):
+        predict()
+    assert (out / "index.html").read_text("utf-8") == "mine"
+    (out / "index.html").unlink()
+    (out / "a_report.html").unlink()
+    predict()
+    links = [tag["href"] for name, tag in Page((out / "index.html").read_text("utf-8")).tags if name == "a"]
+    assert links == ["a_report.html", "day/b%20%231_report.html"]
+    assert read_summary(out / "a_report.html").pairs == 2

@@ -1,0 +1,171 @@
+"""Overlay videos use one color scale, keep the frame rate, and support frame ranges and strides."""
+
+import base64
+import shutil
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+import torch
+
+from semraft.cli.main import run
+from semraft.config import ModelConfig
+from semraft.data.files.formats import read_flow
+from semraft.data.files.pictures import read_mask
+from semraft.data.frames import Cut, frame_pairs, spread_pairs
+from semraft.models.weights import build_model
+from semraft.video.sequence.writers.overlay import Overlay
+
+FRAMES, RATE = 9, 12.0
+
+
+@pytest.fixture(scope="module")
+def clip(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Write a video in which frame n has the brightness 20 n."""
+    path = tmp_path_factory.mktemp("clip") / "clip.avi"
+    writer = cv2.VideoWriter(str(path), cv2.VideoWriter.fourcc(*"MJPG"), RATE, (96, 64))
+    for number in range(FRAMES):
+        writer.write(np.full((64, 96, 3), 20 * number, np.uint8))
+    writer.release()
+    return path
+
+
+def numbers_of(pairs: list[tuple[np.ndarray, np.ndarray]]) -> list[tuple[int, int]]:
+    return [tuple(round(float(image.mean()) / 20) for image in pair) for pair in pairs]
+
+
+@pytest.mark.parametrize(
+    ("cut", "expected"),
+    [
+        (Cut(), [(n, n + 1) for n in range(8)]),
+        (Cut(2, 5), [(2, 3), (3, 4), (4, 5)]),
+        (Cut(1, None, 3), [(1, 4), (4, 7)]),
+        (Cut(0, 7, 4), [(0, 4)]),
+    ],
+)
+def test_cuts(clip: Path, cut: Cut, expected: list[tuple[int, int]]) -> None:
+    found = frame_pairs([clip], cut)
+    assert found.count == len(expected)
+    assert found.frames_per_s == pytest.approx(RATE / cut.every)
+    pairs = list(found.pairs)
+    assert numbers_of([(pair.image1, pair.image2) for pair in pairs]) == expected
+    assert [pair.name for pair in pairs] == [f"clip_{first:06d}" for first, _ in expected]
+
+
+def test_spread_pairs(clip: Path) -> None:
+    pairs = list(spread_pairs(clip, Cut(1, 7, 2), 2))
+    assert numbers_of([(pair.image1, pair.image2) for pair in pairs]) == [(1, 3), (5, 7)]
+
+
+def test_videos_without_a_length(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    weights, clip = tmp_path / "tiny.pt", tmp_path / "clip.webm"
+    torch.save(build_model(ModelConfig(arch="tiny"), 1).state_dict(), weights)
+    for frames in (5, 1):
+        writer = cv2.VideoWriter(str(clip), cv2.VideoWriter.fourcc(*"VP80"), RATE, (96, 64))
+        for number in range(frames):
+            writer.write(np.full((64, 96, 3), 20 * number, np.uint8))
+        writer.release()
+        content = clip.read_bytes()
+        assert b"\x44\x89" in content  # This is the id of Matroska's duration element.
+        clip.write_bytes(content.replace(b"\x44\x89", b"\x44\x88", 1) if frames > 1 else content)
+        command = ["predict", str(clip), "--overlay", str(tmp_path / "out.mp4"), "--weights", str(weights)]
+        assert run([*command, "--num-updates", "1"]) == (0 if frames > 1 else 1)
+        pairs = frames - 1
+        assert f"({pairs} of {pairs} pairs, {frames} frames)" in capsys.readouterr().out
+
+
+def test_one_scale(tmp_path: Path) -> None:
+    overlay = Overlay(tmp_path / "a.mp4", 10.0, fastest_px=8.0)
+    frame = np.full((64, 96, 3), 100, np.uint8)
+    slow, fast = (
+        overlay.picture(frame, np.full((64, 96, 2), (speed, 0), np.float32))[32, 20] for speed in (1, 8)
+    )
+    assert int(slow[0]) - int(slow[1]) < 40 < int(fast[0]) - int(fast[1])
+    with pytest.raises(ValueError, match=r"one of \.mp4, \.avi, \.webm"):
+        Overlay(tmp_path / "a.gif", 10.0, 1.0)
+
+
+def test_the_colors_leave_the_frames_contrast(tmp_path: Path) -> None:
+    frame = np.broadcast_to(np.linspace(70, 150, 96).astype(np.uint8)[:, None], (64, 96, 3)).copy()
+    picture = Overlay(tmp_path / "a.mp4", 10.0, 8.0).picture(frame, np.full((64, 96, 2), 4, np.float32))
+    np.testing.assert_allclose(cv2.cvtColor(picture, cv2.COLOR_RGB2GRAY)[0], frame[0, :, 0], atol=2)
+
+
+@pytest.mark.parametrize("ending", ["mp4", "webm"])
+def test_predict_writes_the_overlay(
+    clip: Path, tmp_path: Path, ending: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    weights, out = tmp_path / "tiny.pt", tmp_path / f"out.{ending}"
+    torch.save(build_model(ModelConfig(arch="tiny"), 1).state_dict(), weights)
+    files = (
+        ["--out", str(tmp_path / "files"), "--formats", "backward", "untrusted"] if ending == "mp4" else []
+    )
+    command = ["predict", str(clip), "--overlay", str(out), "--weights", str(weights), "--num-updates", "1"]
+    assert run([*command, "--frames", "0", "6", "--every", "2", *files]) == 0
+    assert "6 frames/s" in capsys.readouterr().out
+    video = cv2.VideoCapture(str(out))
+    assert video.get(cv2.CAP_PROP_FPS) == pytest.approx(RATE / 2)
+    read = 0
+    while video.read()[0]:
+        read += 1
+    assert read == 3
+    written = sorted(path.name for path in (tmp_path / "files").glob("clip_0*"))
+    names = [f"clip_00000{n}_{kind}" for n in (0, 2, 4) for kind in ("backward.flo", "untrusted.png")]
+    assert written == (names if files else [])
+    if files:
+        assert read_flow(tmp_path / "files" / names[0])[0].shape == (64, 96, 2)
+        assert read_mask(tmp_path / "files" / names[1]).shape == (64, 96)
+
+
+@pytest.mark.parametrize(
+    ("options", "says"),
+    [
+        ([], "--out DIR"),
+        (["--overlay", "a.mp4", "--frames", "3", "3"], "--frames and --every would select 1"),
+        (["--overlay", "a.mp4", "--every", "0"], "--every is 0"),
+        (["--overlay", "CLIP"], "is the video itself"),
+        (["--overlay", "a.mp4", "--num-updates", "0"], "at least one"),
+    ],
+)
+def test_wrong_calls(
+    clip: Path,
+    options: list[str],
+    says: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    options = [str(clip) if option == "CLIP" else option for option in options]
+    assert run(["predict", str(clip), *options]) == 2
+    assert says in capsys.readouterr().err
+
+
+PLAY_TO_THE_END = """async () => {
+    const video = document.querySelector("video");
+    video.playbackRate = 4;
+    await new Promise((resolve, reject) => { video.onended = resolve; video.play().catch(reject); });
+    const canvas = new OffscreenCanvas(video.videoWidth, video.videoHeight).getContext("2d");
+    canvas.drawImage(video, 0, 0);
+    return [video.videoWidth, video.videoHeight, video.duration, [...canvas.getImageData(40, 30, 1, 1).data]];
+}"""
+
+
+@pytest.mark.skipif(shutil.which("chromium") is None, reason="needs Chromium (apt-get install chromium)")
+def test_the_overlay_plays_in_chromium(tmp_path: Path) -> None:
+    from playwright.sync_api import sync_playwright
+
+    frame, flow = np.full((65, 97, 3), 100, np.uint8), np.full((65, 97, 2), (8, 0), np.float32)
+    with sync_playwright() as playwright:
+        flags = ["--no-sandbox", "--disable-gpu", "--disable-background-networking"]
+        page = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=flags).new_page()
+        for kind, size in (("mp4", (98, 66)), ("webm", (97, 65))):  # H.264 needs even sides.
+            with Overlay(tmp_path / f"a.{kind}", RATE, fastest_px=8.0) as overlay:
+                for sign in (-1, -1, -1, 1, 1, 1):
+                    overlay.write(frame, sign * flow)
+            content = base64.b64encode(overlay.path.read_bytes()).decode()
+            page.set_content(f'<video muted src="data:video/{kind};base64,{content}"></video>')
+            width, height, duration_s, color = page.evaluate(PLAY_TO_THE_END)
+            assert (width, height, duration_s) == (*size, pytest.approx(6 / RATE, abs=0.01))
+            assert color[:3] == pytest.approx(overlay.picture(frame, flow)[30, 40].tolist(), abs=8)

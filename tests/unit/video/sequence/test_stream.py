@@ -1,0 +1,71 @@
+"""`semraft.Stream`, and the motions of its objects."""
+
+import gc
+import weakref
+
+import numpy as np
+import pytest
+
+import semraft
+from semraft.notices import SemraftWarning
+from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs
+
+
+def test_a_stream_follows_objects_in_one_reused_buffer_and_keeps_no_old_results():
+    stream, buffer = (
+        semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0),
+        np.zeros((*SIZE, 3), np.uint8),
+    )
+    results = []
+    for pair in drive_pairs():
+        buffer[:] = pair.sample.image1
+        results.append(stream.push(buffer, objects=pair.sample.instances1))
+    assert results.pop(0) is None
+    tracks = {}
+    for number, (result, pair) in enumerate(zip(results, drive_pairs(), strict=False)):
+        sample = pair.sample
+        assert (result.frame, result.scene.status, result.is_cut) == (number, "driving", False)
+        error, motion = (
+            np.linalg.norm(flow, axis=-1)[sample.valid] for flow in (result.flow - sample.flow, sample.flow)
+        )
+        assert np.median(error) < 0.3 * motion.mean()
+        for one in result.objects:
+            left, top, right, bottom = one.box
+            if one.is_labeled and one.mask.sum() > 100:
+                tracks.setdefault(sample.instances1[top:bottom, left:right][one.mask][0], []).append(one.id)
+    assert max(map(len, tracks.values())) == 4
+    assert all(len(set(ids)) == 1 for ids in tracks.values())
+    old = weakref.ref(results[0].scene.flow)
+    del results
+    gc.collect()
+    assert old() is None
+
+
+def test_a_working_size_leaves_all_results_in_the_pixels_of_the_frames():
+    lens = np.array([[300.0, 0, SIZE[1]], [0, 300, SIZE[0]], [0, 0, 1]])
+    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0, max_side=SIZE[1], intrinsics=lens)
+    doubled = np.ones((2, 2), np.uint8)
+    for pair in drive_pairs():
+        sample = pair.sample
+        result = stream.push(np.kron(sample.image1, doubled[..., None]), np.kron(sample.instances1, doubled))
+    sample, scene = drive_pairs()[-2].sample, result.scene
+    assert scene.moving.shape == scene.inverse_depth.shape == (2 * SIZE[0], 2 * SIZE[1])
+    np.testing.assert_allclose(scene.camera.intrinsics, lens, atol=1e-6)
+    error = np.linalg.norm(result.flow[::2, ::2] / 2 - sample.flow, axis=2)[sample.valid]
+    assert np.median(error) < 0.3 * np.linalg.norm(sample.flow, axis=2).mean()
+
+
+def test_a_stream_survives_wrong_frames_and_warns_once_of_rejected_pairs():
+    stream = semraft.Stream(
+        semraft.raft_tiny(), lambda image: np.array([[5, 5, 40, 40]]), num_updates=1, frames_per_s=10
+    )
+    blank = np.zeros((64, 64, 3), np.uint8)
+    assert stream.push(drive_frames()[0]) is None
+    with pytest.raises(ValueError, match="frame: expected"):
+        stream.push(blank[..., :2])
+    with pytest.warns(SemraftWarning, match="another size"):
+        assert stream.push(blank) is None
+    with pytest.warns(SemraftWarning, match="frames 1 and 2"):
+        stream.push(blank)
+    (found,) = stream.push(blank).objects
+    assert (found.is_moving, found.relative_flow) == (None, None)

@@ -1,0 +1,22 @@
+"""Other tools find the frames of a folder in a job's files, by their times and their names."""
+
+import pytest
+
+import semraft
+from semraft.data.files.pictures import write_image
+from tests.unit.video.sequence.drives import drive_frames
+
+pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
+
+
+def test_the_trajectory_has_the_unix_times_and_the_masks_have_the_extensions_of_the_frames(tmp_path):
+    """evo matches poses by their times, and COLMAP drops an image whose mask has another name."""
+    files = ["1305031102.175304.png", "1305031102.275312.png", "1305031102.374991.jpg"]
+    (folder := tmp_path / "rgb").mkdir()
+    for file, image in zip(files, drive_frames(), strict=False):
+        write_image(folder / file, image)
+    out = tmp_path / "out"
+    semraft.predict_files(semraft.load(), folder, out, formats=["trajectory", "colmap"], fast=True)
+    lines = (out / "rgb_trajectory.txt").read_text("utf-8").splitlines()
+    assert [line.split()[0] for line in lines if not line.startswith("#")] == [file[:-4] for file in files]
+    assert sorted(mask.stem for mask in out.glob("*.png")) == files
