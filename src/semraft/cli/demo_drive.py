@@ -15,7 +15,7 @@ from semraft.system.files import replace_file
 VIDEO = "drive.mp4"
 OVERLAY = "flow.mp4"
 SCORES = "scores.json"
-FRAMES = 30
+FRAMES = 21
 SIZE = (256, 640)
 SEED = 0
 
@@ -48,7 +48,6 @@ def predict_drive(folder: Path, device: str) -> None:
             overlay=video.with_name(OVERLAY),
             camera=video.with_suffix(".camera.yaml"),
             objects=video.with_suffix(".labels.json"),
-            fast=True,
         )
         write_text(video.with_name(SCORES), json.dumps(_score(video, flows), indent=2) + "\n")
         replace_file(video.parent, folder)
