@@ -1,4 +1,4 @@
-"""Compute the results of docs/answer.md from the folder of the study `answer` or `real`.
+"""Compute the results of docs/side-studies.md from the folder of the study `answer` or `real`.
 
     python -m benchmarks.results.answer FOLDER [--json FILE] [--against VARIANT] [--mix-with FILE
         [--only NAME ...]]

@@ -1,4 +1,4 @@
-"""Draw the plot of docs/answer.md and print its table, from docs/results/answer.json.
+"""Draw the plot of docs/side-studies.md and print its table, from docs/results/answer.json.
 
 The script also prints the table of all variants against their bases, and the pooled test of V1 on KITTI.
 

@@ -1,4 +1,4 @@
-"""Print the table of the study `real-drives` for docs/answer.md.
+"""Print the table of the study `real-drives` for docs/side-studies.md.
 
     python -m benchmarks.results.real_drives studies/real-drives --json docs/results/real_drives.json
     python -m benchmarks.results.real_drives docs/results/real_drives.json

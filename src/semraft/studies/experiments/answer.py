@@ -1,6 +1,6 @@
 """The studies `answer`, `real` and `late`, which test whether labels help a trained network and V1 harms it.
 
-`answer` has five regimes, each with a separate base variant. The results are in docs/answer.md.
+`answer` has five regimes, each with a separate base variant. The results are in docs/side-studies.md.
 """
 
 from semraft.config import LossConfig, ModelConfig, OptimConfig, changed, with_terms
@@ -66,8 +66,8 @@ _VARIANTS = {
 
 ANSWER = Study(
     name="answer",
-    about="fine-tune with semantic losses under four kinds of ground truth (docs/answer.md); seven minutes "
-    "or more per run on one core",
+    about="fine-tune with semantic losses under four kinds of ground truth (docs/side-studies.md); "
+    "seven minutes or more per run on one core",
     question="Do semantic labels improve a network that has already learned flow?",
     experiment=True,
     variants={

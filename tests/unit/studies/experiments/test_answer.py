@@ -1,4 +1,4 @@
-"""The scripts that compute the numbers of docs/answer.md."""
+"""The scripts that compute the numbers of docs/side-studies.md."""
 
 import json
 from dataclasses import replace
@@ -78,4 +78,4 @@ def test_cells_that_share_seeds_count_once_for_each_seed() -> None:
 
 def test_the_documents_have_the_numbers_of_the_results_file() -> None:
     assert plot() == PLOT.read_text("utf-8")
-    assert short_table() in (RESULTS.parents[1] / "answer.md").read_text(encoding="utf-8")
+    assert short_table() in (RESULTS.parents[1] / "side-studies.md").read_text(encoding="utf-8")

@@ -18,5 +18,5 @@ def test_outliers_are_counted_on_objects_and_on_the_rest(tmp_path):
 
 
 def test_the_page_has_the_numbers_of_the_results_file():
-    page = (DOCS / "answer.md").read_text(encoding="utf-8")
+    page = (DOCS / "side-studies.md").read_text(encoding="utf-8")
     assert table(json.loads((DOCS / "results/real_drives.json").read_text("utf-8"))) in page

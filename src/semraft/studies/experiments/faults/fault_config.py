@@ -37,7 +37,7 @@ AS_IT_WAS = {
     "v1-broadcast-mask": "V1 masks each sample with the same-label mask of every sample of the batch",
     "v1-mean-all": "V1 is averaged over all pixels",
 }
-"""The behavior of the original study's code that each alteration reproduces (docs/answer.md)."""
+"""The behavior of the original study's code that each alteration reproduces (docs/side-studies.md)."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
