@@ -39,8 +39,10 @@ def _lock(file: IO[Any], wait: bool, per_process: bool) -> None:
         if not lock_descriptor(file.fileno(), blocking=wait, poll_interval=POLL_S):
             raise OSError(errno.EAGAIN, "the lock is held")
     else:
-        import fcntl
-
+        try:
+            import fcntl
+        except ImportError as error:
+            raise OSError(errno.ENOSYS, "this Python has no file locks") from error
         # The system does the waiting, because polling cannot distinguish a held lock from a refused one.
         take = fcntl.lockf if per_process else fcntl.flock
         take(file, fcntl.LOCK_EX if wait else fcntl.LOCK_EX | fcntl.LOCK_NB)
