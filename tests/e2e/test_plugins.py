@@ -218,9 +218,10 @@ def assert_reported(call, plugin, line, named):
     Path("mine.py").write_text(plugin)
     parts = "--model.arch mynet --loss.terms length:1 --data.train shifted --data.validation shifted"
     output = call(f"train world-base {SHORT} {parts} --output run --plugin mine.py", 2)
-    assert output.count("\n") == 1
-    assert f"mine.py:{line}: " in output
-    assert named in output
+    *notices, error = output.splitlines()
+    assert all("is_pretrained" in notice for notice in notices)
+    assert f"mine.py:{line}: " in error
+    assert named in error
     assert not Path("run").exists()
     assert "length" not in TERMS
 
