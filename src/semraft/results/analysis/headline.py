@@ -197,7 +197,8 @@ def _describe_claims(tests: Sequence[ControlTest], names_split: bool) -> Iterato
         else:
             finding = f"{own.variant} is {_relation(own, 'its control', with_sizes=True)}"
         is_costly_gain = tests[0].claim == "trade" and tests[0].gains
-        claim = "the gain comes from the labels" if is_costly_gain else tests[0].describe_claim()
+        credit = f"the gain of {own.variant} comes from the labels"
+        claim = credit if is_costly_gain else tests[0].describe_claim()
         yield f"{claim}: {where}{finding}"
         return
     claims: dict[str, list[ControlTest]] = {}

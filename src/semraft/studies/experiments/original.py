@@ -114,8 +114,9 @@ VIPER_DEMO = Study(
     },
     base="base",
     seeds=SEEDS,
-    note="These short runs on synthetic frames do not predict the full study. To show an effect in so few "
-    f"steps, objects uses {_DEMO_WEIGHT}, which is more than the recommended {OBJECT_WEIGHT}.",
+    note="These short runs use generated frames, not VIPER itself, and do not predict the full study. To "
+    f"show an effect in so few steps, objects adds {_DEMO_WEIGHT} to the plain flow loss of base, which is "
+    f"more than the recommended {OBJECT_WEIGHT}.",
     next_command=_FULL_STUDY,
 )
 
