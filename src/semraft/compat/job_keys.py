@@ -167,7 +167,8 @@ def has_network_of_0_4(stored: dict[str, Any], identity: NetworkIdentity) -> boo
 def _network_digests(version: str, identity: NetworkIdentity) -> Iterator[str]:
     """Yield the digests that a release may have computed. They depend on the order of the paths."""
     packages: dict[str, list[bytes]] = {}
-    for file, package in sorted(identity.sources.items()):
+    for file in sorted(identity.sources, key=_path_in_release):
+        package = identity.sources[file]
         then = SOURCES[version].get(file.name) if package == "semraft" else None
         packages.setdefault(package, []).append(hash_file(file) if then is None else bytes.fromhex(then))
     # The ReLUs of the built-in networks worked in place, but those of a user's network may not have.
@@ -176,6 +177,11 @@ def _network_digests(version: str, identity: NetworkIdentity) -> Iterator[str]:
         total = hashlib.sha256(b"".join(one + b"/" for hashes in order for one in hashes))
         for attributes in (in_place, identity.attributes):
             yield digest(identity.weights, attributes, total.hexdigest()[:16])
+
+
+def _path_in_release(file: Path) -> Path:
+    """Return the path of a source file in those releases, which had the kernels at the top level."""
+    return Path(file.as_posix().replace("/semraft/ops/kernels/", "/semraft/kernels/"))
 
 
 def _object_options(version: str, options: JobOptions) -> Iterator[Any]:
