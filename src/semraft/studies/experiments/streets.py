@@ -33,7 +33,7 @@ _BASE = changed(
 STREETS = Study(
     name="streets",
     about="V1, more weight on the objects, and their controls, trained on synthetic scenes and validated on "
-    "KITTI 2012; six minutes per run on one core",
+    "KITTI 2012; eight minutes per run on one core",
     question="Do labels in synthetic training scenes improve the flow of real streets?",
     metric="fl",
     variants={**with_v1_and_control(_BASE), **objects_and_control(_BASE)},
