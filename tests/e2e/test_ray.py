@@ -15,7 +15,7 @@ from tests.e2e.test_studies import lines, mine, study_command
 from tests.helpers import PATIENCE_S
 from tests.slurm.scripts import PAUSE, saved_step
 from tests.systems import needs_linux
-from tests.unit.video.sequence.test_parallel import make_mortal, results_in, videos  # noqa: F401
+from tests.unit.video.sequence.test_parallel import make_mortal, results_in, videos  # noqa: F401 - a fixture.
 
 pytestmark = [needs_linux("Ray"), pytest.mark.filterwarnings("ignore")]  # Ray leaves files open.
 

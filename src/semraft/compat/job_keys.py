@@ -171,7 +171,7 @@ def _network_digests(version: str, identity: NetworkIdentity) -> Iterator[str]:
         package = identity.sources[file]
         then = SOURCES[version].get(file.name) if package == "semraft" else None
         packages.setdefault(package, []).append(hash_file(file) if then is None else bytes.fromhex(then))
-    # The ReLUs of the built-in networks worked in place, but those of a user's network may not have.
+    # The ReLUs of the built-in networks worked in place, but a user's ReLUs may not have.
     in_place = [text.replace("'inplace': False", "'inplace': True") for text in identity.attributes]
     for order in permutations(packages.values()):
         total = hashlib.sha256(b"".join(one + b"/" for hashes in order for one in hashes))

@@ -1,4 +1,4 @@
-"""The import hook that offers the module paths and names in `compat.table`.
+"""The import hook that resolves the module paths and names in `compat.table`.
 
 An old path gives the same module object as the new one, so classes compare equal and a patched attribute is
 seen under both names. Nothing is imported until an old path or name is requested.

@@ -66,7 +66,8 @@ def guesses_of_pairs(
 
 
 def _guess_of_flow(fit: Fit, fits: bool, sparse: bool, stated: Stated) -> Guess:
-    kind, units = fit.family.kind, fit.units
+    kind = fit.family.kind
+    units = fit.units
     found = f"{len(fit.family.files)} in {fit.family.name}"
     found += f" in the encoding {units.encoding}" if units.encoding else ""
     found += f", scaled by {units.scale}" if units.scale != (1, 1) else ""
@@ -74,9 +75,11 @@ def _guess_of_flow(fit: Fit, fits: bool, sparse: bool, stated: Stated) -> Guess:
     why = kind.why + ("; their array `mask` marks occluded pixels" if kind.holds_occlusion else "")
     sure: Sure = "sure"
     if not fits:
-        sure, why = "guess", f"{why}, but they do not explain the frames: check --encoding and --flow-scale"
+        sure = "guess"
+        why += ", but they do not explain the frames: check --encoding and --flow-scale"
     elif stated.units is None and units.encoding != kind.encoding:
-        sure, why = "likely", f"{why}; this encoding explains the frames best (override with --encoding)"
+        sure = "likely"
+        why += "; this encoding explains the frames best (override with --encoding)"
     return Guess("flow", found, sure, why)
 
 

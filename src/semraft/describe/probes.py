@@ -60,7 +60,7 @@ def find_low_contrast(folder: Path, frames: Sequence[Path]) -> Iterator[Guess]:
 
 
 def is_sparse(folder: Path, fit: Fit) -> bool:
-    """Return whether the valid pixels of the flow are scattered, as those of a lidar are."""
+    """Return whether the valid pixels of the flow are scattered, like a lidar's points."""
     dense = []
     for path in spread(sorted(fit.family.files), LOOKED_AT):
         with suppress(DamagedFile, OSError):
@@ -72,7 +72,8 @@ def is_sparse(folder: Path, fit: Fit) -> bool:
 
 def find_scene_changes(folder: Path, pairs: Pairs, bits: int) -> Iterator[Guess]:
     """Check a sample of pairs, and yield a finding if the frames of any pair show different scenes."""
-    sample, changes = spread(pairs, FRAMES_LOOKED_AT), []
+    sample = spread(pairs, FRAMES_LOOKED_AT)
+    changes = []
     for pair, _ in sample:
         with suppress(DamagedFile, OSError):
             image1, image2 = (read_frame(folder / path, bits) for path in (pair.image1, pair.image2))

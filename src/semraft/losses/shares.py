@@ -93,7 +93,8 @@ def never_acting(config: LossConfig, steps: int) -> list[str]:
 
 def _completed(chosen: TermConfig, step: int, known: ShareMeasurement) -> ShareMeasurement:
     """Return the state after a complete measurement: zeroed sums and the resulting weight."""
-    flow_norm, term_norm = known.flow_norm, known.term_norm
+    flow_norm = known.flow_norm
+    term_norm = known.term_norm
     batches = known.batches
     if batches and not flow_norm:
         raise NoGradient(

@@ -54,7 +54,8 @@ def occlusion_by_labels(labels1: Labels, labels2: Labels, flow_gt: Flow) -> Mask
 
 def occlusion_overlap(predicted: Mask, occluded: Mask, flow_gt: Flow, valid: Mask) -> dict[str, Ratio]:
     """Compute `occlusion_f1_pct` as ratios, overall and by kind of occlusion. The kind needs valid flow."""
-    outside, found = leaves_frame(flow_gt), {}
+    outside = leaves_frame(flow_gt)
+    found = {}
     for kind, pixels in {
         ALL: occluded,
         "out_of_frame": occluded & valid & outside,

@@ -89,6 +89,7 @@ class FlowNetwork(nn.Module):
         swapped: Prediction = self.forward(image2, required(image1), num_updates, flow_init)
         return swapped.flow
 
+    # mypy supports no decorator above a property, but keeps the property's type.
     @replaceable  # type: ignore[prop-decorator]
     @property
     def architecture(self) -> Architecture:

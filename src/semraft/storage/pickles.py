@@ -31,6 +31,7 @@ def accepts_old_pickles(kind: Class) -> Class:
 
     A base class could not do this, because `dataclass` gives a frozen class with slots its own method.
     """
+    # A frozen dataclass with slots generates this method, which mypy does not know.
     kind.__setstate__ = _restore  # type: ignore[attr-defined]
     return kind
 

@@ -91,7 +91,7 @@ def _require_unchanged(
         allows_corrupt = config.data.damaged == "skip" and not has_new_runs
         for change in find_changes(recorded, training, data.validation, refused, allows_corrupt):
             raise ValueError(
-                f"the data differs from that of {job.run}: {change}; restore its files, or choose another "
+                f"{job.run} used different data: {change}; restore its files, or choose another "
                 f"{option('out')} to train all runs on the new data"
             )
 

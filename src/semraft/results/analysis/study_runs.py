@@ -20,7 +20,7 @@ def schedule_before(run: Run, extension: int) -> dict[str, Any]:
 
 
 def shared_extensions(run: Run, added_steps: Sequence[int]) -> int:
-    """Count the first extensions of a run that are those of its study, with their steps and the same peak."""
+    """Count the first extensions of a run that have its study's steps and an unchanged peak."""
     rates = {0: run.config.get("optim.learning_rate"), **dict(run.config.get("optim.restarts", []))}
     count = 0
     for entry, steps in zip(run.environment.get("extensions", []), added_steps, strict=False):
