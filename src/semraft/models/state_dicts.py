@@ -41,7 +41,7 @@ def unwrap_state_dict(source: Mapping[str, Any], anchors: Collection[str] = RAFT
     return {name.removeprefix(prefix): value for name, value in state.items() if name.startswith(prefix)}
 
 
-def _keys_of_network(source: Mapping[str, Any], anchors: Collection[str]) -> list[Any]:
+def _keys_of_network(source: Mapping[Any, Any], anchors: Collection[str]) -> list[Any]:
     """Return the keys that lead to the network's state dict, or none if `source` is that dict."""
     # A usual key may also hold settings, or the weights of another network.
     usual = [key for key in WRAPPERS if _has_tensors(source.get(key))]
