@@ -83,7 +83,10 @@ def test_without_times_the_distance_is_known_and_the_speed_is_not():
 def test_frames_that_were_dropped_or_repeated_before_lossy_encoding_leave_the_speed_alone():
     numbers = [0, 1, 2, 3, 4, 6, 7, 8, 8, 10, 11, 12]
     with av.open(file := io.BytesIO(), "w", "mp4") as video:
-        stream = video.add_stream("libx264", 10, {"crf": "23", "g": "4"})
+        # x264's output depends on its threads, and with AVX-512 it differs from run to run. In frames this
+        # small, a CRF above 21 hides some repeats and gaps.
+        options = {"crf": "18", "g": "4", "threads": "1", "x264-params": "asm=0"}
+        stream = video.add_stream("libx264", 10, options)
         stream.height, stream.width = 180, 320
         for number in numbers:
             video.mux(stream.encode(av.VideoFrame.from_ndarray(film("turn")[1][number], format="rgb24")))
@@ -91,7 +94,8 @@ def test_frames_that_were_dropped_or_repeated_before_lossy_encoding_leave_the_sp
     with av.open(io.BytesIO(file.getvalue())) as video:
         steps = follow_film("turn", [frame.to_ndarray(format="rgb24") for frame in video.decode(video=0)])
     assert [step.is_repeated for step in steps] == (np.diff(numbers) == 0).tolist()
-    assert [step.travel.duration_s or 0 for step in steps] == pytest.approx(np.diff(numbers) / 10)
+    durations_s = [step.travel.duration_s or 0 for step in steps]
+    np.testing.assert_allclose(durations_s, np.diff(numbers) / 10)
     assert [step.travel.speed_m_s for step in steps if not step.is_repeated] == pytest.approx(
         10 * [8], rel=0.15
     )
