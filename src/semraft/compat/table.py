@@ -81,6 +81,13 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "MOST_SEEDS": "MAX_SEEDS",
         "Estimate": "IntervalEstimate",
     },
+    "semraft.data.loader": {
+        "WORLD_MEMORY_MB": "semraft.data.sample_cache:WORLD_MEMORY_MB",
+        "keep_in_memory": "semraft.data.sample_cache:keep_in_memory",
+        "limit_pairs": "semraft.data.subsets:limit_pairs",
+        "validation_draw": "semraft.data.subsets:validation_draw",
+        "_KeptInMemory": "semraft.data.sample_cache:_KeptInMemory",
+    },
     "semraft.cli": {
         "run": "semraft.cli.main:run",
         "COMMANDS": "semraft.cli.main:COMMANDS",

@@ -1,4 +1,4 @@
-"""Loading of training batches from a mixture of datasets, and selection of validation subsets.
+"""Loading of training batches from a mixture of datasets.
 
 The pair, crop and colors of a training sample depend only on the seed and the sample number. Step s uses the
 numbers from s * batch to (s + 1) * batch - 1. The training data therefore does not depend on the number of
@@ -7,7 +7,6 @@ workers or processes, or on resuming, and no random state needs to be saved.
 
 import dataclasses
 import gc
-import hashlib
 import pickle
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
@@ -46,8 +45,6 @@ from semraft.system.signals import ignore_stop_signals, keeping_child_handler
 from semraft.system.workers import PackedFunction, UnpackingFailed, are_forked, worker_context
 
 CPU = torch.device("cpu")
-WORLD_MEMORY_MB = 4000.0
-"""The size of the cache for rendered scenes of the dataset `world`."""
 ATTEMPTS = 20
 """The number of pairs that are tried for one sample before corrupt files stop the run."""
 
@@ -358,53 +355,3 @@ def _start_worker(worker: int) -> None:
     # Ctrl-C, torchrun and SLURM also signal the workers. The training process saves first and then stops
     # them.
     ignore_stop_signals()
-
-
-def validation_draw(dataset: FlowDataset, pairs: int, draw_seed: int) -> tuple[int, ...]:
-    """Select a fixed random subset of at most `pairs` pairs, and return their indices in the order of ids.
-
-    The subset consists of the pairs with the smallest SHA-256 of seed and id. It is therefore the same on
-    every machine, with every NumPy version and for any order of the pairs. A pair that is missing on one
-    machine changes only one element.
-    """
-    if pairs < 1:
-        raise ValueError(f"the validation subset of {dataset.name} needs at least 1 pair, got {pairs}")
-    ids = [pair.id for pair in dataset.pairs]
-    lots = [hashlib.sha256(f"{draw_seed} {name}".encode()).digest() for name in ids]
-    drawn = sorted(range(len(ids)), key=lots.__getitem__)[:pairs]
-    return tuple(sorted(drawn, key=ids.__getitem__))
-
-
-def limit_pairs(dataset: FlowDataset, pairs: int, draw_seed: int) -> FlowDataset:
-    """Restrict a dataset to the `pairs` pairs that `validation_draw` selects."""
-    kept = validation_draw(dataset, pairs, draw_seed)
-    return dataclasses.replace(dataset, pairs=tuple(dataset.pairs[index] for index in kept))
-
-
-def keep_in_memory(dataset: FlowDataset, max_mb: float) -> FlowDataset:
-    """Return a dataset that caches the samples it reads, up to `max_mb` megabytes (10^6 bytes).
-
-    Each loader worker has a separate cache of that size.
-    """
-    return dataclasses.replace(dataset, read=_KeptInMemory(dataset.read, max_mb), read_window=None)
-
-
-@dataclasses.dataclass(slots=True)
-class _KeptInMemory:
-    """A caching `read` function. It is a class, because spawned loader workers receive it pickled."""
-
-    read: Callable[[Pair], FlowSample]
-    max_mb: float
-    used_mb: float = 0.0
-    kept: dict[str, FlowSample] = dataclasses.field(default_factory=dict)
-
-    def __call__(self, pair: Pair) -> FlowSample:
-        if pair.id in self.kept:
-            return self.kept[pair.id]
-        sample = self.read(pair)
-        arrays = (getattr(sample, field.name) for field in dataclasses.fields(sample))
-        size_mb = sum(array.nbytes for array in arrays if isinstance(array, np.ndarray)) / 1e6
-        if self.used_mb + size_mb <= self.max_mb:
-            self.kept[pair.id] = sample
-            self.used_mb += size_mb
-        return sample

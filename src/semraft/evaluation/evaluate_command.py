@@ -16,7 +16,8 @@ from semraft.data import kind_of, open_dataset
 from semraft.data.checks.requirements import refuse_doubtful_table, refuse_problems, require_labels
 from semraft.data.datasets.turned_images import warn_of_stored_grid
 from semraft.data.held_out import part_of_split
-from semraft.data.loader import WORLD_MEMORY_MB, keep_in_memory, validation_draw
+from semraft.data.sample_cache import WORLD_MEMORY_MB, keep_in_memory
+from semraft.data.subsets import validation_draw
 from semraft.evaluation.baselines import BASELINES, baseline
 from semraft.evaluation.comparison import equalize
 from semraft.evaluation.evaluate import Evaluation, Predict, evaluate, write_per_sample

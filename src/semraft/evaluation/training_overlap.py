@@ -10,8 +10,8 @@ from semraft.config.data import SAME_FOLDER, parse_roots
 from semraft.data import MADE, open_dataset
 from semraft.data.files.locate import fold_name
 from semraft.data.held_out import part_of_split
-from semraft.data.loader import limit_pairs
 from semraft.data.merged_splits import merge_splits
+from semraft.data.subsets import limit_pairs
 from semraft.notices import option
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.find import is_run

@@ -29,8 +29,9 @@ from semraft.data.checks.requirements import (
 from semraft.data.held_out import part_of_split
 from semraft.data.hidden_truth import hide_truth, pictures_only
 from semraft.data.labels.taxonomy import CLASSES
-from semraft.data.loader import WORLD_MEMORY_MB, keep_in_memory, limit_pairs, validation_draw
 from semraft.data.merged_splits import merge_splits
+from semraft.data.sample_cache import WORLD_MEMORY_MB, keep_in_memory
+from semraft.data.subsets import limit_pairs, validation_draw
 from semraft.evaluation.validate import Validation
 from semraft.losses.terms import check_terms
 from semraft.models.custom import CUSTOM_ARCHITECTURES

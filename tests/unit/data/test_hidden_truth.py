@@ -8,7 +8,8 @@ import pytest
 from semraft.config import DataConfig, WorldConfig
 from semraft.data import open_dataset
 from semraft.data.hidden_truth import hide_truth
-from semraft.data.loader import keep_in_memory, training_sample
+from semraft.data.loader import training_sample
+from semraft.data.sample_cache import keep_in_memory
 from semraft.sample import FlowDataset, FlowSample, required
 
 UNTOUCHED = ("image1", "image2", "labels1", "labels2", "instances1", "instances2", "occluded1", "moving1")

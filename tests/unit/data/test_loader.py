@@ -27,13 +27,12 @@ from semraft.data.loader import (
     _batches_on_device,
     _next_loaded,
     _Steps,
-    keep_in_memory,
-    limit_pairs,
     training_batches,
     training_sample,
-    validation_draw,
 )
 from semraft.data.mixture import BLOCK, block_shares, sample_address
+from semraft.data.sample_cache import keep_in_memory
+from semraft.data.subsets import limit_pairs, validation_draw
 from semraft.sample import (
     OPTIONAL_FIELDS,
     DamagedFile,

@@ -18,7 +18,9 @@ from semraft.config import AugmentConfig, DataConfig, OptimConfig, WorldConfig
 from semraft.data import open_dataset
 from semraft.data.files import packed
 from semraft.data.hidden_truth import hide_truth
-from semraft.data.loader import keep_in_memory, limit_pairs, training_batches
+from semraft.data.loader import training_batches
+from semraft.data.sample_cache import keep_in_memory
+from semraft.data.subsets import limit_pairs
 from semraft.data.synthetic.world.export import synthesize
 from semraft.notices import SemraftWarning
 from semraft.sample import FlowDataset
