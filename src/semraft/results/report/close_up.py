@@ -27,7 +27,7 @@ ASPECT = 4 / 3
 """The width of the close-up divided by its height."""
 
 MARGIN = 1.25
-"""The size of the close-up relative to the largest group of objects."""
+"""The size of the close-up relative to its group of objects."""
 
 MIN_HEIGHT_FRAC = 0.25
 """The least height of the close-up, as a fraction of the frame's."""
@@ -89,7 +89,7 @@ def draw_close_up(
 ) -> CloseUp | None:
     """Draw the first variants' errors on the `labeled` objects, or return None if none has ground truth."""
     _, first = next(iter(versions.values()))
-    group = find_largest_group(labeled, first.valid)
+    group = find_main_group(labeled, first)
     if group is None:
         return None
     window = _choose_window(group, *labeled.shape)
@@ -111,10 +111,15 @@ def draw_close_up(
     return CloseUp(window, columns, error_px, change_px)
 
 
-def find_largest_group(labeled: Bool[np.ndarray, "H W"], valid: Bool[np.ndarray, "H W"]) -> Group | None:
-    """Return the connected objects with the most ground truth, which may be sparse, or None without any."""
+def find_main_group(labeled: Bool[np.ndarray, "H W"], pair: SavedPair) -> Group | None:
+    """Return the connected objects with the most true motion, or None if none has ground truth.
+
+    The error grows with the flow, so a large vehicle that keeps its distance says little about the mean.
+    """
     _, groups, boxes, _ = cv2.connectedComponentsWithStats(labeled.astype(np.uint8))
-    sizes = np.bincount(groups[labeled & valid], minlength=len(boxes)) / labeled.size
+    scored = labeled & pair.valid
+    weights = 1 + np.linalg.norm(pair.flow_gt[scored], axis=-1)
+    sizes = np.bincount(groups[scored], weights, minlength=len(boxes)) / labeled.size
     at_sides = np.unique(groups[:, [0, -1]])
     sizes[at_sides] *= CUT_OFF_WEIGHT
     left, top, width, height, _ = boxes[sizes.argmax()].tolist()

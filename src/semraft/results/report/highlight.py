@@ -10,7 +10,7 @@ import cv2
 import numpy as np
 
 from semraft.results.analysis.runs import Run, SavedPair, load_pair
-from semraft.results.report.close_up import CloseUp, Window, draw_close_up, find_largest_group, object_ids
+from semraft.results.report.close_up import CloseUp, Window, draw_close_up, find_main_group, object_ids
 from semraft.results.report.pair_pictures import (
     Picture,
     class_legend,
@@ -90,7 +90,7 @@ def _legibility(path: Path, objects: Sequence[int]) -> tuple[float, float]:
     contrast = float(shrink(pair.image1).std())
     if pair.labels1 is None:
         return 0.0, contrast
-    group = find_largest_group(np.isin(pair.labels1, objects), pair.valid)
+    group = find_main_group(np.isin(pair.labels1, objects), pair)
     size = math.sqrt(group.size) if group else 0.0
     classes = int((np.bincount(pair.labels1.ravel()) > pair.labels1.size / 100).sum())
     return contrast * size, contrast * classes

@@ -74,3 +74,13 @@ def test_there_is_no_close_up_without_objects_or_with_other_class_ids(tmp_path):
     assert choose_highlight([run], {}).close_up is not None
     run.environment["classes"] = [{"id": 10, "name": "shelf", "color": [1, 2, 3]}]
     assert choose_highlight([run], {}).close_up is None
+
+
+def test_a_car_that_moves_is_shown_before_a_larger_one_that_keeps_its_distance(tmp_path):
+    (run,) = with_cars(tmp_path, {"base": (1, 1)})
+    for path, flow_px in zip(run.pair_files[SPLIT], (8, 0), strict=True):
+        with np.load(path) as stored:
+            pair = dict(stored)
+        pair["flow_gt"][:] = flow_px
+        np.savez(path, **pair)
+    assert choose_highlight([run], {}).id == IDS[0]
