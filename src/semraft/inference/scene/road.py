@@ -4,15 +4,7 @@ import numpy as np
 from jaxtyping import Bool, Float
 
 from semraft.inference.scene.camera import ParallaxModel
-from semraft.inference.scene.matching import (
-    NEUTRAL_COST,
-    ImagePair,
-    Map,
-    Positions,
-    Region,
-    length,
-    transform,
-)
+from semraft.inference.scene.matching import ImagePair, Map, Positions, Region, length, transform
 
 LOWER_FRAC = 0.4
 """The lower fraction of the image in which the road plane is estimated."""
@@ -28,8 +20,6 @@ CAMBER_FRAC = 0.02
 """Allowed deviation of the road from a plane, as a fraction of its parallax. 1 px is added to it."""
 MAX_ROLL = 0.2
 """The largest slope of the horizon in the image."""
-MAX_MARKS_FRAC = 0.05
-"""If more of the lanes has strong texture, the matches find the road, and the marks are mostly traffic."""
 _MIN_POINTS = 50
 _MAX_POINTS = 1500
 _HYPOTHESES = 200
@@ -75,44 +65,6 @@ def find_road(pair: ImagePair, camera: ParallaxModel, matches: Positions, voters
     road: Map = transform(plane[None], pair.pixels)[0]
     is_road = np.median((values * scale)[on_plane]) > MIN_ROAD_PX
     return road if is_road and _below_frac(pair, camera, matches, voters, road) < MAX_BELOW_FRAC else None
-
-
-def verify_road(pair: ImagePair, camera: ParallaxModel, road: Map, marks: Region) -> Map:
-    """Replace a road by a level plane if that matches clearly more of the `marks`, such as ends of dashes.
-
-    On flat asphalt, most matches lie on the verge and on lines along which the flow cannot be measured.
-    """
-    height, width = pair.size
-    x, y, z = camera.epipole
-    if not (0 < x * z < width * z * z and 0 < y * z < (1 - LOWER_FRAC / 2) * height * z * z):
-        return road  # The camera does not look along the road, so the epipole does not give the horizon.
-    level = (pair.pixels[1] - y / z) / (height - y / z)
-    lanes = np.abs(pair.pixels[0] - x / z) < 4 * (pair.pixels[1] - y / z)
-    some = np.flatnonzero(marks & lanes & (level > 0.1))
-    if not _MIN_POINTS <= len(some) < MAX_MARKS_FRAC * lanes.sum():
-        return road
-    some = some[:: 1 + len(some) // 600]
-    factors = np.geomspace(1, 4, 48, dtype=np.float32) * road[-1].mean()
-    planes = np.vstack([road.ravel()[some].clip(0), factors[:, None] * level.ravel()[some]])
-    support = _rate_planes(pair, camera, some, planes)
-    best = support[1:].argmax()
-    # An oncoming car also gives a peak, so a road that has support of its own is kept.
-    if not support[0] < 1.1 * np.median(support) < 0.7 * support[1 + best]:
-        return road
-    # The factors are 3 % apart, which is more than a pixel of the near road's flow.
-    factors = factors[best] * np.linspace(0.97, 1.03, 13, dtype=np.float32)
-    support = _rate_planes(pair, camera, some, factors[:, None] * level.ravel()[some])
-    return np.asarray(factors[support.argmax()] * level)
-
-
-def _rate_planes(
-    pair: ImagePair, camera: ParallaxModel, indices: np.ndarray, parallax: Float[np.ndarray, "planes N"]
-) -> Float[np.ndarray, " planes"]:
-    """Return how well the points with these flat indices on the half grid match under each plane."""
-    far = camera.at_infinity.reshape(3, 1, -1)[..., indices].repeat(len(parallax), axis=1)
-    targets = camera._replace(at_infinity=far).targets(parallax)
-    points = pair.pixels.reshape(2, 1, -1)[..., indices].repeat(len(parallax), axis=1)
-    return np.asarray((NEUTRAL_COST - pair.cost_of_points(points, targets)).clip(0).sum(axis=1))
 
 
 def _below_frac(

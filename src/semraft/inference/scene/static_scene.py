@@ -5,11 +5,12 @@ import numpy as np
 
 from semraft.inference.scene.affinities import Affinities, spread
 from semraft.inference.scene.camera import ParallaxModel
+from semraft.inference.scene.lane_marks import find_marked_road
 from semraft.inference.scene.local_planes import fit_local_planes
 from semraft.inference.scene.matches import Matches
 from semraft.inference.scene.matching import ImagePair, Map, Positions, Region, length, local_mean
 from semraft.inference.scene.plane_sweep import sweep
-from semraft.inference.scene.road import find_road, static_matches, verify_road
+from semraft.inference.scene.road import find_road, static_matches
 from semraft.inference.scene.two_view import TwoView
 
 BELOW_ROAD_FRAC = 0.05
@@ -69,8 +70,9 @@ def solve_static_scene(
         better = find_road(pair, camera, targets, measured & matches.textured)
         if better is not None:
             road = better
-        if road is not None:
-            road = verify_road(pair, camera, road, background & matches.usable & (slope > MARK_SLOPE))
+        marked = find_marked_road(pair, camera, road, background & matches.usable & (slope > MARK_SLOPE))
+        if marked is not None:
+            road = marked
 
     floor = np.full_like(given, -1e3)
     if road is not None:
