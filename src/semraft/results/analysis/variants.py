@@ -39,29 +39,49 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
     If the run directories are called NAME-seedK, as in a study, the variant is called NAME. Otherwise it is
     named after its recipe, followed by the differing settings if a recipe was run with several.
     """
-    groups: dict[str, list[Run]] = {}
-    starts = {run.config.get("model.weights") for run in runs}
-    methods = {
-        tuple(run.config.get(field) for field in RESUMABLE_FIELDS if field not in PLACES) for run in runs
-    }
-    for run in runs:
-        # A field that is not set equals a field that the run's version did not have.
-        key = {field: run.config[field] for field in _variant_fields(run) if run.config[field] is not None}
-        if len(methods) > 1:  # A study may compare variants that differ in nothing else.
-            key["folder"] = _folder_name(run)
-        if len(starts) > 1:  # Each run may start from an earlier run with the same seed.
-            key["model.weights"] = re.sub(rf"-seed{run.seed}\b", "-seedN", str(key.get("model.weights", "")))
-        groups.setdefault(json.dumps(key, sort_keys=True), []).append(run)
-    members = list(groups.values())
+    # A study may compare variants that differ in nothing else.
+    members = _group_runs(runs, by_folder=bool(method_differences(runs)))
     folders = [(name, group) for group in members for name in {_folder_name(run) for run in group}]
-    if len(dict(folders)) == len(folders) == len(members) and "" not in dict(folders):
+    has_names = len(dict(folders)) == len(folders) == len(members) and "" not in dict(folders)
+    if has_names and not any(map(_compared_methods, members)):
         return dict(folders)
+    members = _group_runs(runs, by_folder=False)
     named: dict[str, list[Run]] = {}
     for group in members:
         alike = [other[0] for other in members if other[0].recipe == group[0].recipe]
         settings = [f"{field}={short_setting(group[0].config.get(field))}" for field in differences(alike)]
-        named[" ".join([group[0].recipe, *settings])] = group
+        fields = _compared_methods(group)
+        for run in group:
+            methods = [f"{field}={short_setting(run.config.get(field))}" for field in fields]
+            named.setdefault(" ".join([run.recipe, *settings, *methods]), []).append(run)
     return named
+
+
+def _group_runs(runs: Sequence[Run], by_folder: bool) -> list[list[Run]]:
+    groups: dict[str, list[Run]] = {}
+    starts = {run.config.get("model.weights") for run in runs}
+    for run in runs:
+        # A field that is not set equals a field that the run's version did not have.
+        key = {field: run.config[field] for field in _variant_fields(run) if run.config[field] is not None}
+        if by_folder:
+            key["folder"] = _folder_name(run)
+        if len(starts) > 1:  # Each run may start from an earlier run with the same seed.
+            key["model.weights"] = re.sub(rf"-seed{run.seed}\b", "-seedN", str(key.get("model.weights", "")))
+        groups.setdefault(json.dumps(key, sort_keys=True), []).append(run)
+    return list(groups.values())
+
+
+def _compared_methods(runs: Sequence[Run]) -> list[str]:
+    """Return the `method_differences` between runs with the same seed, which cannot be one variant."""
+    by_seed = [[run for run in runs if run.seed == seed] for seed in {run.seed for run in runs}]
+    return sorted({field for same_seed in by_seed for field in method_differences(same_seed)})
+
+
+def method_differences(runs: Sequence[Run]) -> dict[str, list[Any]]:
+    """Return the differing fields that a resumed run may change, except PLACES, with each run's value."""
+    fields = [field for field in RESUMABLE_FIELDS if field not in PLACES]
+    table = {field: [run.config.get(field) for run in runs] for field in fields}
+    return {field: values for field, values in table.items() if len(set(values) - {None}) > 1}
 
 
 def mean_metrics(split: str, counted: Counted) -> Iterator[dict[str, Any]]:

@@ -7,7 +7,7 @@ from typing import Any
 from semraft.config.run import DECODERS
 from semraft.results.analysis.conclusion import MAX_LISTED, list_words
 from semraft.results.analysis.runs import Run
-from semraft.results.analysis.variants import differences, short_setting
+from semraft.results.analysis.variants import differences, method_differences, short_setting
 from semraft.runs.directory import CHECKPOINTS
 
 TERM_WORDS = {
@@ -173,7 +173,10 @@ def _changed_settings(run: Run, reference: Run) -> Iterator[str]:
     described = {"recipe", "loss.terms", "model.heads"}
     if not (heads_of(run) and heads_of(reference)):
         described |= HEAD_SETTINGS
-    for field, values in differences([run, reference]).items():
+    changed = differences([run, reference])
+    if changed.keys() <= {"recipe"}:
+        changed = method_differences([run, reference])
+    for field, values in changed.items():
         if field == "model.weights":
             yield f"starts from {_describe_weights(values[0])}"
         elif field not in described:
