@@ -15,6 +15,9 @@ from semraft.cli.main import run
 from semraft.config.resumable import RESUMABLE_FIELDS
 from semraft.notices import flag_of
 from semraft.results.analysis.summary import summarize_study
+from semraft.studies.data_checks import check_data
+from semraft.studies.plan import jobs_of, prepare_initial
+from semraft.studies.status import states
 from semraft.studies.study import load_study
 from semraft.training import loop
 from tests.e2e.small_study import RUN, STUDY, enter, run_study, write_inputs
@@ -158,3 +161,58 @@ def test_training_works_outside_the_main_thread():
     config = load_study(Path("mine.py")).variants["base"]
     with ThreadPoolExecutor(1) as thread:
         assert (thread.submit(semraft.train, config, "run").result() / "checkpoints/last.pt").exists()
+
+
+@pytest.mark.parametrize("removed", ["jobs/base-seed0.json", "study.json"])
+def test_a_refused_setting_is_not_stored(removed):
+    assert run_study("--only", "base") == 0
+    Path("st", removed).unlink()
+    assert run_study("--only", "base", "--optim.steps", "3") == 2
+    assert run_study("--only", "base") == 0
+
+
+def test_a_study_file_may_have_lists_in_place_of_tuples():
+    study = load_study(Path(edit_study("tuned.py", 'weights=""', 'weights="tiny.pt"')))
+    for config in study.variants.values():  # The constructor checks types, but only in tests.
+        object.__setattr__(config.data, "validation", ["files"])
+    jobs = jobs_of(study, Path("st"))
+    check_data(study, Path("st"), jobs)
+    assert len(prepare_initial(study, jobs)) == 1
+
+
+@pytest.mark.parametrize("corrected", [0, 1])
+def test_an_extension_can_be_corrected_until_a_run_begins_it(corrected, monkeypatch):
+    assert run_study("--only", "base") == 0
+    with monkeypatch.context() as patch:
+        patch.setattr("semraft.studies.runner.run_jobs", lambda *_: {})
+        assert run_study("--only", "base", "--extend", "10") == 0
+    assert run_study("--only", "base", "--extend", str(corrected)) == 0
+    assert (
+        states(Path("st"))[RUN.name]["steps"] == read("st/summary.json")["runs"][0]["step"] == 2 + corrected
+    )
+    assert run_study("--only", "base", "--extend", str(corrected - 1)) == 2
+
+
+def test_a_run_cannot_leave_the_extension_that_its_study_has_planned():
+    assert run_study() == 0
+    assert run_study("--only", "base", "--extend", "2") == 0
+    for options in ({"extend": 1}, {"extend": 2, "peak": 1e-6}):
+        with pytest.raises(ValueError, match="2 steps"):
+            semraft.train(WEIGHTED, resume=True, **options)
+    semraft.train(WEIGHTED, resume=True, extend=2)
+    semraft.train(WEIGHTED, resume=True, extend=1)
+    assert {entry["step"] for entry in summarize_study(Path("st"))[1]["runs"]} == {4}
+
+
+def test_a_run_stays_finished_if_its_own_extension_stops_before_logging():
+    assert run_study("--only", "base", "--validate-every", "10") == 0
+    assert run(["train", "--resume", str(RUN), "--extend", "3", "--max-minutes", "0"]) == 75
+    assert states(Path("st"))[RUN.name]["state"] == "done"
+
+
+@pytest.mark.slow
+def test_extending_one_run_in_micro_batches_does_not_block_a_study_that_trains_batch_norm():
+    options = ("--only", "base", "--model.arch", "large", "--optim.steps", "1")
+    assert run_study(*options) == 0
+    semraft.train(RUN, resume=True, extend=1, optim={"micro_batch": 1})
+    assert run_study(*options) == 0

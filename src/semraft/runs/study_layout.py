@@ -22,6 +22,7 @@ class Membership(TypedDict, total=False):
 
     variants: list[str]
     release: str
+    extensions: list[int]
 
 
 def study_of(run: Path) -> Path | None:

@@ -4,8 +4,8 @@ Data that this process cannot open is left to the runs, because they may see oth
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple
 
 from semraft.config import DataConfig
 from semraft.config.data import parse_roots
@@ -29,7 +29,8 @@ from semraft.training.refused_files import read_refused_files
 from semraft.training.release import ReleaseRules, rules_of_study
 
 
-class _Data(NamedTuple):
+@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
+class _Data:
     training: list[FlowDataset]
     validation: Validation
 
@@ -45,21 +46,29 @@ def check_data(study: Study, folder: Path, unfinished: Sequence[Job]) -> None:
     new = dict.fromkeys(job.variant for job in unfinished if not has_results(job.run))
     rules = rules_of_study(folder)
     with use_plugins(study.plugins):
-        configs = {study.variants[job.variant].data for job in (*started, *unfinished)}
-        opened = {config: data for config in configs if (data := _open(config, rules))}
+        opened = _open_variants(study, [*started, *unfinished], rules)
         _require_unchanged(study, started, opened, has_new_runs=bool(new))
         for variant in new:
             config = study.variants[variant]
-            if config.data in opened:
+            if variant in opened:
                 try:
-                    run_data.check_training_data(config, opened[config.data].training)
+                    run_data.check_training_data(config, opened[variant].training)
                 except ValueError as error:
                     raise ValueError(f"variant {variant}: {error}") from error
         reasons: set[str] = set()
-        for used in opened.keys() & {study.variants[variant].data for variant in new}:
-            reasons.update(unavailable_on(study.metric, opened[used].validation).values())
+        for data in {opened[variant] for variant in new if variant in opened}:
+            reasons.update(unavailable_on(study.metric, data.validation).values())
     for reason in sorted(reasons):
         warn(f"the study's metric {reason}. The overall EPE will decide there")
+
+
+def _open_variants(study: Study, jobs: Sequence[Job], rules: ReleaseRules) -> dict[str, _Data]:
+    """Open the data of the jobs' variants. Variants with the same settings share it."""
+    # Settings cannot be hashed if the study's file gives a list in place of a tuple.
+    keys = {job.variant: repr(study.variants[job.variant].data) for job in jobs}
+    configs = {key: study.variants[variant].data for variant, key in keys.items()}
+    opened = {key: _open(config, rules) for key, config in configs.items()}
+    return {variant: data for variant, key in keys.items() if (data := opened[key])}
 
 
 def _open(config: DataConfig, rules: ReleaseRules) -> _Data | None:
@@ -69,23 +78,25 @@ def _open(config: DataConfig, rules: ReleaseRules) -> _Data | None:
     except (ValueError, OSError):
         return None
     return _Data(
-        [run_data.with_rules(one, rules) for one in training],
-        {split: (run_data.with_rules(one, rules), draw) for split, (one, draw) in validation.items()},
+        training=[run_data.with_rules(one, rules) for one in training],
+        validation={
+            split: (run_data.with_rules(one, rules), draw) for split, (one, draw) in validation.items()
+        },
     )
 
 
 def _require_unchanged(
-    study: Study, started: Sequence[Job], opened: dict[DataConfig, _Data], has_new_runs: bool
+    study: Study, started: Sequence[Job], opened: dict[str, _Data], has_new_runs: bool
 ) -> None:
     refused = {path: file for job in started for path, file in read_refused_files(job.run).items()}
     checked = []
     for job in started:
         config = study.variants[job.variant]
         recorded = read_json(job.run / ENVIRONMENT, Environment).get("data", {})
-        if config.data not in opened or recorded in checked:
+        if job.variant not in opened or recorded in checked:
             continue
         checked.append(recorded)
-        data = opened[config.data]
+        data = opened[job.variant]
         training = adapt_to_heads(config, data.training)
         # A new run would record the corrupt files, and could then not be compared with the others.
         allows_corrupt = config.data.damaged == "skip" and not has_new_runs

@@ -109,7 +109,7 @@ def require_same_study(folder: Path, study: Study) -> None:
 
 
 def store_study(
-    folder: Path, study: Study, only: Collection[str] | None = None, extensions: Sequence[int] = ()
+    folder: Path, study: Study, only: Collection[str] | None = None, extensions: Sequence[int] | None = None
 ) -> None:
     """Write study.json, after checking that the folder does not hold a different study.
 
@@ -126,7 +126,8 @@ def store_study(
     content = study.to_json()
     content["skipped"] = [name for name in study.variants if name not in selected]
     content["release"] = rules_of_study(folder).release
-    if added_steps := list(extensions) or stored_extensions(folder):
+    added_steps = stored_extensions(folder) if extensions is None else list(extensions)
+    if added_steps:
         content["extensions"] = added_steps
     folder.mkdir(parents=True, exist_ok=True)
     write_text(folder / STUDY, json.dumps(content, indent=2) + "\n")

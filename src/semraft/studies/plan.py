@@ -12,12 +12,12 @@ from semraft.notices import option, warn
 from semraft.plugins.records import describe_changes, recorded_plugins, require_parts
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.results.analysis.runs import load_run
-from semraft.results.analysis.study_file import INITIAL, RUNS, start_of
+from semraft.results.analysis.study_file import INITIAL, RUNS, STUDY, start_of
 from semraft.results.analysis.study_runs import shared_extensions
 from semraft.runs.directory import CONFIG, has_results, write_text
 from semraft.studies.folder import started_runs, started_variants, store_study, stored_extensions
 from semraft.studies.job import Job, clear_initial_scores, is_running
-from semraft.studies.preflight import check_comparable, started_jobs
+from semraft.studies.preflight import check_comparable, require_recorded_protocol, started_jobs
 from semraft.studies.study import JOBS, START, Study, protocol_changes, settings_of
 from semraft.training.resuming import find_latest_checkpoint
 
@@ -72,7 +72,7 @@ def resolve_plugins(study: Study, folder: Path) -> Study:
 
 
 def prepare(
-    study: Study, folder: Path, only: Collection[str] | None = None, extensions: Sequence[int] = ()
+    study: Study, folder: Path, only: Collection[str] | None = None, extensions: Sequence[int] | None = None
 ) -> list[Job]:
     """Write study.json and the configuration of every job, and return the jobs of the variants in `only`.
 
@@ -80,8 +80,11 @@ def prepare(
         ValueError: If a run in the folder has a different protocol.
         StudyStopped: If the runs in the folder are not comparable.
     """
-    store_study(folder, study, only, extensions)
     jobs = jobs_of(study, folder)
+    # Without the study's own record, only the run can refuse a wrong setting before it is stored.
+    unrecorded = [job for job in jobs if not (job.config.exists() and (folder / STUDY).exists())]
+    require_recorded_protocol(study, unrecorded)
+    store_study(folder, study, only, extensions)
     (folder / JOBS).mkdir(exist_ok=True)
     for job in jobs:
         write_text(job.config, to_json(study.job_config(job.variant, job.seed)))
@@ -109,7 +112,7 @@ def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
         config = study.variants[job.variant]
         data = config.data
         trained = data.validate_on_train and (data.train, data.train_pairs)
-        return job.start, start_of(settings_of(config)), data.validation, trained
+        return job.start, start_of(settings_of(config)), tuple(data.validation), trained
 
     tuned = [name for name, c in study.variants.items() if c.model.weights and not c.model.has_frozen_flow]
     needed = {key(job) for job in jobs if job.variant in tuned}
@@ -142,11 +145,19 @@ def _is_outdated(job: Job, config: RunConfig, started: Collection[str]) -> bool:
 def plan_extensions(study: Study, folder: Path, total_steps: int | None) -> list[int]:
     """Return the steps of each extension, with a new one if the stored ones add fewer than `total_steps`.
 
+    A stored extension that no run has begun gives way to a smaller `total_steps`.
+
     Raises:
         ValueError: The runs cannot all be extended in the same way.
     """
     stored = stored_extensions(folder)
     if total_steps is None or total_steps == sum(stored):
+        return stored
+    runs = [load_run(job.run) for job in started_jobs(jobs_of(study, folder))]
+    begun = max((shared_extensions(run, stored) for run in runs), default=0)
+    while total_steps < sum(stored) and len(stored) > begun:
+        stored.pop()
+    if total_steps == sum(stored):
         return stored
     if total_steps < sum(stored):
         raise ValueError(
@@ -154,15 +165,14 @@ def plan_extensions(study: Study, folder: Path, total_steps: int | None) -> list
             f"that are added to the plan of {folder}"
         )
     extensions = [*stored, total_steps - sum(stored)]
-    for job in started_jobs(jobs_of(study, folder)):
-        run = load_run(job.run)
+    for run in runs:
         if shared_extensions(run, extensions) < min(
             len(extensions), len(run.environment.get("extensions", []))
         ):
             raise ValueError(
-                f"{job.run} was extended in another way, to {run.steps} steps: move its folder away to train "
-                f"it again, or omit {option('extend')}"
+                f"{run.path} was extended in another way, to {run.steps} steps: move its folder away to "
+                f"train it again, or omit {option('extend')}"
             )
-        if has_results(job.run):
-            find_latest_checkpoint(job.run)
+        if has_results(run.path):
+            find_latest_checkpoint(run.path)
     return extensions

@@ -22,7 +22,7 @@ from semraft.results.analysis.study_runs import schedule_before
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.schema import changed_truth
 from semraft.studies.job import Job
-from semraft.studies.study import protocol_changes, settings_of
+from semraft.studies.study import Study, protocol_changes, settings_of
 
 SETTLED = ("precision", "model.batch_norm")
 """The fields whose value `auto` is resolved by each run, depending on its machine and weights."""
@@ -45,6 +45,12 @@ class StudyStopped(RuntimeError):
 def started_jobs(jobs: Sequence[Job]) -> list[Job]:
     """Return the jobs whose runs have recorded how they started."""
     return [job for job in jobs if (job.run / ENVIRONMENT).exists() and (job.run / CONFIG).exists()]
+
+
+def require_recorded_protocol(study: Study, jobs: Sequence[Job]) -> None:
+    """Raise a ValueError if a run has recorded other settings than its variant has."""
+    for job in started_jobs(jobs):
+        _same_protocol(job, load_run(job.run), settings_of(study.variants[job.variant]))
 
 
 def check_comparable(jobs: Sequence[Job], base: str) -> None:

@@ -12,7 +12,7 @@ import torch
 from tqdm import tqdm
 
 from semraft import distributed, runtime
-from semraft.config import RunConfig, load_config, to_json
+from semraft.config import RunConfig, changed, load_config, to_json
 from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.distributed import TrainingStopped, by_all
 from semraft.evaluation.training_overlap import scene_records
@@ -363,6 +363,9 @@ def _record_extension(
     entry = {"after_step": planned, "steps": config.optim.steps}
     entry |= runtime.environment_record(device, config.precision, processes)
     directory.write_text(environment, json.dumps({**recorded, "extensions": [*before, entry]}, indent=2))
+    study = study_of(run)
+    if study:  # The study compares the micro-batches of its planned steps.
+        config = changed(config, optim={"micro_batch": known.optim.micro_batch})
     directory.write_text(run / directory.CONFIG, to_json(config))
     rollbacks = read_rollbacks(run)
     rate = f"{apply_rollbacks(config, rollbacks).optim.cycles[-1].peak:g}"
@@ -371,7 +374,7 @@ def _record_extension(
         f"{run} is extended from {planned} to {config.optim.steps} steps: after step {planned} the learning "
         f"rate rises again, to {rate}{lowered}"
     )
-    if study := study_of(run):
+    if study:
         inform(
             f"the study {study} keeps comparing the scores of its planned step; `semraft study run` with "
             f"{option('extend')} extends all its runs"

@@ -19,7 +19,7 @@ from semraft.runs.checkpoints import (
 )
 from semraft.runs.directory import ENVIRONMENT, METRICS, SAVING, has_results
 from semraft.runs.schema import Environment, MetricsLine
-from semraft.runs.study_layout import outermost_study, study_of
+from semraft.runs.study_layout import STUDY, Membership, outermost_study, study_of
 from semraft.storage.records import read_json, read_lines
 from semraft.system.files import link_file, when_closed
 from semraft.system.quoting import copy_command, shell_command
@@ -46,6 +46,8 @@ def has_finished(run: Path, steps: int) -> bool:
         return True
     if steps not in logged or (run / SAVING).exists():
         return False
+    if any(entry["after_step"] == steps for entry in environment.get("extensions", [])):
+        return True  # last.pt may hold a later step than the log.
     if not (run / LAST).exists():
         return has_results(run)
     # The user may have set last.pt back to an earlier step.
@@ -92,7 +94,7 @@ def extend_run(run: Path, config: RunConfig, steps: int, peak: float | None) -> 
     """Return a run's configuration with more steps.
 
     Raises:
-        ValueError: The run has no checkpoint, or other runs start from it.
+        ValueError: The run has no checkpoint, other runs start from it, or its study plans another extension.
     """
     if not has_results(run):
         start = shell_command("semraft", "train", "--resume", run)
@@ -102,7 +104,21 @@ def extend_run(run: Path, config: RunConfig, steps: int, peak: float | None) -> 
             f"{run} holds the initial weights of the study {study.parent}: copy its folder, and extend "
             "the copy"
         )
-    return replace(config, optim=config.optim.extended(steps, peak))
+    optim = config.optim.extended(steps, peak)
+    planned = _planned_extension(study, run, config) if study else None
+    if planned and optim != config.optim.extended(planned):
+        raise ValueError(
+            f"the study {study} will extend {run.name} by {planned} steps at its previous peak: finish that "
+            "with `semraft study run`, or copy the run's folder and extend the copy"
+        )
+    return replace(config, optim=optim)
+
+
+def _planned_extension(study: Path, run: Path, config: RunConfig) -> int | None:
+    """Return the steps of the first extension of a study that one of its runs has not begun."""
+    entries = read_json(run / ENVIRONMENT, Environment).get("extensions", [])
+    begun = sum(entry["steps"] <= config.optim.steps for entry in entries)
+    return next(iter(read_json(study / STUDY, Membership).get("extensions", [])[begun:]), None)
 
 
 def _step_of(checkpoint: Path) -> int | None:
