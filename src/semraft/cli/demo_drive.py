@@ -15,7 +15,8 @@ from semraft.system.files import replace_file
 VIDEO = "drive.mp4"
 OVERLAY = "flow.mp4"
 SCORES = "scores.json"
-FRAMES = 21
+FRAMES = 31
+"""The length of a full warm-up. In a shorter clip, the glossy hood gets the flow of the road."""
 SIZE = (256, 640)
 SEED = 0
 
