@@ -92,9 +92,10 @@ def stage_case(stage):
         return scene, None, scene.objects, scene.objects == 1, others
     if stage == "road":
         flat = [image.copy() for image in scene[:2]]
-        for image in flat:
-            image[-35:] = 90
-        flow = degraded(scene)  # In an otherwise exact flow, a flat band without flow is a hood.
+        # The edge of the flat asphalt moves with the road. A flat band with a fixed edge would be a hood.
+        flat[0][-35:] = 90
+        flat[1][round(scene.ends[1, -35, WIDTH // 2]) :] = 90
+        flow = scene.flow.copy()
         flow[-45:] = 0
         return scene._replace(image1=flat[0], image2=flat[1]), flow, None, np.arange(HEIGHT) > HEIGHT - 30, {}
     if stage == "static_scene":

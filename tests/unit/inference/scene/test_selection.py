@@ -1,0 +1,48 @@
+"""The priors that are added to the selector's logits."""
+
+import numpy as np
+import pytest
+import torch
+
+from semraft.inference.scene.evidence import COUNT, to_cells
+from semraft.inference.scene.matching import HALF, dilate
+from semraft.inference.scene.proposals import Candidates
+from semraft.inference.scene.selection import _add_priors
+from tests.unit.inference.scene.street import HEIGHT, WIDTH, street
+from tests.unit.inference.scene.test_proposals import proposals_of
+
+
+def priors_of(proposals, given_logit=0.0):
+    before = torch.zeros(COUNT, HEIGHT // 4, WIDTH // 4)
+    before[Candidates._fields.index("given")] = given_logit
+    after = before.clone()
+    _add_priors(after, proposals)
+    return dict(zip(Candidates._fields, (after - before).numpy(), strict=True))
+
+
+def cells_in(mask):
+    return to_cells(~dilate(~mask, 5)[HALF]) == 1
+
+
+def test_the_road_loses_only_where_something_was_matched_above_it():
+    scene = street()
+    prior = priors_of(proposals_of(scene, scene.flow))["road"]
+    assert np.median(prior[cells_in(scene.objects > 0)]) < -2
+    assert np.median(prior[cells_in(scene.road)]) == 0
+
+
+def test_only_labeled_objects_favor_a_rigid_body():
+    scene = street()
+    prior = priors_of(proposals_of(scene, scene.flow, scene.objects))["near"]
+    assert (prior[cells_in(scene.objects > 0)] > 0).all()
+    assert not prior[cells_in(scene.objects == 0)].any()
+
+
+@pytest.mark.parametrize("sign", [-1, 1], ids=["loses", "wins"])
+def test_the_record_of_a_flow_in_a_dispute_counts_everywhere_but_never_against_a_label(sign):
+    scene = street()
+    flow = scene.flow.copy()
+    flow[:, 40:80] = 9
+    prior = priors_of(proposals_of(scene, flow, scene.objects), given_logit=5.0 * sign)["given"]
+    assert (sign * prior[cells_in(scene.objects == 0)] > 1).all()
+    assert (prior[cells_in(scene.objects > 0)] <= 0).all()
