@@ -137,12 +137,6 @@ def scale_error(flow: np.ndarray, sample: FlowSample, kept: float | np.ndarray) 
     return np.ascontiguousarray(flow + (1 - kept) * correction, np.float32)
 
 
-def _find_flat(image: np.ndarray, max_levels: float) -> np.ndarray:
-    """Return the pixels whose surroundings vary by fewer than `max_levels` gray levels."""
-    gray = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype(np.float32)
-    return cv2.blur(np.abs(gray - cv2.blur(gray, (5, 5))), (15, 15)) < max_levels
-
-
 def _stronger(flow: np.ndarray, sample: FlowSample, rng: np.random.Generator) -> np.ndarray:
     """Reduce a flow's error everywhere, in regions, or to almost nothing."""
     size, kind = (
@@ -150,7 +144,8 @@ def _stronger(flow: np.ndarray, sample: FlowSample, rng: np.random.Generator) ->
         rng.choice(["visible", "scaled", "regions", "exact"], p=[0.4, 0.25, 0.17, 0.18]),
     )
     if kind == "visible":  # A real network is good where it can match, and guesses elsewhere.
-        is_flat = _find_flat(sample.image1, rng.uniform(0, 0.8))
+        gray = cv2.cvtColor(sample.image1, cv2.COLOR_RGB2GRAY).astype(np.float32)
+        is_flat = cv2.blur(np.abs(gray - cv2.blur(gray, (5, 5))), (15, 15)) < rng.uniform(0, 0.8)
         hard = cv2.GaussianBlur(
             (sample.occluded1 | ~sample.valid_noc | is_flat).astype(np.float32), (0, 0), 10
         )
@@ -177,9 +172,7 @@ def _stronger(flow: np.ndarray, sample: FlowSample, rng: np.random.Generator) ->
 def _faulty(flow: np.ndarray, sample: FlowSample, rng: np.random.Generator) -> np.ndarray:
     """Add a fault of another kind to a strong flow, which may be exact and still miss an object."""
     size, flow = sample.valid.shape, scale_error(flow, sample, float(rng.choice([0, rng.uniform(0, 0.25)])))
-    kind = rng.choice(
-        ["objects", "patches", "noise", "gain", "blur", "rest"], p=[0.45, 0.1, 0.15, 0.1, 0.06, 0.14]
-    )
+    kind = rng.choice(["objects", "patches", "noise", "gain", "blur"], p=[0.5, 0.12, 0.18, 0.12, 0.08])
     if kind == "objects":
         ids = np.where(sample.moving1 | np.isin(sample.labels1, THINGS), sample.instances1, 0)
         ids = np.unique(ids, return_inverse=True)[1].reshape(size)
@@ -197,10 +190,6 @@ def _faulty(flow: np.ndarray, sample: FlowSample, rng: np.random.Generator) -> n
         flow = flow + rng.uniform(0.5, 4) * smooth_noise(
             rng, size, size[0] // int(rng.choice([1, 1, 4, 16])), 2
         )
-    elif kind == "rest":  # Many methods leave asphalt without texture at rest.
-        is_flat = _find_flat(sample.image1, rng.uniform(0.8, 2.5))
-        is_low = np.arange(size[0])[:, None] > rng.uniform(0.5, 0.85) * size[0]
-        flow = flow * ~(is_flat & is_low)[..., None]
     elif kind == "gain":
         flow = flow * rng.uniform(0.6, 1.25) if rng.random() < 0.6 else flow + rng.normal(0, 3, 2)
     else:

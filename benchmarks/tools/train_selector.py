@@ -2,8 +2,10 @@
 
     python -m benchmarks.tools.train_selector [--out FILE] [--scenes 470] [--steps 6200]
 
-By default it overwrites the included weights. It needs about 6 GB of memory. Run it after every change to the
-proposals or to the evidence.
+By default it overwrites the included weights. It needs about 6 GB of memory. Run it after a change to the
+proposals or to the evidence, and keep the new weights only if they also win on drives. A selector that is
+better on single pairs can mark a freeway as moving, which `benchmarks.results.depth --parts road lane` shows.
+For that reason, the included weights come from release 0.8.0.
 """
 
 import argparse

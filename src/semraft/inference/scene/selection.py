@@ -2,10 +2,10 @@
 
 A U-Net of 80,000 parameters chooses among the proposals, and predicts the confidence and the moving pixels.
 It reads the labels, a small gray image, and evidence such as matching costs, occlusion and distances from the
-epipolar lines. Where there is a road, priors that were chosen on real pairs favor rigid bodies, raised ground
-and a given flow that proves accurate. Matching costs, colors and outlines then decide the borders.
+epipolar lines. Where there is a road, priors that were chosen on real pairs favor the geometry, and a given
+flow that proves accurate. Matching costs, colors and outlines then decide the borders.
 
-`python -m benchmarks.tools.train_selector` trains the U-Net in 20 minutes on one core. It uses only synthetic
+`python -m benchmarks.tools.train_selector` trains the U-Net in 21 minutes on one core. It uses only synthetic
 scenes, with input flows whose quality ranges from DIS to the ground truth.
 """
 
@@ -27,8 +27,11 @@ from semraft.inference.scene.selector import CONFIDENCE, MOVING, load_selector
 from semraft.ops.kernels.cpu import scene_numba
 from semraft.sample import Flow
 
-BODY_PRIOR = 1.5
-"""Added to the logit of a labeled object's rigid body, because real paint and glass match behind it."""
+ROAD_PRIOR = 0.0, 0.0, 0.5, 0.0, 0.5, 1.5
+"""Added to the logits of the proposals if there is a road. These values were chosen on real pairs.
+
+The geometry fails more often on the synthetic scenes than on real streets, so the selector underrates it.
+"""
 KNOWN_ROAD_PRIOR = 2.5
 """Added to the logit of a road from a sequence, which is more reliable than one pair's matches."""
 RAISED_PRIOR = 4.0
@@ -111,8 +114,7 @@ def _add_priors(logits: Float32[Tensor, "proposals h w"], proposals: Proposals) 
     geometry = proposals.geometry
     if geometry.road is None:
         return
-    labeled = to_cells(proposals.objects > 0)
-    logits[Candidates._fields.index("near")] += BODY_PRIOR * torch.from_numpy(labeled)
+    logits += logits.new_tensor(ROAD_PRIOR)[:, None, None]
     for_road = -RAISED_PRIOR * _rate_raised_ground(proposals, geometry.road)
     if proposals.is_road_known:  # Above the horizon, this proposal is only a guess of infinite depth.
         for_road += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0)
@@ -120,7 +122,7 @@ def _add_priors(logits: Float32[Tensor, "proposals h w"], proposals: Proposals) 
     given = Candidates._fields.index("given")
     rating = _rate_given_flow(proposals, logits.softmax(dim=0)[given].numpy())
     # A flow that beats the static scene may still miss a labeled object, so it gains nothing there.
-    logits[given] += GIVEN_PRIOR * torch.from_numpy(np.minimum(rating, 1 - labeled))
+    logits[given] += GIVEN_PRIOR * torch.from_numpy(np.minimum(rating, to_cells(proposals.objects == 0)))
 
 
 def _rate_raised_ground(proposals: Proposals, road: Map) -> Map:

@@ -31,13 +31,6 @@ def test_the_road_loses_only_where_something_was_matched_above_it():
     assert np.median(prior[cells_in(scene.road)]) == 0
 
 
-def test_only_labeled_objects_favor_a_rigid_body():
-    scene = street()
-    prior = priors_of(proposals_of(scene, scene.flow, scene.objects))["near"]
-    assert (prior[cells_in(scene.objects > 0)] > 0).all()
-    assert not prior[cells_in(scene.objects == 0)].any()
-
-
 @pytest.mark.parametrize("sign", [-1, 1], ids=["loses", "wins"])
 def test_the_record_of_a_flow_in_a_dispute_counts_everywhere_but_never_against_a_label(sign):
     scene = street()
