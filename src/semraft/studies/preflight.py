@@ -67,11 +67,11 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
         _same_protocol(job, run, wanted[job])
     for field in SETTLED:
         _require_same_choice(field, [run for job, run in runs.items() if wanted[job][field] == "auto"])
-    _refuse_other_data(list(runs.values()))
     if bare := without_fingerprints(list(runs.values())):
         raise ValueError(
             f"{', '.join(bare)}: no fingerprints in {ENVIRONMENT}; remove these runs to repeat them"
         )
+    _refuse_other_data(list(runs.values()))
     groups: dict[str, list[Run]] = {}
     for job, run in runs.items():
         groups.setdefault(job.variant, []).append(run)

@@ -173,6 +173,13 @@ def test_a_run_without_fingerprints_proves_nothing(good: Sequence[Job], tmp_path
         check_comparable([*good, begin(tmp_path, "base", 4, fingerprints={})], "base")
 
 
+def test_a_run_with_an_empty_environment_is_named(good: Sequence[Job], tmp_path: Path) -> None:
+    job = begin(tmp_path, "base", 4)
+    (job.run / "environment.json").write_text("{}")
+    with pytest.raises(ValueError, match="base-seed4: no fingerprints"):
+        check_comparable([*good, job], "base")
+
+
 def test_a_run_starts_from_the_start_of_its_own_seed(tmp_path: Path) -> None:
     wanted = replace(BASE, model=ModelConfig(weights=START))
     inside = "start/runs/base-seed{}/checkpoints/last.pt"
