@@ -9,6 +9,7 @@ import cv2
 import numpy as np
 
 from semraft.inference.scene.affinities import spread
+from semraft.inference.scene.consistency import is_not_static
 from semraft.inference.scene.matches import can_distinguish
 from semraft.inference.scene.matching import (
     Box,
@@ -21,7 +22,6 @@ from semraft.inference.scene.matching import (
     local_mean,
     sample,
 )
-from semraft.inference.scene.moving import is_not_static
 from semraft.inference.scene.objects import object_masks
 from semraft.inference.scene.proposals import Proposals
 
@@ -46,7 +46,7 @@ MIN_WET_WIDTH_FRAC = 0.85
 def find_bare_road(proposals: Proposals, road: Map, targets: Positions) -> Region:
     """Find the unlabeled points below the horizon that have non-static flow but belong to no object."""
     unlabeled = proposals.objects == 0
-    suspect = is_not_static(proposals, targets) & unlabeled
+    suspect = is_not_static(proposals.pair, proposals.geometry, targets) & unlabeled
     if not (suspect & (road > 0)).any():
         return np.zeros_like(suspect)
     evidence = suspect & _contradicts(proposals.pair, targets, proposals.candidates.road)

@@ -3,17 +3,12 @@
 import cv2
 import numpy as np
 
+from semraft.inference.scene.consistency import FOOT_FRAC, MOVING_PX, is_not_static
 from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.matching import Box, Map, Positions, Region, dilate, length
+from semraft.inference.scene.matching import Box, Map, Positions, Region, dilate
 from semraft.inference.scene.objects import object_masks
 from semraft.inference.scene.proposals import Proposals
 
-MOVING_PX = 1.0
-"""Minimum distance of moving flow from any static flow."""
-MOVING_FRAC = 0.03
-"""The fraction of the flow's length that is added to that distance."""
-FOOT_FRAC = 0.2
-"""Maximum relative difference between the parallax of a static object and of the road below it."""
 MIN_PROBABILITY = {"standing": 0.35, "driving": 0.8}
 """A moving camera needs more evidence, because errors of the flow and the road also look like motion."""
 _MIN_REGION = 3
@@ -30,7 +25,7 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
     road = proposals.geometry.road
     objects = proposals.objects
     parallax, px_per_unit = proposals.geometry.camera.parallax(targets)
-    deviates = is_not_static(proposals, targets)
+    deviates = is_not_static(proposals.pair, proposals.geometry, targets)
     unlabeled = deviates & (probability > MIN_PROBABILITY[proposals.geometry.status]) & (objects == 0)
     if proposals.geometry.status == "standing":  # Windows and poles leave gaps in a crossing car.
         unlabeled = ~dilate(~dilate(unlabeled, _MAX_GAP), _MAX_GAP)
@@ -42,16 +37,6 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
         if moves:
             moving[box] |= mask
     return np.asarray(moving)
-
-
-def is_not_static(proposals: Proposals, targets: Positions) -> Region:
-    """Return the points whose flow is off its epipolar line, or would put them below the road."""
-    camera = proposals.geometry.camera
-    road = proposals.geometry.road
-    lowest = 0 if road is None else (1 - FOOT_FRAC) * road.clip(0)
-    nearest = camera.targets(np.maximum(camera.parallax(targets)[0], lowest))
-    tolerance_px = MOVING_PX + MOVING_FRAC * length(targets - proposals.pair.pixels)
-    return np.asarray(length(targets - nearest) > tolerance_px)
 
 
 def static_parallax(proposals: Proposals, targets: Positions, moving: Region) -> Map:

@@ -8,12 +8,13 @@ import numpy as np
 from jaxtyping import Float32
 
 from semraft.geometry.body import Body
-from semraft.inference.scene.camera import ParallaxModel
 from semraft.inference.scene.completion import complete_mask
+from semraft.inference.scene.consistency import is_not_static
 from semraft.inference.scene.matches import Matches, ObjectIds
 from semraft.inference.scene.matching import Box, Features, ImagePair, Positions, Region, contrast_features
 from semraft.inference.scene.object_motion import Motion, Points, align, fit_affine, search_affine, to_motion
 from semraft.inference.scene.rigid_body import NEAR_POINTS, fit_rigid_body
+from semraft.inference.scene.two_view import TwoView
 
 _SCALES = (3.0, 21), (1.0, 9)
 """The blur and window size of the features at each level of the alignment, from coarse to fine."""
@@ -45,7 +46,7 @@ class MovedObjects(NamedTuple):
 def move_objects(
     pair: ImagePair,
     matches: Matches,
-    camera: ParallaxModel,
+    geometry: TwoView,
     static: Positions,
     near_objects: bool,
     bodies: tuple[Body | None, ...],
@@ -61,6 +62,8 @@ def move_objects(
     scales = list(zip(first, second, strict=True))
     found = MovedObjects(static.copy(), static.copy(), np.zeros_like(core), matches.objects.copy())
     matches = matches._replace(objects=found.ids)
+    # The sweep also matches a car that drives along, but at a depth that no parked car could have.
+    is_traffic = is_not_static(pair, geometry, static)
     for box, whole in list(object_masks(found.ids)):
         number = found.ids[box][whole][0]
         body = bodies[number - 1] if number <= len(bodies) else None
@@ -81,8 +84,9 @@ def move_objects(
             curved = motion.as_quadratic()
             if motion.base is None or is_stationary:
                 curved = align(curved, _thin(pair.pixels[:, *box][:, mask]), scales)
-            proposed = fit_rigid_body(pair, camera, box, mask & matches.usable[box], curved, is_stationary)
-            may_be_parked = body is None or is_stationary
+            usable = mask & matches.usable[box]
+            proposed = fit_rigid_body(pair, geometry.camera, box, usable, curved, is_stationary)
+            may_be_parked = is_stationary or (body is None and is_traffic[box][mask].mean() < 0.5)
             if may_be_parked and _is_static_better(pair, box, mask, proposed, static[:, *box]):
                 proposed = static[:, *box]
         np.copyto(found.near[:, *box], proposed, where=whole)

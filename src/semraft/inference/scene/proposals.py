@@ -144,7 +144,7 @@ def _add_labeled_objects(
     affine, near, has_motion, ids = move_objects(
         pair,
         matches,
-        found.geometry.camera,
+        found.geometry,
         static,
         options.near_objects,
         hints.bodies,

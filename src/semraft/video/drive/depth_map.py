@@ -17,8 +17,8 @@ from semraft.geometry.sizes import interpolate, reduced_size, resize_mask, scali
 from semraft.geometry.types import CameraMotion, RoadMotion, Scene, SceneOptions
 from semraft.inference.objects import Instances
 from semraft.inference.scene.boxes import rate_boxes
+from semraft.inference.scene.consistency import MOVING_PX
 from semraft.inference.scene.matching import Map, Positions, Region, dilate, length, local_mean, transform
-from semraft.inference.scene.moving import MOVING_PX
 from semraft.inference.scene.objects import object_masks
 from semraft.sample import Image, required
 from semraft.video.drive.objects.reading import Reading

@@ -61,6 +61,17 @@ def test_a_parked_object_keeps_the_corners_that_a_smooth_body_lacks():
     assert np.median(length(found.candidates.near - scene.targets)[stepped[HALF]]) < 0.3
 
 
+def test_an_overtaking_car_does_not_take_the_shape_of_its_reflections():
+    scene = street(car_m=(0.0, 0.0, 1.1), is_near=True)
+    reflected = street(car_m=(0.0, 0.0, 0.9), is_near=True)
+    window = np.s_[90:130, 50:110]
+    image2 = scene.image2.copy()
+    image2[window] = reflected.image2[window]
+    found = proposals_of(scene._replace(image2=image2), scene.flow, scene.objects)
+    errors = length(found.candidates.near - scene.targets)[scene.objects[HALF] == 1]
+    assert (errors > 3).mean() < 0.02
+
+
 def test_a_small_object_does_not_jump_to_a_distant_copy_of_itself():
     image1, image2 = street().image1, np.full_like(street().image1, 128)
     box = np.s_[60:76, 60:76]
