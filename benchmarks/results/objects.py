@@ -8,9 +8,9 @@ intrinsics and height. The dashcam clips NAME.mp4 get no camera, and their vehic
 NAME_vehicles.csv (frame, left, top, right, bottom). Times are CPU times on one thread, in units of DIS.
 
 In a KITTI traffic jam from Udacity's SFND_3D_Object_Tracking, the time to collision with the car ahead has a
-median error of 7 % and a maximum error of 18 %. The ground truth was computed from lidar by a program that is
-not included. On the two drives, labels lower the Fl of the static scene by 0.2 to 0.4 points.
-`--without-rigid-bodies` raises the Fl on moving vehicles with `detect` from 1.1 to 3.4 %.
+median error of 7 % and a maximum error of 25 %. The ground truth was computed from lidar by a program that is
+not included. On the two drives, labels lower the Fl of the static scene by 0.2 to 0.5 points.
+`--without-rigid-bodies` raises the Fl on moving vehicles with `detect` from 1.7 to 3.4 %.
 """
 
 import argparse
