@@ -20,9 +20,6 @@ from semraft.losses.objective import Objective
 from semraft.sample import FlowBatch, FlowSample, Prediction, Window
 from semraft.training.step_result import StepResult
 
-PATIENCE_S = 900
-"""The timeout after which a process counts as hung. None needs a tenth of it, even on a busy machine."""
-
 REAL_DATA = Path(os.environ.get("SEMRAFT_REAL_DATA") or os.devnull)
 """The folder of the real frames. Without the variable, it is a path that holds no files."""
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import semraft
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.releases.documented import stable_table, value_of
 from tests.releases.history import ROOT
 

@@ -1,5 +1,9 @@
 """Shapes are checked in every test, however often a function was called before."""
 
+import subprocess
+import sys
+from pathlib import Path
+
 import numpy as np
 import pytest
 from jaxtyping import Float, TypeCheckError, jaxtyped
@@ -39,3 +43,9 @@ def test_all_arguments_and_the_result_share_their_sizes(others: list, options: d
     shorten(np.zeros(3), np.zeros(3), scale=2)
     with pytest.raises(TypeCheckError, match=named):
         shorten(np.zeros(3), *others, **options)
+
+
+def test_the_fixtures_of_clusters_do_not_import_semraft_before_the_checks_are_limited() -> None:
+    """pytest loads the conftest.py of a named folder first, and a checked import hook would never return."""
+    code = "import sys, tests.cluster.conftest, tests.slurm.conftest; assert 'semraft' not in sys.modules"
+    subprocess.run([sys.executable, "-c", code], cwd=Path(__file__).parents[1], check=True)

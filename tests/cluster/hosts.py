@@ -5,7 +5,7 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 
 BRIDGE = "switch"
 NAMES = ("first", "second")

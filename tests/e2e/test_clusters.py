@@ -16,7 +16,7 @@ import pytest
 from semraft.studies.job import Job, last_error, run_job
 from tests.e2e.test_endings import WHOLE, family, logged
 from tests.e2e.test_training import lines
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.slurm.scripts import DOCUMENT, RECIPE, write_scripts
 from tests.systems import needs_linux
 from tests.test_docs import ROOT

@@ -16,7 +16,7 @@ import pytest
 import torch
 
 from tests.e2e.test_training import lines, on_two_processes, weights
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.systems import KILLED
 
 pytestmark = pytest.mark.extended

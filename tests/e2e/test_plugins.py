@@ -24,7 +24,7 @@ from semraft.losses.terms import TERMS
 from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.studies.study import load_study
 from tests.e2e.test_ray import cluster  # noqa: F401
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.systems import KILLED
 
 pytestmark = pytest.mark.extended

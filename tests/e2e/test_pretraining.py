@@ -9,7 +9,7 @@ import pytest
 
 import semraft
 from tests.e2e.test_training import ONE_THREAD
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 
 SCRIPT = Path(__file__).parents[2] / "benchmarks" / "tools" / "pretrain.py"
 SMALL = [

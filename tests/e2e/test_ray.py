@@ -12,7 +12,7 @@ from semraft.config import RunConfig
 from semraft.engine.ray_cluster import available_cores
 from semraft.studies import Study, runner
 from tests.e2e.test_studies import lines, mine, study_command
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.slurm.scripts import PAUSE, saved_step
 from tests.systems import needs_linux
 from tests.unit.video.sequence.test_parallel import make_mortal, results_in, videos  # noqa: F401 - a fixture.

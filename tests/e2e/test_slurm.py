@@ -10,7 +10,7 @@ import pytest
 
 from semraft.config.recipes import RECIPES
 from tests.e2e.test_training import semraft
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.slurm.scripts import DOCUMENT, RECIPE, scripts
 from tests.systems import needs_linux
 

@@ -15,7 +15,7 @@ import pytest
 import semraft
 from semraft.cli import main
 from semraft.studies.study import load_study
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.systems import KILLED, native, needs_linux
 
 MINE = """

@@ -20,7 +20,7 @@ from semraft.cli import main
 from semraft.config import load_config
 from semraft.data.files.pictures import write_image
 from semraft.models.weights import build_model
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.systems import KILLED
 
 SMALL = [

@@ -18,7 +18,7 @@ from semraft.sample import FlowDataset, FlowSample, Pair
 from semraft.training.optim import make_optimizer
 from semraft.training.run_data import training_data
 from tests.golden.files import golden_value
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 
 
 def test_the_samples_of_training(request: pytest.FixtureRequest) -> None:

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.slurm.scripts import PAUSE
 
 CONFIGURATION = """

@@ -4,7 +4,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 
 SWALLOWING = """import signal
 try:

@@ -24,7 +24,7 @@ from semraft.data.subsets import limit_pairs
 from semraft.data.synthetic.world.export import synthesize
 from semraft.notices import SemraftWarning
 from semraft.sample import FlowDataset
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.systems import needs_signals
 from tests.unit.data.test_loader import assert_same
 

@@ -24,7 +24,8 @@ from semraft.inference.scene.dense import opencv_flow
 from semraft.metrics import STRATA, evaluate_flow, split_metric_name
 from semraft.ops.classes import CLASSES, THINGS
 from semraft.sample import DamagedFile, FlowDataset, FlowSample, Pair
-from tests.helpers import PATIENCE_S, REAL_DATA, make_sample, needs_real_data
+from tests.helpers import REAL_DATA, make_sample, needs_real_data
+from tests.patience import PATIENCE_S
 
 
 def make_dataset(samples: Sequence[FlowSample | DamagedFile], name: str = "made") -> FlowDataset:

@@ -17,7 +17,7 @@ from semraft.models.layouts import build_empty_model
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from semraft.plugins.registry import use_plugins
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.unit.plugins import networks
 from tests.unit.plugins.networks import WithBatchNorm
 

@@ -16,7 +16,7 @@ import semraft
 from semraft.cli import main
 from semraft.models.hub import load_from_hub
 from semraft.shipped import catalog, public, weights_file
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.unit.shipped.server import QuietHandler, serve
 
 CONTENT = weights_file("small").read_bytes()

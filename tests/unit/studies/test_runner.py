@@ -27,7 +27,7 @@ from semraft.studies.lock import lock_study
 from semraft.studies.preflight import StudyStopped
 from semraft.studies.status import states
 from semraft.studies.study import Study, override
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 
 FAKE = (sys.executable, str(Path(__file__).with_name("fake_training.py")))
 BASE = RunConfig(optim=OptimConfig(steps=6))

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from semraft.training.clearml_layout import hyperparameters, plot_title
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.unit.training.clearml_runs import DIVERGES, STEPS, STOP_STEP
 
 pytest.importorskip("clearml", reason="needs the extra `clearml`")

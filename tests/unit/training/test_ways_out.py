@@ -27,7 +27,7 @@ from semraft.sample import DamagedFile
 from semraft.training import loop, session, state, step
 from semraft.training.monitor import step_stats
 from semraft.training.step_result import StepResult
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.systems import limit_files
 from tests.unit.training.test_loop import CONFIG as ONE_CHECKPOINT_A_STEP
 from tests.unit.training.test_loop import last

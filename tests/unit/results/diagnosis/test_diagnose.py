@@ -18,7 +18,7 @@ from semraft.results.report.diagnosis_section import charts
 from semraft.runs.directory import append_line
 from semraft.storage.records import DamagedFile
 from semraft.system import IS_WINDOWS
-from tests.helpers import PATIENCE_S
+from tests.patience import PATIENCE_S
 from tests.unit.results.analysis.page import UPLOT, Page
 from tests.unit.results.diagnosis.made_runs import ONSET, health, pulse, set_from, validation, write_run
 

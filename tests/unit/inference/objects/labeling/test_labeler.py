@@ -20,7 +20,8 @@ from semraft.inference.objects.labeling import box_masks, pretrained
 from semraft.inference.objects.labeling.box_masks import _decode, _embed_with_sam2, _embed_without_padding
 from semraft.inference.objects.labeling.class_names import class_lookup
 from semraft.inference.objects.labeling.labeler import Labeler, without_duplicates
-from tests.helpers import PATIENCE_S, REAL_DATA, needs_real_data
+from tests.helpers import REAL_DATA, needs_real_data
+from tests.patience import PATIENCE_S
 from tests.unit.inference.objects.labeling.tiny_models import save_published_families, save_tiny_models
 from tests.unit.inference.scene.street import street
 
