@@ -13,8 +13,9 @@ import pytest
 from semraft.engine import worker
 from semraft.engine.local import RETRIES, local_engine
 from semraft.system import IS_WINDOWS
-from tests.patience import PATIENCE_S
 from tests.systems import kill_this_process
+
+PATIENCE_S = 120
 
 
 @dataclass
