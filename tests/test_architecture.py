@@ -31,6 +31,7 @@ LAYERS = [
     ["ops", "engine"],
     ["metrics"],
     ["runs"],
+    ["outputs"],
     ["data", "models", "losses"],
     ["runtime", "plugins"],
     ["inference", "results"],

@@ -10,7 +10,8 @@ from typing import Annotated, Literal
 import tyro
 from tyro.conf import FlagCreatePairsOff, Positional
 
-from semraft.cli.options import DatasetName, Json, LabelTable, require_writable, require_writable_folder
+from semraft.cli.options import DatasetName, Json, LabelTable
+from semraft.outputs.checks import require_writable, require_writable_folder
 from semraft.config import WorldConfig
 from semraft.config.data import FlowEncoding, IdTable, Split, require
 from semraft.notices import warn

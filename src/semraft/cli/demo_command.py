@@ -7,7 +7,8 @@ from pathlib import Path
 
 from semraft.cli import data_commands, fast_imports, study_commands
 from semraft.cli.demo_drive import describe_drive, predict_drive, read_drive_scores
-from semraft.cli.options import Device, require_output_folder
+from semraft.cli.options import Device
+from semraft.outputs.checks import require_output_folder
 from semraft.notices import inform
 from semraft.results.analysis.study_file import INITIAL, RUNS, STUDY, read_study
 from semraft.storage.records import read_json

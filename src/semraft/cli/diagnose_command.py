@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 import tyro
 from tyro.conf import Positional
 
-from semraft.cli.options import Json, require_writable
+from semraft.cli.options import Json
+from semraft.outputs.checks import require_writable
 
 if TYPE_CHECKING:
     from semraft.results.diagnosis.diagnose import Diagnosis

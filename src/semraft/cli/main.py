@@ -25,7 +25,8 @@ from semraft.cli.label_command import label
 from semraft.cli.listings import recipes
 from semraft.cli.messages import command_messages
 from semraft.cli.metavars import plain_metavars
-from semraft.cli.options import Json, print_table, require_writable
+from semraft.cli.options import Json, print_table
+from semraft.outputs.checks import require_writable
 from semraft.cli.overview import GROUP_PURPOSES, format_overview
 from semraft.cli.plugin_option import command_plugins, split_plugins
 from semraft.cli.predict_command import predict

@@ -8,20 +8,8 @@ from tyro.conf import Positional
 
 from semraft.cli import fast_imports
 from semraft.cli.frame_options import Fast, ObjectFlags, object_options
-from semraft.cli.options import (
-    Arch,
-    DatasetName,
-    Device,
-    Finish,
-    Json,
-    Kernels,
-    LabelTable,
-    MaxSide,
-    NumUpdates,
-    PrecisionName,
-    print_table,
-    require_writable,
-)
+from semraft.cli.options import Arch, DatasetName, Device, Finish, Json, Kernels, LabelTable, MaxSide, NumUpdates, PrecisionName, print_table
+from semraft.outputs.checks import require_writable
 from semraft.config.data import ScoredClasses, Split
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 

@@ -84,42 +84,6 @@ PrecisionName = Annotated[
 ]
 
 
-def require_writable(path: Path, *read: str) -> None:
-    """Check that an output file can be written, before the work starts.
-
-    Raises:
-        ValueError: The file cannot be written, or is one of the inputs in `read`. Entries of `read` that are
-            not files or runs are ignored.
-    """
-    if path.is_dir():
-        raise ValueError(f"{path} is a folder, but the output is a file: add a file name")
-    require_writable_folder(path.parent)
-    if path.exists() and not os.access(path, os.W_OK):
-        raise ValueError(f"{path} cannot be overwritten: it is read-only")
-    inputs = [resolve_checkpoint(Path(name)) if is_run(Path(name)) else Path(name) for name in read if name]
-    inputs = [hugging_face.file_in(file) or file for file in inputs]
-    if path.exists() and any(file.exists() and path.samefile(file) for file in inputs):
-        raise ValueError(f"{path} is also an input of this command: choose another output name")
-    if path.exists() and path.resolve().parent.name == CHECKPOINTS and is_run(path.resolve().parents[1]):
-        raise ValueError(f"{path} is a checkpoint of a run: choose another output name")
-
-
-def require_output_folder(folder: Path) -> None:
-    """Raise a ValueError if an output folder cannot be created or written to. Nothing is created."""
-    require_writable_folder(next(path for path in (folder, *folder.absolute().parents) if path.exists()))
-
-
-def require_writable_folder(folder: Path) -> None:
-    """Raise a ValueError unless `folder` is an existing folder in which files can be created."""
-    if not folder.is_dir():
-        problem = "is not a folder" if folder.exists() else "does not exist: create it first"
-        raise ValueError(f"{folder} {problem}")
-    try:
-        TemporaryFile(dir=folder).close()
-    except OSError as error:
-        raise ValueError(f"cannot write to {folder}: {error.strerror}") from error
-
-
 def print_table(rows: dict[str, Any], as_json: bool) -> None:
     """Print each name with its description, or all rows as JSON."""
     if as_json:

@@ -32,19 +32,8 @@ from semraft.cli.frame_options import (
     print_left_out,
     video_cut,
 )
-from semraft.cli.options import (
-    Arch,
-    Device,
-    Finish,
-    Kernels,
-    LabelTable,
-    MaxSide,
-    NumUpdates,
-    PrecisionName,
-    Weights,
-    require_output_folder,
-    require_writable,
-)
+from semraft.cli.options import Arch, Device, Finish, Kernels, LabelTable, MaxSide, NumUpdates, PrecisionName, Weights
+from semraft.outputs.checks import require_output_folder, require_writable
 from semraft.config.formats import DEFAULT_FORMATS, FORMATS, Format, formats_that_need
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.engine.worker import start_early

@@ -103,6 +103,10 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "MOST_LINES": "semraft.cli.frame_options:MAX_LINES",
         "predict": "semraft.cli.predict_command:predict",
     },
+    "semraft.cli.options": {
+        "require_writable": "semraft.outputs.checks:require_writable",
+        "require_writable_folder": "semraft.outputs.checks:require_writable_folder",
+    },
     "semraft.compat.configs": {"upgraded": "upgrade_config"},
     "semraft.config.recipes": {"named": "assign_recipe_names"},
     "semraft.data.checks.alignment": {

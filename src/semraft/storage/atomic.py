@@ -29,7 +29,7 @@ def atomic_write(path: Path | str) -> Iterator[BinaryIO]:
 def atomic_path(path: Path) -> Iterator[Path]:
     """Return a temporary name for a library that opens files itself, and write that file atomically."""
     with _replacing(path) as file:
-        if _is_device(path):
+        if is_device(path):
             yield path
             return
         # On an SMB share, the locked file cannot be written through a second handle.
@@ -60,12 +60,12 @@ def trial_path(path: Path) -> Iterator[Path]:
 def _replacing(path: Path, may_overwrite: bool = False) -> Iterator[BinaryIO]:
     with (
         errors_with_path(path),
-        open(path, "wb") if _is_device(path) else open_replacement(path, may_overwrite) as file,
+        open(path, "wb") if is_device(path) else open_replacement(path, may_overwrite) as file,
     ):
         yield file
 
 
-def _is_device(path: Path) -> bool:
+def is_device(path: Path) -> bool:
     """Return whether a path is a pipe or a device, which must be written in place."""
     return path.exists() and not path.is_file()
 

@@ -1,4 +1,4 @@
-"""Paths and file names in a form that is the same on every system.
+"""The paths that a user passes, and file names in a form that is the same on every system.
 
 Paths that semraft stores or compares as text have forward slashes, which Windows understands too.
 """
@@ -8,10 +8,50 @@ import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path, PurePath
 
+PathName = str | os.PathLike[str]
+"""A path as a user passes it."""
+
 _UNPORTABLE = re.compile(
     r'[<>:"/\\|?*\x00-\x1f%]|[. ]\Z|\A(?=(?:con|prn|aux|nul|com\d|lpt\d) *(?:\.|\Z)).', re.IGNORECASE
 )
 """Matches what Windows forbids in a name, the first letter of a device's name, and the escape character."""
+
+
+def expand_home(name: PathName) -> str:
+    """Replace a leading `~` by the home folder, and keep any other text as it is.
+
+    This suits a value that is either a path or a name, such as weights. A path that exists only with a
+    literal tilde is kept.
+    """
+    text = os.fspath(name)
+    if not text.startswith("~"):
+        return text
+    first = PurePath(text).parts[0]
+    # Windows would read a file name such as `~copy.png` as the home folder of a user.
+    names_home = first == "~" or os.path.isdir(os.path.expanduser(first))
+    expanded = os.path.expanduser(text)
+    is_literal = text != "~" and os.path.lexists(text) and not os.path.lexists(expanded)
+    return expanded if names_home and not is_literal else text
+
+
+def user_path(name: PathName) -> Path:
+    """Convert a path that a user has passed. Every public function does this first."""
+    return Path(expand_home(name))
+
+
+def optional_path(name: PathName | None) -> Path | None:
+    """Convert a path that a user may omit."""
+    return None if name is None else user_path(name)
+
+
+def user_paths(names: PathName | Iterable[PathName]) -> list[Path]:
+    """Convert one path or several paths that a user has passed."""
+    return [user_path(name) for name in ([names] if isinstance(names, str | os.PathLike) else names)]
+
+
+def absolute_path(path: PathName) -> Path:
+    """Return an absolute path without `..`. Symbolic links keep their names, unlike with `Path.resolve`."""
+    return Path(os.path.abspath(path))
 
 
 def with_slashes(path: str) -> str:

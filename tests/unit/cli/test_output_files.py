@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from semraft.cli.main import main, run
-from semraft.cli.options import require_writable
+from semraft.outputs.checks import require_writable
 from semraft.data.synthetic.world import export
 
 

@@ -1,0 +1,108 @@
+"""The checks that a command or a function applies to its outputs before it starts. They create nothing."""
+
+import os
+import re
+from collections.abc import Iterable, Mapping
+from itertools import combinations
+from pathlib import Path
+from tempfile import TemporaryFile
+
+from semraft.notices import option
+from semraft.outputs.protected import describe_protected, read_start
+from semraft.shipped import hugging_face
+from semraft.storage.atomic import is_device
+from semraft.storage.paths import absolute_path
+
+LOST_AND_FOUND = "lost+found"
+"""The only entry of a newly formatted disk."""
+
+
+def require_writable(path: Path, *read: object, own_start: bytes = b"", creates_folder: bool = False) -> None:
+    """Check that an output file can be written, and that it replaces neither an input nor a record.
+
+    Args:
+        path: The output file.
+        read: The inputs of the request. Values that name no file or folder are ignored.
+        own_start: A regular expression for the first bytes of this kind of output. If it is given, every
+            other file below a folder in `read` counts as an input.
+        creates_folder: Whether the writer creates the folder of the file.
+
+    Raises:
+        ValueError: The file cannot or must not be written.
+    """
+    if path.is_dir():
+        raise ValueError(f"{path} is a folder, but the output is a file: add a file name")
+    if is_device(path):
+        return
+    if creates_folder:
+        require_output_folder(path.parent)
+    else:
+        require_writable_folder(path.parent)
+    if not path.exists():
+        return
+    if not os.access(path, os.W_OK):
+        raise ValueError(f"{path} cannot be overwritten: it is read-only")
+    if _is_input(path, read, own_start):
+        raise ValueError(f"{path} is also an input of this command: choose another output name")
+    for place in _places(path):
+        if what := describe_protected(place):
+            raise ValueError(f"{path} is {what}: choose another output name")
+
+
+def _places(path: Path) -> set[Path]:
+    """Return where a file lies by its name, and where it lies if symbolic links are followed."""
+    return {absolute_path(path), path.parent.resolve() / path.name, path.resolve()}
+
+
+def _is_input(path: Path, read: Iterable[object], own_start: bytes) -> bool:
+    inputs = {Path(name) for name in read if isinstance(name, str | os.PathLike) and name}
+    folders = list(filter(os.path.isdir, inputs))
+    # A folder may stand for the weights in it.
+    inputs.update(hugging_face.file_in(folder) or folder / "last.pt" for folder in folders)
+    if any(map(path.samefile, filter(os.path.exists, inputs))):
+        return True
+    start = read_start(path)
+    if not start or re.match(own_start, start):
+        return False
+    parents = {parent for place in _places(path) for parent in place.parents if parent.exists()}
+    return any(parent.samefile(folder) for parent in parents for folder in folders)
+
+
+def require_distinct(outputs: Mapping[str, Path]) -> None:
+    """Raise a ValueError if two outputs, which are given by their arguments' names, are the same file."""
+    for (name, path), (other_name, other) in combinations(outputs.items(), 2):
+        if path.resolve() == other.resolve() and not is_device(path):
+            raise ValueError(
+                f"{option(name)} and {option(other_name)} both write to {path}: use different files"
+            )
+
+
+def require_unused(paths: Iterable[Path], advice: str) -> None:
+    """Raise a ValueError that ends with `advice` if any of the paths exists, even as a broken link."""
+    for path in paths:
+        if os.path.lexists(path):
+            raise ValueError(f"{path} already exists and will not be overwritten: {advice}")
+
+
+def require_empty_folder(folder: Path) -> None:
+    """Raise a ValueError unless an output folder is new or empty, and can be written to."""
+    if folder.exists() and (not folder.is_dir() or set(os.listdir(folder)) - {LOST_AND_FOUND}):
+        raise ValueError(f"{folder} is not empty and will not be overwritten: choose a new folder")
+    require_output_folder(folder)
+
+
+def require_output_folder(folder: Path) -> None:
+    """Raise a ValueError if an output folder cannot be created or written to."""
+    candidates = (folder, *folder.absolute().parents)
+    require_writable_folder(next(filter(os.path.lexists, candidates), folder))
+
+
+def require_writable_folder(folder: Path) -> None:
+    """Raise a ValueError unless `folder` is an existing folder in which files can be created."""
+    if not folder.is_dir():
+        problem = "is not a folder" if os.path.lexists(folder) else "does not exist: create it first"
+        raise ValueError(f"{folder} {problem}")
+    try:
+        TemporaryFile(dir=folder).close()
+    except OSError as error:
+        raise ValueError(f"cannot write to {folder}: {error.strerror}") from error
