@@ -11,6 +11,7 @@ from typing import Any, Literal
 import torch
 from torch import nn
 
+from semraft.storage.paths import user_path
 from semraft import data
 from semraft.compat.stored_runs import as_begun
 from semraft.config import (
@@ -108,7 +109,7 @@ def train(
         announce_successor(f"the recipe {base.recipe}", recipe.superseded_by if recipe else "", [config])
     if output is None and resume and source is not None:
         output = source
-    run = Path(output or config.output or f"runs/{config.recipe}-seed{config.seed}").expanduser()
+    run = user_path(output or config.output or f"runs/{config.recipe}-seed{config.seed}")
     with use_plugins(plugins):
         config = select_own_weights(base, config, is_stored=source is not None)
         config = dataclasses.replace(config, model=resolve_arch(config.model))

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import Any, Literal, get_args
 
+from semraft.storage.paths import user_path
 from semraft import notices
 from semraft.storage.pickles import accepts_old_pickles
 
@@ -360,7 +361,7 @@ def by_name(text: str, names: Sequence[str] | None, option: str) -> dict[str, st
 
 
 def _exists(path: str) -> bool:
-    return Path(path.strip()).expanduser().exists()
+    return user_path(path.strip()).exists()
 
 
 def is_by_name(text: str) -> bool:
@@ -376,13 +377,13 @@ def parse_roots(text: str, names: Sequence[str]) -> dict[str, Path | None]:
     subfolder uses the folder of the dataset that SAME_FOLDER names.
     """
     own = own_roots(text, [*names, *(SAME_FOLDER[name] for name in names if name in SAME_FOLDER)])
-    common = Path(text).expanduser() if text and not is_by_name(text) else None
+    common = user_path(text) if text and not is_by_name(text) else None
     return {name: own.get(name) or own.get(SAME_FOLDER.get(name, name)) or common for name in names}
 
 
 def own_roots(text: str, names: Sequence[str]) -> dict[str, Path]:
     """Return the folders of the datasets that have an entry in `text`, or a subfolder in its folder."""
-    folders = {name: Path(value).expanduser() for name, value in by_name(text, names, "data.root").items()}
+    folders = {name: user_path(value) for name, value in by_name(text, names, "data.root").items()}
     if is_by_name(text):
         return folders
     return {name: folder / name for name, folder in folders.items() if (folder / name).is_dir()}

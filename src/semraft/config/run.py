@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, NamedTuple, TypeVar
 
+from semraft.storage.paths import user_path
 from semraft.compat.configs import read_upgraded
 from semraft.config.architectures import FlowLoss
 from semraft.config.data import DataConfig, require, require_range
@@ -380,7 +381,8 @@ def load_config(path: Path | str) -> RunConfig:
     Raises:
         DamagedFile: The file has an unknown field or an invalid value.
     """
-    return validate_schema(Path(path), read_upgraded(Path(path)), RunConfig)
+    path = user_path(path)
+    return validate_schema(path, read_upgraded(path), RunConfig)
 
 
 def read_settings(path: Path) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from semraft.storage.paths import optional_path, user_path
 from semraft.config import ShapesConfig, WorldConfig
 from semraft.config.data import IdTable
 from semraft.data import torch_data as torch_data  # This import lets DataLoader collate samples.
@@ -37,7 +38,7 @@ def _accepting_strings(index: Callable[..., FlowDataset]) -> Callable[..., FlowD
 
     @functools.wraps(index)
     def open_root(root: str | os.PathLike[str], *arguments: Any, **options: Any) -> FlowDataset:
-        return index(Path(root), *arguments, **options)
+        return index(user_path(root), *arguments, **options)
 
     return open_root
 
@@ -121,7 +122,7 @@ def open_dataset(
         raise ValueError(f"split: expected {' or '.join(map(repr, splits))}, got {split!r} for {name}")
     if name in MADE:
         return index(world if name == "world" else shapes or ShapesConfig(), split)
-    root = None if root is None else Path(root).expanduser()
+    root = optional_path(root)
     if root is None and needs_root(name):
         raise ValueError(f"{name}: no root was given: pass the folder that the dataset was unpacked into")
     if root is not None and not root.is_dir():

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 from typing import Literal
 
+from semraft.storage.paths import user_path
 from semraft.data.files.locate import fold_name
 from semraft.data.files.table_rows import (
     DELIMITERS,
@@ -69,7 +70,7 @@ def _held_out(dataset: FlowDataset, rule: str, draw_seed: int) -> set[str]:
     try:
         fraction = float(rule.replace(",", "."))
     except ValueError:
-        return _read_list(dataset, Path(rule).expanduser())
+        return _read_list(dataset, user_path(rule))
     if not 0 < fraction < 1:
         raise ValueError(
             f"{dataset.name}: {option('data.split', rule)}: expected a fraction between 0 and 1, or a file"

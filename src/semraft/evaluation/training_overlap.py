@@ -5,6 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from semraft.storage.paths import user_path
 from semraft.config import DataConfig, load_config
 from semraft.config.data import SAME_FOLDER, parse_roots
 from semraft.data import MADE, open_dataset
@@ -84,7 +85,7 @@ def training_overlap(
                 continue
             seen |= shared
             subject = subject or trained
-            if root is not None and record["root"] not in ("", str(root.expanduser().resolve())):
+            if root is not None and record["root"] not in ("", str(user_path(root).resolve())):
                 doubt = f" (going by their names, since the run read them from {record['root']})"
     if not seen:
         return ""

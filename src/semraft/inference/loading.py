@@ -1,5 +1,8 @@
 """Choose a network and load it onto a device."""
 
+import os
+from semraft.storage.paths import PathName, expand_home
+from semraft.storage.paths import user_path
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +25,7 @@ from semraft.plugins.registry import active_plugins, use_plugins
 
 
 def load(
-    path_or_state_dict: str | Path | dict[str, Any] | None = None,
+    path_or_state_dict: PathName | dict[str, Any] | None = None,
     arch: str | None = None,
     correlation: CorrelationKind = "auto",
     *,
@@ -60,6 +63,10 @@ def load(
     runtime.bound_kernel_caches()
     where = None if device is None else runtime.choose_device(str(device))
     source = "" if path_or_state_dict is None else path_or_state_dict
+    if isinstance(source, str):
+        source = expand_home(source)
+    elif isinstance(source, os.PathLike):
+        source = user_path(source)
     with use_plugins(plugins):
         if isinstance(source, str) and names_plugin_network(source):
             model = _load_pretrained(source)

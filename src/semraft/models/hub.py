@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 import torch
 from safetensors import SafetensorError
 
+from semraft.storage.paths import expand_home
 from semraft.extras import install_command
 from semraft.notices import inform
 from semraft.shipped.hugging_face import (
@@ -43,6 +44,7 @@ def load_from_hub(name: str, purpose: str, load: Callable[[Any, str], Loaded]) -
     Raises:
         ValueError: The extra `labels` is not installed, or the model cannot be found, downloaded or read.
     """
+    name = expand_home(name)
     if Path(name).is_file():
         raise ValueError(
             f"the model {name} is a file: pass the folder that holds its config.json and weights"

@@ -12,6 +12,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from semraft.storage.paths import user_path
 from semraft.notices import option
 from semraft.storage.user_code import CodeLocation, PluginError, report_errors
 
@@ -77,7 +78,7 @@ def import_plugin(source: PluginSource, what: str = "importing the plugin") -> P
         name = file if file and source.__name__ == "__main__" else source.__name__
         return _plugin_of(source, name, _digest(Path(file)) if file else "", {})
     if is_file_name(source):
-        path = Path(source).expanduser().resolve()
+        path = user_path(source).resolve()
         if not path.is_file():
             raise PluginError(f"{option('plugins', os.fspath(source))}: no such file")
         main = sys.modules["__main__"]

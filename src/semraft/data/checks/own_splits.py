@@ -4,6 +4,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from semraft.storage.paths import user_path
 from semraft.config import WorldConfig
 from semraft.config.data import IdTable
 from semraft.data import open_dataset
@@ -25,7 +26,7 @@ def check_splits(
     with suppress(ValueError):  # The table may have no rows of a split.
         splits[other] = open_dataset("files", root, other, WorldConfig(), label_table=label_table)
     with suppress(ValueError):
-        splits["test"] = own_files.index(root.expanduser(), "test", label_table)
+        splits["test"] = own_files.index(user_path(root), "test", label_table)
     warnings = [] if checked.origin else describe_doubts(spread(checked.pairs, read_pairs or len(checked)))
     overlaps = []
     if other in splits:

@@ -14,6 +14,7 @@ from typing import Any, Literal, get_args
 import numpy as np
 from jaxtyping import Bool, Float, Float32
 
+from semraft.storage.paths import user_path
 from semraft.data.files import png
 from semraft.data.files.arrays import read_flow_array, read_mask_file, validity_key
 from semraft.data.files.pictures import chosen, encode, stored_pixels
@@ -67,7 +68,7 @@ def read_flow(
         >>> flow[0, 0].tolist(), bool(valid.all())
         ([1.5, 1.5], True)
     """
-    path = Path(path)
+    path = user_path(path)
     valid: Bool[np.ndarray, "H W"] | None = None
     match path.suffix.lower():
         case ".flo":
@@ -133,7 +134,7 @@ def write_flow(
         >>> semraft.write_flow("flow.flo", np.zeros((4, 6, 2), np.float32))
         24
     """
-    path = Path(path)
+    path = user_path(path)
     flow, valid = _check_flow(flow, valid)
     match suffix := path.suffix.lower():
         case ".flo" | ".flo5" | ".pfm":

@@ -22,6 +22,7 @@ from PIL.Image import DecompressionBombError
 from PIL.ImageFile import ImageFile
 from PIL.WebPImagePlugin import WebPImageFile
 
+from semraft.storage.paths import user_path
 from semraft.data.files import jpeg, png
 from semraft.data.files.orientation import UPRIGHT, orientation_in, turn_upright, upright_size
 from semraft.sample import Choose, DamagedFile, FramePart, Window
@@ -68,7 +69,7 @@ def read_image(
         >>> semraft.read_image("frame.png")[0, 0].tolist()
         [7, 7, 7]
     """
-    path = Path(path)
+    path = user_path(path)
     return decode_image(path, read_bytes(path), chosen(path, part), bits, upright)
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
+from semraft.storage.paths import user_paths
 from semraft.config.formats import IMAGES
 from semraft.data.frames.decoding import read_frames
 from semraft.data.frames.image_files import ImageReader, folder_pairs, name_files, name_frames, read_pairs
@@ -31,7 +32,7 @@ def frame_pairs(inputs: Sequence[Path], cut: Cut = WHOLE) -> FramePairs:
     Raises:
         ValueError: If the inputs are of another kind or hold no frames, or if `cut` does not suit them.
     """
-    found = open_pairs(inputs, cut)
+    found = open_pairs(user_paths(inputs), cut)
 
     def checked(pairs: Iterator[FramePair]) -> Iterator[FramePair]:
         names = []

@@ -13,6 +13,7 @@ from typing import Any
 import numpy as np
 from torch import Tensor
 
+from semraft.storage.paths import user_path
 from semraft.config.label_models import ObjectOptions
 from semraft.inference.objects.detections import (
     MIN_LABEL_WIDTH,
@@ -61,10 +62,10 @@ def to_instances(objects: AnyObjects, size: Size) -> Instances:
         ValueError: The objects have an unsupported type, or do not fit the frame.
     """
     if isinstance(objects, str | os.PathLike):
-        if not Path(objects).is_file():
+        if not user_path(objects).is_file():
             hint = "pass semraft.label(image1) to detect them" if objects == "detect" else "pass a label file"
             raise ValueError(f"objects: {objects} is not a file; {hint}")
-        source = FileSource(Path(objects), InputFrames([0], [0], size), ObjectOptions())
+        source = FileSource(user_path(objects), InputFrames([0], [0], size), ObjectOptions())
         return source.instances(0, np.empty(size[:2], np.uint8))
     try:
         found = _convert(objects, size)

@@ -8,6 +8,7 @@ import numpy as np
 import torch
 from jaxtyping import Int32
 
+from semraft.storage.paths import user_path
 from semraft.config.label_models import ObjectOptions
 from semraft.inference.objects.detections import Detection
 from semraft.inference.objects.file_source import FileSource
@@ -66,7 +67,7 @@ class ModelSource:
         )
         self.description = f"model-labelled by {self.labeler.description}"
         files = [
-            file for name in (options.model, options.mask_model) if name for file in Path(name).glob("*")
+            file for name in (options.model, options.mask_model) if name for file in user_path(name).glob("*")
         ]
         stamps = sorted((file.name, file.stat().st_mtime_ns) for file in files)
         self.fingerprint = repr((options, stamps))
@@ -145,14 +146,14 @@ def open_objects(
     """
     if objects == "detect":
         return ModelSource(options, torch.device(device), in_drive)
-    if frames is None or not Path(objects).exists():
+    if frames is None or not user_path(objects).exists():
         hints = {
             "dataset": "`dataset` is only for `semraft evaluate`",
             "decoder": "`decoder` is only for `semraft predict`, `evaluate` and `submit`",
         }
         hint = hints.get(os.fspath(objects), "no such file or folder")
         raise ValueError(f"{option('objects')} {objects}: {hint}; pass masks, detections, or `detect`")
-    return FileSource(Path(objects), frames, options)
+    return FileSource(user_path(objects), frames, options)
 
 
 def objects_of_sample(sample: FlowSample) -> Int32[np.ndarray, "H W"]:

@@ -25,6 +25,7 @@ from numba import njit as njit
 from numba.core import event
 from torch import Tensor
 
+from semraft.storage.paths import user_path
 from semraft.notices import inform, warn
 from semraft.system.files import own_temporary_folder
 
@@ -75,7 +76,7 @@ def require_triton_cache() -> None:
     """Set TRITON_CACHE_DIR to a temporary folder if Triton's default cache cannot be written."""
     if os.environ.get("TRITON_CACHE_DIR"):
         return
-    default = Path(os.environ.get("TRITON_HOME") or os.path.expanduser("~"), ".triton", "cache")
+    default = Path(os.environ.get("TRITON_HOME") or user_path("~"), ".triton", "cache")
     try:
         default.mkdir(parents=True, exist_ok=True)
         tempfile.TemporaryFile(dir=default).close()

@@ -10,6 +10,7 @@ from typing import NamedTuple
 import numpy as np
 import torch
 
+from semraft.storage.paths import user_path
 from semraft import api, runtime, shipped
 from semraft.config import RunConfig, changed, with_terms
 from semraft.config.label_models import ObjectOptions
@@ -127,7 +128,7 @@ def adapt(
     for name, value, least in (("steps", steps, 0), ("pairs", pairs, MIN_PAIRS), ("seed", seed, 0)):
         if value is not None and value < least:
             raise ValueError(f"{option(name)} is {value}: expected {least} or more")
-    run = Path(out).expanduser()
+    run = user_path(out)
     options = JobOptions(
         mask=read_fixed_mask(mask),
         intrinsics=to_matrix(intrinsics),

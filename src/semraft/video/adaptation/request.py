@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from semraft.storage.paths import user_path
 from semraft.compat.adaptation import upgrade_request
 from semraft.config.label_models import ObjectOptions
 from semraft.inference.loading import fingerprint_of
@@ -71,7 +72,7 @@ def describe_objects(drives: Sequence[Drive]) -> list[dict[str, str] | None]:
 def _digest_objects(drive: Drive) -> str:
     if drive.objects == "detect":
         models = filter(None, (drive.object_options.model, drive.object_options.mask_model))
-        return digest_files(file for model in models for file in sorted(Path(model).glob("*")))
+        return digest_files(file for model in models for file in sorted(user_path(model).glob("*")))
     return drive.source.digest_labels() if isinstance(drive.source, FileSource) else ""
 
 

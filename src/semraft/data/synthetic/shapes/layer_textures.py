@@ -14,6 +14,7 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float32, UInt8
 
+from semraft.storage.paths import user_path
 from semraft.data.files.pictures import read_image
 from semraft.notices import option
 
@@ -36,7 +37,7 @@ class TextureBank:
 
     def __init__(self, seed: tuple[int, ...], folder: str) -> None:
         self.seed = seed
-        files = Path(folder).expanduser().rglob("*") if folder else ()
+        files = user_path(folder).rglob("*") if folder else ()
         self.pictures = tuple(sorted(path for path in files if path.suffix.lower() in _PICTURE_SUFFIXES))
         if folder and not self.pictures:
             stated = option("data.shapes.textures", folder)

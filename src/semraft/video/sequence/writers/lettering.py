@@ -4,6 +4,7 @@ OpenCV 4 draws only ASCII, and OpenCV 5 lacks some scripts and writes only from 
 drawn by Pillow, with the first installed font that has its letters.
 """
 
+from semraft.storage.paths import user_path
 import os
 import unicodedata
 from contextlib import suppress
@@ -79,7 +80,7 @@ def _draw_with_pillow(text: str, line_px: int) -> np.ndarray | None:
 
 def _font_files() -> list[Path]:
     """List the installed fonts. Plain sans-serif faces come first, and they have the shortest names."""
-    folders = (Path(os.path.expanduser(folder)) for folder in FONT_FOLDERS)
+    folders = (user_path(folder) for folder in FONT_FOLDERS)
     paths = (path for folder in folders for path in folder.rglob("*.[ot]t[fc]"))
     return sorted(paths, key=lambda path: ("sans" not in path.name.lower(), len(path.name), path))
 
