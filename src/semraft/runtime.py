@@ -3,6 +3,7 @@
 import json
 import os
 import platform
+import re
 import subprocess
 import sys
 import warnings
@@ -23,6 +24,7 @@ import semraft
 from semraft.config import ModelConfig, Precision
 from semraft.config.data import CORES
 from semraft.distributed import Processes
+from semraft.engine.tasks import SlotFailed
 from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
 from semraft.notices import inform, option, warn
@@ -38,6 +40,8 @@ WORKER_BYTES = 500_000_000
 """The memory of a loader worker with its batches. The workers get at most half of the memory."""
 TRIAL_TOLERANCE = 0.05
 """Allowed relative difference from the CPU's flow and gradient. TF32 rounding stays well below it."""
+DEVICE_ERROR = re.compile(r"\b(CUDA|cuDNN|CUDNN_|CUBLAS_|HIP error|MPS backend out of memory)")
+"""The words by which a RuntimeError of torch names an accelerator or its libraries."""
 
 KEPT_KERNELS = 128
 """Number of kernels that oneDNN caches. One frame size needs 15 to 30."""
@@ -85,7 +89,8 @@ def choose_training_device(name: str) -> torch.device:
     """
     device, problem = _find_device(name, trial=True)
     if problem:
-        raise ValueError(f"{problem}; to train on the CPU instead, pass {option('device', 'cpu')}")
+        advice = f"to train on the CPU instead, pass {option('device', 'cpu')}"
+        raise ValueError(f"{problem}; {advice}") from SlotFailed(problem)
     return device
 
 
@@ -129,6 +134,15 @@ def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
     if trial and (problem := misfit(device)):
         return cpu, f"{device} cannot be used: {advise_older_build(problem)}"
     return device, ""
+
+
+def is_device_failure(error: BaseException) -> bool:
+    """Return whether an error or its cause is a full or broken accelerator, rather than a faulty input."""
+    if isinstance(error, torch.OutOfMemoryError | SlotFailed):
+        return True
+    if isinstance(error, RuntimeError) and DEVICE_ERROR.search(str(error)):
+        return True
+    return error.__cause__ is not None and is_device_failure(error.__cause__)
 
 
 def _local_rank() -> int:
@@ -237,13 +251,22 @@ def choose_precision(name: str, device: torch.device) -> Precision:
     """
     if name == "auto":
         if device.type == "cuda":
-            return "bfloat16" if torch.cuda.get_device_capability(device) >= (8, 0) else "float16"
+            return "float16" if _emulates_bfloat16(device) else "bfloat16"
         return "bfloat16" if _cpu_has_bfloat16() else "float32"
     if name == "float16" and device.type == "cpu":
         raise ValueError("precision float16 needs a GPU: use bfloat16 or float32 on a CPU")
     if name not in get_args(Precision):
         raise ValueError(f"unknown precision {name!r}: use auto, {', '.join(get_args(Precision))}")
+    if name == "bfloat16" and _emulates_bfloat16(device) and _local_rank() == 0:
+        warn(
+            f"{device} has no fast convolutions in bfloat16: {option('precision', 'float16')} suits it better"
+        )
     return cast(Precision, name)
+
+
+def _emulates_bfloat16(device: torch.device) -> bool:
+    """Check whether a device is a GPU before Ampere, on which torch does not use cuDNN for bfloat16."""
+    return device.type == "cuda" and torch.cuda.get_device_capability(device) < (8, 0)
 
 
 def _cpu_has_bfloat16() -> bool:

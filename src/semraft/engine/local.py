@@ -7,12 +7,13 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from itertools import takewhile
 from pathlib import Path
-from queue import SimpleQueue
 from typing import Any
 
 from semraft.config.data import CORES
-from semraft.engine.tasks import NoSlotLeft, Slot, SlotFailed, Submit, Task
+from semraft.engine.slot_queue import SlotQueue
+from semraft.engine.tasks import Slot, SlotFailed, SlotUnsuitable, Submit, Task
 from semraft.engine.worker import Worker, WorkerLost
 from semraft.notices import inform
 
@@ -31,22 +32,23 @@ def local_engine(
     """Run tasks as processes on this machine. On exit, stop the running tasks and wait until they have saved.
 
     A slot is retired if its task raises `SlotFailed`, or keeps losing its process on one of `gpus`. Otherwise
-    it would fail one waiting task after the other. Without any slot, the tasks raise `NoSlotLeft`.
+    it would fail one waiting task after the other. A task that has raised `SlotUnsuitable` gets another GPU
+    if it is submitted again. A task for which no slot remains raises `NoSlotLeft`.
 
     Args:
         jobs: Number of concurrent tasks.
-        gpus: The GPUs to distribute over the tasks, as values of CUDA_VISIBLE_DEVICES.
+        gpus: The GPUs to distribute over the tasks, as values of CUDA_VISIBLE_DEVICES. Those beyond the
+            first `jobs` replace GPUs that fail.
         threads: Environment variables that limit the threads and cores of each task.
         launcher: A command to put in front of each task's command.
         shared: The value of `Slot.shared`.
     """
     stop = threading.Event()
-    workers = [Worker() for _ in range(jobs)]
-    retired: list[Slot] = []
-    free: SimpleQueue[Slot | None] = SimpleQueue()
+    workers = [Worker() for _ in range(max(jobs, len(gpus)))]
+    slots = []
     for number, worker in enumerate(workers):
         gpu = {"CUDA_VISIBLE_DEVICES": gpus[number % len(gpus)]} if gpus else {}
-        free.put(
+        slots.append(
             Slot(
                 environment={**threads, **gpu},
                 directory=Path.cwd(),
@@ -56,40 +58,41 @@ def local_engine(
                 worker=worker,
             )
         )
-
-    def retire(slot: Slot) -> None:
-        assert slot.worker is not None
-        slot.worker.interrupt()
-        slot.worker.join()  # This frees its memory on the GPU for the other slots.
-        retired.append(slot)
-        if len(retired) == jobs:
-            free.put(None)
-
-    def run(task: Task) -> Any:
-        slot = free.get()
-        has_failed = False
-        try:
-            if slot is None:
-                raise NoSlotLeft("the devices of all processes have failed")
-            return _execute_with_retries(task, slot)
-        except (SlotFailed, WorkerLost) as error:
-            has_failed = isinstance(error, SlotFailed) or bool(gpus)
-            raise
-        finally:
-            if has_failed and slot is not None:
-                retire(slot)
-            else:
-                free.put(slot)
-
+    queue = SlotQueue(slots[:jobs], spares=slots[jobs:])
     with ThreadPoolExecutor(jobs) as pool:
         try:
-            yield lambda task: pool.submit(run, task)
+            for _ in range(jobs):
+                pool.submit(_serve, queue)
+            yield queue.submit
         finally:
             stop.set()  # Queued tasks return immediately, and running tasks save first.
+            queue.close()
             for worker in workers:
                 worker.interrupt()
             for worker in workers:
                 worker.join()
+
+
+def _serve(queue: SlotQueue) -> None:
+    """Run one task after the other. Its slot is released or retired before its caller gets the result."""
+    for task, slot, future in iter(queue.take, None):
+        if not future.set_running_or_notify_cancel():
+            queue.release(slot)
+            continue
+        try:
+            result = _execute_with_retries(task, slot)
+        except BaseException as error:
+            if isinstance(error, SlotFailed) or (isinstance(error, WorkerLost) and slot.gpu):
+                assert slot.worker is not None
+                slot.worker.interrupt()
+                slot.worker.join()  # This frees its memory on the GPU for the other slots.
+                queue.retire(slot)
+            else:
+                queue.release(slot, unsuitable_for=task if isinstance(error, SlotUnsuitable) else None)
+            future.set_exception(error)
+        else:
+            queue.release(slot)
+            future.set_result(result)
 
 
 def _execute_with_retries(task: Task, slot: Slot) -> Any:
@@ -119,7 +122,9 @@ def visible_gpus() -> list[str]:
     """
     chosen = os.environ.get("CUDA_VISIBLE_DEVICES")
     if chosen is not None:
-        return [name.strip() for name in chosen.split(",") if name.strip() not in ("", "-1")]
+        # CUDA ignores everything from the first invalid entry on. SLURM may write NoDevFiles for no GPU.
+        names = filter(None, map(str.strip, chosen.split(",")))
+        return list(takewhile(lambda name: name not in ("-1", "NoDevFiles"), names))
     if shutil.which("nvidia-smi") is None:
         return []
     listed = subprocess.run(["nvidia-smi", "-L"], capture_output=True).stdout.splitlines()

@@ -16,8 +16,12 @@ class SlotFailed(RuntimeError):
     """The device of a task's slot has failed, so the task may succeed in another slot."""
 
 
+class SlotUnsuitable(RuntimeError):
+    """A task cannot use its slot's GPU, for example for lack of memory. Other tasks may be able to."""
+
+
 class NoSlotLeft(RuntimeError):
-    """A task was not started, because the engine has retired all of its slots."""
+    """A task was not started, because every slot is retired or unsuitable for it."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -36,6 +40,11 @@ class Slot:
     """A large value that all tasks need, which a cluster sends to each node only once."""
     worker: Worker | None = None
     """The slot's process, unless the slot is itself a process, as it is on Ray."""
+
+    @property
+    def gpu(self) -> str:
+        """The GPU that the local engine has assigned, as a value of CUDA_VISIBLE_DEVICES, or else ""."""
+        return self.environment.get("CUDA_VISIBLE_DEVICES", "")
 
     def call(self, function: Callable[..., Result], *arguments: object) -> Result:
         """Call a function in a process that has the slot's environment and serves its later tasks too."""

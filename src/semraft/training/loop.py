@@ -13,6 +13,7 @@ from semraft.data.loader import training_batches
 from semraft.distributed import joined_processes
 from semraft.models.kernel_choice import use_kernels
 from semraft.system.workers import is_spawned_worker
+from semraft.training.device import training_device
 from semraft.training.monitor.gradient_stats import separates_terms
 from semraft.training.open_session import open_session
 from semraft.training.refused_files import record_refused_file
@@ -65,7 +66,7 @@ def train(
     with ExitStack() as held:
         held.enter_context(use_kernels(config.kernels))
         held.enter_context(runtime.deterministic_algorithms(config.deterministic))
-        device = runtime.choose_training_device(config.device)
+        device = held.enter_context(training_device(config))
         runtime.keep_freed_memory()
         processes = held.enter_context(joined_processes(device, run))
         held.enter_context(record_refused_file(run))

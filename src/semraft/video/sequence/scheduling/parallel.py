@@ -38,7 +38,6 @@ from semraft.video.sequence.scheduling.recordings import (
     Method,
     Recording,
     failed_result,
-    is_device_failure,
     is_disk_full,
     needs_traceback,
     predict_recording,
@@ -79,8 +78,7 @@ class VideoTask:
         """
         outcome = slot.call(_predict_here, self, slot.shared)
         if isinstance(outcome, SlotFailed):
-            gpu = slot.environment.get("CUDA_VISIBLE_DEVICES")
-            device = f"GPU {gpu}" if gpu else f"the device {self.device}"
+            device = f"GPU {slot.gpu}" if slot.gpu else f"the device {self.device}"
             raise SlotFailed(f"{device} has failed ({outcome})")
         return outcome
 
@@ -164,7 +162,7 @@ def _choose_engine(
         return ray_engine(options.ray, cores, name != "cpu", packed, tasks, memory_bytes), name
     gpus = spread_gpus(method.network, options)
     inform(f"predicting {jobs} videos at once" + (f" on the GPUs {', '.join(gpus[:jobs])}" if gpus else ""))
-    engine = local_engine(jobs, gpus, share_cores(runtime.own_cores(), jobs), shared=packed)
+    engine = local_engine(jobs, gpus[:jobs], share_cores(runtime.own_cores(), jobs), shared=packed)
     return engine, device.type if gpus else str(device)
 
 
@@ -258,7 +256,7 @@ def _predict_here(task: VideoTask, packed: PackedMethod) -> JobResult | OSError 
         except Exception as error:  # It would end the process, and the engine would repeat the task in vain.
             if is_disk_full(error):
                 return OSError(error.errno, error.strerror)
-            if is_device_failure(error):
+            if runtime.is_device_failure(error):
                 return SlotFailed(str(error).strip().partition("\n")[0] or type(error).__name__)
             if needs_traceback(error):
                 raise

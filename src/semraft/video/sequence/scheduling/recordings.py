@@ -3,7 +3,6 @@
 import errno
 import math
 import os
-import re
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import chain
@@ -11,17 +10,16 @@ from pathlib import Path
 from typing import NamedTuple, TypeGuard
 
 import numpy as np
-import torch
 
 from semraft.config.formats import formats_that_need
 from semraft.data.frames import Cut, FramePairs
 from semraft.data.frames.lengths import read_length
 from semraft.data.frames.reading import pairs_at
-from semraft.engine.tasks import SlotFailed
 from semraft.engine.worker import WorkerLost
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option
+from semraft.runtime import is_device_failure
 from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.clips import Clip, find_recordings
 from semraft.video.sequence.jobs.identity import NetworkIdentity
@@ -32,8 +30,6 @@ from semraft.video.sequence.jobs.summary import JobResult
 from semraft.video.sequence.scheduling.disk import Extent, has_space, require_space
 from semraft.video.sequence.scheduling.meter import Meter
 
-DEVICE_ERROR = re.compile(r"\b(CUDA|cuDNN|CUDNN_|CUBLAS_|HIP error|MPS backend out of memory)")
-"""The words by which a RuntimeError of torch names an accelerator or its libraries."""
 SAMPLED_PAIRS = 20
 """Before a folder is rejected for lack of space, the size of its frames is read from this many pairs."""
 
@@ -141,15 +137,6 @@ def predict_recording(method: Method, recording: Recording, meter: Meter, in_slo
 def is_disk_full(error: Exception) -> TypeGuard[OSError]:
     """Return whether an error is a full disk or quota, which would fail every other video too."""
     return isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT)
-
-
-def is_device_failure(error: BaseException) -> bool:
-    """Return whether an error or its cause is a full or broken accelerator, rather than a faulty input."""
-    if isinstance(error, torch.OutOfMemoryError | SlotFailed):
-        return True
-    if isinstance(error, RuntimeError) and DEVICE_ERROR.search(str(error)):
-        return True
-    return error.__cause__ is not None and is_device_failure(error.__cause__)
 
 
 def needs_traceback(error: Exception) -> bool:
