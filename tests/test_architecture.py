@@ -85,7 +85,7 @@ TEXT_OF_COMMANDS = (
     "semraft.studies.exit_with_parent",
 )
 """Modules whose texts are the output of a command, so that they may name its options."""
-WRITES_RESULTS = ("evaluate_command.py", "session.py", "runner.py", "progress.py", "job.py")
+WRITES_RESULTS = ("score_files.py", "session.py", "runner.py", "progress.py", "job.py")
 """Files that print scores to standard output, or a command to a log."""
 FLAG = re.compile(r"(?<![\w-])--(?!shm-size|ipc|gpus|nodes|ntasks)([a-z]|$)")
 """An option that is not one of Docker or SLURM, or the dashes before a formatted name."""

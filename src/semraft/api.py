@@ -11,7 +11,6 @@ from typing import Any, Literal
 import torch
 from torch import nn
 
-from semraft.storage.paths import user_path
 from semraft import data
 from semraft.compat.stored_runs import as_begun
 from semraft.config import (
@@ -19,6 +18,7 @@ from semraft.config import (
     RunConfig,
     ShapesConfig,
     WorldConfig,
+    changed,
     load_config,
     parse_term,
 )
@@ -31,17 +31,22 @@ from semraft.config.superseded import announce_successor
 from semraft.data.checks.requirements import refuse_doubtful_table
 from semraft.data.torch_data import Transform, with_transform
 from semraft.evaluation import evaluate_command
+from semraft.evaluation.baselines import BASELINES
+from semraft.evaluation.score_files import ScoreFiles
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.kernel_choice import use_kernels
 from semraft.models.weights import resolve_arch
 from semraft.notices import warn
 from semraft.plugins.loading import Plugins
-from semraft.plugins.other_networks import fit_to_network, reset_batch_norm
 from semraft.plugins.own_weights import select_own_weights
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.plugins.registry import use_plugins
+from semraft.plugins.resolution import resolve_config
 from semraft.runs.directory import CONFIG
+from semraft.runs.find import spell_weights
+from semraft.runs.request import output_of, read_base
 from semraft.sample import FlowDataset
+from semraft.storage.paths import PathName, expand_home, is_same_path, optional_path, user_path
 from semraft.storage.records import DamagedFile, validate_schema
 from semraft.studies.experiments.faults import altered_training
 from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
@@ -49,7 +54,6 @@ from semraft.studies.study import differing_fields, settings_of
 from semraft.training import loop
 from semraft.training.resuming import Resumption, extend_run, plan_resumption
 
-PathName = str | os.PathLike[str]
 Method = nn.Module | PathName
 
 
@@ -101,26 +105,21 @@ def train(
     if peak is not None and not (extend and 0 < peak < math.inf):
         raise ValueError(f"peak is {peak!r}: expected a learning rate above 0, together with extend")
     base, source = _base_config(recipe_or_config)
-    if isinstance(model := options.get("model"), Mapping) and model.get("weights"):
-        options["model"] = {"arch": "auto", **model}  # The recipe's architecture applies to random weights.
     config = _apply_options(base, options)
     recipe = RECIPES.get(recipe_or_config) if isinstance(recipe_or_config, str) else None
     if not resume:
         announce_successor(f"the recipe {base.recipe}", recipe.superseded_by if recipe else "", [config])
-    if output is None and resume and source is not None:
+    if output is None and resume and source is not None and (source / CONFIG).exists():
         output = source
-    run = user_path(output or config.output or f"runs/{config.recipe}-seed{config.seed}")
+    run = user_path(output) if output else output_of(config)
+    given = _given_fields(options)
     with use_plugins(plugins):
-        config = select_own_weights(base, config, is_stored=source is not None)
-        config = dataclasses.replace(config, model=resolve_arch(config.model))
-        if "model" in options:
-            given = _given_fields(options)
-            if source is not None:
-                config = reset_batch_norm(base, config, given)
-            config = fit_to_network(base, config, given)
+        if isinstance(recipe_or_config, RunConfig) and "model" not in options:
+            base = config = select_own_weights(config, config)  # Its settings are meant for its network.
+        config = resolve_config(base, config, given, is_stored=source is not None)
         resumption: Resumption = "restart"
         if resume and (run / CONFIG).exists():
-            config = _recorded_config(run, config, _given_fields(options))
+            config = _recorded_config(run, config, given)
             if extend:
                 config = extend_run(run, config, extend, peak)
             resumption = plan_resumption(run, config.optim.steps)
@@ -139,12 +138,11 @@ def _base_config(source: PathName | RunConfig) -> tuple[RunConfig, Path | None]:
         return source, None
     if isinstance(source, str) and (recipe := (RECIPES | ALTERED_RECIPES).get(source)):
         return recipe.config, None
-    file = Path(source) if Path(source).is_file() else Path(source) / CONFIG
-    if not file.exists():
+    if not user_path(source).exists():
         raise ValueError(
             f"recipe_or_config: {os.fspath(source)!r} is neither a recipe (see `semraft recipes`) nor a run"
         )
-    return dataclasses.replace(load_config(file), output=""), file.parent
+    return read_base(user_path(source))
 
 
 def _given_fields(options: Mapping[str, Any]) -> set[str]:
@@ -174,6 +172,8 @@ def _apply_options(config: RunConfig, options: Mapping[str, Any]) -> RunConfig:
             return [merge(None, parse_term(term) if isinstance(term, str) else term, "") for term in terms]
         if dataclasses.is_dataclass(new) and not isinstance(new, type):
             return dataclasses.asdict(new)
+        if name == "model.weights" and isinstance(new, os.PathLike):
+            return spell_weights(new)
         return os.fspath(new) if isinstance(new, os.PathLike) else new
 
     try:
@@ -185,6 +185,9 @@ def _apply_options(config: RunConfig, options: Mapping[str, Any]) -> RunConfig:
 def _recorded_config(run: Path, wanted: RunConfig, given: set[str]) -> RunConfig:
     """Return the configuration of a resumed run, after checking that it matches the requested one."""
     recorded = load_config(run / CONFIG)
+    if is_same_path(wanted.model.weights, recorded.model.weights):
+        wanted = changed(wanted, model={"weights": recorded.model.weights})
+    wanted = dataclasses.replace(wanted, model=resolve_arch(wanted.model))
     # The default of a field does not undo the choice that the run has recorded.
     defaults = settings_of(RunConfig())
     values = settings_of(wanted)
@@ -345,15 +348,16 @@ def evaluate(
         )
     if not isinstance(dataset, str) and (size or photographs or split != "val"):
         raise ValueError("split, size and photographs apply only to a dataset that is given by name")
-    world, shapes = evaluate_command.synthetic_configs(size, photographs)
+    files = ScoreFiles(expand_home(json), expand_home(per_sample))
+    world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
     is_several = isinstance(model, list | tuple | Mapping)
     with use_plugins(plugins), use_kernels(kernels) if kernels == "plain" else nullcontext():
         results = evaluate_command.score(
             _name_methods(model),
             dataset,
-            root=None if root is None else Path(root),
-            flow=None if flow is None else Path(flow),
-            objects=os.fspath(objects),
+            root=optional_path(root),
+            flow=optional_path(flow),
+            objects=expand_home(objects),
             device=str(device),
             split=split,
             pairs=pairs,
@@ -373,11 +377,12 @@ def evaluate(
             max_side=max_side,
             progress=progress,
             classes=classes,
+            files=files,
         )
     first = next(iter(results.values()))
     if first.skipped and isinstance(dataset, str):
         warn(f"{dataset}: {len(first.skipped)} pairs are left out, such as {first.skipped[0].path}")
-    evaluate_command.write_files(results, os.fspath(json), os.fspath(per_sample))
+    files.write(results)
     return results if is_several or len(results) > 1 else first
 
 
@@ -389,4 +394,7 @@ def _name_methods(given: Any) -> dict[str, Any]:
             os.fspath(one) if isinstance(one, str | os.PathLike) else f"model{number}": one
             for number, one in enumerate(listed)
         }
-    return {name: os.fspath(one) if isinstance(one, os.PathLike) else one for name, one in given.items()}
+    return {
+        name: spell_weights(one, BASELINES) if isinstance(one, str | os.PathLike) else one
+        for name, one in given.items()
+    }

@@ -7,21 +7,22 @@ a traceback from another package or be swallowed by it, as happens in torch.
 import os
 import signal
 import threading
+from traceback import walk_stack
 from types import FrameType
 
 from semraft.engine.imports import fast_imports
+from semraft.system.interrupts import raise_interrupt
 
 __all__ = ["fast_imports", "stop"]
 
 
 def stop(number: int, frame: FrameType | None) -> None:
     """Handle a signal by ending the command as Ctrl-C does."""
-    while frame is not None:
-        if frame.f_code.co_filename.startswith("<frozen importlib"):
-            os.write(2, b"semraft: stopped\n")
-            os._exit(1)
-        frame = frame.f_back
-    raise KeyboardInterrupt
+    callers = () if frame is None else walk_stack(frame)
+    if any(caller.f_code.co_filename.startswith("<frozen importlib") for caller, _ in callers):
+        os.write(2, b"semraft: stopped\n")
+        os._exit(1)
+    raise_interrupt(frame)
 
 
 if (

@@ -19,8 +19,8 @@ from semraft.cli.camera_options import (
 )
 from semraft.cli.frame_options import Every, FrameRange, ObjectFlags, object_options, video_cut
 from semraft.cli.options import Device, LabelTable
-from semraft.outputs.checks import require_output_folder
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
+from semraft.outputs.checks import require_output_folder
 from semraft.system.quoting import shell_command
 
 

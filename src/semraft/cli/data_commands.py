@@ -11,11 +11,14 @@ import tyro
 from tyro.conf import FlagCreatePairsOff, Positional
 
 from semraft.cli.options import DatasetName, Json, LabelTable
-from semraft.outputs.checks import require_writable, require_writable_folder
 from semraft.config import WorldConfig
 from semraft.config.data import FlowEncoding, IdTable, Split, require
 from semraft.notices import warn
-from semraft.storage.atomic import write_text
+from semraft.outputs.checks import require_output_folder, require_writable
+from semraft.storage.atomic import trial_folder, write_text
+
+LIST_OF_IDS = rb"(?![{\[])[^\0]*\Z"
+"""Matches text that is not JSON."""
 
 Patterns = Annotated[tuple[str, ...], tyro.conf.arg(metavar="PATTERN ...")]
 
@@ -101,11 +104,12 @@ def check(
     from semraft.data import kind_of, open_dataset
     from semraft.data.checks.check import as_text, check_dataset
     from semraft.data.checks.own_splits import check_splits
+    from semraft.sample.datasets import files_of
 
     where = Path(root) if root else None
     found = open_dataset(dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True)
     if list_bad:
-        require_writable(Path(list_bad))
+        require_writable(Path(list_bad), root, *files_of(found), own_start=LIST_OF_IDS)
     report = check_dataset(found, alignment_pairs=pairs, read_pairs=read, progress=partial(tqdm, unit="pair"))
     if kind_of(dataset) == "files" and where is not None:
         report = check_splits(report, found, where, label_table, read)
@@ -193,12 +197,13 @@ def describe(
         stills=stills if stills or consecutive else None,
     )
     where = out or folder
-    if out is not None and folder.is_dir():
-        out.mkdir(parents=True, exist_ok=True)
-    require_writable_folder(where)
+    if not folder.is_dir():
+        raise ValueError(f"{folder} is not a folder: pass the folder that holds the frames")
+    require_output_folder(where)
     description.refuse_tables(where)
-    found = described.describe(folder, stated, where)
-    written = description.write(found, where)
+    with trial_folder(where):
+        found = described.describe(folder, stated, where)
+        written = description.write(found, where)
     description.note_coverage(found, where)
     print(description.as_text(found, where))
     print(f"tables: {' '.join(map(str, written))}")

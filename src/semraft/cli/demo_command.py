@@ -1,15 +1,14 @@
 """The command `semraft demo`."""
 
 import os
-from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from semraft.cli import data_commands, fast_imports, study_commands
 from semraft.cli.demo_drive import describe_drive, predict_drive, read_drive_scores
 from semraft.cli.options import Device
-from semraft.outputs.checks import require_output_folder
 from semraft.notices import inform
+from semraft.outputs.checks import require_output_folder, require_unused
 from semraft.results.analysis.study_file import INITIAL, RUNS, STUDY, read_study
 from semraft.storage.records import read_json
 from semraft.studies.study import JOBS, START
@@ -42,11 +41,11 @@ def demo(out: Path = Path("demo"), device: Device = "cpu", details: bool = False
     if is_begun:
         inform(f"resuming the demo in the folder {out}; to start again, delete it or choose another --out")
     else:
-        _require_unused(out, OUTPUTS)
+        require_unused((out / name for name in OUTPUTS), "choose another --out")
     if pairs == EARLIER_PAIRS or ((out / STUDY).is_file() and read_study(out)["name"] == EARLIER_STUDY):
         return _run_study(EARLIER_STUDY, out, device, details)
     if read_drive_scores(out / DRIVE) is None:
-        _require_unused(out, [DRIVE])
+        require_unused([out / DRIVE], "choose another --out")
         inform("predicting the flow of a synthetic drive")
         predict_drive(out / DRIVE, device)
     print(f"{describe_drive(out / DRIVE)}\n", flush=True)
@@ -60,12 +59,6 @@ def _run_study(name: str, out: Path, device: str, details: bool) -> int:
     os.environ["OMP_NUM_THREADS"] = "1"
     arguments = [name, f"--data.root={out / DATA}", f"--out={out}", f"--device={device}"]
     return study_commands.run([*arguments, "--details"] if details else arguments)
-
-
-def _require_unused(out: Path, names: Sequence[str]) -> None:
-    for name in names:
-        if os.path.lexists(out / name):
-            raise ValueError(f"{out / name} exists and will not be overwritten: choose another --out")
 
 
 def _stored_pairs(folder: Path) -> dict[str, int] | None:

@@ -7,9 +7,9 @@ from tyro.conf import FlagCreatePairsOff, Positional, arg
 
 from semraft.cli.frame_options import ObjectFlags, Objects, object_options
 from semraft.cli.options import Arch, Device, Finish, Kernels, LabelTable, MaxSide, NumUpdates, Weights
-from semraft.outputs.checks import require_writable
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.notices import inform, warn
+from semraft.outputs.checks import require_writable
 
 
 def convert(

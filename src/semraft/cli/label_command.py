@@ -7,8 +7,8 @@ from tyro.conf import Positional
 from semraft.cli import fast_imports
 from semraft.cli.frame_options import Every, FrameRange, print_left_out, video_cut
 from semraft.cli.options import Device
-from semraft.outputs.checks import require_output_folder
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, MinScore, ObjectClasses
+from semraft.outputs.checks import require_output_folder
 
 
 def label(

@@ -26,7 +26,6 @@ from semraft.cli.listings import recipes
 from semraft.cli.messages import command_messages
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table
-from semraft.outputs.checks import require_writable
 from semraft.cli.overview import GROUP_PURPOSES, format_overview
 from semraft.cli.plugin_option import command_plugins, split_plugins
 from semraft.cli.predict_command import predict
@@ -36,6 +35,7 @@ from semraft.cli.streams import accept_any_text, is_output_closed
 from semraft.cli.train_command import train
 from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig
+from semraft.outputs.checks import require_writable
 from semraft.system.signals import TERMINATING_SIGNALS, listen_for_stop
 
 OUT_OF_TIME = 75

@@ -8,10 +8,22 @@ from tyro.conf import Positional
 
 from semraft.cli import fast_imports
 from semraft.cli.frame_options import Fast, ObjectFlags, object_options
-from semraft.cli.options import Arch, DatasetName, Device, Finish, Json, Kernels, LabelTable, MaxSide, NumUpdates, PrecisionName, print_table
-from semraft.outputs.checks import require_writable
+from semraft.cli.options import (
+    Arch,
+    DatasetName,
+    Device,
+    Finish,
+    Json,
+    Kernels,
+    LabelTable,
+    MaxSide,
+    NumUpdates,
+    PrecisionName,
+    print_table,
+)
 from semraft.config.data import ScoredClasses, Split
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
+from semraft.runs.find import spell_weights
 
 
 def evaluate(
@@ -77,22 +89,20 @@ def evaluate(
     with fast_imports():
         from semraft import runtime
         from semraft.evaluation import evaluate_command
+        from semraft.evaluation.baselines import BASELINES
+        from semraft.evaluation.score_files import STANDARD_OUTPUT, ScoreFiles
         from semraft.models.custom import CUSTOM_ARCHITECTURES
         from semraft.models.kernel_choice import use_kernels
 
     if not checkpoints and not flow:
         checkpoints = (arch,) if arch else tuple(CUSTOM_ARCHITECTURES)
     options = object_options(objects, reading, label_table, model, mask_model)
-    for path in (json, per_sample):
-        if path not in ("", "-"):
-            require_writable(Path(path), *checkpoints)
-    if json and json == per_sample:
-        raise ValueError(f"--json and --per-sample both write to {json}: use different files")
-    world, shapes = evaluate_command.synthetic_configs(size, photographs)
+    files = ScoreFiles(json, per_sample)
+    world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
     runtime.keep_freed_memory()
     with use_kernels(kernels):
         evaluations = evaluate_command.score(
-            checkpoints,
+            [spell_weights(name, BASELINES) for name in checkpoints],
             dataset,
             root=Path(root) if root else None,
             split=split,
@@ -116,10 +126,11 @@ def evaluate(
             arch=arch,
             max_side=max_side,
             classes=classes,
+            files=files,
         )
-    if json != "-":
+    if json != STANDARD_OUTPUT:
         print(evaluate_command.table(evaluations))
-    evaluate_command.write_files(evaluations, json, per_sample)
+    files.write(evaluations)
 
 
 def weights(json: Json = False) -> None:

@@ -1,11 +1,7 @@
-"""Options, output checks and table printing that several commands share."""
+"""Options and table printing that several commands share."""
 
-import os
 from collections.abc import Sequence
-from dataclasses import replace
 from json import dumps
-from pathlib import Path
-from tempfile import TemporaryFile
 from typing import Annotated, Any, Literal
 
 import tyro
@@ -13,13 +9,9 @@ from tyro.conf import arg
 
 from semraft.cli.metavars import plain_metavars
 from semraft.compat.options import apply_retired_options, split_retired_options
-from semraft.config import KernelChoice, ModelConfig, RunConfig, TermConfig, parse_term, term_text
+from semraft.config import KernelChoice, RunConfig, TermConfig, parse_term, term_text
 from semraft.config.data import IdTable
-from semraft.plugins.other_networks import fit_to_network, reset_batch_norm
-from semraft.plugins.own_weights import select_own_weights
-from semraft.runs.directory import CHECKPOINTS
-from semraft.runs.find import is_run, resolve_checkpoint
-from semraft.shipped import hugging_face, public, shipped_names
+from semraft.plugins.resolution import resolve_config
 
 NAME_LISTS = (
     "--data.validation",
@@ -143,23 +135,4 @@ def run_config(
     config = apply_retired_options(config, retired)
     flags = {word.partition("=")[0] for word in options if word.startswith("--")}
     given = {*fixed, *(flag.removeprefix("--").replace("-", "_") for flag in flags)}
-    has_arch = "model.arch" in given and config.model.arch != "auto"
-    has_other_weights = config.model.weights not in ("", default.model.weights)
-    if has_other_weights and not has_arch:
-        # The recipe's architecture applies to random weights. Given weights determine the architecture.
-        config = replace(config, model=replace(config.model, arch="auto"))
-    config = select_own_weights(default, config, is_stored)
-    if has_other_weights and _must_be_read(config.model):
-        from semraft.models.weights import resolve_arch
-
-        config = replace(config, model=resolve_arch(config.model))
-    if is_stored:
-        config = reset_batch_norm(default, config, given)
-    return fit_to_network(default, config, given)
-
-
-def _must_be_read(model: ModelConfig) -> bool:
-    """Return whether only the weights tell their architecture. Public weights are downloaded later."""
-    weights = model.weights
-    is_unknown = hugging_face.is_repository(weights) and not public.find_downloadable(weights)
-    return model.has_plugin_weights or weights in shipped_names() or Path(weights).exists() or is_unknown
+    return resolve_config(default, config, given, is_stored)

@@ -32,13 +32,23 @@ from semraft.cli.frame_options import (
     print_left_out,
     video_cut,
 )
-from semraft.cli.options import Arch, Device, Finish, Kernels, LabelTable, MaxSide, NumUpdates, PrecisionName, Weights
-from semraft.outputs.checks import require_output_folder, require_writable
+from semraft.cli.options import (
+    Arch,
+    Device,
+    Finish,
+    Kernels,
+    LabelTable,
+    MaxSide,
+    NumUpdates,
+    PrecisionName,
+    Weights,
+)
 from semraft.config.formats import DEFAULT_FORMATS, FORMATS, Format, formats_that_need
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.engine.worker import start_early
 from semraft.notices import inform, join_some
-from semraft.runs.find import is_run
+from semraft.outputs.checks import require_output_folder, require_writable
+from semraft.runs.find import is_run, spell_weights
 from semraft.system.limits import usable_cores, usable_memory
 
 if TYPE_CHECKING:
@@ -149,7 +159,7 @@ def predict(
         if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):
             if weights:
                 raise ValueError(f"both {inputs[0]} and --weights {weights} name weights: remove one of them")
-            weights, inputs = str(inputs[0]), inputs[1:]
+            weights, inputs = spell_weights(inputs[0]), inputs[1:]
         options = JobOptions(
             num_updates=num_updates,
             precision=precision,

@@ -1,12 +1,15 @@
-"""`--out` and `--weights` in every command that writes an output or reads weights.
+"""The equivalent spellings of a command line.
 
+`--out` and `--weights` work in every command that writes an output or reads weights.
 The options of a run are named after its configuration, and some commands take these values by position. This
 module translates each spelling into the one that the command's parser has.
 """
 
 import inspect
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from itertools import takewhile
+
+from semraft.storage.paths import expand_home
 
 FIRST = "first argument"
 LAST = "last argument"
@@ -41,7 +44,7 @@ def translate_spellings(command: str, function: Callable[..., object], arguments
     spellings = spellings_of(command, function)
     positional: dict[str, list[str]] = {FIRST: [], SEVERAL: [], LAST: []}
     words = []
-    remaining = list(arguments)
+    remaining = _expand_home_folder(arguments)
     while remaining:
         name, equals, value = remaining.pop(0).partition("=")
         target = spellings.get(name, name)
@@ -59,6 +62,31 @@ def translate_spellings(command: str, function: Callable[..., object], arguments
         positional[target] += values
     leading = _leading_values(words)
     return [*positional[FIRST], *leading, *positional[SEVERAL], *words[len(leading) :], *positional[LAST]]
+
+
+def separate_values(arguments: Sequence[str], flags: Collection[str]) -> list[str]:
+    """Write all options with hyphens, and those in `flags` as `--flag VALUE` instead of `--flag=VALUE`."""
+    words = []
+    for word in arguments:
+        flag, equals, value = word.partition("=")
+        if word.startswith("--"):
+            flag = flag.replace("_", "-")
+        words += [flag, value] if equals and flag in flags else [flag + equals + value]
+    return words
+
+
+def _expand_home_folder(arguments: Sequence[str]) -> list[str]:
+    """Expand a leading `~`, which a shell leaves in quotes, after an equal sign, and on Windows."""
+    words = []
+    flag = ""
+    for word in arguments:
+        value = word
+        if word.startswith("--"):
+            flag, _, value = word.partition("=")
+        # Runs and studies store the paths of their data as they are written, and compare them as text.
+        is_kept = flag.startswith("--data.")
+        words.append(word if is_kept else word.removesuffix(value) + expand_home(value))
+    return words
 
 
 def _leading_values(words: Sequence[str]) -> list[str]:

@@ -1,6 +1,5 @@
 """The command `semraft train`."""
 
-import dataclasses
 import math
 import os
 import sys
@@ -10,19 +9,21 @@ from json import dumps
 from pathlib import Path
 
 from semraft.cli import fast_imports
+from semraft.cli.command_help import HELP_FLAGS
 from semraft.cli.listings import ORIGINAL_RECIPES
 from semraft.cli.options import run_config
+from semraft.cli.spellings import separate_values
 from semraft.cli.train_help import train_help
 from semraft.config import RunConfig, load_config, to_json
 from semraft.config.resumable import RESUMABLE_FIELDS, list_resumable_options
 from semraft.config.superseded import announce_successor
 from semraft.notices import flag_of
 from semraft.runs.checkpoints import kept_checkpoints
-from semraft.runs.find import is_run
-from semraft.system.quoting import shell_command
+from semraft.runs.request import output_of, read_base, require_run
 from semraft.training.resuming import extend_run, plan_resumption
 
-WEIGHTS_SUFFIXES = (".pt", ".pth", ".ckpt", ".safetensors")
+OWN_OPTIONS = ("--from", "--resume", "--extend", "--peak", "--max-minutes", *map(flag_of, RESUMABLE_FIELDS))
+"""The options whose values this module reads without the parser."""
 
 
 def train(arguments: Sequence[str]) -> None:
@@ -31,7 +32,9 @@ def train(arguments: Sequence[str]) -> None:
     from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 
     is_main = os.environ.get("RANK", "0") == "0"
-    if not arguments or arguments[0] in ("-h", "--help"):
+    arguments = separate_values(arguments, OWN_OPTIONS)
+    asks_about_resuming = "--resume" in arguments and HELP_FLAGS & set(arguments)
+    if not arguments or arguments[0] in ("-h", "--help") or asks_about_resuming:
         names = textwrap.fill(", ".join(ORIGINAL_RECIPES), break_on_hyphens=False)
         resumable = textwrap.indent(
             textwrap.fill(list_resumable_options(), 59, break_on_hyphens=False), 20 * " "
@@ -57,7 +60,7 @@ def train(arguments: Sequence[str]) -> None:
     if first in ("--resume", "--from") and not rest:
         raise ValueError(f"{first} needs the folder of a run")
     if first == "--resume":
-        run = _run_folder(Path(rest[0]))
+        run = earlier = require_run(Path(rest[0]))
         config = _resumed_config(run, rest[1:])
         resumption = plan_resumption(run, config.optim.steps)
         if resumption == "restart" and is_main:
@@ -70,24 +73,21 @@ def train(arguments: Sequence[str]) -> None:
         if first == "--from":
             source = Path(rest.pop(0))
             named = f"--from {source}"
-            is_config = source.is_file() and source.suffix not in WEIGHTS_SUFFIXES
-            base = load_config(source if is_config else _run_folder(source) / "config.json")
-            base = dataclasses.replace(base, output="")
+            base, earlier = read_base(source)
         elif recipe := (RECIPES | ALTERED_RECIPES).get(first):
             base = recipe.config
             successor = recipe.superseded_by
         else:
             raise ValueError(f"unknown recipe {first!r}: `semraft recipes --all` lists all recipes")
-        if {"-h", "--help", "--help-all"} & set(rest):
+        if HELP_FLAGS & set(rest):
             print(train_help(named, base, "--help-all" in rest))
             return
         config = run_config(base, rest, f"train {first}", is_stored=first == "--from")
         if is_main:
             announce_successor(f"the recipe {first}", successor, [config])
-        run = Path(config.output or f"runs/{config.recipe}-seed{config.seed}")
+        run = output_of(config)
         resumption = "restart"
     if first in ("--resume", "--from"):
-        earlier = run if first == "--resume" else source.parent if source.is_file() else source
         with fast_imports():
             from semraft.plugins.records import recorded_plugins, require_parts
 
@@ -125,13 +125,7 @@ def train(arguments: Sequence[str]) -> None:
 
 def _resumed_config(run: Path, words: Sequence[str]) -> RunConfig:
     """Return the configuration of a run with the options that follow `--resume RUN`."""
-    options = []
-    for word in words:
-        if word.startswith("--"):
-            flag, *value = word.split("=", 1)
-            options += [flag.replace("_", "-"), *value]
-        else:
-            options.append(word)
+    options = list(words)
     accepted = [word for name in RESUMABLE_FIELDS for word in _take(options, flag_of(name))]
     steps = _take_number(options, "--extend", "a number of steps", lambda n: n >= 1 and n.is_integer())
     peak = None
@@ -212,21 +206,3 @@ options:
 `semraft train RECIPE --help` lists the common settings with the recipe's
 values, and --help-all lists every setting. Under torchrun, the same command
 trains on several GPUs or machines (docs/how-to/slurm.md)."""
-
-
-def _run_folder(path: Path) -> Path:
-    """Return `path` if it is a run. If it lies inside a run, the error names that run."""
-    if (path / "config.json").exists():
-        return path
-    if not path.exists():
-        raise ValueError(f"{path} is not a run: it does not exist")
-    run = next(filter(is_run, [*path.parents[:2], *path.resolve().parents[:2]]), None)
-    advice = []
-    if run is not None:
-        resume = shell_command("semraft", "train", "--resume", run)
-        advice.append(f"`{resume}` continues from the run's last checkpoint")
-    if path.suffix in WEIGHTS_SUFFIXES:
-        settings = ["RECIPE"] if run is None else ["--from", str(run)]
-        start = shell_command("semraft", "train", *settings, "--model.weights", path, "--out", "NEW")
-        advice.append(f"`{start}` starts a new run from these weights")
-    raise ValueError(f"{path} is not a run: {', and '.join(advice) or 'it has no config.json'}")

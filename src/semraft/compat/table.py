@@ -152,6 +152,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.data.synthetic.shapes.layered_scene": {"Scene": "LayeredScene"},
     "semraft.data.synthetic.shapes.palettes": {"lit": "apply_light"},
     "semraft.data.synthetic.world.bodies": {"dimmed": "scale_color", "Scene": "SceneBuilder"},
+    "semraft.data.synthetic.world.export": {"LOST_AND_FOUND": "semraft.outputs.checks:LOST_AND_FOUND"},
     "semraft.data.synthetic.world.geometry": {"View": "Projection", "Camera": "RenderCamera"},
     "semraft.data.synthetic.world.layout": {"after": "rescale_motion"},
     "semraft.results.diagnosis.evidence": {
@@ -184,6 +185,8 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "head_scores": "semraft.compat.retired:head_scores",
     },
     "semraft.evaluation.evaluate_command": {
+        "draw_seeds_of": "semraft.evaluation.pair_choice:draw_seeds_of",
+        "write_json": "semraft.evaluation.score_files:write_json",
         "SHOWN": "semraft.evaluation.score_table:SHOWN",
         "FEWER_FRAC": "semraft.evaluation.score_table:FEWER_FRAC",
         "PUBLISHED": "semraft.evaluation.score_table:PUBLISHED",

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import Any, Literal, get_args
 
-from semraft.storage.paths import user_path
 from semraft import notices
+from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
 
 IdTable = Literal[

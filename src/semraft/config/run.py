@@ -12,12 +12,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, NamedTuple, TypeVar
 
-from semraft.storage.paths import user_path
 from semraft.compat.configs import read_upgraded
 from semraft.config.architectures import FlowLoss
 from semraft.config.data import DataConfig, require, require_range
 from semraft.config.term import TermConfig, parse_term
 from semraft.notices import option
+from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import validate_schema
 

@@ -7,7 +7,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from semraft.storage.paths import optional_path, user_path
 from semraft.config import ShapesConfig, WorldConfig
 from semraft.config.data import IdTable
 from semraft.data import torch_data as torch_data  # This import lets DataLoader collate samples.
@@ -30,6 +29,7 @@ from semraft.data.stills import declare_stills
 from semraft.data.synthetic.shapes import shapes_dataset as shapes_scenes
 from semraft.data.synthetic.world import world_dataset
 from semraft.sample import FlowDataset
+from semraft.storage.paths import optional_path, user_path
 from semraft.storage.user_code import describe_missing
 
 

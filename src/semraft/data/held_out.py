@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 from typing import Literal
 
-from semraft.storage.paths import user_path
 from semraft.data.files.locate import fold_name
 from semraft.data.files.table_rows import (
     DELIMITERS,
@@ -22,6 +21,7 @@ from semraft.data.frames import IMAGES
 from semraft.notices import option
 from semraft.sample import FlowDataset
 from semraft.sample.datasets import frame_files
+from semraft.storage.paths import user_path
 from semraft.storage.spreadsheet import unescape_formula
 
 LIST_COLUMNS = ("id", "pair", "pairs", "image1", "scene", "scenes", "sequence", "drive", "name", "held_out")

@@ -1,6 +1,5 @@
 """The implementation of `semraft evaluate` and `semraft.evaluate`."""
 
-import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -9,18 +8,16 @@ from typing import Literal
 from torch import nn
 
 from semraft import runtime
-from semraft.config import DataConfig, ShapesConfig, WorldConfig
+from semraft.config import ShapesConfig, WorldConfig
 from semraft.config.data import IdTable, ScoredClasses, Split
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
-from semraft.data import kind_of, open_dataset
+from semraft.data import MADE, kind_of, open_dataset
 from semraft.data.checks.requirements import refuse_doubtful_table, refuse_problems, require_labels
 from semraft.data.datasets.turned_images import warn_of_stored_grid
-from semraft.data.held_out import part_of_split
-from semraft.data.sample_cache import WORLD_MEMORY_MB, keep_in_memory
-from semraft.data.subsets import validation_draw
+from semraft.data.merged_splits import merge_splits
 from semraft.evaluation.baselines import BASELINES, baseline
 from semraft.evaluation.comparison import equalize
-from semraft.evaluation.evaluate import Evaluation, Predict, evaluate, write_per_sample
+from semraft.evaluation.evaluate import Evaluation, Predict, evaluate
 from semraft.evaluation.flow_files import flow_files
 from semraft.evaluation.geometry import (
     decoder_objects,
@@ -28,6 +25,8 @@ from semraft.evaluation.geometry import (
     score_other_method,
     score_with_finish,
 )
+from semraft.evaluation.pair_choice import holds_out_of_both_splits, select_pairs
+from semraft.evaluation.score_files import ScoreFiles
 from semraft.evaluation.score_table import table as table
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import predictor_with
@@ -37,12 +36,10 @@ from semraft.inference.segmentation import require_decoder
 from semraft.inference.settings import Finish, NamedStart, require_one_of, resolve_settings
 from semraft.models.custom import CustomNetwork, as_network
 from semraft.models.network import FlowNetwork
-from semraft.notices import option
-from semraft.runs.directory import CONFIG
-from semraft.runs.find import is_run
+from semraft.notices import option, warn
 from semraft.sample import FlowDataset
-from semraft.storage.atomic import write_text
-from semraft.storage.records import read_json
+from semraft.sample.datasets import files_of
+from semraft.storage.paths import expand_home
 
 
 def score(
@@ -73,10 +70,12 @@ def score(
     max_side: int | None = None,
     progress: bool = True,
     classes: ScoredClasses = "auto",
+    files: ScoreFiles = ScoreFiles(),
 ) -> dict[str, Evaluation]:
     """Score networks, baselines and a folder of flow files on the same pairs, and list the skipped pairs.
 
-    `semraft.evaluate` describes the arguments. A mapping of `checkpoints` gives each row its name.
+    `semraft.evaluate` describes the arguments. A mapping of `checkpoints` gives each row its name. `files`
+    are checked against the inputs before the work starts, and the caller writes them.
     """
     require_one_of("start", start, NamedStart)
     require_one_of("finish", finish, Finish)
@@ -87,16 +86,27 @@ def score(
     if not methods and flow is None:
         raise ValueError(f"pass weights, a baseline ({', '.join(BASELINES)}), or {option('flow', 'FOLDER')}")
     names = [method for method in methods.values() if isinstance(method, str)]
-    if isinstance(dataset := dataset_name, str):
-        dataset = open_dataset(dataset, root, "train" if held_out else split, world, shapes, label_table)
+    sources = [*names, *(method.source for method in methods.values() if isinstance(method, FlowNetwork))]
+    files.require_writable([*sources, root, flow, objects, expand_home(held_out)])
+    if isinstance(dataset_name, str):
+        dataset = open_dataset(dataset_name, root, "train" if held_out else split, world, shapes, label_table)
+        if held_out and holds_out_of_both_splits(sources):
+            dataset = merge_splits(
+                dataset, open_dataset(dataset_name, root, "val", world, shapes, label_table)
+            )
         refuse_problems(dataset, damaged, missing)
         if label_table is None:
             refuse_doubtful_table(dataset)
-    elif missing == "refuse":
-        refuse_problems(dataset, "skip", missing)
+    else:
+        dataset = dataset_name
+        if missing == "refuse":
+            refuse_problems(dataset, "skip", missing)
+        if held_out and dataset.split != "train":
+            warn(f"held_out divides the split {dataset.split}, but a run holds out pairs of the split train")
+    files.require_writable(files_of(dataset))
     if classes == "common":
         dataset = replace(dataset, classes=())
-    dataset, indices = _select_pairs(dataset, draw_seeds_of(names), held_out, pairs, len(methods) > 1)
+    dataset, indices = select_pairs(dataset, sources, held_out, pairs, len(methods) > 1)
     needs_device = objects or device != "auto" or not set(names) <= set(BASELINES)
     where = runtime.choose_device(device if needs_device else "cpu")
     reading = object_options or ObjectOptions(
@@ -168,37 +178,16 @@ def score(
     return evaluations
 
 
-def synthetic_configs(size: tuple[int, int] | None, photographs: bool) -> tuple[WorldConfig, ShapesConfig]:
+def synthetic_configs(
+    dataset: str | FlowDataset, size: tuple[int, int] | None, photographs: bool
+) -> tuple[WorldConfig, ShapesConfig]:
     """Return the configurations of the two synthetic datasets. By default each has its own size."""
+    if size and dataset not in MADE:
+        warn(f"{option('size')} has no effect on {dataset}: {option('max_side')} reduces its frames")
+    if photographs and dataset != "world":
+        warn(f"{option('photographs')} has no effect on {dataset}")
     world = WorldConfig(size=size or WorldConfig().size, photographs=photographs)
     return world, ShapesConfig(size=size or ShapesConfig().size)
-
-
-def _select_pairs(
-    dataset: FlowDataset, draw_seeds: Sequence[int], held_out: str, pairs: int | None, is_reused: bool
-) -> tuple[FlowDataset, Sequence[int]]:
-    """Return the part of a dataset that is scored, and the indices of the scored pairs in it."""
-    if held_out:
-        if len(draw_seeds) > 1:
-            raise ValueError(
-                f"{option('held_out')}: these runs held out different pairs ({option('data.draw_seed')} "
-                f"{' and '.join(map(str, draw_seeds))}): evaluate them separately"
-            )
-        dataset = part_of_split(dataset, held_out, draw_seeds[0], "val")
-    if dataset.name == "world" and is_reused:
-        dataset = keep_in_memory(dataset, WORLD_MEMORY_MB)
-    return dataset, range(len(dataset)) if pairs is None else validation_draw(dataset, pairs, draw_seeds[0])
-
-
-def draw_seeds_of(checkpoints: Sequence[str]) -> list[int]:
-    """Return the sorted `data.draw_seed` values of the checkpoints' runs, or else the default."""
-    files = (Path(checkpoint).absolute() for checkpoint in checkpoints)
-    runs = [(file if file.is_dir() else file.parent.parent) / CONFIG for file in files if file.exists()]
-    default = DataConfig().draw_seed
-    drawn = {
-        read_json(run, dict).get("data", {}).get("draw_seed", default) for run in runs if is_run(run.parent)
-    }
-    return sorted(drawn) or [default]
 
 
 def unlike_validation(model: FlowNetwork, num_updates: int, precision: str, start: str, finish: str) -> str:
@@ -212,22 +201,3 @@ def unlike_validation(model: FlowNetwork, num_updates: int, precision: str, star
         f"scored with {num_updates} iterations{first}{last} in {precision}; its weights default to "
         f"{model.validation_updates} in {model.validation_precision}, which gives different numbers"
     )
-
-
-def write_files(evaluations: dict[str, Evaluation], json_path: str, per_sample_path: str) -> None:
-    """Write the metrics and the rows of the pairs, each if its path is not empty."""
-    if json_path:
-        write_json(json_path, evaluations)
-    if per_sample_path:
-        write_per_sample(Path(per_sample_path), evaluations)
-
-
-def write_json(path: str, evaluations: dict[str, Evaluation]) -> None:
-    """Write one evaluation as a JSON object, or several as an object with one entry per checkpoint."""
-    contents = {name: {"checkpoint": name, **item.to_json()} for name, item in evaluations.items()}
-    shown = contents if len(contents) > 1 else contents.popitem()[1]
-    text = json.dumps(shown, indent=2, allow_nan=False)
-    if path == "-":
-        print(text)
-    else:
-        write_text(path, text + "\n")

@@ -38,7 +38,8 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
     relative = below_common_folder(list(frames.values()), (frame.parent for frame in frames.values()))
     names = dict(zip(frames, relative, strict=True))
     known, found = FrameNames(list(names.values())), dict[Path, Path]()
-    wanted = [dataset.pairs[index].id for index in indices]
+    stills = {pair.id for pair in dataset.pairs if pair.is_still}
+    wanted = [dataset.pairs[index].id for index in indices if not dataset.pairs[index].is_still]
     for path in _usable(folder):
         owners = known.of(path)
         if len(owners) > 1:
@@ -55,6 +56,8 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
         raise ValueError(f"{given}: no flow for {len(missing)} of {len(wanted)} pairs, the first {first}")
 
     def predict(sample: FlowSample) -> list[Float32[np.ndarray, "H W 2"]]:
+        if sample.id in stills:
+            return [np.zeros_like(sample.flow)]
         path = found[names[sample.id]]
         flow, valid = read_flow(path, "kitti")
         flow[~valid] = np.nan

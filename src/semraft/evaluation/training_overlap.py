@@ -5,7 +5,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.storage.paths import user_path
 from semraft.config import DataConfig, load_config
 from semraft.config.data import SAME_FOLDER, parse_roots
 from semraft.data import MADE, open_dataset
@@ -20,6 +19,7 @@ from semraft.runs.schema import Environment, TrainedScenes
 from semraft.sample import FlowDataset
 from semraft.shipped import hugging_face
 from semraft.shipped.public import identify
+from semraft.storage.paths import user_path
 from semraft.storage.records import DamagedFile, read_json
 
 SINGLE_SPLIT = (

@@ -1,9 +1,6 @@
 """Choose a network and load it onto a device."""
 
 import os
-from semraft.storage.paths import PathName, expand_home
-from semraft.storage.paths import user_path
-from pathlib import Path
 from typing import Any
 
 import torch
@@ -22,6 +19,8 @@ from semraft.models.weights import load_model
 from semraft.notices import option, warn
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import active_plugins, use_plugins
+from semraft.runs.find import spell_weights
+from semraft.storage.paths import PathName
 
 
 def load(
@@ -63,10 +62,8 @@ def load(
     runtime.bound_kernel_caches()
     where = None if device is None else runtime.choose_device(str(device))
     source = "" if path_or_state_dict is None else path_or_state_dict
-    if isinstance(source, str):
-        source = expand_home(source)
-    elif isinstance(source, os.PathLike):
-        source = user_path(source)
+    if isinstance(source, str | os.PathLike):
+        source = spell_weights(source)
     with use_plugins(plugins):
         if isinstance(source, str) and names_plugin_network(source):
             model = _load_pretrained(source)

@@ -13,7 +13,6 @@ from typing import Any, TypeVar
 import torch
 from safetensors import SafetensorError
 
-from semraft.storage.paths import expand_home
 from semraft.extras import install_command
 from semraft.notices import inform
 from semraft.shipped.hugging_face import (
@@ -24,6 +23,7 @@ from semraft.shipped.hugging_face import (
     quiet_loggers,
 )
 from semraft.shipped.public import TIMEOUT_S
+from semraft.storage.paths import expand_home
 
 Loaded = TypeVar("Loaded")
 SETTINGS = "config.json"

@@ -11,7 +11,7 @@ from semraft.notices import option
 from semraft.outputs.protected import describe_protected, read_start
 from semraft.shipped import hugging_face
 from semraft.storage.atomic import is_device
-from semraft.storage.paths import absolute_path
+from semraft.storage.paths import absolute_path, is_same_path
 
 LOST_AND_FOUND = "lost+found"
 """The only entry of a newly formatted disk."""
@@ -59,13 +59,13 @@ def _is_input(path: Path, read: Iterable[object], own_start: bytes) -> bool:
     folders = list(filter(os.path.isdir, inputs))
     # A folder may stand for the weights in it.
     inputs.update(hugging_face.file_in(folder) or folder / "last.pt" for folder in folders)
-    if any(map(path.samefile, filter(os.path.exists, inputs))):
+    if any(is_same_path(file, path) for file in inputs):
         return True
     start = read_start(path)
     if not start or re.match(own_start, start):
         return False
-    parents = {parent for place in _places(path) for parent in place.parents if parent.exists()}
-    return any(parent.samefile(folder) for parent in parents for folder in folders)
+    parents = {parent for place in _places(path) for parent in place.parents}
+    return any(is_same_path(parent, folder) for parent in parents for folder in folders)
 
 
 def require_distinct(outputs: Mapping[str, Path]) -> None:

@@ -71,10 +71,20 @@ _OF_RUN = (
     "*.flag",
     LOCK,
 )
+_OF_DATASETS = (
+    "known_answers.json",
+    "flyingchairs_train_val.txt",
+    "chairs_split.txt",
+    "flow_frames.txt",
+    "timestamps.txt",
+    "calib_*_to_*.txt",
+)
 RECORDS = (
     Records("a checkpoint of a run", is_run, (f"{directory.CHECKPOINTS}/*",)),
     Records("a record of a run", is_run, _OF_RUN),
-    Records("a record of a run", lambda folder: folder.name == "targets", ("request.json", "refinement.json")),
+    Records(
+        "a record of a run", lambda folder: folder.name == "targets", ("request.json", "refinement.json")
+    ),
     Records("a record of a study", _holds(STUDY, "jobs"), (STUDY, "summary.json", "jobs/*")),
     Records(
         "a record of a dataset",
@@ -82,7 +92,7 @@ RECORDS = (
         ("pairs.csv", "pairs.jsonl", "classes.csv", "converted-labels/*"),
     ),
     Records("a record of a pack", _is_pack, ("manifest.json", "packing.json")),
-    Records("a record of a dataset", Path.is_dir, ("known_answers.json",)),
+    Records("a record of a dataset", Path.is_dir, _OF_DATASETS),
     Records("a record of a job", Path.is_dir, (".semraft.json", ".semraft-*")),
     Records("a file of the included weights", HERE.samefile, ("*",)),
     Records("Python code", Path.is_dir, ("*.py",)),

@@ -8,6 +8,7 @@ from typing import Any
 import numpy as np
 
 from semraft.data.checks.sample_checks import find_sample_fault
+from semraft.data.datasets.pairs import read_whole
 from semraft.data.stills import has_one_frame
 from semraft.notices import option
 from semraft.plugins.class_ids import without_stale_ids, without_unused_classes
@@ -52,6 +53,8 @@ class PluginIndex:
         if unknown := set(dataset.provides) - set(OPTIONAL_FIELDS):
             known = ", ".join(OPTIONAL_FIELDS)
             raise PluginError(f"{where}: {what} provides unknown field {min(unknown)!r}: choose from {known}")
+        if _has_stale_window_reader(dataset):
+            dataset = replace(dataset, read_window=None)
         functions: dict[str, Any] = {
             field: _DatasetFunction(self, root, split, field, dataset)
             for field in _FUNCTIONS
@@ -64,6 +67,13 @@ class PluginIndex:
         provides = frozenset(dataset.provides)
         checked = replace(dataset, name=self.name, split=split, pairs=pairs, provides=provides, **functions)
         return without_unused_classes(checked)
+
+
+def _has_stale_window_reader(dataset: FlowDataset) -> bool:
+    """Return whether a plugin has replaced a built-in `read`, which training would bypass in `read_window`."""
+    reader = getattr(dataset.read_window, "func", dataset.read_window)
+    is_built_in = getattr(reader, "__module__", "").startswith("semraft.")
+    return is_built_in and getattr(dataset.read, "func", None) is not read_whole
 
 
 @dataclass(frozen=True, slots=True)

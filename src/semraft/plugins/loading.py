@@ -6,17 +6,19 @@ import importlib.util
 import os
 import re
 import sys
+import threading
 from collections.abc import Sequence
 from dataclasses import dataclass
+from importlib.machinery import ModuleSpec
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from semraft.storage.paths import user_path
-from semraft.notices import option
+from semraft.notices import option, warn
+from semraft.storage.paths import PathName, user_path
 from semraft.storage.user_code import CodeLocation, PluginError, report_errors
 
-PluginSource = str | os.PathLike[str] | ModuleType
+PluginSource = PathName | ModuleType
 """The path of a Python file, the name of a module, or an imported module."""
 Plugins = PluginSource | Sequence[PluginSource]
 
@@ -35,6 +37,8 @@ class Plugin:
     module: ModuleType
     parts: dict[str, dict[Any, Any]]
     """The loss terms, datasets and architectures that the plugin defines, before validation."""
+    spec: ModuleSpec | None = None
+    """The module's `__spec__` when the parts were read. Reloading the module replaces it."""
 
     @property
     def file(self) -> str:
@@ -46,6 +50,9 @@ class Plugin:
         return _find_line(self.file, rf"^{kind}\b", rf"""["']{re.escape(str(name))}["']\s*[:\]]""")
 
 
+REGISTRY_LOCK = threading.RLock()
+"""The lock for every change of the registries, which all threads share."""
+
 _imported: dict[tuple[str, str], Plugin] = {}
 """Plugins by name and digest. A file runs once per process unless it changes."""
 
@@ -55,7 +62,7 @@ def as_sources(plugins: Plugins) -> list[PluginSource]:
     return [plugins] if isinstance(plugins, str | os.PathLike | ModuleType) else list(plugins)
 
 
-def is_file_name(source: str | os.PathLike[str]) -> bool:
+def is_file_name(source: PathName) -> bool:
     """Return whether a plugin is named by a path rather than by a module name."""
     is_dotted = isinstance(source, str) and all(part.isidentifier() for part in source.split("."))
     return not is_dotted or os.fspath(source).endswith(".py")
@@ -95,15 +102,22 @@ def import_plugin(source: PluginSource, what: str = "importing the plugin") -> P
     else:
         path = _find_module(name, what)
         key = name, ""  # Python imports a module only once.
-    if key not in _imported:
-        before = {kind: dict(registry) for kind, registry in registries().items()}
-        try:
-            with report_errors(CodeLocation(str(path)), what):
-                module = _run_file(path) if is_file_name(name) else importlib.import_module(name)
-        finally:
-            added = _undo_additions(before)
-        _imported[key] = _plugin_of(module, name, _digest(path), added)
+    with REGISTRY_LOCK:
+        if key not in _imported or _imported[key].spec is not _imported[key].module.__spec__:
+            _imported[key] = _import(name, path, what)
+    if _imported[key].sha256 != _digest(path):
+        warn(f"{path} has changed since it was imported: reload the module {name}, or pass the file's path")
     return _imported[key]
+
+
+def _import(name: str, path: Path, what: str) -> Plugin:
+    before = {kind: dict(registry) for kind, registry in registries().items()}
+    try:
+        with report_errors(CodeLocation(str(path)), what):
+            module = _run_file(path) if is_file_name(name) else importlib.import_module(name)
+    finally:
+        added = _undo_additions(before)
+    return _plugin_of(module, name, _digest(path), added)
 
 
 def registries() -> dict[str, dict[str, Any]]:
@@ -120,13 +134,14 @@ def _undo_additions(before: dict[str, dict[str, Any]]) -> dict[str, dict[str, An
     added = {}
     for kind, registry in registries().items():
         added[kind] = {name: part for name, part in registry.items() if before[kind].get(name) is not part}
-        registry.clear()
+        for name in added[kind].keys() - before[kind].keys():  # Another thread may be reading the rest.
+            del registry[name]
         registry.update(before[kind])
     return added
 
 
 def _plugin_of(module: ModuleType, name: str, sha256: str, added: dict[str, dict[str, Any]]) -> Plugin:
-    plugin = Plugin(name=name, sha256=sha256, module=module, parts={})
+    plugin = Plugin(name=name, sha256=sha256, module=module, parts={}, spec=module.__spec__)
     for kind, registry in registries().items():
         own = getattr(module, kind, {})
         if hasattr(module, "study") and not _holds_parts(own):

@@ -1,5 +1,6 @@
 """The choice of a plugin's pretrained network as the initial weights of a run."""
 
+from collections.abc import Collection
 from dataclasses import replace
 
 from semraft.config import ModelConfig, RunConfig
@@ -10,7 +11,9 @@ from semraft.shipped import shipped_names
 from semraft.shipped.public import find_downloadable
 
 
-def select_own_weights(recipe: RunConfig, config: RunConfig, is_stored: bool = False) -> RunConfig:
+def select_own_weights(
+    recipe: RunConfig, config: RunConfig, given: Collection[str] = (), is_stored: bool = False
+) -> RunConfig:
     """Ask a plugin's network whether it is pretrained, and record the answer in `model.weights`.
 
     Everything that differs between fine-tuning and training from scratch reads that field. It is stored with
@@ -19,6 +22,7 @@ def select_own_weights(recipe: RunConfig, config: RunConfig, is_stored: bool = F
     Args:
         recipe: The configuration before the options.
         config: The configuration after the options.
+        given: The dotted names of the fields that the user stated.
         is_stored: Whether `recipe` was read from a file. It is repeated as it is unless the options select
             another network.
 
@@ -29,7 +33,8 @@ def select_own_weights(recipe: RunConfig, config: RunConfig, is_stored: bool = F
     model = config.model
     if is_stored and (model.arch, model.weights) == (before.arch, before.weights):
         return config
-    if model.arch != before.arch and model.weights == before.weights and _ignores_recipe_weights(model):
+    inherits_weights = model.weights == before.weights and "model.weights" not in given
+    if model.arch != before.arch and inherits_weights and _ignores_recipe_weights(model):
         model = replace(model, weights="")
         inform(f"the weights {before.weights} belong to another network: {model.arch} starts from its own")
     if defines_network(model.weights):

@@ -3,10 +3,19 @@
 import re
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
 from typing import Any
 
 from semraft.notices import warn
-from semraft.plugins.loading import KINDS, Plugin, Plugins, as_sources, import_plugin, registries
+from semraft.plugins.loading import (
+    KINDS,
+    REGISTRY_LOCK,
+    Plugin,
+    Plugins,
+    as_sources,
+    import_plugin,
+    registries,
+)
 from semraft.storage.user_code import PluginError
 
 _NAME = re.compile(r"[a-z][\w-]*")
@@ -14,17 +23,26 @@ _NAME = re.compile(r"[a-z][\w-]*")
 _RESERVED = {"DATASETS": ("files", "shapes", "world"), "ARCHITECTURES": ("auto", "large", "small", "tiny")}
 """The names that options and weight files give a fixed meaning. A further one would break plugins."""
 
-_active: list[Plugin] = []
+
+@dataclass(slots=True)
+class _Activation:
+    plugin: Plugin
+    registrations: ExitStack
+    users: int = 0
+
+
+_active: dict[str, _Activation] = {}
+"""The active plugins by their files."""
 
 
 def active_plugins() -> tuple[Plugin, ...]:
     """Return the plugins whose parts are available."""
-    return tuple(_active)
+    return tuple(activation.plugin for activation in _active.copy().values())
 
 
 def defines_network(name: str) -> bool:
     """Return whether an active plugin defines an architecture of this name."""
-    return any(name in plugin.parts["ARCHITECTURES"] for plugin in _active)
+    return any(name in plugin.parts["ARCHITECTURES"] for plugin in active_plugins())
 
 
 def has_parts(plugin: Plugin) -> bool:
@@ -47,22 +65,45 @@ def use_plugins(plugins: Plugins) -> Iterator[None]:
     """
     with ExitStack() as stack:
         for source in as_sources(plugins):
-            plugin = import_plugin(source)
-            if plugin.file in (other.file for other in _active):
-                continue
-            if not has_parts(plugin):
-                raise PluginError(f"{plugin.file}: a plugin must define one of the dicts {', '.join(KINDS)}")
-            for kind, parts in plugin.parts.items():
-                for name, part in parts.items():
-                    _register(plugin, kind, name, part, stack)
+            plugin = stack.enter_context(_activated(import_plugin(source)))
             if plugin.parts["ARCHITECTURES"] or plugin.parts["TERMS"]:
                 from torch._functorch import config
 
                 # By default, compiled code allows only one backward pass. Training makes one for each term.
                 stack.enter_context(config.patch(donated_buffer=False))
-            _active.append(plugin)
-            stack.callback(_active.pop)
         yield
+
+
+@contextmanager
+def _activated(plugin: Plugin) -> Iterator[Plugin]:
+    """Keep a plugin active until its last user has ended. Calls in several threads end in any order."""
+    with REGISTRY_LOCK:
+        if plugin.file not in _active:
+            _active[plugin.file] = _Activation(plugin, _register_all(plugin))
+        activation = _active[plugin.file]
+        activation.users += 1
+    try:
+        if activation.plugin.sha256 != plugin.sha256:
+            warn(
+                f"{plugin.file} has changed, but its earlier code is used until the call that loaded it ends"
+            )
+        yield activation.plugin
+    finally:
+        with REGISTRY_LOCK:
+            activation.users -= 1
+            if not activation.users:
+                _active.pop(plugin.file).registrations.close()
+
+
+def _register_all(plugin: Plugin) -> ExitStack:
+    """Add all parts of a plugin to their registries, until the returned stack is closed."""
+    if not has_parts(plugin):
+        raise PluginError(f"{plugin.file}: a plugin must define one of the dicts {', '.join(KINDS)}")
+    with ExitStack() as stack:
+        for kind, parts in plugin.parts.items():
+            for name, part in parts.items():
+                _register(plugin, kind, name, part, stack)
+        return stack.pop_all()
 
 
 def _register(plugin: Plugin, kind: str, name: Any, part: object, stack: ExitStack) -> None:
@@ -79,7 +120,7 @@ def _register(plugin: Plugin, kind: str, name: Any, part: object, stack: ExitSta
             "digits, - and _"
         )
     registry: dict[str, Any] = CUSTOM_ARCHITECTURES if kind == "ARCHITECTURES" else built_in
-    owner = next((other.name for other in _active if name in other.parts[kind]), "")
+    owner = next((other.name for other in active_plugins() if name in other.parts[kind]), "")
     if owner or name in _RESERVED.get(kind, ()):
         raise PluginError(
             f"{where}: {KINDS[kind]} {name!r} is already defined by {owner or 'semraft'}: rename it"

@@ -1,11 +1,15 @@
 """Search for the run directories in a study or in any other folder."""
 
 import os
+from collections.abc import Collection
 from pathlib import Path
 
-from semraft.runs.checkpoints import kept_checkpoints
+from semraft.notices import warn
+from semraft.runs.checkpoints import LAST, kept_checkpoints
 from semraft.runs.directory import CHECKPOINTS, CONFIG, ENVIRONMENT, METRICS, PULSE, has_results
-from semraft.shipped import hugging_face
+from semraft.shipped import hugging_face, shipped_names
+from semraft.shipped.public import find_downloadable
+from semraft.storage.paths import PathName, absolute_path, expand_home
 
 
 def find_runs(folder: Path) -> list[Path]:
@@ -35,6 +39,34 @@ def is_run(folder: Path) -> bool:
     # Other tools also write files called config.json, so a second entry of a run must be present.
     others = (CHECKPOINTS, ENVIRONMENT, METRICS, PULSE)
     return os.path.isfile(folder / CONFIG) and any(os.path.exists(folder / name) for name in others)
+
+
+def run_of(weights: Path) -> Path | None:
+    """Return the run of a run's folder, of its folder of checkpoints, or of a checkpoint or a link to one."""
+    if not os.path.exists(weights):
+        return None
+    for path in (absolute_path(weights), weights.resolve()):
+        folder = path if path.is_dir() else path.parent
+        if path.is_dir() and is_run(path):
+            return path
+        if (path.is_file() or folder.name == CHECKPOINTS) and is_run(folder.parent):
+            return folder.parent
+    return None
+
+
+def spell_weights(weights: PathName, other_names: Collection[str] = ()) -> str:
+    """Convert a user's weights to text, in which a run called `small` differs from the weights `small`.
+
+    A `Path` means the run. A string means the built-in name, with a warning.
+    """
+    text = expand_home(weights)
+    is_built_in = text in (*shipped_names(), *other_names) or find_downloadable(text)
+    if not is_built_in or not Path(text, LAST).is_file():
+        return text
+    if not isinstance(weights, str):
+        return f"./{text}"
+    warn(f"{text} is a built-in name, so the run in the folder {text} is not used: to use it, pass ./{text}")
+    return text
 
 
 def resolve_checkpoint(path: Path) -> Path:

@@ -143,6 +143,12 @@ def frame_files(pair: Pair) -> list[Path]:
     return [pair.files[role] for role in ("image1", "image2") if role in pair.files]
 
 
+def files_of(dataset: "FlowDataset") -> list[Path]:
+    """Return the files of a dataset's pairs, and those that make a pair unusable."""
+    usable = [path for pair in dataset.pairs for path in pair.files.values()]
+    return [*usable, *(problem.path for problem in dataset.problems)]
+
+
 def is_still(sample: FlowSample) -> bool:
     """Return whether a sample, as its dataset returns it, is a still image rather than two frames."""
     return sample.image2 is sample.image1 and not sample.valid.any()

@@ -57,6 +57,20 @@ def trial_path(path: Path) -> Iterator[Path]:
 
 
 @contextmanager
+def trial_folder(folder: Path) -> Iterator[None]:
+    """Create a folder and its parents. If the block raises an error, those that are still empty are removed."""
+    new = [path for path in (folder, *folder.parents) if not path.exists()]
+    folder.mkdir(parents=True, exist_ok=True)
+    try:
+        yield
+    except BaseException:
+        with suppress(OSError):
+            for path in new:
+                path.rmdir()
+        raise
+
+
+@contextmanager
 def _replacing(path: Path, may_overwrite: bool = False) -> Iterator[BinaryIO]:
     with (
         errors_with_path(path),
@@ -67,7 +81,9 @@ def _replacing(path: Path, may_overwrite: bool = False) -> Iterator[BinaryIO]:
 
 def is_device(path: Path) -> bool:
     """Return whether a path is a pipe or a device, which must be written in place."""
-    return path.exists() and not path.is_file()
+    # A redirected stream looks like a file, and replacing it would remove the system's link.
+    is_stream = path.as_posix().startswith(("/dev/stdout", "/dev/stderr", "/dev/fd/"))
+    return path.exists() and (is_stream or not path.is_file())
 
 
 def write_bytes(path: Path | str, content: bytes) -> None:

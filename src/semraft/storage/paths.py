@@ -54,6 +54,11 @@ def absolute_path(path: PathName) -> Path:
     return Path(os.path.abspath(path))
 
 
+def is_same_path(one: PathName, other: PathName) -> bool:
+    """Return whether two paths lead to the same existing file or folder."""
+    return os.path.exists(one) and os.path.exists(other) and os.path.samefile(one, other)
+
+
 def with_slashes(path: str) -> str:
     """Replace this system's separator by `/`. On Linux and macOS, a backslash is part of a name."""
     return path.replace(os.sep, "/")

@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from semraft.cli.main import main, run
-from semraft.outputs.checks import require_writable
 from semraft.data.synthetic.world import export
+from semraft.outputs.checks import require_writable
+from tests.e2e.small_study import write_inputs
 
 
 def test_a_file_that_can_be_written_leaves_no_trace(tmp_path: Path) -> None:
@@ -88,3 +89,21 @@ def test_a_checkpoint_of_a_run_is_never_an_output(tmp_path: Path) -> None:
         (tmp_path / name).touch()
     with pytest.raises(ValueError, match=r"best\.pt is a checkpoint"):
         require_writable(tmp_path / "checkpoints" / "best.pt")
+
+
+@pytest.mark.parametrize("name", ["pairs.csv", "config.json", "summary.json", "yard/scores.txt"])
+@pytest.mark.parametrize("option", ["--json", "--per-sample"])
+def test_earlier_scores_are_replaced_whatever_their_name(option, name, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_inputs()
+    for methods in (["zero"], ["zero", "constant"], ["constant"]):
+        assert run(["evaluate", *methods, "--dataset", "files", "--root", "yard", option, name]) == 0
+    assert "zero" not in Path(name).read_text("utf-8")
+
+
+@pytest.mark.skipif(not Path("/dev/fd").exists(), reason="needs Linux's /dev/fd")
+def test_a_stream_that_is_redirected_to_a_file_is_written_in_place(tmp_path):
+    command = "evaluate zero --dataset world --size 64 64 --pairs 1 --json"
+    with open(tmp_path / "log", "wb") as log:
+        assert run([*command.split(), f"/dev/fd/{log.fileno()}"]) == 0
+    assert '"pairs": 1' in (tmp_path / "log").read_text("utf-8")

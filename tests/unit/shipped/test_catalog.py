@@ -9,7 +9,7 @@ import pytest
 import semraft
 from semraft.cli import main
 from semraft.cli.weights_table import COLUMNS, table_cells
-from semraft.evaluation.evaluate_command import draw_seeds_of
+from semraft.evaluation.pair_choice import draw_seeds_of
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.shipped import catalog, public, weights_file, weights_table
 from semraft.storage.hashes import file_sha256

@@ -4,7 +4,6 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from semraft.storage.paths import user_path
 from semraft.config import WorldConfig
 from semraft.config.data import IdTable
 from semraft.data import open_dataset
@@ -15,6 +14,7 @@ from semraft.data.checks.overlap import split_overlaps
 from semraft.data.datasets import own_files
 from semraft.data.datasets.turned_images import describe_doubts
 from semraft.sample import FlowDataset, spread
+from semraft.storage.paths import user_path
 
 
 def check_splits(

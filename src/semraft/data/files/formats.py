@@ -14,7 +14,6 @@ from typing import Any, Literal, get_args
 import numpy as np
 from jaxtyping import Bool, Float, Float32
 
-from semraft.storage.paths import user_path
 from semraft.data.files import png
 from semraft.data.files.arrays import read_flow_array, read_mask_file, validity_key
 from semraft.data.files.pictures import chosen, encode, stored_pixels
@@ -24,6 +23,7 @@ from semraft.sample import Choose, DamagedFile, FramePart
 from semraft.sample import require_size as require_same_size
 from semraft.storage.atomic import atomic_write, write_bytes
 from semraft.storage.npz import npz_keys, read_npz, require_size
+from semraft.storage.paths import user_path
 from semraft.storage.records import read_bytes
 
 Encoding = Literal["kitti", "virtual-kitti"]

@@ -22,12 +22,12 @@ from PIL.Image import DecompressionBombError
 from PIL.ImageFile import ImageFile
 from PIL.WebPImagePlugin import WebPImageFile
 
-from semraft.storage.paths import user_path
 from semraft.data.files import jpeg, png
 from semraft.data.files.orientation import UPRIGHT, orientation_in, turn_upright, upright_size
 from semraft.sample import Choose, DamagedFile, FramePart, Window
 from semraft.storage.atomic import write_bytes
 from semraft.storage.npz import MAX_PIXELS, require_size
+from semraft.storage.paths import user_path
 from semraft.storage.records import read_bytes
 
 _PNM = re.compile(rb"P([1-6])(?:\s+#[^\n]*)*\s+(\d{1,9})(?:\s+#[^\n]*)*\s+(\d{1,9})\s")

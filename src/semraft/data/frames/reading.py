@@ -9,7 +9,6 @@ from pathlib import Path
 
 import numpy as np
 
-from semraft.storage.paths import user_paths
 from semraft.config.formats import IMAGES
 from semraft.data.frames.decoding import read_frames
 from semraft.data.frames.image_files import ImageReader, folder_pairs, name_files, name_frames, read_pairs
@@ -18,11 +17,12 @@ from semraft.data.frames.times import MAX_PAIR_S, Timing
 from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames, describe_sizes, start_and_duration
 from semraft.data.frames.video import VIDEOS, WHOLE, Cut, VideoIndex, holds_video, index_video, join_chapters
 from semraft.notices import join_some, option
+from semraft.storage.paths import PathName, user_paths
 
 MAX_NAMED_PAIRS = 5
 
 
-def frame_pairs(inputs: Sequence[Path], cut: Cut = WHOLE) -> FramePairs:
+def frame_pairs(inputs: Sequence[PathName], cut: Cut = WHOLE) -> FramePairs:
     """Return the frame pairs of two images, a folder, or a video.
 
     In a folder, the numbers in the file names define the sequences and the order of their frames. Each
@@ -75,12 +75,16 @@ def open_pairs(
     raise _unknown_inputs("two images", inputs)
 
 
-def single_frames(inputs: Sequence[Path], cut: Cut = WHOLE) -> Frames:
+def single_frames(inputs: Sequence[PathName], cut: Cut = WHOLE) -> Frames:
     """Return every frame of some images, a folder, or a video, with the names that `frame_pairs` gives them.
 
     Raises:
         ValueError: If the inputs are of another kind or hold no frames, or if `cut` does not suit them.
     """
+    return _open_frames(user_paths(inputs), cut)
+
+
+def _open_frames(inputs: Sequence[Path], cut: Cut) -> Frames:
     found = Frames(count=0)
     if _is_video(inputs, cut):
         index = index_video(inputs[0])

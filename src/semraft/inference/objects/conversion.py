@@ -7,13 +7,11 @@ keys, so that none of these libraries is imported.
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import numpy as np
 from torch import Tensor
 
-from semraft.storage.paths import user_path
 from semraft.config.label_models import ObjectOptions
 from semraft.inference.objects.detections import (
     MIN_LABEL_WIDTH,
@@ -34,6 +32,7 @@ from semraft.inference.objects.file_source import FileSource
 from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.matching import InputFrames
 from semraft.notices import warn
+from semraft.storage.paths import user_path
 
 AnyObjects = Any
 """The input of `to_instances`. It is `Any` because detection objects are recognized by their attributes."""

@@ -1,14 +1,12 @@
 """The sources of objects: the user's files, a pretrained model, or the labels of a dataset."""
 
 import os
-from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 import numpy as np
 import torch
 from jaxtyping import Int32
 
-from semraft.storage.paths import user_path
 from semraft.config.label_models import ObjectOptions
 from semraft.inference.objects.detections import Detection
 from semraft.inference.objects.file_source import FileSource
@@ -20,6 +18,7 @@ from semraft.inference.objects.own_vehicle import is_own_vehicle, without_own_ve
 from semraft.notices import inform, option, warn
 from semraft.runtime import choose_precision
 from semraft.sample import FlowSample, Image, Mask
+from semraft.storage.paths import user_path
 
 DRIVE_SIDE_PX = 960
 """The longer side at which the models see the whole of a key frame. A smaller one misses distant cars."""

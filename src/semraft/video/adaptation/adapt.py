@@ -10,7 +10,6 @@ from typing import NamedTuple
 import numpy as np
 import torch
 
-from semraft.storage.paths import user_path
 from semraft import api, runtime, shipped
 from semraft.config import RunConfig, changed, with_terms
 from semraft.config.label_models import ObjectOptions
@@ -24,6 +23,7 @@ from semraft.runs.find import resolve_checkpoint
 from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.scores import read_scores
 from semraft.sample import spread
+from semraft.storage.paths import user_path
 from semraft.system.files import replace_file
 from semraft.video.adaptation.frames import (
     Drive,

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from semraft.storage.paths import user_path
 from semraft.compat.adaptation import upgrade_request
 from semraft.config.label_models import ObjectOptions
 from semraft.inference.loading import fingerprint_of
@@ -14,6 +13,7 @@ from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option
 from semraft.storage.atomic import write_text
 from semraft.storage.hashes import digest_files
+from semraft.storage.paths import user_path
 from semraft.storage.records import DamagedFile, read_json
 from semraft.video.adaptation.frames import Drive, Stretch
 from semraft.video.sequence.jobs.identity import stated_options

@@ -14,9 +14,9 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float32, UInt8
 
-from semraft.storage.paths import user_path
 from semraft.data.files.pictures import read_image
 from semraft.notices import option
+from semraft.storage.paths import user_path
 
 COUNT = 200
 """Number of procedural textures in a bank."""

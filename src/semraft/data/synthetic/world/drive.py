@@ -22,6 +22,7 @@ from semraft.data.synthetic.world.example_street import draw_example_route
 from semraft.data.synthetic.world.render import shade
 from semraft.data.synthetic.world.textures import Split, texture_bank
 from semraft.geometry.camera import STATED, Camera
+from semraft.outputs.checks import require_unused
 from semraft.sample import Flow, Image, Mask
 from semraft.storage.atomic import atomic_write
 
@@ -97,8 +98,7 @@ def write_video(
     Raises:
         ValueError: The file exists, there are fewer than 2 frames, or a side is odd or below 64 px.
     """
-    if path.exists():
-        raise ValueError(f"{path} exists and will not be overwritten: choose a new file")
+    require_unused([path], "choose a new file")
     if frames < 2 or min(size) < 64 or size[0] % 2 or size[1] % 2:
         raise ValueError(
             "a video needs at least 2 frames with even sides of at least 64 px, "

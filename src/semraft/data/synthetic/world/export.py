@@ -31,6 +31,7 @@ from semraft.data.labels.taxonomy import (
 from semraft.data.synthetic.world.bodies import CAR, LARGE_VEHICLE
 from semraft.data.synthetic.world.driving_scene import scene, stage
 from semraft.data.synthetic.world.textures import Split
+from semraft.outputs.checks import require_empty_folder
 from semraft.sample import FlowSample, Image, Labels, Mask, required
 from semraft.storage.atomic import atomic_write, write_text
 from semraft.system.files import replace_file
@@ -40,8 +41,6 @@ Layout = Literal["viper", "virtual-kitti", "kitti"]
 ANSWERS = "known_answers.json"
 """Name of the file next to the data that lists the statistics a correct reader must find."""
 
-LOST_AND_FOUND = "lost+found"
-"""The folder that an otherwise empty ext4 file system contains."""
 
 _VIPER_IDS = (3, 4, 6, 9, 11, 10, 8, 2, 20, 23, 24, 27)
 _VIRTUAL_KITTI_IDS = (5, 0, 0, 4, 6, 9, 2, 1, 14, 14, 12, 11)
@@ -84,8 +83,7 @@ def synthesize(
     if train < 0 or val < 0 or train + val == 0:
         raise ValueError(f"train and val must be non-negative and not both 0, got {train} and {val}")
     is_there = root.exists()
-    if is_there and (not root.is_dir() or any(path.name != LOST_AND_FOUND for path in root.iterdir())):
-        raise ValueError(f"{root} is not empty and will not be overwritten: choose a new folder")
+    require_empty_folder(root)
     name = f"{root.name}.partial-{os.getpid()}"
     partial = root / name if is_there else root.with_name(name)
     partial.mkdir(parents=True)

@@ -4,8 +4,6 @@ OpenCV 4 draws only ASCII, and OpenCV 5 lacks some scripts and writes only from 
 drawn by Pillow, with the first installed font that has its letters.
 """
 
-from semraft.storage.paths import user_path
-import os
 import unicodedata
 from contextlib import suppress
 from functools import lru_cache
@@ -14,6 +12,8 @@ from pathlib import Path
 import cv2
 import numpy as np
 from PIL import Image, ImageDraw, ImageFont, features
+
+from semraft.storage.paths import user_path
 
 FONT = cv2.FONT_HERSHEY_SIMPLEX
 LINE_PX = 24

@@ -1,0 +1,56 @@
+"""The pairs that `evaluate` scores, which follow the runs of the scored weights."""
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Any
+
+from semraft.config import DataConfig
+from semraft.data.held_out import part_of_split
+from semraft.data.sample_cache import WORLD_MEMORY_MB, keep_in_memory
+from semraft.data.subsets import validation_draw
+from semraft.notices import option
+from semraft.runs.directory import CONFIG
+from semraft.runs.find import run_of
+from semraft.sample import FlowDataset
+from semraft.storage.records import read_json
+
+
+def select_pairs(
+    dataset: FlowDataset, checkpoints: Sequence[str], held_out: str, pairs: int | None, is_reused: bool
+) -> tuple[FlowDataset, Sequence[int]]:
+    """Return the part of a dataset that is scored, and the indices of the scored pairs in it."""
+    if held_out:
+        dataset = part_of_split(dataset, held_out, _common_setting(checkpoints, "draw_seed"), "val")
+    if dataset.name == "world" and is_reused:
+        dataset = keep_in_memory(dataset, WORLD_MEMORY_MB)
+    if pairs is None:
+        return dataset, range(len(dataset))
+    return dataset, validation_draw(dataset, pairs, draw_seeds_of(checkpoints)[0])
+
+
+def holds_out_of_both_splits(checkpoints: Sequence[str]) -> bool:
+    """Return whether the checkpoints' runs joined a dataset's splits before they held out pairs."""
+    return _settings(checkpoints, "train_split") == ["all"]
+
+
+def draw_seeds_of(checkpoints: Sequence[str]) -> list[int]:
+    """Return the sorted `data.draw_seed` values of the checkpoints' runs, or else the default."""
+    return _settings(checkpoints, "draw_seed")
+
+
+def _common_setting(checkpoints: Sequence[str], name: str) -> Any:
+    values = _settings(checkpoints, name)
+    if len(values) > 1:
+        raise ValueError(
+            f"{option('held_out')}: these runs held out different pairs ({option(f'data.{name}')} "
+            f"{' and '.join(map(str, values))}): evaluate them separately"
+        )
+    return values[0]
+
+
+def _settings(checkpoints: Iterable[str], name: str) -> list[Any]:
+    """Return the sorted values of a field of `DataConfig` in the checkpoints' runs, or else its default."""
+    default = getattr(DataConfig(), name)
+    runs = filter(None, (run_of(Path(checkpoint)) for checkpoint in checkpoints if checkpoint))
+    values = {read_json(run / CONFIG, dict).get("data", {}).get(name, default) for run in runs}
+    return sorted(values) or [default]

@@ -1,0 +1,48 @@
+"""The files that `evaluate` writes: the metrics as JSON, and the rows of the pairs as CSV."""
+
+import json
+from collections.abc import Collection
+from pathlib import Path
+from typing import NamedTuple
+
+from semraft.evaluation.evaluate import Evaluation, write_per_sample
+from semraft.outputs.checks import require_distinct, require_writable
+from semraft.storage.atomic import write_text
+
+STANDARD_OUTPUT = "-"
+STARTS = {"json": rb'\{\s*(".*": \{\s*)?"checkpoint"', "per_sample": rb'"?split"?,"?id"?,"?scene"?,'}
+"""The beginning of each file, by which an earlier result in an input folder is recognized."""
+
+
+class ScoreFiles(NamedTuple):
+    """The paths to write to. An empty one is not written."""
+
+    json: str = ""
+    per_sample: str = ""
+
+    def require_writable(self, inputs: Collection[object]) -> None:
+        """Raise a ValueError if a file cannot be written, or would replace an input or the other file."""
+        paths = {name: Path(text) for name, text in self._asdict().items() if text}
+        if self.json == STANDARD_OUTPUT:
+            del paths["json"]
+        require_distinct(paths)
+        for name, path in paths.items():
+            require_writable(path, *inputs, own_start=STARTS[name])
+
+    def write(self, evaluations: dict[str, Evaluation]) -> None:
+        """Write the files."""
+        if self.json:
+            write_json(self.json, evaluations)
+        if self.per_sample:
+            write_per_sample(Path(self.per_sample), evaluations)
+
+
+def write_json(path: str, evaluations: dict[str, Evaluation]) -> None:
+    """Write one evaluation as a JSON object, or several as an object with one entry per checkpoint."""
+    contents = {name: {"checkpoint": name, **item.to_json()} for name, item in evaluations.items()}
+    shown = contents if len(contents) > 1 else contents.popitem()[1]
+    text = json.dumps(shown, indent=2, allow_nan=False)
+    if path == STANDARD_OUTPUT:
+        print(text)
+    else:
+        write_text(path, text + "\n")

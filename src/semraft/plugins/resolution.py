@@ -1,0 +1,50 @@
+"""The settings of a run that follow from the user's options, for the commands and for `semraft.train`."""
+
+from collections.abc import Collection
+from dataclasses import replace
+from pathlib import Path
+
+from semraft.config import ModelConfig, RunConfig, changed
+from semraft.plugins.other_networks import fit_to_network, reset_batch_norm
+from semraft.plugins.own_weights import select_own_weights
+from semraft.shipped import hugging_face, public, shipped_names
+from semraft.storage.paths import expand_home
+
+
+def resolve_config(base: RunConfig, config: RunConfig, given: Collection[str], is_stored: bool) -> RunConfig:
+    """Resolve the architecture, a plugin's weights, batch norm and the loss, in this order.
+
+    Args:
+        base: The configuration before the options.
+        config: The configuration after the options.
+        given: The dotted names of the fields that the user stated. They are kept, even if they equal the
+            values of `base`.
+        is_stored: Whether `base` was read from a file, such as the config.json of a run.
+    """
+    base, config = map(_with_expanded_paths, (base, config))
+    has_arch = "model.arch" in given and config.model.arch != "auto"
+    has_other_weights = config.model.weights not in ("", base.model.weights)
+    if has_other_weights and not has_arch:
+        # The recipe's architecture applies to random weights. Given weights determine the architecture.
+        config = changed(config, model={"arch": "auto"})
+    config = select_own_weights(base, config, given, is_stored)
+    if has_other_weights and _must_be_read(config.model):
+        from semraft.models.weights import resolve_arch  # Printing a configuration may not need torch.
+
+        config = replace(config, model=resolve_arch(config.model))
+    if is_stored:
+        config = reset_batch_norm(base, config, given)
+    return fit_to_network(base, config, given)
+
+
+def _with_expanded_paths(config: RunConfig) -> RunConfig:
+    """Expand the paths of the network. Those of the data are stored as written, and expanded when read."""
+    paths = {"weights": expand_home(config.model.weights), "backbone": expand_home(config.model.backbone)}
+    return changed(config, model=paths)
+
+
+def _must_be_read(model: ModelConfig) -> bool:
+    """Return whether only the weights tell their architecture. Public weights are downloaded later."""
+    weights = model.weights
+    is_unknown = hugging_face.is_repository(weights) and not public.find_downloadable(weights)
+    return model.has_plugin_weights or weights in shipped_names() or Path(weights).exists() or is_unknown
