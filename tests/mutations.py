@@ -197,7 +197,7 @@ TARGETS = (
     Target(
         "bbox.txt",
         lambda path: path.write_text(BOX, "utf-8"),
-        lambda path: read_moving_tracks.__wrapped__(path),
+        read_moving_tracks,
     ),
     Target("last.pt", write_checkpoint, load_checkpoint),
     Target("weights.pt", write_checkpoint, load_model),

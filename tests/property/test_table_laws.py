@@ -13,8 +13,8 @@ from semraft.data.datasets.pair_table import read_pair_table
 from semraft.data.held_out import part_of_split
 from semraft.data.labels.class_table import COMMON, read_classes, write_classes
 from semraft.sample import FlowDataset, Pair, SourceClass
-from semraft.storage.records import read_table
 from semraft.storage.spreadsheet import format_csv
+from semraft.storage.table_rows import read_table
 
 quick = settings(max_examples=60, deadline=None, derandomize=True)
 ONE_LINE = st.text("abcß é€ 7,;\"'=+-@.", min_size=1, max_size=8).map(str.strip).filter(bool)

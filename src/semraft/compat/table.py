@@ -51,6 +51,7 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.data.label_images": "semraft.data.labels.label_images",
     "semraft.data.alignment": "semraft.data.checks.alignment",
     "semraft.data.alignment_errors": "semraft.data.checks.alignment_errors",
+    "semraft.data.files.table_rows": "semraft.storage.table_rows",
     "semraft.data.check": "semraft.data.checks.check",
     "semraft.data.sample_checks": "semraft.data.checks.sample_checks",
     "semraft.data.overlap": "semraft.data.checks.overlap",
@@ -277,6 +278,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "VIDEOS": "semraft.results.report.gallery:VIDEOS",
     },
     "semraft.runs.directory": {
+        "QUEUED": "semraft.compat.retired:QUEUED",
         "atomic_write": "semraft.storage.atomic:atomic_write",
         "whole_file": "semraft.storage.atomic:whole_file",
     },
@@ -309,6 +311,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     },
     "semraft.storage.records": {
         "parsed": "parse_json",
+        "read_table": "semraft.storage.table_rows:read_table",
         "shaped": "validate_schema",
         "file_sha256": "semraft.storage.hashes:file_sha256",
     },

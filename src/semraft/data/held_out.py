@@ -9,7 +9,13 @@ from pathlib import Path, PurePosixPath
 from typing import Literal
 
 from semraft.data.files.locate import fold_name
-from semraft.data.files.table_rows import (
+from semraft.data.frames import IMAGES
+from semraft.notices import option
+from semraft.sample import FlowDataset
+from semraft.sample.datasets import frame_files
+from semraft.storage.paths import user_path
+from semraft.storage.spreadsheet import unescape_formula
+from semraft.storage.table_rows import (
     DELIMITERS,
     find_header,
     notify_once,
@@ -17,12 +23,6 @@ from semraft.data.files.table_rows import (
     read_records,
     rows_below,
 )
-from semraft.data.frames import IMAGES
-from semraft.notices import option
-from semraft.sample import FlowDataset
-from semraft.sample.datasets import frame_files
-from semraft.storage.paths import user_path
-from semraft.storage.spreadsheet import unescape_formula
 
 LIST_COLUMNS = ("id", "pair", "pairs", "image1", "scene", "scenes", "sequence", "drive", "name", "held_out")
 """Titles of the column that holds the names in a held-out list with a header, in the order of preference."""

@@ -7,7 +7,6 @@ from itertools import count
 import numpy as np
 
 from semraft.data.files.channels import CHANNELS
-from semraft.data.files.table_rows import keyword
 from semraft.data.labels.class_table import IDS
 from semraft.data.labels.label_counts import LabelCounts
 from semraft.data.labels.label_images import ClassGuess
@@ -18,6 +17,7 @@ from semraft.notices import join_some
 from semraft.ops.class_lists import BLACK, MAX_NAMED, require_capacity
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL, SourceClass
+from semraft.storage.table_rows import keyword
 
 BACKGROUND = "background"
 MAX_STRAY_PIXELS = 100

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.data.files.table_rows import Row, find_header, read_lines, rows_below
 from semraft.data.labels.class_table import color_text, read_color, read_id
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL
+from semraft.storage.table_rows import Row, find_header, read_lines, rows_below
 
 FILE_NAMES = (
     "labelmap.txt",  # CVAT

@@ -6,7 +6,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from semraft.data.datasets.pair_table import SPLITS
-from semraft.data.files.table_rows import read_lines
+from semraft.storage.table_rows import read_lines
 
 _FILLERS = re.compile(r"20\d\d$|images?|imgs?|[\W_]")
 """What the name of a split's folder may hold besides the split, as in `val2017` and `train_images`."""

@@ -1,12 +1,10 @@
-"""Validating readers for JSON, JSON Lines, CSV and text files.
+"""Validating readers for JSON, JSON Lines and text files.
 
 The caller passes the expected schema as a type, such as a dataclass or a TypedDict. Content that does not
 match raises `DamagedFile`, with the path and the location of the mismatch. This module does not import NumPy.
 """
 
-import csv
 import dataclasses
-import io
 import json
 import re
 import typing
@@ -15,8 +13,6 @@ from pathlib import Path
 from typing import Annotated, Any, NamedTuple, TypeVar
 
 import msgspec
-
-from semraft.storage.spreadsheet import unescape_formula
 
 T = TypeVar("T")
 Count = Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
@@ -86,24 +82,6 @@ def lines_of(path: Path, content: bytes, shape: type) -> Lines:
         else:
             records.append(validate_schema(path, value, shape, f"line {number}: "))
     return Lines(records, tuple(torn))
-
-
-def read_table(path: Path) -> list[dict[str, str]]:
-    """Read a CSV file as one dictionary per row. It needs unique column names and rows of equal length."""
-    text = read_text(path, newline="")
-    rows = csv.reader(io.StringIO(text, newline=""), strict=True)
-    try:
-        names, *values = [row for row in rows if row] or [[]]
-    except csv.Error as error:
-        raise DamagedFile(path, f"is not a valid table: {error} in line {rows.line_num}") from error
-    if len(set(names)) != len(names):
-        raise DamagedFile(path, "is not a valid table: its header has a duplicate column name")
-    for number, row in enumerate(values, start=1):
-        if len(row) != len(names):
-            raise DamagedFile(path, f"row {number} has {len(row)} values, but the header has {len(names)}")
-    if text.startswith('"'):  # `format_csv` quotes every cell of a table that has escaped cells.
-        names, *values = ([unescape_formula(cell) for cell in row] for row in (names, *values))
-    return [dict(zip(names, row, strict=True)) for row in values]
 
 
 def parse_json(path: Path, content: bytes) -> Any:

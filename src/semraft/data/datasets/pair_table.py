@@ -8,7 +8,7 @@ from typing import NamedTuple
 from semraft.data.files.channels import Channels, parse_channels
 from semraft.data.files.flow_units import FLOW_ENCODINGS, FlowUnits
 from semraft.data.files.locate import FileLocator, fold_name, unprotect_path
-from semraft.data.files.table_rows import Row, keyword, read_rows
+from semraft.storage.table_rows import Row, keyword, read_rows
 
 TABLES = ("pairs.csv", "pairs.jsonl")
 FILES = {

@@ -7,10 +7,10 @@ from pathlib import Path
 from semraft.data.datasets.pairs import UNKNOWN
 from semraft.data.files.orientation import UPRIGHT
 from semraft.data.files.pictures import MaskGrid, grid_of_mask, read_grid
-from semraft.data.files.table_rows import notify_once
 from semraft.data.labels.converted import CONVERTED
 from semraft.notices import join_some, warn
 from semraft.sample import DamagedFile, Pair
+from semraft.storage.table_rows import notify_once
 
 MAX_NAMED = 20
 IN_DOUBT = (

@@ -12,8 +12,8 @@ import numpy as np
 from semraft.data.datasets import pairs
 from semraft.data.files.formats import read_flow
 from semraft.data.labels.taxonomy import virtual_kitti_instances
-from semraft.sample import Choose, DamagedFile, FlowDataset, LabelTable, Pair
-from semraft.storage.records import read_text
+from semraft.sample import Choose, FlowDataset, LabelTable, Pair
+from semraft.storage.table_rows import SPACES, as_damaged, find_header, read_lines, rows_below
 
 VALIDATION_SCENES = ("Scene02",)
 """The scenes held out for validation. The dataset has no official split.
@@ -40,6 +40,7 @@ The forward flow of frame i leads to frame i + 1, and the last frame has none. T
 leads to frame i - 1, and the first frame has none.
 """
 
+BOX_COLUMNS = ("frame", "cameraID", "trackID", "isMoving")
 READERS: pairs.Readers = dict.fromkeys(("instances1", "instances2"), virtual_kitti_instances)
 
 
@@ -108,28 +109,30 @@ def _read(pair: Pair, choose: Choose) -> pairs.Fields:
         arrays["backward_flow"], arrays["backward_valid"] = backward
     if "moving1" in files:
         frame, camera = int(files["flow"].stem[-5:]), int(files["flow"].parent.name[-1])
-        moving_tracks = read_moving_tracks(files["moving1"]).get((frame, camera), frozenset())
+        tracks = _cached_tracks(files["moving1"].absolute(), files["moving1"].stat().st_mtime_ns)
+        moving_tracks = tracks.get((frame, camera), frozenset())
         # The instance maps store trackID + 1.
         arrays["moving1"] = np.isin(arrays["instances1"], [track + 1 for track in moving_tracks])
     return arrays, part
 
 
-@functools.lru_cache(maxsize=64)
 def read_moving_tracks(path: Path) -> dict[tuple[int, int], frozenset[int]]:
-    """Read the ids of the moving tracks for each (frame, camera) from a bbox.txt file.
-
-    The result is cached, because all pairs of a drive share one file.
-    """
-    header, *rows = read_text(path).splitlines() or [""]
-    columns = header.split()
+    """Read the ids of the moving tracks for each (frame, camera) from a bbox.txt file."""
     moving: dict[tuple[int, int], set[int]] = {}
-    try:
-        places = [columns.index(name) for name in ("frame", "cameraID", "trackID", "isMoving")]
-        for row in rows:
-            values = row.split()
-            frame, camera, track, is_moving = (values[place] for place in places)
-            if {"True": True, "False": False, "1": True, "0": False}[is_moving]:
-                moving.setdefault((int(frame), int(camera)), set()).add(int(track))
-    except (ValueError, IndexError, KeyError) as error:
-        raise DamagedFile(path, f"is not a bounding box table with isMoving: {error}") from error
+    with as_damaged(path):
+        lines = read_lines(path)
+        if (header := find_header(lines, BOX_COLUMNS, SPACES)) is None:
+            raise ValueError(f"is not a bounding box table with the columns {', '.join(BOX_COLUMNS)}")
+        for row in rows_below(path, lines, header, (*header.cells, *BOX_COLUMNS)):
+            if (is_moving := row.flag("isMoving")) is None:
+                raise row.fault("has no isMoving")
+            if is_moving:
+                frame, camera, track = (int(row.get(name)) for name in BOX_COLUMNS[:3])
+                moving.setdefault((frame, camera), set()).add(track)
     return {place: frozenset(tracks) for place, tracks in moving.items()}
+
+
+@functools.lru_cache(maxsize=64)
+def _cached_tracks(path: Path, modified_ns: int) -> dict[tuple[int, int], frozenset[int]]:
+    """Read each version of a bbox.txt file once, because all pairs of a drive share it."""
+    return read_moving_tracks(path)

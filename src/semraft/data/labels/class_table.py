@@ -17,7 +17,6 @@ from pathlib import Path
 
 from semraft.config.data import IdTable
 from semraft.data.files.channels import CHANNELS
-from semraft.data.files.table_rows import Row, keyword, read_rows
 from semraft.data.labels.label_images import needs_colors
 from semraft.data.labels.taxonomy import CLASSES, classes_of, stuff_ids
 from semraft.ops.class_lists import BLACK, require_capacity
@@ -25,6 +24,7 @@ from semraft.ops.classes import THINGS, Color
 from semraft.sample import IGNORE_LABEL, AnyTable, OwnTable, SourceClass
 from semraft.storage.atomic import write_text
 from semraft.storage.spreadsheet import format_csv, unescape_formula
+from semraft.storage.table_rows import Row, keyword, read_rows
 
 _RGB = CHANNELS[:3]
 COLUMNS = ("id", "color", "name", "common", "thing", "moves", "channel", *_RGB)
@@ -137,10 +137,10 @@ def _read_channel(rows: Sequence[Row]) -> str:
 
 
 def _read_common(row: Row) -> int | None:
-    name = row.values.get("common", "")
+    name = row.get("common")
     if keyword(name) not in _BY_KEYWORD:
         # Any other word is more likely a misspelled common class.
-        if keyword(name) in ("", "none", "background", keyword(row.values["name"])):
+        if keyword(name) in ("", "background", keyword(row.values["name"])):
             return None
         raise row.fault(
             f"{row.values['name']!r} has the unknown common class {name!r}: leave the cell empty for a class "

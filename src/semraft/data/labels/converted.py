@@ -8,11 +8,11 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from semraft.data.files.table_rows import notify_once
 from semraft.storage.atomic import write_text
 from semraft.storage.hashes import file_sha256
 from semraft.storage.paths import relative_path
 from semraft.storage.records import read_json
+from semraft.storage.table_rows import notify_once
 
 CONVERTED = "converted-labels"
 EMBEDDED = Path(CONVERTED, "embedded-images")

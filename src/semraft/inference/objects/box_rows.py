@@ -3,9 +3,9 @@
 import re
 from collections.abc import Sequence
 
-from semraft.data.files.table_rows import keyword
 from semraft.inference.objects.detections import Detection, make_box
 from semraft.inference.objects.run_lengths import run_length_detection
+from semraft.storage.table_rows import keyword
 
 NUMBER = re.compile(r"[-+]?(\d+[.,]?\d*|[.,]\d+)([eE][-+]?\d+)?")
 _COLUMNS = {

@@ -35,7 +35,8 @@ from semraft.runs.schema import (
 from semraft.runs.scores import EPE, zero_flow_name
 from semraft.storage.npz import read_npz
 from semraft.storage.pickles import accepts_old_pickles
-from semraft.storage.records import DamagedFile, read_json, read_lines, read_table, validate_schema
+from semraft.storage.records import DamagedFile, read_json, read_lines, validate_schema
+from semraft.storage.table_rows import read_table
 
 METRICS_BY_CONDITION = ("epe", "fl", "1px")
 """The metrics that are also pooled by scene condition, such as night, fog or rain."""

@@ -6,9 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 from semraft.data.datasets.pair_table import read_pair_table
-from semraft.data.files.table_rows import read_rows
 from semraft.evaluation.evaluate import Evaluation, write_per_sample
-from semraft.storage.records import read_table
+from semraft.storage.table_rows import read_rows, read_table
 from semraft.system import IS_WINDOWS
 
 TABLE = """image1,image2,scene,split

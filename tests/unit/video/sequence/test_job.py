@@ -22,7 +22,7 @@ from semraft.data.frames import Cut, pictures_of
 from semraft.notices import SemraftWarning
 from semraft.results.report.drive_index import read_summary
 from semraft.storage.output_folder import OutputFolder
-from semraft.storage.records import read_table
+from semraft.storage.table_rows import read_table
 from semraft.video.sequence import predict_files
 from semraft.video.sequence.jobs import identity, resume
 from semraft.video.sequence.jobs.clips import Clip

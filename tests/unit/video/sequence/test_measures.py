@@ -16,7 +16,7 @@ from semraft.data.frames import FramePair
 from semraft.geometry.types import CameraMotion, Hints, Scene
 from semraft.notices import SemraftWarning
 from semraft.sample import Estimate
-from semraft.storage.records import read_table
+from semraft.storage.table_rows import read_table
 from semraft.video.drive.calibration.frames import FrameShape
 from semraft.video.drive.camera.state import Step
 from semraft.video.drive.camera.travel import Travel

@@ -1,4 +1,7 @@
-"""Reader for the tables that users write: CSV as spreadsheets save it, or JSON lines with the same keys."""
+"""The reader of all tables with a header: CSV as spreadsheets and pandas save it, or JSON lines.
+
+This module does not import NumPy.
+"""
 
 import csv
 import difflib
@@ -7,15 +10,18 @@ import io
 import re
 import unicodedata
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 from semraft.notices import warn
-from semraft.storage.records import parse_json
-from semraft.storage.spreadsheet import decode_text
+from semraft.storage.records import DamagedFile, parse_json
+from semraft.storage.spreadsheet import decode_text, unescape_formula
 
 Choice = TypeVar("Choice")
 DELIMITERS = ",;\t|"
+SPACES = " "
+"""The delimiter of a table whose cells are separated by any number of blanks."""
 MAX_TITLE_LINES = 100
 """Number of lines at the top of a file that are searched for the header."""
 _NO_VALUE = {"na", "n/a", "#n/a", "nan", "null", "none", "<na>", "-"}
@@ -39,8 +45,7 @@ class Row(NamedTuple):
 
     def get(self, column: str) -> str:
         """Return the text of a cell, or an empty string if it is empty or a placeholder such as `NA`."""
-        text = self.values.get(column, "")
-        return "" if text.lower() in _NO_VALUE else text
+        return without_placeholder(self.values.get(column, ""))
 
     def choice(self, column: str, choices: Mapping[str, Choice], expected: str = "") -> Choice | None:
         """Look up a cell in `choices`, whose keys are `keyword`s. An empty cell gives None."""
@@ -63,10 +68,7 @@ class Row(NamedTuple):
         if not (text := self.get(column)):
             return None
         plain = unicodedata.normalize("NFKC", text).removeprefix("'").replace("\u2212", "-")
-        # Spreadsheets that separate cells with semicolons may use the point as a thousands separator.
-        separators = ",." if self.delimiter == ";" else ","
-        if parts := re.fullmatch(rf"([+-]?[1-9]\d{{0,2}})[{separators}](\d{{3}})", plain):
-            either = f"{parts[1]}.{parts[2]}0 or {parts[1]}{parts[2]}"
+        if either := readings_of(plain, self.delimiter):
             raise self.fault(f"{column} is {text!r}, which is ambiguous: write {either}")
         if not re.fullmatch(r"[+-]?(\d+[.,]?\d*|[.,]\d+)([eE][+-]?\d{1,2})?", plain):
             raise self.fault(f"{column} is {text!r}: expected a number")
@@ -89,6 +91,28 @@ def keyword(text: str) -> str:
     return _SYNONYMS.get(word, word)
 
 
+def without_placeholder(cell: str) -> str:
+    """Return the text of a cell, or an empty string if it is a placeholder such as `NA`."""
+    return "" if cell.lower() in _NO_VALUE else cell
+
+
+def readings_of(number: str, delimiter: str) -> str:
+    """Spell both readings of a number such as `1,280`, or return an empty string if it has only one."""
+    # Spreadsheets that separate cells with semicolons may use the point as a thousands separator.
+    separators = ",." if delimiter == ";" else ","
+    parts = re.fullmatch(rf"([+-]?[1-9]\d{{0,2}})[{separators}](\d{{3}})", number)
+    return f"{parts[1]}.{parts[2]}0 or {parts[1]}{parts[2]}" if parts else ""
+
+
+@contextmanager
+def as_damaged(path: Path) -> Iterator[None]:
+    """Convert a ValueError about a table to `DamagedFile`, for a table that a program has written."""
+    try:
+        yield
+    except ValueError as error:
+        raise DamagedFile(path, str(error).removeprefix(str(path)).lstrip(": ")) from error
+
+
 @functools.cache
 def notify_once(message: str) -> None:
     """Issue a notice about a table only once, even though the table is read again for each split."""
@@ -103,6 +127,11 @@ def read_lines(path: Path) -> list[str]:
         raise ValueError(f"{path}: {error}") from error
     if encoding == "cp1252":
         notify_once(f"{path} is not UTF-8 and is read as Windows-1252")
+    return split_lines(text)
+
+
+def split_lines(text: str) -> list[str]:
+    """Split a text into its lines, each with its line ending."""
     return list(io.StringIO(text, newline=""))  # `splitlines` would also split at characters of file names.
 
 
@@ -134,43 +163,88 @@ def read_rows(path: Path, columns: Collection[str], needed: Collection[str]) -> 
     return rows
 
 
-def find_header(lines: Sequence[str], needed: Collection[str]) -> Header | None:
+def read_table(path: Path) -> list[dict[str, str]]:
+    """Read a table that semraft wrote, as one dictionary per row with the exact text of all its cells.
+
+    Raises:
+        DamagedFile: If a column appears twice, or a row is wider or narrower than the header.
+    """
+    with as_damaged(path):
+        lines = read_lines(path)
+        if (header := next(possible_headers(lines), None)) is None:
+            return []
+        names = header.cells
+        if len(set(names)) < len(names):
+            raise ValueError("is not a valid table: its header has a duplicate column name")
+        rows = [cells for _, cells in cells_below(path, lines, header, is_exact=True)]
+    if lines[0].startswith('"'):  # `format_csv` quotes every cell of a table that has escaped cells.
+        names, *rows = ([unescape_formula(cell) for cell in row] for row in (names, *rows))
+    return [dict(zip(names, row, strict=True)) for row in rows]
+
+
+def possible_headers(lines: Sequence[str], delimiters: str = DELIMITERS) -> Iterator[Header]:
+    """Yield each of the first lines as each delimiter splits it, the split with the most cells first."""
+    for index, line in enumerate(lines[:MAX_TITLE_LINES]):
+        text = "".join(lines[index : index + 10]) if '"' in line else line  # A title may have line breaks.
+        # A header of one column matches every delimiter. The last one is least likely to split a name.
+        splits = [Header(index, mark, split_cells(text, mark)) for mark in reversed(delimiters)]
+        if line.strip():
+            yield from sorted(splits, key=lambda header: -len(header.cells))
+
+
+def find_header(lines: Sequence[str], needed: Collection[str], delimiters: str = DELIMITERS) -> Header | None:
     """Return the first line that has all the needed column names, or None."""
     wanted = set(map(keyword, needed))
-    for index in range(min(len(lines), MAX_TITLE_LINES)):
-        splits = [
-            Header(index, delimiter, _split(lines[index : index + 10], delimiter)) for delimiter in DELIMITERS
-        ]
-        if matching := [header for header in splits if wanted <= set(map(keyword, header.cells))]:
-            # A header of one column matches every delimiter. The last one is least likely to split a name.
-            return max(reversed(matching), key=lambda header: len(header.cells))
-    return None
+    headers = possible_headers(lines, delimiters)
+    return next((header for header in headers if wanted <= set(map(keyword, header.cells))), None)
 
 
 def rows_below(path: Path, lines: Sequence[str], header: Header, columns: Collection[str]) -> Iterator[Row]:
     """Yield the rows below a header, with the cells of the given columns. Empty rows are skipped."""
-    records = read_records(path, lines, header.delimiter, header.start)
-    number, titles = next(records)
-    names = _match_columns(f"{path} line {number}", titles, columns)
+    names = _match_columns(f"{path} line {header.start + 1}", header.cells, columns)
+    for number, cells in cells_below(path, lines, header):
+        if values := {name: cell for name, cell in zip(names, cells, strict=True) if name and cell}:
+            yield Row(f"{path} line {number}", values, header.delimiter)
+    report_unknown(
+        path, [title for title, name in zip(header.cells, names, strict=True) if not name], columns
+    )
+
+
+def cells_below(
+    path: Path, lines: Sequence[str], header: Header, is_exact: bool = False
+) -> Iterator[tuple[int, list[str]]]:
+    """Yield the line number of each row below a header, and one cell for each column.
+
+    Args:
+        is_exact: Whether semraft wrote the table, so that blanks count and no row omits its last cells.
+
+    Raises:
+        ValueError: If the cells of a row cannot be assigned to the columns.
+    """
+    records = read_records(path, lines, header.delimiter, header.start, is_exact)
+    next(records, None)
+    width = len(header.cells)
     for number, cells in records:
-        place = f"{path} line {number}"
-        if any(cells[len(names) :]):
+        if any(cells[width:]):
             raise ValueError(
-                f"{place}: has {len(cells)} cells, but the header has {len(names)} columns: put quotation "
-                f"marks around a cell that contains {header.delimiter!r}"
+                f"{path} line {number}: has {len(cells)} cells, but the header has {width} columns: give each "
+                f"column a title, and put quotation marks around a cell that contains {header.delimiter!r}"
             )
-        values = {name: cell for name, cell in zip(names, cells, strict=False) if name and cell}
-        if values and cells != titles:  # Concatenated tables repeat the header.
-            yield Row(place, values, header.delimiter)
-    _report_unknown(path, [title for title, name in zip(titles, names, strict=True) if not name], columns)
+        # Between blanks, an empty cell would move all later cells to the left.
+        has_gap = header.delimiter == SPACES and "  " in f" {lines[number - 1].rstrip()}"
+        if len(cells) < width and (is_exact or has_gap):
+            raise ValueError(f"{path} line {number}: has only {len(cells)} cells for {width} columns")
+        if cells != header.cells:  # Concatenated tables repeat the header.
+            yield number, cells[:width] + [""] * (width - len(cells))
 
 
 def read_records(
-    path: Path, lines: Sequence[str], delimiter: str, start: int = 0
+    path: Path, lines: Sequence[str], delimiter: str, start: int = 0, is_exact: bool = False
 ) -> Iterator[tuple[int, list[str]]]:
     """Yield the line number and the stripped cells of each CSV record from the line with index `start` on.
 
     Empty records are skipped, and so are comments: lines that begin with `# ` and are not full rows.
+    With `is_exact`, no line is a comment, and the cells keep their blanks.
 
     Raises:
         ValueError: If a quotation mark is not closed. The message names the line where the record begins.
@@ -183,16 +257,20 @@ def read_records(
         for last in range(start + 1, len(lines) + 1):
             line = lines[last - 1]
             is_comment = line.startswith("# ") and not _are_rows([line], delimiter, width)
-            if is_comment and width and last == number:
+            if is_exact:
+                yield line
+            elif is_comment and width and last == number:
                 number += 1
+            elif delimiter == SPACES:
+                yield SPACES.join(line.split())
             else:
                 yield padding.sub('"', line) if '"' in line else line
 
     try:
-        for cells in csv.reader(feed(), delimiter=delimiter, skipinitialspace=True, strict=True):
-            if last > number and _are_rows(lines[number - 1 : last], delimiter, width):
+        for cells in csv.reader(feed(), delimiter=delimiter, skipinitialspace=not is_exact, strict=True):
+            if last > number and not is_exact and _are_rows(lines[number - 1 : last], delimiter, width):
                 raise csv.Error("two stray quotation marks join several rows")
-            if any(stripped := [cell.strip() for cell in cells]):
+            if any(stripped := cells if is_exact else [cell.strip() for cell in cells]):
                 width = width or len(cells)
                 yield number, stripped
             number = last + 1
@@ -207,12 +285,15 @@ def _are_rows(lines: Sequence[str], delimiter: str, width: int) -> bool:
     return width > 1 and all(len(re.findall(rf"[{delimiter}](?! )", line)) == width - 1 for line in lines)
 
 
-def _split(lines: Sequence[str], delimiter: str) -> list[str]:
-    """Return the cells of the first record of some lines, without checking the quotation marks."""
+def split_cells(text: str, delimiter: str) -> list[str]:
+    """Return the stripped cells of the first record of a text, without checking the quotation marks."""
+    if '"' not in text:
+        return text.split() if delimiter == SPACES else [cell.strip() for cell in text.split(delimiter)]
     try:
-        return next(csv.reader(lines, delimiter=delimiter, skipinitialspace=True), [])
+        cells = next(csv.reader(split_lines(text), delimiter=delimiter, skipinitialspace=True))
     except csv.Error:
         return []
+    return [cell.strip() for cell in cells]
 
 
 def _missing_header(path: Path, lines: Sequence[str], needed: Collection[str]) -> str:
@@ -233,7 +314,8 @@ def _match_columns(place: str, titles: Sequence[str], columns: Collection[str]) 
     return names
 
 
-def _report_unknown(path: Path, titles: Collection[str], columns: Collection[str]) -> None:
+def report_unknown(path: Path, titles: Collection[str], columns: Collection[str]) -> None:
+    """Issue one notice about the titles that are none of the known `columns`."""
     described = []
     # The row numbers of pandas have no title, or `Unnamed: 0` once the table has been read and written again.
     for title in dict.fromkeys(title for title in titles if title and not title.startswith("Unnamed: ")):
@@ -259,4 +341,4 @@ def _json_rows(path: Path, lines: Sequence[str], columns: Collection[str]) -> It
             elif value not in (None, ""):
                 values[name] = ("yes" if value else "no") if isinstance(value, bool) else str(value)
         yield Row(place, values)
-    _report_unknown(path, unknown, columns)
+    report_unknown(path, unknown, columns)
