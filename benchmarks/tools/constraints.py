@@ -14,7 +14,7 @@ PROJECT = Path(__file__).parents[2] / "pyproject.toml"
 
 def write_constraints(file: Path) -> None:
     """Write one pinned version per line."""
-    pins = tomllib.loads(PROJECT.read_text("utf-8"))["tool"]["uv"]["constraint-dependencies"]
+    pins = tomllib.loads(PROJECT.read_text("utf-8"))["dependency-groups"]["tested"]
     file.write_text("".join(f"{pin}\n" for pin in pins), "utf-8")
 
 

@@ -32,9 +32,9 @@ def torch_advice(build: str) -> str:
     index = f"{PYTORCH_INDEX}/{build}"
     if (CLONE / "uv.lock").exists() and Path(sys.prefix).resolve().parent == CLONE.resolve():
         # `uv run` would replace any build that pyproject.toml does not name.
-        select = shell_command(
-            "uv", "add", "--dev", "--frozen", "torch", "torchvision", "--index", f"pytorch={index}"
-        )
+        # uv ties packages only to a single index, so the empty option cancels a mirror in UV_DEFAULT_INDEX.
+        indexes = ("--default-index=", "--index", f"pytorch={index}")
+        select = shell_command("uv", "add", "--dev", "--frozen", "torch", "torchvision", *indexes)
         return f"run `{select}` and `uv sync` in {CLONE}"
     words = ["--index-url", index]
     for package in ("torch", "torchvision"):  # torchvision works only with the same build of torch.

@@ -62,3 +62,9 @@ def test_the_advice_on_torch_is_the_documented_command_under_uv(build, page, env
     environment.with_name("uv.lock").touch()
     command = extras.torch_advice(build).split("`")[1]
     assert command in (ROOT / page).read_text("utf-8").splitlines()
+    assert "--default-index=" in split_command(command)
+
+
+def test_the_tested_versions_do_not_bind_uv_pip_in_other_environments():
+    settings = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["uv"]
+    assert not settings.keys() & {"constraint-dependencies", "override-dependencies"}
