@@ -12,7 +12,7 @@ import torch
 from torch import nn
 
 from semraft import data
-from semraft.compat.stored_runs import as_begun
+from semraft.compat.stored_runs import as_begun, with_begun_weighting
 from semraft.config import (
     KernelChoice,
     RunConfig,
@@ -52,6 +52,7 @@ from semraft.studies.experiments.faults import altered_training
 from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.studies.study import differing_fields, settings_of
 from semraft.training import loop
+from semraft.training.release import rules_of_run
 from semraft.training.resuming import Resumption, extend_run, plan_resumption
 
 Method = nn.Module | PathName
@@ -195,6 +196,7 @@ def _recorded_config(run: Path, wanted: RunConfig, given: set[str]) -> RunConfig
         name: values[name] for name in RESUMABLE_FIELDS if name in given or values[name] != defaults[name]
     }
     recorded = with_settings(recorded, chosen)
+    wanted = with_begun_weighting(wanted, recorded, rules_of_run(run, resume=True))
     asked, found = settings_of(as_begun(wanted, recorded)), settings_of(recorded)
     for name in [*differing_fields(asked, found), "seed"]:
         # A run records what "auto" resolved to.
@@ -272,7 +274,7 @@ def evaluate(
     plugins: Plugins = (),
     progress: bool = False,
     split: Split = "val",
-    held_out: str = "",
+    held_out: PathName = "",
     missing: Literal["skip", "refuse"] = "skip",
     label_table: IdTable | None = None,
     size: tuple[int, int] | None = None,
@@ -365,7 +367,7 @@ def evaluate(
             precision=precision,
             damaged=damaged,
             missing=missing,
-            held_out=held_out,
+            held_out=os.fspath(held_out),
             label_table=label_table,
             start=start,
             finish=finish,
