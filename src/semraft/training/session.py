@@ -234,7 +234,9 @@ class Session:
         Nothing is saved if the run has failed, because its previous checkpoint is healthier, or after an
         OSError, because the disk may be full.
         """
-        if self.tracker is None or isinstance(reason, TrainingFailed | OSError) or not self.state.go_back():
+        # Ctrl-C also ends a `tee` of the output, which is no fault of the disk.
+        is_unsafe = isinstance(reason, TrainingFailed | OSError) and not isinstance(reason, BrokenPipeError)
+        if self.tracker is None or is_unsafe or not self.state.go_back():
             return
         if self.state.step > self.saved_step:
             try:

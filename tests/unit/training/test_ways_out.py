@@ -314,3 +314,10 @@ def test_training_without_a_gradient_stops_with_an_error(tmp_path: Path) -> None
             config, tmp_path / "run", step=lambda *given: seen.append(step.training_step(*given)) or seen[-1]
         )
     assert len(seen) == 4
+
+
+def test_a_run_whose_output_is_closed_saves_its_step(tmp_path, monkeypatch):
+    monkeypatch.setattr("tqdm.tqdm.update", raising(BrokenPipeError()))
+    with pytest.raises(BrokenPipeError):
+        loop.train(CONFIG, tmp_path)
+    assert last(tmp_path)["step"] == 1

@@ -123,8 +123,7 @@ def update_statistics(
         norm = torch.nn.utils.get_total_norm(gradients)
         found["clipped_ratio_max"] = norm / config.optim.clip_norm
     norms = [module for module in model.modules() if isinstance(module, nn.BatchNorm2d | nn.SyncBatchNorm)]
-    if norms:
-        means = [widen(norm.running_mean).sum() for norm in norms if norm.running_mean is not None]
+    if means := [widen(norm.running_mean).sum() for norm in norms if norm.running_mean is not None]:
         found["batch_norm_sum"] = torch.stack(means).sum()
     return found
 

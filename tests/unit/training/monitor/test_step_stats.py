@@ -216,3 +216,9 @@ def test_numbers_from_a_checkpoint_meet_those_of_the_device(monkeypatch: pytest.
 def test_a_run_has_a_thousand_lines_or_one_a_step() -> None:
     of = [line_every(replace(CONFIG, optim=OptimConfig(steps=steps))) for steps in (1, 1999, 2000, 100_000)]
     assert of == [1, 1, 2, 100]
+
+
+def test_batch_norm_without_running_statistics_has_no_sum() -> None:
+    model = nn.BatchNorm2d(2, track_running_stats=False)
+    found = update_statistics(model, torch.optim.AdamW(model.parameters()), torch.tensor(7.0), CONFIG, 1)
+    assert found.keys() == {"gradient_norm", "rate_ratio", "optimizer_steps_missing"}
