@@ -9,6 +9,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -16,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Any
 
+from semraft.system.members import Members
 from semraft.system.signals import STOP_EVENT, listen_for_stop
 
 if sys.platform == "win32":
@@ -27,6 +29,8 @@ PR_SET_PDEATHSIG = 1
 """The prctl option that sets the signal for the death of the parent. The setting survives exec."""
 WATCH_S = 0.1
 """The time between two checks of a leader for its parent and for a request to stop."""
+LINGER_S = 1.0
+"""The time for other processes to end by themselves after the command, such as a `tee` of its output."""
 
 
 class ProcessGroup:
@@ -76,9 +80,12 @@ class ProcessGroup:
             self._stop.close()
         elif self.is_running():
             os.killpg(self._leader.pid, signal.SIGKILL)
-        elif sys.platform != "linux" and self._leader.returncode < 0:
-            with suppress(OSError):  # Only Linux tells the command that its leader was killed.
-                os.killpg(self._leader.pid, signal.SIGTERM)
+            Members(self._leader.pid).kill()
+        elif self._leader.returncode < 0:  # The leader was killed, and could not end the others.
+            members = Members(self._leader.pid)
+            members.ask_to_stop()
+            members.wait(grace_s)
+            members.kill()
         return self._leader.wait()
 
 
@@ -86,6 +93,8 @@ def lead_group(
     command: Sequence[str], parent: int, grace_s: float, stop_otherwise: Callable[[], bool]
 ) -> int:
     """Run a command, and ask it to stop when the process `parent` has ended or SIGTERM has arrived.
+
+    The function returns when the processes that the command has started have ended too.
 
     Args:
         grace_s: The time after the request at which the whole group is killed.
@@ -112,17 +121,30 @@ def lead_group(
     while child.poll() is None and not is_asked and not is_orphan():
         with suppress(subprocess.TimeoutExpired):
             child.wait(WATCH_S)
-    # The request is passed on only once, because a second SIGTERM interrupts torchrun's shutdown.
-    if child.poll() is None and not stop_otherwise():
-        _ask_to_stop(child)
-    try:
-        code = child.wait(grace_s)
-    except subprocess.TimeoutExpired:
-        child.kill()
-        if sys.platform != "win32" and os.getpgrp() == os.getpid():
-            os.killpg(0, signal.SIGKILL)
-        return 1
+    _end_group(child, grace_s, stop_otherwise)
+    code = child.wait()
     return code if code >= 0 else 128 - code
+
+
+def _end_group(child: "subprocess.Popen[bytes]", grace_s: float, stop_otherwise: Callable[[], bool]) -> None:
+    """Let a command and its processes save and stop, and kill those that remain after `grace_s`."""
+    members = Members(os.getpid())
+    if child.poll() is not None:
+        members.wait(LINGER_S)
+        if not members.find():
+            return
+    until_s = time.monotonic() + grace_s
+    if not stop_otherwise():
+        # The command gets time to pass the request on, because a second one interrupts torchrun's shutdown.
+        _ask_to_stop(child)
+        with suppress(subprocess.TimeoutExpired):
+            child.wait(grace_s / 2)
+        members.ask_to_stop(asked=[child.pid])
+    with suppress(subprocess.TimeoutExpired):
+        child.wait(max(until_s - time.monotonic(), 0))
+    members.wait(until_s - time.monotonic())
+    child.kill()
+    members.kill()
 
 
 def session_of(process: int) -> int:

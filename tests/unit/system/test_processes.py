@@ -9,6 +9,7 @@ import pytest
 
 from semraft.system.locks import take_inheritable
 from semraft.system.processes import ProcessGroup
+from tests.systems import needs_shell
 
 PATIENCE_S = 120
 LEADER = (
@@ -50,4 +51,39 @@ def test_a_group_that_ignores_the_request_is_killed_with_its_descendants(leader_
     assert take_inheritable(tmp_path / "lock") is None
     assert group.end(starter_s) != 0
     wait_for(lambda: all(map(has_ended, members)))
+    take_inheritable(tmp_path / "lock").close()
+
+
+SAVING = """
+import pathlib, signal, sys, time
+def save(*_):
+    time.sleep(0.3)
+    sys.exit(pathlib.Path("saved").touch())
+signal.signal(signal.SIGTERM, save)
+pathlib.Path("ready").touch()
+time.sleep(120)
+"""
+
+
+@needs_shell
+@pytest.mark.parametrize(
+    ("script", "kills_leader"),
+    [
+        ('"$@"; exit', False),
+        ('"$@"; exit', True),
+        ('"$@" | cat', False),
+        ('set -m; "$@" & wait', False),
+        pytest.param('trap : TERM; "$@"', False, marks=pytest.mark.slow),
+    ],
+)
+def test_a_command_behind_a_wrapper_has_saved_and_ended_when_its_group_has(script, kills_leader, tmp_path):
+    wrapped = ["bash", "-c", script, "wrapper", sys.executable, "-c", SAVING]
+    command = [sys.executable, "-c", LEADER, str(os.getpid()), "60", *wrapped]
+    with take_inheritable(tmp_path / "lock") as lock, open(tmp_path / "log", "ab") as log:
+        group = ProcessGroup(command, directory=tmp_path, environment=os.environ, log=log, lock=lock)
+    wait_for((tmp_path / "ready").exists)
+    if kills_leader:
+        group._leader.kill()
+    group.end(PATIENCE_S)
+    assert (tmp_path / "saved").exists()
     take_inheritable(tmp_path / "lock").close()
