@@ -1,10 +1,10 @@
-"""The lock that allows only one process at a time to write to a run directory."""
+"""The lock that allows only one process or thread at a time to write to a run directory."""
 
 from pathlib import Path
 from typing import IO
 
 from semraft.notices import warn
-from semraft.system.locks import NO_LOCKS, lock_and_sign
+from semraft.system.locks import NO_LOCKS, LockHeld, take_signed
 
 LOCK = "training.lock"
 """The lock file in a run directory. It names the process that holds the lock, and remains after it exits."""
@@ -16,18 +16,15 @@ def lock_run(run: Path) -> IO[str]:
     If the file system has no locks, the function only prints a warning.
 
     Raises:
-        ValueError: Another process holds the lock.
+        ValueError: Another process or thread holds the lock.
     """
     run.mkdir(parents=True, exist_ok=True)
-    file = open(run / LOCK, "a+", encoding="utf-8")  # noqa: SIM115 - the caller closes it after the training.
     try:
-        holder = lock_and_sign(file)
+        return take_signed(run / LOCK)
+    except LockHeld as holder:
+        raise ValueError(f"{run} is being trained by {holder}: wait for it to finish, or stop it") from None
     except OSError as error:
         if error.errno not in NO_LOCKS:
             raise
-        warn(f"{file.name}: this file system has no locks; do not train this run twice")
-        return file
-    if holder:
-        file.close()
-        raise ValueError(f"{run} is being trained by {holder}: wait for it to finish, or stop it")
-    return file
+    warn(f"{run / LOCK}: this file system has no locks; do not train this run twice")
+    return open(run / LOCK, encoding="utf-8")

@@ -4,13 +4,24 @@ import errno
 import os
 import socket
 import sys
+import threading
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import IO, Any
+from weakref import WeakValueDictionary
 
 NO_LOCKS = (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP)
 """Error codes that indicate a lack of lock support (NFS without lockd, Lustre without -o flock)."""
 POLL_S = 0.005
 """The time between two attempts to take a lock on Windows. Most waits are for a single write."""
+
+_signed: WeakValueDictionary[tuple[int, int, int], IO[str]] = WeakValueDictionary()
+"""The files of `take_signed`, by the id of the process and the device and inode of the file."""
+_SIGNING = threading.Lock()
+
+
+class LockHeld(Exception):
+    """Someone else holds a lock. The message names the holder."""
 
 
 def lock_file(file: IO[Any], *, wait: bool, per_process: bool = False) -> None:
@@ -58,31 +69,39 @@ def is_held(path: Path) -> bool | None:
     return False
 
 
-def lock_and_sign(file: IO[str]) -> str:
-    """Lock a file for this process, and write the name of the process into it.
+def take_signed(path: Path) -> IO[str]:
+    """Take a lock that lasts until the returned file is closed, and write the name of this process into it.
 
-    The lock works across machines on NFS, and loader workers do not inherit it.
-
-    Args:
-        file: A file that is open in the mode "a+".
-
-    Returns:
-        An empty string, or the name of the process that holds the lock already.
+    The lock excludes other threads, and other machines on NFS. Loader workers do not inherit it.
 
     Raises:
-        OSError: Locks are not available (`NO_LOCKS`).
+        LockHeld: The lock is held.
+        OSError: Locks are not available (`NO_LOCKS`), or the file cannot be created.
     """
     # Windows keeps others from reading the locked byte, so a space takes its place.
     padding = " " if sys.platform == "win32" else ""
-    try:
-        lock_file(file, wait=False, per_process=True)
-    except BlockingIOError:
-        file.seek(len(padding))
-        return file.read().strip() or "another process"
-    file.truncate(0)
-    file.write(f"{padding}process {os.getpid()} on {socket.gethostname()}\n")
-    file.flush()
-    return ""
+    with _SIGNING, ExitStack() as on_error:
+        # The system grants this lock to every thread, and releases it when any of them closes the file.
+        with suppress(FileNotFoundError, KeyError):
+            if not _signed[_key_of(path)].closed:
+                raise LockHeld("another call in this process")
+        file = on_error.enter_context(open(path, "a+", encoding="utf-8"))
+        try:
+            lock_file(file, wait=False, per_process=True)
+        except BlockingIOError:
+            file.seek(len(padding))
+            raise LockHeld(file.read().strip() or "another process") from None
+        file.truncate(0)
+        file.write(f"{padding}process {os.getpid()} on {socket.gethostname()}\n")
+        file.flush()
+        _signed[_key_of(path)] = file
+        on_error.pop_all()
+    return file
+
+
+def _key_of(path: Path) -> tuple[int, int, int]:
+    found = path.stat()
+    return os.getpid(), found.st_dev, found.st_ino
 
 
 def take_inheritable(path: Path) -> IO[bytes] | None:

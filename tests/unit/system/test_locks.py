@@ -94,3 +94,13 @@ def test_a_write_does_not_wait_for_a_lock_that_is_always_refused(code, tmp_path,
     )
     atomic.write_bytes(tmp_path / "a", b"new")
     assert (tmp_path / "a").read_bytes() == b"new"
+
+
+def test_a_second_call_in_one_process_neither_gets_nor_releases_the_lock_of_a_run(tmp_path):
+    code = "from pathlib import Path; from semraft.runs.lock import lock_run; lock_run(Path())"
+    with lock_run(tmp_path):
+        with pytest.raises(ValueError, match="being trained"):
+            lock_run(tmp_path / ".." / tmp_path.name)
+        other = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, capture_output=True)
+        assert b"being trained by process" in other.stderr
+    lock_run(tmp_path).close()
