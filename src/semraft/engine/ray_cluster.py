@@ -138,5 +138,7 @@ def _connect(address: str) -> Any:
         raise ValueError(f"{option('ray')} needs Ray: {install_command('ray')}") from error
     except (OSError, RuntimeError, ValueError) as error:
         raise ValueError(f"no Ray cluster at {address}: {error}") from error
-    signal.signal(signal.SIGTERM, handler)  # Ray has replaced it with a handler that exits without a message.
+    # In the main thread, Ray has replaced it with a handler that exits without a message.
+    if signal.getsignal(signal.SIGTERM) != handler:
+        signal.signal(signal.SIGTERM, handler)
     return ray

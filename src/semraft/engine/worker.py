@@ -20,6 +20,7 @@ from types import FrameType
 from typing import IO, Any, TypeVar
 
 from semraft.engine.imports import fast_imports
+from semraft.system.interrupts import raise_interrupt
 from semraft.system.signals import TERMINATING_SIGNALS
 
 Result = TypeVar("Result")
@@ -184,7 +185,7 @@ def serve() -> None:
             os._exit(1)
         for later in TERMINATING_SIGNALS:  # A second signal would interrupt the saving.
             signal.signal(later, lambda *_: None)
-        raise KeyboardInterrupt
+        raise_interrupt(frame)
 
     def read() -> None:
         with suppress(EOFError, pickle.UnpicklingError):
