@@ -216,3 +216,10 @@ def test_extending_one_run_in_micro_batches_does_not_block_a_study_that_trains_b
     assert run_study(*options) == 0
     semraft.train(RUN, resume=True, extend=1, optim={"micro_batch": 1})
     assert run_study(*options) == 0
+
+
+def test_a_finished_study_is_not_passed_off_as_the_result_of_changed_data(capsys):
+    assert run_study("--only", "base") == 0
+    np.save("yard/5.npy", -np.load("yard/5.npy"))
+    assert run_study("--only", "base") == 2
+    assert "5.npy" in capsys.readouterr().err

@@ -345,3 +345,10 @@ def test_float32_is_exact_on_a_gpu_and_the_callers_switches_are_kept(have, choos
     finally:
         torch.backends.fp32_precision, torch.backends.cudnn.allow_tf32 = "none", True
         torch.set_float32_matmul_precision("highest")
+
+
+def test_bfloat16_gets_a_warning_before_ampere(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(torch.cuda, "get_device_capability", lambda device: (7 + device.index, 0))
+    assert runtime.choose_precision("bfloat16", torch.device("cuda:1")) == "bfloat16"
+    with pytest.warns(SemraftWarning, match="'float16'"):
+        assert runtime.choose_precision("bfloat16", torch.device("cuda:0")) == "bfloat16"

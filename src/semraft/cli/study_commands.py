@@ -18,7 +18,7 @@ from semraft.config.superseded import announce_successor
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.results.analysis.study_file import STUDY
 from semraft.studies.folder import started_variants, with_started_seeds
-from semraft.studies.study import Study, load_study, override, with_seeds
+from semraft.studies.study import Study, load_study, override
 from semraft.system.quoting import split_command
 
 
@@ -27,7 +27,7 @@ class RunOptions:
     """Run the missing runs of a study, then write its summary.json and report.html.
 
     Any option of `semraft train` can be added. It applies to every run, and must not be one of the settings
-    that distinguish the variants.
+    that distinguish the variants. With `--device cuda:N`, the study uses only that GPU.
     """
 
     study: Positional[Annotated[str, tyro.conf.arg(metavar="STUDY")]]
@@ -79,7 +79,7 @@ def run(arguments: Sequence[str]) -> int:
         if active_plugins():
             study = study_as_begun(study, folder)
     announce_successor(f"the study {study.name}", study.superseded_by, study.variants.values())
-    study = with_started_seeds(with_seeds(study, options.seeds or study.seeds), folder)
+    study = with_started_seeds(study, folder, options.seeds)
     failed = _run(resolve_plugins(study, folder), folder, options)
     if study.next_command and not failed:
         print(f"next: {study.next_command}")
@@ -126,7 +126,7 @@ def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) ->
     for folder, rows in found.items():
         done = sum(row["state"] in FINISHED for row in rows.values())
         print(f"{folder}: {done} of {len(rows)} runs done")
-        width = max(map(len, rows))
+        width = max(map(len, rows), default=0)
         for name, row in rows.items():
             steps = f"{row['step']:>7} of {row['steps']} steps"
             print(f"  {name:{width}}  {row['state']:8} {steps}  {row['said']}".rstrip())

@@ -92,7 +92,10 @@ def _require_unchanged(
     checked = []
     for job in started:
         config = study.variants[job.variant]
-        recorded = read_json(job.run / ENVIRONMENT, Environment).get("data", {})
+        try:
+            recorded = read_json(job.run / ENVIRONMENT, Environment).get("data", {})
+        except FileNotFoundError:  # Another command is starting the run again.
+            continue
         if job.variant not in opened or recorded in checked:
             continue
         checked.append(recorded)

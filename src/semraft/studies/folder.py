@@ -4,13 +4,18 @@ import json
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from semraft.config import load_config
 from semraft.notices import option
+from semraft.outputs.checks import require_unused
 from semraft.results.analysis.study_file import RUNS, STUDY, read_study, selected_variants
 from semraft.runs.directory import CONFIG, has_results, write_text
 from semraft.runs.study_layout import START
+from semraft.studies.job import Job
+from semraft.studies.precision import fixes_precision
 from semraft.studies.study import JOBS, Study, protocol_changes, settings_of, with_seeds
+from semraft.studies.weights import weights_checksums
 from semraft.training.release import rules_of_study
 
 
@@ -46,15 +51,38 @@ def started_variants(folder: Path) -> set[str]:
     return {variant for variant, _ in started_runs(folder)}
 
 
-def with_started_seeds(study: Study, folder: Path) -> Study:
-    """Add the seeds that already have a run to a study and its start, because every run must be reported."""
-    if study.start:
-        study = replace(study, start=with_started_seeds(study.start, folder / START))
-    if not (folder / STUDY).exists():
-        return study
-    kept = {*study.seeds, *(seed for _, seed in started_runs(folder))}
-    stored = [seed for seed in read_study(folder)["seeds"] if seed in kept]
-    return with_seeds(study, list(dict.fromkeys((*stored, *study.seeds))))
+def with_started_seeds(study: Study, folder: Path, seeds: Sequence[int] = ()) -> Study:
+    """Give a study and its start the requested seeds and those with a run, which must be reported too.
+
+    Args:
+        study: The study with the seeds of its definition, which tell whether all seeds share one start.
+        seeds: The requested seeds. Default: the study's.
+    """
+    seeds = seeds or study.seeds
+    if (folder / STUDY).exists():
+        started = [job.seed for job in _started_jobs(folder) if job.config.exists()]
+        kept = {*seeds, *(seed for _, seed in started_runs(folder))}
+        stored = [seed for seed in read_study(folder)["seeds"] if seed in kept]
+        seeds = list(dict.fromkeys((*stored, *seeds, *started)))
+    chosen = with_seeds(study, seeds)
+    if study.start and chosen.start:
+        return replace(chosen, start=with_started_seeds(study.start, folder / START, chosen.start.seeds))
+    return chosen
+
+
+def _started_jobs(folder: Path) -> list[Job]:
+    """Return the jobs of `started_runs`, for the paths of their files."""
+    return [Job(study=folder, variant=variant, seed=seed, steps=0) for variant, seed in started_runs(folder)]
+
+
+def record_started_runs(folder: Path) -> None:
+    """Add the runs to study.json that it lacks, because a command with another selection has rewritten it."""
+    stored = read_study(folder)
+    jobs = [job for job in _started_jobs(folder) if job.variant in stored["variants"] and job.config.exists()]
+    seeds = list(dict.fromkeys((*stored["seeds"], *(job.seed for job in jobs))))
+    skipped = [name for name in stored.get("skipped", []) if all(job.variant != name for job in jobs)]
+    if (seeds, skipped) != (stored["seeds"], stored.get("skipped", [])):
+        _write_study(folder, stored | {"seeds": seeds, "skipped": skipped})
 
 
 def stored_extensions(folder: Path) -> list[int]:
@@ -67,12 +95,10 @@ def require_same_study(folder: Path, study: Study) -> None:
     """Raise a ValueError if a study changes or lacks a variant or a seed that has a run in the folder."""
     started = started_runs(folder)
     if not (folder / STUDY).exists():
-        for name in () if started else ("summary.json", "report.html"):
-            if (folder / name).exists():
-                raise ValueError(
-                    f"{folder / name} belongs to no study, and would be overwritten: choose another "
-                    f"{option('out')}"
-                )
+        if not started:
+            require_unused(
+                [folder / "summary.json", folder / "report.html"], f"choose another {option('out')}"
+            )
         return
     old = read_study(folder)  # This also refuses another program's file.
     if not started:
@@ -81,13 +107,15 @@ def require_same_study(folder: Path, study: Study) -> None:
         (variant, seed) for variant, seed in started if variant in old["variants"] and seed in old["seeds"]
     ]
     for variant, seed in started:
-        job = folder / JOBS / f"{variant}-seed{seed}.json"
-        if variant not in study.variants or not job.exists():
+        job = Job(study=folder, variant=variant, seed=seed, steps=0)
+        if variant not in study.variants or not job.config.exists():
             continue
         # Load the stored configuration, so that fields added in later versions get their defaults.
-        was = settings_of(load_config(job))
+        was = settings_of(load_config(job.config))
         now = settings_of(study.variants[variant])
         for field in protocol_changes(was, now):
+            if field == "precision" and not fixes_precision(job):
+                continue
             from semraft.results.analysis.variants import short_setting  # It imports NumPy.
 
             raise ValueError(
@@ -129,5 +157,11 @@ def store_study(
     added_steps = stored_extensions(folder) if extensions is None else list(extensions)
     if added_steps:
         content["extensions"] = added_steps
+    if checksums := weights_checksums(study, folder, started):
+        content["weights_sha256"] = checksums
     folder.mkdir(parents=True, exist_ok=True)
+    _write_study(folder, content)
+
+
+def _write_study(folder: Path, content: dict[str, Any]) -> None:
     write_text(folder / STUDY, json.dumps(content, indent=2) + "\n")

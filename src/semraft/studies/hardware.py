@@ -1,5 +1,6 @@
 """The choice of where the jobs of a study run, and how many at a time."""
 
+import re
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -34,7 +35,7 @@ def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str])
     if launcher and Path(launcher[0]).stem in SLURM_LAUNCHERS and (reason := linux_needed("SLURM")):
         raise ValueError(f"{reason}: omit {option('launcher')} to train on this machine")
     configs = study.variants.values()
-    gpus = [] if launcher or all(config.device == "cpu" for config in configs) else visible_gpus()
+    gpus = [] if launcher else study_gpus(study)
     processes = 1 + max(_workers(config, bool(ray)) for config in configs)
     if ray:
         if launcher or jobs:
@@ -43,10 +44,42 @@ def engine(study: Study, *, jobs: int | None, ray: str, launcher: Sequence[str])
             )
         return partial(ray_engine, ray, cores=processes, gpu=any(c.device != "cpu" for c in configs))
     cores = usable_cores()
-    carried = 1 if launcher else len(gpus) or max(1, cores // processes)
+    has_named_device = any(config.device not in ("auto", "cpu") for config in configs)
+    carried = len(gpus) or (1 if launcher or has_named_device else max(1, cores // processes))
     jobs = jobs or min(len(study.variants) * len(study.seeds), carried)
     threads = {} if launcher else share_cores(cores, jobs)
     return partial(local_engine, jobs, gpus, threads, launcher)
+
+
+def gpu_index(device: str) -> int | None:
+    """Return the N of the device `cuda:N`, or None for any other device."""
+    return int(match[1]) if (match := re.fullmatch(r"cuda:(\d+)", device)) else None
+
+
+def study_gpus(study: Study) -> list[str]:
+    """Return the GPUs of this machine that a study's devices select, as values of CUDA_VISIBLE_DEVICES."""
+    devices = {config.device for config in study.variants.values()}
+    if not devices.isdisjoint(("auto", "cuda")):
+        return visible_gpus()
+    indices = set(map(gpu_index, devices)) - {None}
+    return [gpu for index, gpu in enumerate(visible_gpus()) if index in indices] if indices else []
+
+
+def require_devices(study: Study, ray: str) -> None:
+    """Raise a ValueError if a study names a device that its runs cannot get without a launcher."""
+    for device in sorted({config.device for config in study.variants.values()} - {"auto", "cpu"}):
+        index = gpu_index(device)
+        if ray:
+            if index:
+                raise ValueError(f"{option('ray')} assigns the GPUs: remove {option('device', device)}")
+        elif (device == "cuda" or index is not None) and (count := len(visible_gpus())):
+            if (index or 0) >= count:
+                known = ", ".join(f"cuda:{number}" for number in range(count))
+                raise ValueError(f"{option('device', device)}: the visible GPUs are {known}")
+        else:
+            from semraft.runtime import choose_device  # Only torch knows the other devices.
+
+            choose_device(device)
 
 
 def _workers(config: RunConfig, on_ray: bool) -> int:

@@ -1,7 +1,7 @@
 """The jobs of a study. Each job runs `semraft train` in a subprocess, with one configuration and run folder.
 
-The training process holds a file lock, which keeps two processes from writing to the same folder. A study
-waits for a job that a killed study or another machine has left running.
+The training process holds a file lock, which keeps two processes from writing to the same folder. The holder
+may belong to another machine, or to a study that was killed.
 """
 
 import json
@@ -9,8 +9,8 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Literal, TypedDict
@@ -21,6 +21,7 @@ from semraft.engine.worker import GRACE_S
 from semraft.notices import flag_of
 from semraft.results.analysis.study_file import RUNS
 from semraft.runs.checkpoints import BEST, LAST, checkpoint_name
+from semraft.runs.device_log import DEVICE_LOG
 from semraft.runs.directory import (
     CHECKPOINTS,
     CONFIG,
@@ -31,6 +32,7 @@ from semraft.runs.directory import (
     has_results,
     write_text,
 )
+from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.schema import MetricsLine
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import lines_of
@@ -43,6 +45,8 @@ from semraft.training.resuming import has_finished
 
 STOPPED = -signal.SIGTERM
 """The exit code of a job that did not start because the study was stopped."""
+TAKEN = -1000
+"""The result of a job that did not wait for its lock. No process has this exit code."""
 LAUNCHED = (
     *("RANK", "WORLD_SIZE", "LOCAL_RANK"),
     *("SLURM_NTASKS", "SLURM_STEP_NUM_TASKS", "SLURM_PROCID", "SLURM_LOCALID"),
@@ -127,18 +131,26 @@ class Attempt(TypedDict):
     error: str
 
 
+def device_log_of(job: Job) -> Path:
+    """Return the file with the `DeviceFacts` of a job's last attempt."""
+    return job.study / JOBS / f"{job.name}.device"
+
+
 def is_done(job: Job) -> bool:
     """Return whether a job's run has completed its last step and its validation."""
-    return has_finished(job.run, job.steps)
+    try:
+        return has_finished(job.run, job.steps)
+    except FileNotFoundError:  # Another process is clearing the run to start it again.
+        return False
 
 
 def last_step(job: Job) -> int:
     """Return the last step that a job has logged, or 0 if it has logged none."""
     path = job.run / METRICS
-    if not path.exists():
-        return 0
-    with when_closed(lambda: open(path, "rb")) as file:  # A run that resumes replaces the file.
-        file.seek(max(0, path.stat().st_size - 65536))  # A validation line has a few kilobytes.
+    records = []
+    # A run that resumes replaces the file, and one that starts again removes it.
+    with suppress(FileNotFoundError), when_closed(lambda: open(path, "rb")) as file:
+        file.seek(max(0, file.seek(0, os.SEEK_END) - 65536))  # A validation line has a few kilobytes.
         # A line that is still being written, or was cut by the seek, is ignored.
         records = lines_of(path, file.read(), MetricsLine).records
     return records[-1]["step"] if records else 0
@@ -148,9 +160,17 @@ def is_running(job: Job) -> bool:
     """Return whether a training process holds the job's lock."""
     if not job.lock.exists():
         return False
-    if (lock := _take_lock(job)) is not None:
-        lock.close()
-    return lock is None
+    with if_idle(job) as is_idle:
+        return not is_idle
+
+
+@contextmanager
+def if_idle(job: Job) -> Iterator[bool]:
+    """Yield whether a job is not running. In that case, nobody can start it during the `with` block."""
+    job.lock.parent.mkdir(parents=True, exist_ok=True)
+    lock = _take_lock(job)
+    with lock or nullcontext():
+        yield lock is not None
 
 
 def last_error(job: Job) -> str:
@@ -167,17 +187,19 @@ def training_command(job: Job) -> list[str]:
     semraft = [sys.executable, "-m", "semraft", "train"]
     plugins = [word for name in job.plugins for word in ("--plugin", name)]
     if job.steps and has_results(job.run):
-        return [*semraft, "--resume", str(job.run), *_resume_options(job), *plugins]
+        return [*semraft, "--resume", str(job.run), *_own_options(job, job.run / CONFIG), *plugins]
     options = ["--model.weights", str(job.start)] if job.start else []
     options += ["--precision", job.precision] if job.precision else []
+    if job.config.exists():  # A command with another device or data folder may have written it.
+        options += _own_options(job, job.config)
     mode = [] if job.steps else ["--validate-only"]
     return [*semraft, "--from", str(job.config), "--output", str(job.run), *options, *plugins, *mode]
 
 
-def _resume_options(job: Job) -> list[str]:
-    """Return the options for what a job asks of its run beyond the recorded configuration."""
+def _own_options(job: Job, config: Path) -> list[str]:
+    """Return the options for what a job asks of its run beyond a configuration file."""
     # If the file is missing, the command reports that.
-    recorded = settings_of(load_config(job.run / CONFIG) if (job.run / CONFIG).exists() else RunConfig())
+    recorded = settings_of(load_config(config) if config.exists() else RunConfig())
     wanted = dict(job.settings)
     wanted["optim.micro_batch"] = job.micro_batch or recorded["optim.micro_batch"]
     wanted["data.root"] = job.data_root or recorded["data.root"]
@@ -185,7 +207,7 @@ def _resume_options(job: Job) -> list[str]:
     for name, value in wanted.items():
         if value != recorded[name]:
             options += [flag_of(name), str(value)]
-    if job.steps > recorded["optim.steps"]:
+    if job.steps > recorded["optim.steps"] and config != job.config:
         options += ["--extend", str(job.steps - recorded["optim.steps"])]
     return options
 
@@ -202,6 +224,17 @@ def clear_initial_scores(run: Path) -> None:
     clear_records(run)
 
 
+def clear_empty_run(run: Path) -> None:
+    """Remove the records of a run that ended before its first checkpoint, so that it starts again.
+
+    Raises:
+        ValueError: A process outside the study is training the run.
+    """
+    if (run / CONFIG).exists() and not has_results(run):
+        with lock_run(run) if (run / LOCK).exists() else nullcontext():
+            clear_records(run)
+
+
 def run_job(
     job: Job,
     *,
@@ -209,6 +242,7 @@ def run_job(
     directory: Path,
     launcher: Sequence[str] = (),
     stopped: Callable[[], bool] = lambda: False,
+    waits: bool = True,
 ) -> int:
     """Start or resume a job and wait until it ends.
 
@@ -218,6 +252,7 @@ def run_job(
         launcher: A command to put in front of the training command, such as torchrun or srun.
         stopped: A function that is polled several times per second. When it returns True, the run saves a
             checkpoint and stops.
+        waits: Whether to wait while another process holds the job's lock, instead of returning TAKEN.
 
     Returns:
         0 if the job is finished, and otherwise a nonzero exit code.
@@ -225,6 +260,8 @@ def run_job(
     while (lock := _take_lock(job)) is None:
         if stopped():
             return STOPPED
+        if not waits:
+            return TAKEN
         time.sleep(0.2)
     with lock:
         if is_done(job):
@@ -233,19 +270,21 @@ def run_job(
             return STOPPED
         if not job.steps:
             clear_initial_scores(job.run)
-        elif (job.run / CONFIG).exists() and not has_results(job.run):
-            clear_records(job.run)  # The run was killed before its first checkpoint, so it starts again.
+        else:
+            clear_empty_run(job.run)
+        remove_file(device_log_of(job))
         remove_file(job.run / INTERRUPTED)
         write_text(job.attempt, json.dumps(Attempt(state="stopped", error="")))
         command = [*launcher, *training_command(job)]
         inherited = {name: value for name, value in os.environ.items() if launcher or name not in LAUNCHED}
+        own = {"PYTHONIOENCODING": "utf-8:backslashreplace", DEVICE_LOG: str(device_log_of(job))}
         with when_closed(lambda: open(job.log, "ab", buffering=0)) as log:
             # The output of a killed attempt may end without a newline, for example in a progress bar.
             log.write(f"\n$ {shell_command(*command)}\n".encode(errors="backslashreplace"))
             group = ProcessGroup(
                 [sys.executable, "-m", "semraft.studies.exit_with_parent", str(os.getpid()), *command],
                 directory=directory,
-                environment={**inherited, "PYTHONIOENCODING": "utf-8:backslashreplace", **environment},
+                environment={**inherited, **own, **environment},
                 log=log,
                 lock=lock,
             )

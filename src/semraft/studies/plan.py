@@ -7,18 +7,19 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config import LossConfig, RunConfig, load_config, to_json
-from semraft.config.resumable import RESUMABLE_FIELDS
+from semraft.config.resumable import RESUMABLE_FIELDS, with_settings
 from semraft.notices import option, warn
 from semraft.plugins.records import describe_changes, recorded_plugins, require_parts
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.results.analysis.runs import load_run
-from semraft.results.analysis.study_file import INITIAL, RUNS, STUDY, start_of
+from semraft.results.analysis.study_file import INITIAL, STUDY, start_of
 from semraft.results.analysis.study_runs import shared_extensions
-from semraft.runs.directory import CONFIG, has_results, write_text
+from semraft.runs.directory import has_results, write_text
 from semraft.studies.folder import started_runs, started_variants, store_study, stored_extensions
-from semraft.studies.job import Job, clear_initial_scores, is_running
+from semraft.studies.job import Job, clear_initial_scores, if_idle, is_running
+from semraft.studies.precision import clear_other_precisions, with_first_precision
 from semraft.studies.preflight import check_comparable, require_recorded_protocol, started_jobs
-from semraft.studies.study import JOBS, START, Study, protocol_changes, settings_of
+from semraft.studies.study import START, Study, protocol_changes, settings_of
 from semraft.training.resuming import find_latest_checkpoint
 
 
@@ -85,20 +86,23 @@ def prepare(
     unrecorded = [job for job in jobs if not (job.config.exists() and (folder / STUDY).exists())]
     require_recorded_protocol(study, unrecorded)
     store_study(folder, study, only, extensions)
-    (folder / JOBS).mkdir(exist_ok=True)
+    jobs = with_first_precision(study, jobs)
+    clear_other_precisions(study, jobs)
     for job in jobs:
-        write_text(job.config, to_json(study.job_config(job.variant, job.seed)))
+        _write_config(job, study.job_config(job.variant, job.seed))
     check_comparable(jobs, study.base)
-    return [job for job in _with_first_precision(study, jobs) if only is None or job.variant in only]
+    return [job for job in jobs if only is None or job.variant in only]
 
 
-def _with_first_precision(study: Study, jobs: list[Job]) -> list[Job]:
-    """Give the jobs with the precision `auto` the value that a started one of them has chosen."""
-    automatic = [job for job in jobs if study.variants[job.variant].precision == "auto"]
-    if not (started := started_jobs(automatic)):
-        return jobs
-    precision = load_config(started[0].run / CONFIG).precision
-    return [replace(job, precision=precision) if job in automatic else job for job in jobs]
+def _write_config(job: Job, config: RunConfig) -> None:
+    """Write the file that a job starts from, unless a run of another command may be about to read it."""
+    with if_idle(job) as is_idle:
+        if is_idle or not job.config.exists() or _has_other_protocol(job, config):
+            write_text(job.config, to_json(config))
+
+
+def _has_other_protocol(job: Job, config: RunConfig) -> bool:
+    return bool(protocol_changes(settings_of(load_config(job.config)), settings_of(config)))
 
 
 def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
@@ -116,21 +120,30 @@ def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
 
     tuned = [name for name, c in study.variants.items() if c.model.weights and not c.model.has_frozen_flow]
     needed = {key(job) for job in jobs if job.variant in tuned}
-    every = _with_first_precision(study, jobs_of(study, jobs[0].study))
+    every = with_first_precision(study, jobs_of(study, jobs[0].study))
     first = {key(job): job for job in reversed(every) if job.variant in tuned}
-    found = [replace(job, study=job.study / INITIAL, steps=0) for k, job in first.items() if k in needed]
+    found = [_initial_job(job) for k, job in first.items() if k in needed]
     started = started_variants(jobs[0].study)
-    if not started and not any(map(is_running, found)):
-        for variant, seed in started_runs(jobs[0].study / INITIAL):
-            clear_initial_scores(jobs[0].study / INITIAL / RUNS / f"{variant}-seed{seed}")
+    if not started and not any(map(is_running, [*found, *every])):
+        initial = jobs[0].study / INITIAL
+        for variant, seed in started_runs(initial):
+            earlier = Job(study=initial, variant=variant, seed=seed, steps=0)
+            with if_idle(earlier) as is_idle:
+                if is_idle:
+                    clear_initial_scores(earlier.run)
     for job in found:
-        config = study.job_config(job.variant, job.seed)
-        plain = replace(config, loss=LossConfig(), altered=(), tracker="tensorboard", when_worse="go-on")
-        if _is_outdated(job, plain, started) and not is_running(job):
-            clear_initial_scores(job.run)
-        job.config.parent.mkdir(parents=True, exist_ok=True)
-        write_text(job.config, to_json(plain))
+        config = with_settings(study.job_config(job.variant, job.seed), dict(job.settings))
+        plain = replace(config, loss=LossConfig(), altered=(), when_worse="go-on")
+        with if_idle(job) as is_idle:
+            if is_idle and _is_outdated(job, plain, started):
+                clear_initial_scores(job.run)
+        _write_config(job, plain)
     return found
+
+
+def _initial_job(job: Job) -> Job:
+    settings = dict(job.settings) | {"tracker": "tensorboard"}
+    return replace(job, study=job.study / INITIAL, steps=0, settings=tuple(settings.items()))
 
 
 def _is_outdated(job: Job, config: RunConfig, started: Collection[str]) -> bool:
@@ -139,7 +152,7 @@ def _is_outdated(job: Job, config: RunConfig, started: Collection[str]) -> bool:
         return True
     if job.variant in started or not job.config.exists():
         return False
-    return bool(protocol_changes(settings_of(load_config(job.config)), settings_of(config)))
+    return _has_other_protocol(job, config)
 
 
 def plan_extensions(study: Study, folder: Path, total_steps: int | None) -> list[int]:

@@ -61,7 +61,18 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
         StudyStopped: If two seeds produced the same run, or variants with the same seed differ in their
             initial weights or batches.
     """
-    runs = {job: load_run(job.run) for job in started_jobs(jobs)}
+    while True:
+        started = started_jobs(jobs)
+        try:
+            return _compare(started, base)
+        except (OSError, ValueError):
+            # A run that starts again loses its records, possibly while they are read.
+            if started_jobs(started) == started:
+                raise
+
+
+def _compare(started: Sequence[Job], base: str) -> None:
+    runs = {job: load_run(job.run) for job in started}
     wanted = {job: settings_of(load_config(job.config)) for job in runs}
     for job, run in runs.items():
         _same_protocol(job, run, wanted[job])
@@ -71,6 +82,12 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
         raise ValueError(
             f"{', '.join(bare)}: no fingerprints in {ENVIRONMENT}; remove these runs to repeat them"
         )
+    for run in runs.values():
+        if not {"train", "validation"} <= run.environment.get("data", {}).keys():
+            raise ValueError(
+                f"{run.path / ENVIRONMENT} does not describe the run's data: restore that file, or move the "
+                "run's folder away to train it again"
+            )
     _refuse_other_data(list(runs.values()))
     groups: dict[str, list[Run]] = {}
     for job, run in runs.items():
@@ -124,7 +141,7 @@ def _refuse_other_data(runs: Sequence[Run]) -> None:
     seen: dict[tuple[str, str], tuple[Run, Any]] = {}
     for run in runs:
         data = run.environment["data"]
-        entries = {("train", training_set_name(run, entry["name"])): entry for entry in data["train"]}
+        entries = {("train", training_set_name(run, entry.get("name", ""))): entry for entry in data["train"]}
         entries |= {("validation", name): run.validation(name) for name in data["validation"]}
         for (part, name), entry in entries.items():
             one, other = seen.setdefault((part, name), (run, entry))

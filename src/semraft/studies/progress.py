@@ -2,16 +2,19 @@
 
 import sys
 from collections.abc import Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, wait
 
 from tqdm import tqdm
 
 from semraft.engine.tasks import Engine
+from semraft.notices import warn
 from semraft.results.analysis.initial import NAME
 from semraft.results.analysis.study_file import INITIAL
 from semraft.runs.scores import error_text, read_scores
-from semraft.studies.job import Job, is_done, last_error, last_step
+from semraft.studies.job import Job, device_log_of, if_idle, is_done, last_step
+from semraft.studies.job_queue import JobQueue
+from semraft.studies.precision import precision_warning
 from semraft.studies.preflight import check_comparable, started_jobs
+from semraft.system.files import remove_file
 
 WATCH_S = 1.0
 
@@ -27,48 +30,58 @@ def run_jobs(jobs: Sequence[Job], base: str, engine: Engine) -> dict[str, str]:
     missing = [job for job in jobs if not is_done(job)]
     if not missing:
         return {}
+    for job in missing:
+        with if_idle(job) as is_idle:
+            if is_idle:
+                remove_file(device_log_of(job))  # It may describe another machine.
     with engine() as submit:
-        futures = {submit(job): job for job in missing}
-        _watch(jobs, futures, base)
-    failed = {job: why for future, job in futures.items() if (why := _failure(future, job))}
-    return {job.name if job.steps else f"{INITIAL}/{job.name}": why for job, why in failed.items()}
+        failed = _watch(jobs, missing, JobQueue(missing, submit), base)
+    # Another command may have finished a run that failed here.
+    return {_path_of(job): failed[job] for job in missing if job in failed and not is_done(job)}
 
 
-def _finished_line(job: Job, has_failed: bool) -> str:
-    """Describe a job that has ended, with the main scores of its last validation."""
-    scores = [] if has_failed else read_scores(job.run).get(job.steps, [])
+def _path_of(job: Job) -> str:
+    return job.name if job.steps else f"{INITIAL}/{job.name}"
+
+
+def _finished_line(job: Job, error: str) -> str:
+    """Describe a job that has ended, with its error or the main scores of its last validation."""
+    name = job.name if job.steps else NAME
+    if error:
+        return f"{name}: failed, {error}"
+    scores = read_scores(job.run).get(job.steps, [])
     texts = [f"{score.split} {error_text(score.metric, score.error)}" for score in scores]
-    return ", ".join([f"{job.name if job.steps else NAME}: {'failed' if has_failed else 'done'}", *texts])
+    return ", ".join([f"{name}: done", *texts])
 
 
-def _failure(future: Future[int], job: Job) -> str:
-    if error := future.exception():
-        return f"{type(error).__name__}: {error}"
-    return last_error(job) if future.result() else ""
-
-
-def _watch(jobs: Sequence[Job], futures: dict[Future[int], Job], base: str) -> None:
-    """Show a progress bar and a line for each job that ends, and check each run as soon as it has started."""
-    checked = 0
-    going = set(futures)
+def _watch(jobs: Sequence[Job], missing: Sequence[Job], queue: JobQueue, base: str) -> dict[Job, str]:
+    """Show the progress, check each run as soon as it has started, and return the errors of failed jobs."""
+    checked: list[Job] = []
+    warned = {""}
+    failed: dict[Job, str] = {}
     jobs = [job for job in jobs if job.steps]
     done = sum(map(is_done, jobs))
     steps = sum(job.steps for job in jobs)
     with tqdm(total=steps, initial=sum(map(last_step, jobs)), unit="step", desc="study") as bar:
-        while going:
-            ended, going = wait(going, WATCH_S, FIRST_COMPLETED)
-            if (count := len(started_jobs(jobs))) > checked or not going:
-                checked = count
+        while queue.has_jobs():
+            ended = queue.advance(WATCH_S)
+            failed |= {job: error for job, error in ended.items() if error}
+            if (started := started_jobs(jobs)) != checked or not queue.has_jobs():
+                checked = started
                 check_comparable(jobs, base)
-            failed = sum(f.done() and bool(job.steps and _failure(f, job)) for f, job in futures.items())
+            for warning in sorted(set(map(precision_warning, missing)) - warned):
+                warn(warning)
+                warned.add(warning)
             if ended:
                 done = sum(map(is_done, jobs))
             text = f"{done} of {len(jobs)} runs done"
-            for future in filter(ended.__contains__, futures):
-                job = futures[future]
-                tqdm.write(f"{_finished_line(job, bool(_failure(future, job)))} ({text})")
+            for job, error in ended.items():
+                tqdm.write(f"{_finished_line(job, error)} ({text})")
                 sys.stdout.flush()  # A pipe or a log file would otherwise show the line at the end.
-            bar.set_postfix_str(f"{text}, {failed} failed" if failed else text, refresh=False)
+            failures = sum(job in failed for job in jobs)
+            bar.set_postfix_str(f"{text}, {failures} failed" if failures else text, refresh=False)
             bar.update(sum(map(last_step, jobs)) - bar.n)
-            if sys.stderr.isatty() or not going:  # In a log file, do not redraw only to update the clock.
+            # In a log file, do not redraw only to update the clock.
+            if sys.stderr.isatty() or not queue.has_jobs():
                 bar.refresh()
+    return failed

@@ -12,16 +12,18 @@ from pathlib import Path
 from semraft.config import RunConfig
 from semraft.engine.tasks import Engine
 from semraft.notices import inform, option, warn
+from semraft.outputs.checks import require_output_folder
 from semraft.results.analysis.summary import SUMMARY
 from semraft.results.report.report import write_report
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
-from semraft.studies.folder import require_same_study
-from semraft.studies.hardware import engine
+from semraft.studies.folder import record_started_runs, require_same_study, started_variants
+from semraft.studies.hardware import engine, require_devices, study_gpus
 from semraft.studies.job import Job, is_done
 from semraft.studies.lock import lock_study
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial
 from semraft.studies.progress import run_jobs
 from semraft.studies.study import JOBS, START, Study, override
+from semraft.studies.weights import require_same_weights, with_stored_spelling
 from semraft.training.resuming import restore_last_checkpoint
 
 
@@ -40,25 +42,14 @@ class Execution:
 
 def run_study(study: Study, folder: Path, execution: Execution, is_start: bool = False) -> dict[str, str]:
     """Run a study and any study that it starts from, and return the error message of each failed run."""
-    study = override(study, _with_architecture)
+    study = _with_stored_spellings(override(study, _with_architecture), folder)
     variants = _select_variants(study, execution.only)
-    require_same_study(folder, study)
-    extensions = plan_extensions(study, folder, execution.extend)
-    unfinished = [
-        job
-        for job in jobs_of(study, folder)
-        if job.variant in variants and not is_done(replace(job, steps=job.steps + sum(extensions)))
-    ]
-    needs_start = not variants.isdisjoint(study.continuing)
-    if unfinished:  # Check first, because the start and the base may train for days.
-        from semraft.studies.data_checks import check_data, require_roots  # It imports torch.
-
-        for job in unfinished if needs_start else ():
-            require_roots(job.variant, study.variants[job.variant].data)
-        check_data(study, folder, unfinished)
-    with lock_study(folder, variants):
+    chosen = engine(study, jobs=execution.jobs, ray=execution.ray, launcher=execution.launcher)
+    require_output_folder(folder)
+    extensions = _check_request(study, folder, variants, execution)
+    with lock_study(folder, variants, study_gpus(study)):
         jobs = prepare(study, folder, variants, extensions)
-        if study.start and needs_start:
+        if study.start and not variants.isdisjoint(study.continuing):
             of_start = replace(execution, only=["*"], extend=None)
             if failed := run_study(study.start, folder / START, of_start, is_start=True):
                 return failed
@@ -66,17 +57,46 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
             _store_starts(study, folder)
         jobs = [*prepare_initial(study, jobs), *jobs]
         _check_kept_files(jobs)
-        chosen = engine(study, jobs=execution.jobs, ray=execution.ray, launcher=execution.launcher)
         inform(f"Study {study.name}: {study.question or study.about}")
         first = [job for job in jobs if job.seed == study.seeds[0]]
         for part in (first, jobs) if execution.first_seed else (jobs,):
             failed = _run_with_extensions(part, extensions, study.base, chosen)
+            record_started_runs(folder)
             text = report(folder, study, execution.details)
             # A start shows only the path of its report, so that the command prints one answer.
             print(text.rpartition("\n")[2] if is_start else text)
     for name, why in failed.items():
-        print(f"! {name} failed: {why} ({(folder / name).parent / JOBS / Path(name).name}.log)")
+        log = (folder / name).parent / JOBS / f"{Path(name).name}.log"
+        print(f"! {name} failed: {why}" + (f" ({log})" if log.exists() else ""))
     return failed
+
+
+def _check_request(study: Study, folder: Path, variants: set[str], execution: Execution) -> list[int]:
+    """Check a request before anything is written or trained, and return the steps of its extensions."""
+    require_same_study(folder, study)
+    extensions = plan_extensions(study, folder, execution.extend)
+    unfinished = [
+        job
+        for job in jobs_of(study, folder)
+        if job.variant in variants and not is_done(replace(job, steps=job.steps + sum(extensions)))
+    ]
+    require_same_weights(study, folder, started_variants(folder), unfinished)
+    if unfinished and not execution.launcher:
+        require_devices(study, execution.ray)
+    from semraft.studies.data_checks import check_data, require_roots  # It imports torch.
+
+    if study.start:
+        require_same_study(folder / START, study.start)
+    for job in () if variants.isdisjoint(study.continuing) else unfinished:
+        require_roots(job.variant, study.variants[job.variant].data)
+    check_data(study, folder, unfinished)
+    return extensions
+
+
+def _with_stored_spellings(study: Study, folder: Path) -> Study:
+    start = study.start and _with_stored_spellings(study.start, folder / START)
+    begun = [job for job in jobs_of(study, folder) if (job.run / CONFIG).exists()]
+    return replace(with_stored_spelling(study, begun), start=start)
 
 
 def _select_variants(study: Study, patterns: Sequence[str]) -> set[str]:

@@ -16,6 +16,7 @@ from semraft.plugins.loading import as_sources, import_plugin
 from semraft.plugins.registry import has_parts
 from semraft.results.analysis.study_file import DEFAULT_METRIC, VARIANT, machine_fields
 from semraft.runs.study_layout import START as START
+from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.versions import FORMAT_VERSIONS
 
@@ -184,10 +185,10 @@ def override(study: Study, change: Callable[[RunConfig], RunConfig]) -> Study:
 
 
 def with_seeds(study: Study, seeds: Sequence[int]) -> Study:
-    """Return a study with other seeds. A start with a run for each seed gains the new ones."""
+    """Return a study with other seeds. A start with a run for each seed gets the same ones."""
     start = study.start
     if start and len(start.seeds) > 1:
-        start = with_seeds(start, list(dict.fromkeys((*start.seeds, *seeds))))
+        start = with_seeds(start, seeds)
     return replace(study, seeds=tuple(seeds), start=start)
 
 
@@ -197,6 +198,7 @@ def load_study(path: Path) -> Study:
     Raises:
         ValueError: If the file does not exist, raises an error, or does not define a study.
     """
+    path = user_path(path)
     if not path.is_file():
         raise ValueError(f"unknown study or file {str(path)!r}: `semraft study list` shows the names")
     imported = import_plugin(path, "running the study file")

@@ -14,8 +14,11 @@ def rules_of_run(run: Path, resume: bool) -> ReleaseRules:
     """Return the rules of a resumed run, or of a new run in this folder."""
     if resume and (run / ENVIRONMENT).exists():
         return rules_of_release(_recorded_release(run / ENVIRONMENT))
-    study = study_of(run)
-    return rules_of_study(study) if study else rules_of_release(semraft.__version__)
+    if not (study := study_of(run)):
+        return rules_of_release(semraft.__version__)
+    # The record also holds while the study's only run starts again, and thus has no files.
+    recorded = _release_of_study(outermost_study(study))
+    return rules_of_release(recorded) if recorded else rules_of_study(study)
 
 
 def rules_of_study(folder: Path) -> ReleaseRules:
@@ -24,9 +27,13 @@ def rules_of_study(folder: Path) -> ReleaseRules:
     begun = _environment_files(folder)
     if not begun:
         return rules_of_release(semraft.__version__)
-    recorded = read_json(folder / STUDY, Membership).get("release") if (folder / STUDY).exists() else None
+    recorded = _release_of_study(folder)
     # Before 0.9.0, only the runs recorded their release.
     return rules_of_release(recorded or min(map(_recorded_release, begun), key=release_number))
+
+
+def _release_of_study(folder: Path) -> str | None:
+    return read_json(folder / STUDY, Membership).get("release") if (folder / STUDY).exists() else None
 
 
 def _environment_files(study: Path) -> list[Path]:

@@ -227,3 +227,21 @@ def test_another_training_split_is_not_blamed_on_files(good, tmp_path):
     data = DATA | {"train": [{"name": "viper", "fingerprint": "b"}]}
     with pytest.raises(ValueError, match=r"same data\.train_split"):
         check_comparable([*good, begin(tmp_path, "whole", 0, whole, data=data)], "base")
+
+
+@pytest.mark.parametrize("rest", [{}, {"data": {"train": []}}])
+def test_a_run_without_a_record_of_its_data_is_named(rest, good, tmp_path):
+    job = begin(tmp_path, "base", 4)
+    (job.run / "environment.json").write_text(json.dumps({"fingerprints": prints(4), **rest}), "utf-8")
+    with pytest.raises(ValueError, match=r"base-seed4.environment\.json"):
+        check_comparable([*good, job], "base")
+
+
+def test_the_other_runs_are_compared_if_one_starts_again_while_it_is_read(good, tmp_path, monkeypatch):
+    def load_too_late(run):
+        (good[1].run / "environment.json").unlink(missing_ok=True)
+        return load_run(run)
+
+    monkeypatch.setattr("semraft.studies.preflight.load_run", load_too_late)
+    with pytest.raises(StudyStopped, match="seeds 0 and 2"):
+        check_comparable([*good, begin(tmp_path, "base", 2, fingerprints=prints(0))], "base")

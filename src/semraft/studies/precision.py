@@ -1,0 +1,54 @@
+"""The precision of a study's runs. `auto` depends on the device, but comparable runs must agree on it."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from semraft.config import load_config
+from semraft.notices import option
+from semraft.runs.device_log import read_device_log
+from semraft.runs.directory import CONFIG, has_results
+from semraft.studies.job import Job, clear_empty_run, device_log_of, if_idle, is_running
+from semraft.studies.study import Study
+
+
+def fixes_precision(job: Job) -> bool:
+    """Return whether a run must keep its precision. One that ended before its first checkpoint need not."""
+    return is_running(job) or has_results(job.run)
+
+
+def with_first_precision(study: Study, jobs: Sequence[Job]) -> list[Job]:
+    """Give the jobs with the precision `auto` the value that one of them has fixed."""
+    automatic = [job for job in jobs if study.variants[job.variant].precision == "auto"]
+    fixed = (found for job in automatic if (found := _recorded_precision(job)) and fixes_precision(job))
+    precision = next(fixed, "")
+    return [replace(job, precision=precision) if job in automatic else job for job in jobs]
+
+
+def clear_other_precisions(study: Study, jobs: Sequence[Job]) -> None:
+    """Clear the runs without results whose precision the study may not use, because they would conflict."""
+    for job in jobs:
+        if _recorded_precision(job) not in ("", job.precision or study.variants[job.variant].precision):
+            with if_idle(job) as is_idle:
+                if is_idle:
+                    clear_empty_run(job.run)
+
+
+def _recorded_precision(job: Job) -> str:
+    with suppress(FileNotFoundError):  # Another command may be starting the run again.
+        if (job.run / CONFIG).exists():
+            return load_config(job.run / CONFIG).precision
+    return ""
+
+
+def precision_warning(job: Job) -> str:
+    """Return a warning if the precision of a job's last attempt does not suit its device, or else ""."""
+    facts = read_device_log(device_log_of(job))
+    used = facts.get("precision")
+    automatic = facts.get("automatic_precision")
+    advice = f"to train in {automatic}, start again with another {option('out')}"
+    if (used, automatic) == ("bfloat16", "float16"):
+        return f"the study trains in bfloat16, for which this GPU has no fast convolutions: {advice}"
+    if job.precision and used != automatic:
+        return f"the study keeps the {used} of its first run, but this device prefers {automatic}: {advice}"
+    return ""
