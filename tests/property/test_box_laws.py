@@ -5,8 +5,11 @@ import warnings
 
 import numpy as np
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
 from semraft.inference.objects import to_instances
+from tests.property import test_table_laws
 from tests.unit.inference.objects.drawn import FRAME, HEIGHT, SIZE, WIDTH, open_for_video
 
 FRAMES, NAMES = 3, ["person", "car", "van, parked"]
@@ -170,3 +173,35 @@ def test_matrices(kept):
             [*box, *({"t": t, "s": s, "n": n, "i": 4}[key] for key in kept)] for _, box, t, s, n in rows
         ]
         assert_same(to_instances(np.array(matrix), SIZE), rows, kept)
+
+
+COLUMN_SETS = {
+    "x1,y1,x2,y2": list,
+    "left,top,width,height": sized,
+    "x_center,y_center,w,h": centered,
+    "width,height,xmin,ymin,xmax,ymax": lambda box: [WIDTH, HEIGHT, *box],
+    "width,height,left,top,w,h": lambda box: [WIDTH, HEIGHT, *sized(box)],
+}
+
+
+@pytest.mark.parametrize("titles", COLUMN_SETS)
+@settings(max_examples=10, deadline=None, derandomize=True)
+@given(form=test_table_laws.FORMS, key=st.sampled_from(["frame", "filename", "photo"]))
+def test_every_form_of_a_table_gives_the_same_boxes(tmp_path_factory, titles, form, key):
+    objects = random_objects(form["order"])
+    rows = [
+        {
+            key: frame if key == "frame" else f"{frame:04}.jpg",
+            "id": track,
+            "score": score,
+            "class": NAMES[number],
+        }
+        | dict(zip(titles.split(","), COLUMN_SETS[titles](box), strict=True))
+        for frame, box, track, score, number in objects
+    ]
+    path = test_table_laws.save(tmp_path_factory.getbasetemp() / "boxes.csv", rows, form)
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", ".*unusual for traffic")
+        source = open_for_video(path, FRAMES + 1)
+    for frame in range(FRAMES):
+        assert_same(source.instances(frame, FRAME), [row for row in objects if row[0] == frame], "cst")

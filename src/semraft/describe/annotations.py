@@ -23,9 +23,8 @@ from semraft.describe.label_set import TWO_LABELS, LabelSet, describe_second, no
 from semraft.describe.labelme import draw_shapes, extract_image
 from semraft.describe.splits import split_of_file, split_of_folder
 from semraft.describe.unread_formats import describe_unread
-from semraft.inference.objects.detections import Detection, exact_region, has_same_aspect
+from semraft.inference.objects.detections import Detection, DetectionFile, exact_region, has_same_aspect
 from semraft.inference.objects.json_files import read_json_file
-from semraft.inference.objects.text_files import DetectionFile
 from semraft.notices import join_some
 from semraft.sample import IGNORE_LABEL, DamagedFile, Labels
 from semraft.sample.classes import MAX_CLASSES

@@ -227,8 +227,8 @@ def cells_below(
     for number, cells in records:
         if any(cells[width:]):
             raise ValueError(
-                f"{path} line {number}: has {len(cells)} cells, but the header has {width} columns: give each "
-                f"column a title, and put quotation marks around a cell that contains {header.delimiter!r}"
+                f"{path} line {number}: has {len(cells)} cells, but the header has {width} columns: give "
+                f"each column a title, and put quotation marks around a cell with {header.delimiter!r}"
             )
         # Between blanks, an empty cell would move all later cells to the left.
         has_gap = header.delimiter == SPACES and "  " in f" {lines[number - 1].rstrip()}"

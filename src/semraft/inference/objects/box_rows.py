@@ -3,13 +3,16 @@
 import re
 from collections.abc import Sequence
 
-from semraft.inference.objects.detections import Detection, make_box
+from semraft.inference.objects.detections import MAX_COORDINATE, Box, Detection, make_box
 from semraft.inference.objects.run_lengths import run_length_detection
 from semraft.storage.table_rows import keyword
 
 NUMBER = re.compile(r"[-+]?(\d+[.,]?\d*|[.,]\d+)([eE][-+]?\d+)?")
 _COLUMNS = {
     "frame": "frame frameid frameidx frameindex framenumber framenum frameno",
+    "image": "filename file filepath image imagename imagefile imagepath imageid img imgname imgpath path "
+    "framename",
+    "video": "video videoid videoname clip sequence",
     "track": "trackid trackerid id track objectid identity",
     "left": "left bbleft bboxleft x1 xmin",
     "top": "top bbtop bboxtop y1 ymin",
@@ -17,15 +20,22 @@ _COLUMNS = {
     "center_y": "ycenter centery ycentre centrey cy yc",
     "x": "x",
     "y": "y",
-    "width": "width bbwidth bboxwidth w",
-    "height": "height bbheight bboxheight h",
+    "width": "bbwidth bboxwidth width w",
+    "height": "bbheight bboxheight height h",
+    "other_width": "w width",
+    "other_height": "h height",
     "right": "right bboxright x2 xmax",
     "bottom": "bottom bboxbottom y2 ymax",
     "score": "score conf confidence",
     "name": "classname name label type category class classid cls",
     "number": "classid cls class",
 }
-"""The titles that each column of a table with a header may have. Earlier titles are preferred."""
+"""The titles that each column of a table with a header may have. Earlier titles are preferred.
+
+A table may have the size of the image beside that of the box, under titles that do not tell them apart.
+"""
+KNOWN_TITLES = frozenset(" ".join(_COLUMNS.values()).split())
+_CONTEXT = "frame", "image", "video", "other_width", "other_height"
 _STARTS = ("left", "top"), ("center_x", "center_y"), ("x", "y")
 _SIZES = ("right", "bottom"), ("width", "height")
 _DETAILS = "name", "number", "score", "track"
@@ -51,8 +61,13 @@ def find_columns(titles: Sequence[str]) -> dict[str, int]:
     }
     at = {name: places[0] for name, places in present.items() if places}
     starts, sizes = ([pair for pair in pairs if at.keys() >= set(pair)] for pairs in (_STARTS, _SIZES))
-    chosen = (*starts[0], *sizes[0], "frame", *_DETAILS) if starts and sizes else ()
+    chosen = (*starts[0], *sizes[0], *_CONTEXT, *_DETAILS) if starts and sizes else ()
     return {name: at[name] for name in chosen if name in at}
+
+
+def explain(error: Exception) -> str:
+    """Return the reason why a row cannot be parsed, in the user's terms."""
+    return str(error).replace("could not convert string to float:", "expected a number, got")[:300]
 
 
 def parse_whole(text: str, what: str, least: int) -> int:
@@ -74,6 +89,9 @@ def parse_score(text: str) -> float | None:
 def parse_row(row: Sequence[str], at: dict[str, int]) -> Row:
     """Parse a row with the columns of `find_columns`. The columns "x" and "y" are taken for the corner."""
     x, y, *ends = (float(row[at[key]]) for pair in (*_STARTS, *_SIZES) for key in pair if key in at)
+    others = [float(row[at[key]]) for key in ("other_width", "other_height") if key in at and row[at[key]]]
+    if "width" in at and len(others) == 2:
+        ends = min(ends, others)
     if "center_x" in at:
         x, y = (2 * x - ends[0], 2 * y - ends[1]) if "right" in at else (x - ends[0] / 2, y - ends[1] / 2)
     box = make_box(x, y, *ends) if "right" in at else make_box(x, y, x + ends[0], y + ends[1])
@@ -81,7 +99,26 @@ def parse_row(row: Sequence[str], at: dict[str, int]) -> Row:
     name, number = (re.sub(r"^-1(\.0*)?$|\.0+$", "", text) for text in (name or number, number))
     track_id = parse_whole(track or "-1", "track id", -1)
     detection = Detection(box, name, parse_score(score), track_id, number=number)
+    if "image" in at and len(others) == 2 and _is_image_size(box, *others):
+        detection = detection._replace(canvas=(int(others[1]), int(others[0])))
     return parse_whole(row[at["frame"]], "frame", 0) if "frame" in at else None, detection
+
+
+def _is_image_size(box: Box, width: float, height: float) -> bool:
+    """Return whether a size is larger than a box's own, apart from rounding, and holds the box's corner."""
+    left, top, right, bottom = box
+    is_larger = width + height > right - left + bottom - top + 4
+    return is_larger and max(left, 1) < width < MAX_COORDINATE and max(top, 1) < height < MAX_COORDINATE
+
+
+def has_box(row: Sequence[str], at: dict[str, int]) -> bool:
+    """Return False for a row whose four coordinates are empty, which stands for a frame without objects."""
+    return any(row[at[key]] for pair in (*_STARTS, *_SIZES) for key in pair if key in at)
+
+
+def with_point(cell: str) -> str:
+    """Replace the decimal comma of a number. Other text stays as it is."""
+    return cell.replace(",", ".") if "," in cell and NUMBER.fullmatch(cell) else cell
 
 
 def parse_mots(row: Sequence[str]) -> Row:

@@ -12,10 +12,12 @@ import yaml
 from semraft.config.label_models import ObjectOptions
 from semraft.data.frames import IMAGES
 from semraft.inference.objects.box_rows import MOT_TRUTHS
+from semraft.inference.objects.box_tables import LIST, TABLE
 from semraft.inference.objects.detections import (
     MAX_OBJECTS,
     MIN_SCORE,
     Detection,
+    DetectionFile,
     boxes_in_frame,
     is_wanted,
     paint,
@@ -23,16 +25,16 @@ from semraft.inference.objects.detections import (
     require_ordered,
 )
 from semraft.inference.objects.instances import Instances, Size
-from semraft.inference.objects.json_files import is_nested_table, read_json_file, read_nested_table
+from semraft.inference.objects.json_files import read_json_file
 from semraft.inference.objects.matching import FrameKey, LabelNames
 from semraft.inference.objects.text_files import (
-    DetectionFile,
     find_yolo_layout,
     read_text_file,
     read_user_text,
 )
 from semraft.notices import option, warn
 from semraft.sample import DamagedFile, spread
+from semraft.storage.table_rows import report_unknown
 
 CLASS_LISTS = ("classes.txt", "obj.names", "labels.txt", "class_names.txt", "data.yaml", "dataset.yaml")
 SAMPLED_FRAMES = 8
@@ -64,16 +66,25 @@ class DetectionFiles:
         self.counts: dict[str, tuple[int, int]] = {}
         """The number of detections under each name, before and after filtering by score and class."""
         self.found_classes = Counter[str]()
+        self.images: set[str] = set()
+        """The names that stand for images which a file lists, and not for the file itself."""
+        unused: dict[str, None] = {}
         empty, shared, tally = list[str](), list[str](), Counter[str]()
         are_rows, first_number, plain = False, None, []
         for file in files:
             content, stem = self._read(file), file.relative_to(folder).with_suffix("").as_posix()
             self.formats[content.format] = None
+            unused |= dict.fromkeys(content.unused)
+            # Among files of one image each, the file's own name is more reliable than a copied column.
+            is_of_one = len(files) > 1 and len(content.frames) == 1 and content.format in (TABLE, LIST)
             for key, found in content.frames.items():
                 name = stem if key is None else f"{stem}/{key}"
-                if isinstance(key, str):
+                if isinstance(key, str) and is_of_one:
+                    name = stem
+                elif isinstance(key, str):
                     name = key.replace("\\", "/").lstrip("/")
                     name = name[: name.rfind(".")] if name.lower().endswith(IMAGES) else name
+                    self.images.add(name)
                 elif key is not None:
                     are_rows, first_number = True, content.first_number
                 if len(found) > MAX_OBJECTS:
@@ -98,6 +109,8 @@ class DetectionFiles:
         require_ordered(tally["reversed"], total := self.found_classes.total())
         self.are_centers = bool(plain) and _are_centers(np.array(plain), size, options, files[0])
         self.has_tracks = "labelme" not in self.formats or tally["untracked"] <= MAX_UNGROUPED_FRAC * total
+        if len(files) == 1:
+            report_unknown(files[0], unused, ("frame", "filename"))
         if empty:
             warn(f"detections without area are left out: {len(empty)} of {total}, first in {empty[0]}")
         if shared and self.has_tracks:
@@ -107,8 +120,6 @@ class DetectionFiles:
         """Read a file, and name the classes that it only numbers."""
         if file.suffix.lower() == ".json":
             return read_json_file(file)
-        if is_nested_table(file):
-            return read_nested_table(file)
         content, names = read_text_file(file, self.options.objects_format, self.yolo), dict[str, str]()
         if content.format in MOT_TRUTHS:  # CVAT lists its classes, and MOTChallenge's are fixed.
             listed = self.classes.values() or MOT_TRUTHS[content.format]

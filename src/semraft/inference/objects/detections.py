@@ -55,6 +55,29 @@ class Detection(NamedTuple):
         return self.box[2] < self.box[0] or self.box[3] < self.box[1]
 
 
+FrameDetections = dict[int | str | None, list[Detection]]
+"""The detections by frame number or image name. The key of a file that holds one frame is None."""
+
+
+class DetectionFile(NamedTuple):
+    """The content of a file."""
+
+    format: str
+    frames: FrameDetections
+    first_number: int | None = None
+    """The number of the first frame, if the format defines it."""
+    has_plain_xy: bool = False
+    """Whether the boxes come from the columns x and y, which may be their corners or their centers."""
+    classes: tuple[str, ...] = ()
+    """The names of COCO's categories, without those that only group other categories."""
+    images: tuple[str, ...] = ()
+    """The paths of the images that the file names."""
+    embedded: str = ""
+    """The image file that a file of Labelme holds, in base64."""
+    unused: tuple[str, ...] = ()
+    """The unknown columns of a table without frames. One of them may have been meant to hold the frames."""
+
+
 def make_box(left: float, top: float, right: float, bottom: float) -> Box:
     """Return a box, or raise a ValueError that states what is wrong with it."""
     if not abs(left) + abs(top) + abs(right) + abs(bottom) < MAX_COORDINATE:

@@ -21,6 +21,7 @@ from semraft.inference.objects.masks import COLOR, Blending, fill_from_nearest, 
 from semraft.notices import option, warn
 from semraft.ops.classes import THINGS
 from semraft.sample import SourceClass
+from semraft.storage.paths import absolute_path
 
 MIN_BACKGROUND_FRAC = 0.5
 MIN_BORDER_FRAC = 0.75
@@ -264,7 +265,7 @@ def _dataset_reader(
     values, table = np.unique(np.concatenate([np.unique(image) for image in images])), options.label_table
     zeros, top = np.mean([np.mean(image == 0) for image in images]), values.max()
     cityscapes = partial(_coded, names=_thing_names(CITYSCAPES_CLASSES))
-    is_named_viper = table == "viper-ids" or "inst" in files[0].parts
+    is_named_viper = table == "viper-ids" or "inst" in files[0].parts + absolute_path(files[0]).parts[-3:]
     if top >= COLOR and is_named_viper and is_panoptic(count_colors(files[:2])):
         things = _thing_names(VIPER_CLASSES)
         return lambda file: _coded(viper_instances(file), 1 << 16, things), "VIPER's instances"

@@ -112,6 +112,8 @@ class FileSource:
                 check_boxes(
                     [(self.files.detections(self.labels[frame][0]), size) for frame, size in sizes.items()]
                 )
+        elif options.object_classes and any(one.count and one.classes is None for one in found):
+            warn(f"{option('object_classes')} has no effect, because the images in {path} name no classes")
         self.description = f"{path}, read as {encoding}"
         if len(frames.used) > 1:
             self.description += f", for {len(self.labels)} of {len(frames.used)} frames ({how})"
@@ -131,6 +133,7 @@ class FileSource:
         names = self.files.names
         is_single = len(names.names) == len(frames.used) == 1 and not (names.are_rows and frames.video)
         if path.is_file() and is_single:
+            _warn_of_other_image(path, self.files, frames.used[0])
             return Match({frames.used[0]: list(names.names)}, "")
         if path.is_file() and path.suffix.lower() in MASK_SUFFIXES:
             raise ValueError("is one image, but there are several pairs: pass a folder")
@@ -166,6 +169,14 @@ class FileSource:
 
     def finish(self) -> None:
         """Do nothing: files are checked when they are opened."""
+
+
+def _warn_of_other_image(path: Path, files: MaskFiles | DetectionFiles, frame: FrameKey) -> None:
+    """Warn if the only image that a file lists is not the frame that gets its objects."""
+    if isinstance(files, DetectionFiles) and isinstance(frame, Path):
+        for name in files.images:
+            if frame.stem not in name:
+                warn(f"{path} lists only the image {name}, but its objects are used for {frame.name}")
 
 
 def _list_files(path: Path, frames: InputFrames, stated: str) -> tuple[Path, list[Path]]:

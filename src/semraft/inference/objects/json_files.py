@@ -1,11 +1,9 @@
 """Detections with nested values: COCO, labelme, and the rows that supervision and Ultralytics write."""
 
-import ast
 import base64
-import csv
 import re
 from collections.abc import Callable, Iterable, Iterator
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -13,10 +11,18 @@ import cv2
 import msgspec
 import numpy as np
 
-from semraft.inference.objects.box_rows import find_columns, parse_row
-from semraft.inference.objects.detections import NO_BOX, Detection, box_around, make_box, paint
+from semraft.inference.objects.box_tables import LIST, read_named_rows
+from semraft.inference.objects.detections import (
+    NO_BOX,
+    Detection,
+    DetectionFile,
+    FrameDetections,
+    box_around,
+    make_box,
+    paint,
+)
 from semraft.inference.objects.run_lengths import run_length_detection
-from semraft.inference.objects.text_files import DetectionFile, FrameDetections, explain, read_user_text
+from semraft.inference.objects.text_files import read_user_text
 from semraft.sample import Mask
 from semraft.storage.npz import MAX_PIXELS
 from semraft.storage.records import Count, DamagedFile
@@ -80,7 +86,6 @@ class _Document(
 
 _DECODER = msgspec.json.Decoder(_Document | list[_Annotation], strict=False)
 _ROWS_DECODER = msgspec.json.Decoder(list[dict[str, Any]])
-_NESTED_TITLES = re.compile(rb"name,class,confidence,box\b")
 
 
 def read_json_file(path: Path, as_drawn: bool = False) -> DetectionFile:
@@ -92,7 +97,8 @@ def read_json_file(path: Path, as_drawn: bool = False) -> DetectionFile:
     content = read_user_text(path).encode()
     try:
         if content.lstrip().startswith(b"[") and not re.search(rb'"(bbox|segmentation)"\s*:', content):
-            return _rows(path, _ROWS_DECODER.decode(content))
+            rows = enumerate(_ROWS_DECODER.decode(content))
+            return read_named_rows(path, ((f"at `$[{at}]`", row) for at, row in rows), LIST)
         document = _DECODER.decode(content)
     except (msgspec.DecodeError, RecursionError) as error:
         byte = re.search(r"\(byte (\d+)\)", str(error))
@@ -113,47 +119,6 @@ def read_json_file(path: Path, as_drawn: bool = False) -> DetectionFile:
     shapes = list(_labelme(path, document, _drawn_shape))
     embedded = document.embedded if isinstance(document.embedded, str) else ""
     return DetectionFile("labelme", {None: shapes}, images=images, embedded=embedded)
-
-
-def is_nested_table(path: Path) -> bool:
-    """Return whether a file is a table of Ultralytics, whose column `box` holds a dictionary."""
-    with path.open("rb") as file:
-        return _NESTED_TITLES.search(file.readline(1000)) is not None
-
-
-def read_nested_table(path: Path) -> DetectionFile:
-    """Read the CSV file of Ultralytics. It has the rows of its JSON file, with Python literals as cells."""
-    table = csv.DictReader(read_user_text(path).splitlines())
-    rows = []
-    try:
-        for cells in table:
-            nested = {key: ast.literal_eval(cells[key]) for key in ("box", "segments") if cells.get(key)}
-            rows.append({key: cell for key, cell in cells.items() if key} | nested)
-    except (csv.Error, SyntaxError, ValueError, TypeError, MemoryError, RecursionError) as error:
-        raise DamagedFile(path, f"line {table.line_num}: expected a box such as {{'x1': 10, ...}}") from error
-    return _rows(path, rows)
-
-
-def _rows(path: Path, rows: list[dict[str, Any]]) -> DetectionFile:
-    """Read objects whose keys are the titles of a table. Ultralytics nests the box, and may add a polygon."""
-    frames: FrameDetections = {}
-    columns_of, columns = cache(find_columns), {}
-    for at, row in enumerate(rows):
-        row = row | row["box"] if isinstance(row.get("box"), dict) else row
-        try:
-            if not (columns := columns_of(tuple(row))):
-                raise ValueError("expected COCO's `bbox`, or keys such as x_min, y_min, x_max and y_max")
-            frame, found = parse_row(["" if value is None else str(value) for value in row.values()], columns)
-            outline = row.get("segments") or {axis: [row.get(f"{axis}{n}") for n in "1234"] for axis in "xy"}
-            if len(outline["x"]) > 2 and None not in outline["x"]:
-                points = np.array([outline["x"], outline["y"]], float).T.reshape(-1, 2)
-                found = found._replace(box=box_around(points), outline=[points])
-        except (ValueError, TypeError, KeyError) as error:
-            raise DamagedFile(path, f"{explain(error)} - at `$[{at}]`") from error
-        frames.setdefault(frame, []).append(found)
-    return DetectionFile(
-        "a list of boxes" * bool(rows), frames or {None: []}, None, columns.keys() >= {"x", "width"}
-    )
 
 
 def _coco(path: Path, document: _Document, place: str) -> FrameDetections:

@@ -122,7 +122,25 @@ def match_frames(
     chosen = {
         frame: [name for group in match.labels.get(frame, ()) for name in groups[group]] for frame in paths
     }
+    if frames.video is not None and (names := next(filter(None, chosen.values()), None)):
+        _warn_of_other_video(frames.video, names[0])
     return match._replace(labels={frame: names for frame, names in chosen.items() if names})
+
+
+def _warn_of_other_video(video: Path, label: str) -> None:
+    """Warn if a label is named after another video of the same folder. It may still be a copy of this one."""
+
+    def is_named_after(stem: str) -> bool:
+        return re.search(rf"(?<![^/]){re.escape(stem)}[\W_]", label) is not None
+
+    if is_named_after(video.stem):
+        return
+    others = (other for other in video.parent.glob(f"*{video.suffix}") if is_named_after(other.stem))
+    if other := min(others, default=None):
+        warn(
+            f"{video.name} gets labels such as {label}, which are named after {other.name}: if they show "
+            "another drive, give this video labels of its own, or process it without labels"
+        )
 
 
 def _path_of(frames: InputFrames, frame: FrameKey) -> str:

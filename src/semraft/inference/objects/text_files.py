@@ -1,48 +1,43 @@
-"""Text files of detections: their delimiters and titles, and the recognition of their format."""
+"""Text files of detections: the recognition of their format, and the formats without a header."""
 
-import csv
 import re
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from itertools import islice, zip_longest
+from itertools import islice, takewhile, zip_longest
 from pathlib import Path
 from statistics import median_low
-from typing import NamedTuple
 
-from semraft.inference.objects.box_rows import NUMBER, Row, find_columns, mot_columns, parse_mots, parse_row
-from semraft.inference.objects.detections import Detection
+from semraft.inference.objects.box_rows import (
+    NUMBER,
+    Row,
+    explain,
+    find_columns,
+    mot_columns,
+    parse_mots,
+    parse_row,
+    with_point,
+)
+from semraft.inference.objects.box_tables import find_box_header, read_box_table
+from semraft.inference.objects.detections import DetectionFile, FrameDetections
 from semraft.inference.objects.yolo_rows import YoloLayout, infer_layout
 from semraft.sample import spread
 from semraft.storage.records import DamagedFile
 from semraft.storage.spreadsheet import decode_text
+from semraft.storage.table_rows import MAX_TITLE_LINES, SPACES, Header, split_cells, split_lines
 
 MAX_FILE_BYTES = 2**29
 """Maximum size of a file of detections, which is held in memory. It is enough for ten million boxes."""
 MAX_LINE_LENGTH = 2**20
-MAX_TITLE_LINES = 20
 SAMPLED_FILES, SAMPLED_ROWS = 50, 1000
 NOT_XML = "semraft reads no XML or ZIP files: export from CVAT as COCO, YOLO or MOT, and unpack the archive"
 
-FrameDetections = dict[int | str | None, list[Detection]]
-"""The detections by frame number or image name. The key of a file that holds one frame is None."""
+_MOT_WIDTH = 10
+_MOT_ENDING = ["-1"] * 3
+_YOLO_COLUMNS = ("x", "y", "width", "height"), ("center_x", "center_y", "width", "height")
 
-
-class DetectionFile(NamedTuple):
-    """The content of a file."""
-
-    format: str
-    frames: FrameDetections
-    first_number: int | None = None
-    """The number of the first frame, if the format defines it."""
-    has_plain_xy: bool = False
-    """Whether the boxes come from the columns x and y, which may be their corners or their centers."""
-    classes: tuple[str, ...] = ()
-    """The names of COCO's categories, without those that only group other categories."""
-    images: tuple[str, ...] = ()
-    """The paths of the images that the file names."""
-    embedded: str = ""
-    """The image file that a file of Labelme holds, in base64."""
+Line = tuple[int, str]
+"""The number and the text of a line."""
 
 
 def read_user_text(path: Path) -> str:
@@ -68,30 +63,26 @@ def read_text_file(path: Path, stated: str = "auto", yolo: YoloLayout | None = N
         stated: Its format, or "auto" to recognize it from a sample of the rows.
         yolo: The layout of the rows, if the file belongs to a set of YOLO files.
     """
-    titles, lines = _read_lines(path, is_yolo=yolo is not None)
-    if not lines:
+    lines = _read_lines(path)
+    if header := _table_header(lines, stated):
+        return read_box_table(path, *_as_plain_table(lines, header))
+    titles, rows = _find_rows(path, lines, is_yolo=yolo is not None)
+    if not rows:
         return DetectionFile("", {None: []})
-    split = next((_splitter(line) for _, line in lines if _is_row(line)), str.split)
-    number = lines[0][0]
+    delimiter = next((_delimiter(line) for _, line in rows if _is_row(line)), SPACES)
+    number = rows[0][0]
     found: FrameDetections = defaultdict(list)
-    columns = next(filter(None, map(_header, titles)), {})
     try:
-        _require_known_titles(titles, len(split(lines[0][1])))
-        kind, parse, first_number = _choose_parser(_sample_rows(lines, SAMPLED_ROWS), columns, stated, yolo)
-        for number, line in lines:  # noqa: B007
-            frame, detection = parse(split(line))
+        _require_known_titles(titles, len(_cells(rows[0][1], delimiter)))
+        kind, parse, first_number = _choose_parser(_sample_rows(rows, SAMPLED_ROWS), stated, yolo)
+        for number, line in rows:  # noqa: B007
+            frame, detection = parse(_cells(line, delimiter))
             found[frame].append(detection)
     except IndexError as error:
         raise DamagedFile(path, f"line {number}: has too few values") from error
-    except (ValueError, csv.Error) as error:
+    except ValueError as error:
         raise DamagedFile(path, f"line {number}: {explain(error)}") from error
-    has_plain_xy = "x" in columns and "width" in columns and not kind.startswith("YOLO")
-    return DetectionFile(kind, dict(found), first_number, has_plain_xy)
-
-
-def explain(error: Exception) -> str:
-    """Return the reason why a row cannot be parsed, in the user's terms."""
-    return str(error).replace("could not convert string to float:", "expected a number, got")[:300]
+    return DetectionFile(kind, dict(found), first_number)
 
 
 def find_yolo_layout(files: Sequence[Path], stated: str) -> YoloLayout | None:
@@ -100,72 +91,119 @@ def find_yolo_layout(files: Sequence[Path], stated: str) -> YoloLayout | None:
     for file in spread(files, SAMPLED_FILES):
         if file.suffix.lower() == ".json" or file.stat().st_size > MAX_LINE_LENGTH:
             continue
-        with suppress(DamagedFile, csv.Error):  # It is reported when the file is read.
-            titles, lines = _read_lines(file, is_yolo=True)
-            if own := _sample_rows(lines, SAMPLED_ROWS // min(len(files), SAMPLED_FILES)):
-                is_yolo = _is_yolo(own, next(filter(None, map(_header, titles)), {}), stated)
+        with suppress(DamagedFile):  # It is reported when the file is read.
+            lines = _read_lines(file)
+            _, found = _find_rows(file, lines, is_yolo=True)
+            if own := _sample_rows(found, SAMPLED_ROWS // min(len(files), SAMPLED_FILES)):
+                is_yolo = _is_yolo(own, stated) and not _table_header(lines, stated)
                 rows, others = rows + own * is_yolo, others + len(own) * (not is_yolo)
     return infer_layout(rows, stated) if len(rows) > others else None
 
 
-def _read_lines(path: Path, is_yolo: bool) -> tuple[list[str], list[tuple[int, str]]]:
-    """Return the lines above the first row, and the number and the text of each row."""
-    lines = [
-        (number, line)
-        for number, raw in enumerate(re.split(r"\r\n?|\n", read_user_text(path)), 1)
-        if (line := raw.strip().replace("\u2212", "-")).strip(',;|"\t ')
-    ]
-    if long := [number for number, line in lines if len(line) > MAX_LINE_LENGTH]:
+def _read_lines(path: Path) -> list[str]:
+    lines = split_lines(read_user_text(path).replace("\u2212", "-"))
+    if long := [number for number, line in enumerate(lines, 1) if len(line) > MAX_LINE_LENGTH]:
         raise DamagedFile(path, f"line {long[0]}: has more than {MAX_LINE_LENGTH:,} characters")
+    return lines
+
+
+def _table_header(lines: Sequence[str], stated: str) -> Header | None:
+    """Return the header above the first row, unless it only names the columns of YOLO's rows."""
+    header = find_box_header(list(takewhile(lambda line: not _is_row(line), lines[:MAX_TITLE_LINES])))
+    if header is None or stated.startswith("yolo"):
+        return None
+    columns = find_columns(header.cells)
+    is_in_order = any([*map(columns.get, names)] == [1, 2, 3, 4] for names in _YOLO_COLUMNS)
+    if stated != "auto" or not is_in_order or columns.keys() & {"frame", "image"}:
+        return header
+    numbers = _medians(_sample_rows(list(enumerate(lines)), SAMPLED_ROWS))
+    return None if numbers and None not in numbers and _are_fractions(numbers) else header
+
+
+def _as_plain_table(lines: Sequence[str], header: Header) -> tuple[list[str], Header]:
+    """Undo what a script adds to a table: comments, repeated titles, and a header that was typed apart.
+
+    Such a header may have another delimiter than the rows, and may name only the first columns of MOT.
+    """
+    above = set(map(str.strip, lines[: header.start + 1]))
+    plain = []
+    is_quoted = False
+    for line in lines:
+        is_skipped = not is_quoted and (_is_comment(line) or line.strip() in above)
+        plain.append("\n" if is_skipped else line)
+        is_quoted ^= plain[-1].count('"') % 2 == 1
+    first = next(filter(str.strip, plain), "")
+    fits = not _is_row(first) or _has_four_numbers(split_cells(first, header.delimiter))
+    delimiter = header.delimiter if fits else _delimiter(first)
+    cells = split_cells(first, delimiter)
+    titles = header.cells
+    if len(cells) == _MOT_WIDTH and cells[-3:] == _MOT_ENDING:
+        titles = titles + [""] * (_MOT_WIDTH - len(titles))
+    plain[header.start] = lines[header.start].lstrip("# ")
+    return plain, Header(header.start, delimiter, titles)
+
+
+def _find_rows(path: Path, texts: Sequence[str], is_yolo: bool) -> tuple[list[str], list[Line]]:
+    """Return the lines above the first row, and the rows."""
+    stripped = enumerate(map(str.strip, texts), 1)
+    lines = [(number, line) for number, line in stripped if line.strip(',;|"\t ')]
+    # If the header starts with an empty cell, the rows start with their own numbers and need named columns.
+    if lines and _numbers_columns(lines[0][1]) and not texts[lines[0][0] - 1][0].isspace():
+        del lines[0]
     # In a set of YOLO files, a row of a mask without points may have fewer than four numbers.
     is_row = (lambda line: _is_row(line) or all(map(NUMBER.fullmatch, line.split()))) if is_yolo else _is_row
     starts = (at for at, (_, line) in enumerate(lines[:MAX_TITLE_LINES]) if is_row(line))
     if (start := next(starts, None)) is None:
         for number, line in lines:
-            if line[0] != "#" and not _header(line):
+            if line[0] != "#" and not find_box_header([line]):
                 raise DamagedFile(path, f"line {number}: expected a box or polygon, got {line[:60]!r}")
         return [], []
     titles = [line for _, line in lines[:start]]
     return titles, [(number, line) for number, line in lines[start:] if line[0] != "#" and line not in titles]
 
 
-def _sample_rows(lines: Sequence[tuple[int, str]], count: int) -> list[list[str]]:
+def _numbers_columns(line: str) -> bool:
+    """Return whether a line is the header 0, 1, 2, ... that pandas writes for columns without names."""
+    cells = _cells(line, _delimiter(line))
+    return len(cells) > 4 and cells == list(map(str, range(len(cells))))
+
+
+def _sample_rows(lines: Sequence[Line], count: int) -> list[list[str]]:
     rows = [line for _, line in spread(lines, count) if _is_row(line)]
-    return list(map(_splitter(rows[0]), rows)) if rows else []
+    return [_cells(row, _delimiter(rows[0])) for row in rows]
+
+
+def _is_comment(line: str) -> bool:
+    return line.lstrip().startswith("#")
 
 
 def _is_row(line: str) -> bool:
-    return line[0] != "#" and sum(bool(NUMBER.fullmatch(cell)) for cell in _splitter(line)(line[:200])) >= 4
+    return not _is_comment(line) and _has_four_numbers(_cells(line[:200], _delimiter(line)))
 
 
-def _splitter(line: str) -> Callable[[str], list[str]]:
-    """Return a function that splits lines like this one. Commas within a number are decimal separators."""
+def _has_four_numbers(cells: Sequence[str]) -> bool:
+    return sum(bool(NUMBER.fullmatch(cell)) for cell in cells) >= 4
+
+
+def _delimiter(line: str) -> str:
+    """Return the delimiter of a row that has no header. Commas within a number are decimal separators."""
     words = line.split(maxsplit=6)
     is_spaced = len(words) >= 5 and line.count("\t") < 4
     if is_spaced and not re.search(r'[;|"]|, | ,|,\S*,', " ".join(words[:4]) + " "):
-        return lambda text: text.replace(",", ".").split()
-    delimiter = next((mark for mark in ";|\t" if line.count(mark) >= 4), ",")
-
-    def split(text: str) -> list[str]:
-        text = text.rstrip(delimiter + " ")
-        quoted = csv.reader([text], delimiter=delimiter, skipinitialspace=True) if '"' in text else None
-        cells = [cell.strip() for cell in (next(quoted) if quoted else text.split(delimiter))]
-        return [cell.replace(",", ".") if "," in cell and NUMBER.fullmatch(cell) else cell for cell in cells]
-
-    return split
+        return SPACES
+    return next((mark for mark in ";|\t" if line.count(mark) >= 4), ",")
 
 
-def _header(line: str) -> dict[str, int]:
-    """Return the index of each known column, or an empty dict if the line lacks the columns of a box."""
-    return find_columns(_splitter(line.lstrip("# "))(line.lstrip("# ")))
+def _cells(line: str, delimiter: str) -> list[str]:
+    return list(map(with_point, split_cells(line.strip().rstrip(delimiter + " "), delimiter)))
 
 
 def _require_known_titles(titles: Sequence[str], width: int) -> None:
     """Reject a header whose columns are unknown, and a first row that is broken and so looks like a title."""
     for line in titles:
-        cells = _splitter(line)(line)
+        cells = _cells(line, _delimiter(line))
         is_like_a_row = len(cells) == width or all(map(NUMBER.fullmatch, cells))
-        if line[0] != "#" and not _header(line) and is_like_a_row:
+        if line[0] != "#" and not find_box_header([line]) and is_like_a_row:
             raise ValueError(
                 f"follows {line[:60]!r}, which is neither a detection nor a header with the columns frame, "
                 "left, top, width and height"
@@ -182,28 +220,28 @@ def _medians(rows: Sequence[list[str]]) -> list[float | None]:
     return [median_low(column) if column else None for column in numbers]
 
 
-def _is_yolo(rows: Sequence[list[str]], columns: dict[str, int], stated: str) -> bool:
+def _are_fractions(medians: Sequence[float | None]) -> bool:
+    return all(number is not None and abs(number) <= 2 for number in medians[1:5])
+
+
+def _is_yolo(rows: Sequence[list[str]], stated: str) -> bool:
     if stated != "auto":
         return stated.startswith("yolo")
     numbers = _medians(rows)
     known = [number for number in numbers if number is not None]
-    is_centered = "frame" not in columns and columns.get("x", columns.get("center_x")) == 1
-    if len(known) < len(numbers) or (columns and not is_centered):
+    if len(known) < len(numbers):
         return False
     is_short_mot = len(rows[0]) == 6 and known[1].is_integer() and known[5] > 1
-    is_relative = all(abs(number) <= 2 for number in known[1:5])
-    return is_relative or (len(rows[0]) <= 6 and not (columns or is_short_mot))
+    return _are_fractions(known) or (len(rows[0]) <= 6 and not is_short_mot)
 
 
 def _choose_parser(
-    rows: Sequence[list[str]], columns: dict[str, int], stated: str, yolo: YoloLayout | None
+    rows: Sequence[list[str]], stated: str, yolo: YoloLayout | None
 ) -> tuple[str, Callable[[list[str]], Row], int | None]:
     """Return the name of the format, the parser of a row, and the number of the format's first frame."""
-    if not rows or _is_yolo(rows, columns, stated):
+    if not rows or _is_yolo(rows, stated):
         layout = yolo or infer_layout(rows, stated)
         return "YOLO poses" if layout.keypoint_values else "YOLO", lambda row: (None, layout.parse(row)), None
-    if columns:
-        return "a table of boxes", lambda row: parse_row(row, columns), None
     cells, is_word = rows[0], [number is None for number in _medians(rows)]
     if stated in ("auto", "kitti") and len(cells) >= 8 and (is_word[0] or is_word[2]):
         columns = {"name": 0, "left": 4, "top": 5, "right": 6, "bottom": 7}

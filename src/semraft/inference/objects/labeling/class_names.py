@@ -37,6 +37,10 @@ _KNOWN = {
 }
 VEHICLES = _KNOWN["car"], _KNOWN["large vehicle"]
 """The ids of the common classes of cars, trucks and buses."""
+_QUALIFIER = re.compile(
+    r"[ \d]|(brick|concrete|panel|stone|tile|wood|other|merged|stuff|plain|zebra|general)\b"
+)
+"""Matches what COCO and Mapillary append to the name of an area after a hyphen."""
 _NO_OBJECTS = ("dontcare", "ignore", "ignored", "background", "void", "unlabeled")
 
 
@@ -48,8 +52,12 @@ def common_class(name: str) -> int:
     qualifier (`"wall-brick"`, `"Traffic Sign (Front)"`).
     """
     first = re.split("[,;(/]", name.lower().replace("_", " "))[0]
-    candidates = (first.replace("-", " ").strip(), first.split("-")[0].strip())
-    return next((_KNOWN[text] for text in candidates if text in _KNOWN), IGNORE_LABEL)
+    if (whole := first.replace("-", " ").strip()) in _KNOWN:
+        return _KNOWN[whole]
+    head, _, tail = first.partition("-")
+    common = _KNOWN.get(head.strip(), IGNORE_LABEL)
+    # A `road-user` is not a road, and a `mountain-bike` is not a mountain.
+    return common if common in RIGID or _QUALIFIER.match(tail) else IGNORE_LABEL
 
 
 def is_scenery(name: str) -> bool:

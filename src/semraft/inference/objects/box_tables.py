@@ -1,0 +1,154 @@
+"""Boxes in named columns: the rows of a table with a header, and the objects of a JSON list."""
+
+import ast
+from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from semraft.config.formats import IMAGES
+from semraft.inference.objects.box_rows import (
+    KNOWN_TITLES,
+    NUMBER,
+    explain,
+    find_columns,
+    has_box,
+    parse_row,
+    parse_whole,
+    with_point,
+)
+from semraft.inference.objects.detections import Detection, DetectionFile, FrameDetections, box_around
+from semraft.storage.table_rows import (
+    DELIMITERS,
+    SPACES,
+    Header,
+    as_damaged,
+    cells_below,
+    keyword,
+    possible_headers,
+    readings_of,
+    without_placeholder,
+)
+
+TABLE = "a table of boxes"
+LIST = "a list of boxes"
+_NESTED = ("box", "segments")
+"""The columns of Ultralytics that hold dictionaries."""
+
+NamedRow = tuple[str, dict[str, Any]]
+"""The place of a row in its file, and its values by their titles."""
+
+
+def find_box_header(lines: Sequence[str]) -> Header | None:
+    """Return the first line that has the columns of a box. NumPy writes that line as a comment."""
+    lines = [line.lstrip("# ") for line in lines]
+    for delimiters in (DELIMITERS, SPACES):
+        for header in possible_headers(lines, delimiters):
+            if find_columns(header.cells) or {"name", "box"} <= set(map(keyword, header.cells)):
+                return header
+    return None
+
+
+def read_box_table(path: Path, lines: Sequence[str], header: Header) -> DetectionFile:
+    """Read the rows below the header that `find_box_header` has found."""
+    return read_named_rows(path, _named_rows(path, lines, header), TABLE)
+
+
+def read_named_rows(path: Path, rows: Iterable[NamedRow], kind: str) -> DetectionFile:
+    """Group the boxes of some rows by their frame number, or else by the name of their image.
+
+    Raises:
+        DamagedFile: A row is invalid, or the rows belong to several sequences.
+    """
+    frames: FrameDetections = {}
+    sources: dict[int | str | None, str] = {}
+    row: dict[str, Any] = {}
+    columns: dict[str, int] = {}
+    with as_damaged(path):
+        for place, row in rows:
+            try:
+                row = _flatten(row)
+                cells = [with_point(without_placeholder(str(value))) for value in row.values()]
+                named = next((at for at, cell in enumerate(cells) if cell.lower().endswith(IMAGES)), None)
+                columns = _columns_of(tuple(row), named)
+                frame = _frame_of(cells, columns)
+                source = " ".join(cells[columns[name]] for name in ("video", "image") if name in columns)
+                if source and sources.setdefault(frame, source) != source:
+                    raise ValueError(
+                        f"both {sources[frame]} and {source} have the frame {frame}: write one file for each "
+                        "sequence, and name it after the sequence"
+                    )
+                found = frames.setdefault(frame, [])
+                if has_box(cells, columns):
+                    found.append(_with_outline(parse_row(cells, columns)[1], row))
+            except (ValueError, TypeError, KeyError) as error:
+                raise ValueError(f"{place}: {explain(error)}") from error
+    if not frames:
+        return DetectionFile("", {None: []})
+    unknown = (title for title in row if keyword(title) not in (*KNOWN_TITLES, *_NESTED))
+    unused = tuple(unknown) if None in frames and "box" not in row else ()
+    return DetectionFile(kind, frames, has_plain_xy=columns.keys() >= {"x", "width"}, unused=unused)
+
+
+def _named_rows(path: Path, lines: Sequence[str], header: Header) -> Iterator[NamedRow]:
+    """Yield the rows of a table. Raise a ValueError if its only decimals may be groups of thousands."""
+    titles = [keyword(title) if keyword(title) in _NESTED else title for title in header.cells]
+    places = {title: titles.index(title) for title in titles}
+    numeric = [at for name, at in find_columns(titles).items() if name != "score"]
+    ambiguous = ""
+    has_decimals = False
+    for number, cells in cells_below(path, lines, header):
+        for cell in () if has_decimals else (cells[at] for at in numeric):
+            if not cell.lstrip("-").isdigit() and NUMBER.fullmatch(cell):
+                # No frame is ten thousand pixels wide.
+                either = readings_of(cell, header.delimiter) if len(cell) == len("1,280") else ""
+                has_decimals |= not either
+                ambiguous = ambiguous or f"line {number}: {cell!r} is ambiguous: write {either}"
+        yield f"line {number}", {title: cells[at] for title, at in places.items()}
+    if ambiguous and not has_decimals:
+        raise ValueError(ambiguous)
+
+
+def _flatten(row: dict[str, Any]) -> dict[str, Any]:
+    """Add the values of a nested box to its row. In a CSV file, nested values are Python literals."""
+    for title in _NESTED:
+        if isinstance(row.get(title), str) and row[title].startswith("{"):
+            try:
+                row = row | {title: ast.literal_eval(row[title])}
+            except (SyntaxError, ValueError, MemoryError, RecursionError) as error:
+                raise ValueError("expected a box such as {'x1': 10, ...}") from error
+    return row | row["box"] if isinstance(row.get("box"), dict) else row
+
+
+@lru_cache(maxsize=64)
+def _columns_of(titles: tuple[str, ...], named: int | None) -> dict[str, int]:
+    """Find the columns of a row. The column `named` holds the name of an image file, whatever its title."""
+    columns = find_columns(["" if at == named else str(title) for at, title in enumerate(titles)])
+    if not columns:
+        raise ValueError("expected COCO's `bbox`, or keys such as x_min, y_min, x_max and y_max")
+    # Beside frame numbers, such a file may also be the crop of the object.
+    return columns if named is None or "frame" in columns else columns | {"image": named}
+
+
+def _frame_of(cells: Sequence[str], columns: dict[str, int]) -> int | str | None:
+    if "frame" in columns:
+        return parse_whole(cells[columns["frame"]], "frame", 0)
+    if "image" not in columns:
+        return None
+    if not (name := cells[columns["image"]]):
+        raise ValueError("names no image: fill in the name in every row")
+    return name
+
+
+def _with_outline(found: Detection, row: dict[str, Any]) -> Detection:
+    """Add the polygon of a segment, or the corners of an oriented box."""
+    if isinstance(outline := row.get("segments"), dict) and outline:
+        xs, ys = outline["x"], outline["y"]
+    else:
+        xs, ys = ([row.get(f"{axis}{number}") for number in "1234"] for axis in "xy")
+    if len(xs) < 3 or None in xs or "" in xs:
+        return found
+    points = np.array([xs, ys], float).T.reshape(-1, 2)
+    return found._replace(box=box_around(points), outline=[points])

@@ -1,0 +1,81 @@
+"""A table of boxes gives each frame its own boxes, or is rejected with its line."""
+
+import json
+
+import pytest
+
+from semraft import SemraftWarning
+from semraft.data.files.pictures import write_ids
+from semraft.inference.objects import InputFrames, open_objects
+from semraft.sample import DamagedFile
+from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
+from tests.unit.inference.objects.test_detection_files import MOT, SIZED, YOLO, lines, write
+
+CORNERS = "frame,x1,y1,x2,y2"
+TABLES = {
+    "tabs and an index": f",{CORNERS}\n{lines('{id},0,{},{},{},{}', BOXES)}".replace(",", "\t"),
+    "a comment above blanks": f"# {CORNERS}\n# more\n" + lines("0 {} {} {} {}", BOXES),
+    "blanks above commas": "frame x1 y1 x2 y2\n" + lines("0,{},{},{},{}", BOXES),
+    "aligned": "frame   x1  y1  x2  y2\n" + lines("    0  {}  {}  {}  {}", BOXES),
+    "some titles of MOT": "frame,id,left,top,width,height\n" + MOT + "2,5,9,9,9,9,1,-1,-1,-1",
+    "numbered columns": "0,1,2,3,4,5,6,7,8,9\n" + MOT,
+    "titles of YOLO": "class x y w h\n" + lines("2 {} 0.9", YOLO),
+    "placeholders": f"{CORNERS},id,score\n" + lines("0,{},{},{},{},NA,nan", BOXES) + "1,,,,,,",
+    "another resolution": "filename,width,height,xmin,ymin,xmax,ymax\n"
+    + lines("0.jpg,80,48,{},{},{},{}", BOXES // 2),
+    "a hyphen in a class": f"{CORNERS},class\n" + lines("0,{},{},{},{},road-user", BOXES),
+}
+
+
+@pytest.mark.parametrize("form", TABLES)
+def test_the_tables_of_scripts_give_the_two_cars(form, tmp_path):
+    assert_two_cars(open_for_video(write(tmp_path, "0.txt", TABLES[form])).instances(0, FRAME))
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        (f"{CORNERS}\n1,0,10,20,30,40", "line 2: has 6 cells"),
+        ("frame id x1 y1 x2 y2 class\n0  10 20 30 40 50", "line 2: has only 6"),
+        (f"video,{CORNERS}\na,0,10,20,30,40\nb,0,50,20,70,40", "line 3: both a and b"),
+        (f'{CORNERS}\n0,"1,020",20,"1,280",40', "line 2.*ambiguous"),
+    ],
+    ids=["row names", "an empty cell between blanks", "two videos", "thousands"],
+)
+def test_a_row_that_would_be_misread_is_rejected(text, cause, tmp_path):
+    with pytest.raises(DamagedFile, match=rf"a\.csv: {cause}"):
+        open_for_video(write(tmp_path, "a.csv", text))
+
+
+@pytest.mark.parametrize("stems", [("001", "002"), ("bridge", "square")])
+@pytest.mark.parametrize("file", ["boxes.csv", "boxes.json"])
+def test_a_single_pair_gets_only_the_boxes_of_its_image(stems, file, tmp_path):
+    images = [tmp_path / f"{stem}.png" for stem in stems]
+    titles = ["filename", "xmin", "ymin", "xmax", "ymax"]
+    rows = [[image.name, *box] for image, box in zip(images, BOXES.tolist(), strict=True)]
+    write(tmp_path, "boxes.csv", lines("{},{},{},{},{}", [titles, *rows]))
+    write(tmp_path, "boxes.json", json.dumps([dict(zip(titles, row, strict=True)) for row in rows]))
+    for image, box in zip(images, BOXES.tolist(), strict=True):
+        source = open_objects(tmp_path / file, InputFrames.of_images(images, SIZE, [image]))
+        assert source.instances(image, FRAME).boxes.tolist() == [box]
+
+
+@pytest.mark.parametrize(("title", "cell", "named"), [("time", "0.{id}", "time"), ("file", "b.png", "a.png")])
+def test_boxes_that_may_belong_to_other_frames_are_reported(title, cell, named, tmp_path):
+    write(tmp_path, "boxes.csv", f"{title},left,top,w,h\n" + lines(cell + ",{},{},{},{}", SIZED))
+    with pytest.warns(SemraftWarning, match=named):
+        open_objects(tmp_path / "boxes.csv", InputFrames.of_images([tmp_path / "a.png"], SIZE))
+
+
+def test_the_labels_of_another_video_are_reported(tmp_path):
+    write(tmp_path, "labels/north.txt", MOT)
+    (tmp_path / "north.mp4").touch()
+    assert_two_cars(open_for_video(tmp_path / "labels", name=tmp_path / "north.mp4").instances(0, FRAME))
+    with pytest.warns(SemraftWarning, match=r"south\.mp4.*north\.mp4"):
+        open_for_video(tmp_path / "labels", name=tmp_path / "south.mp4")
+
+
+def test_a_choice_of_classes_among_masks_without_classes_is_reported(tmp_path):
+    write_ids(tmp_path / "0.png", CARS)
+    with pytest.warns(SemraftWarning, match="object_classes has no effect"):
+        open_for_video(tmp_path, objects_format="instances", object_classes=("car",))
