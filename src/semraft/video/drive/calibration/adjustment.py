@@ -14,8 +14,8 @@ from jaxtyping import Float, Integer
 from scipy import linalg, sparse
 from scipy.spatial.transform import Rotation
 
+from semraft.inference.scene.corners import Points, Values
 from semraft.video.drive.calibration.corner_tracks import Observations
-from semraft.video.drive.camera.corners import Points, Values
 
 SPAN = 12
 """A corner is used in this many key frames. With fewer, a steady turn gives too short a focal length."""

@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.inference.scene.corners import Values, follow_both_ways
 from semraft.inference.scene.matching import Gray
 from semraft.video.drive.calibration.corner_tracks import find_corners
-from semraft.video.drive.camera.corners import Values, follow_both_ways
 
 SCAN_PIXELS = 30_000
 """Frames are reduced to this size to find the turns."""

@@ -13,10 +13,10 @@ from semraft.geometry.derived import to_gray
 from semraft.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
 from semraft.geometry.sizes import Matrix, reduced_size, resize_mask, scaling, shrink
 from semraft.geometry.types import Hints, Region
+from semraft.inference.scene.corners import GrayPair, track_corners
 from semraft.inference.scene.matching import Gray
 from semraft.sample import Image
 from semraft.video.drive.camera import speed
-from semraft.video.drive.camera.corners import GrayPair, track_corners
 from semraft.video.drive.camera.fixed_parts import FixedParts
 from semraft.video.drive.camera.repeats import ASSUMED_STEP_S, Repeats, measure_change
 from semraft.video.drive.camera.state import DriveState, Step, find_road, update_speed, update_state

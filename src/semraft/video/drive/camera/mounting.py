@@ -9,7 +9,7 @@ from typing import Literal
 
 import numpy as np
 
-from semraft.video.drive.camera.corners import CornerTracks, GrayPair, Values
+from semraft.inference.scene.corners import CornerTracks, GrayPair, Values
 from semraft.video.drive.camera.heading import Heading
 from semraft.video.drive.camera.odometry import Odometry
 from semraft.video.drive.camera.road import Tilt, ground_axes

@@ -8,8 +8,7 @@ import numpy as np
 
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion
-from semraft.ops.kernels.cpu.fitting_numba import fit_epipolar
-from semraft.video.drive.camera.corners import (
+from semraft.inference.scene.corners import (
     REGION_COLUMNS,
     REGION_ROWS,
     CornerTracks,
@@ -17,6 +16,7 @@ from semraft.video.drive.camera.corners import (
     Points,
     Values,
 )
+from semraft.ops.kernels.cpu.fitting_numba import fit_epipolar
 from semraft.video.drive.robust import fit_robustly
 
 CLEAR_PX = 0.4

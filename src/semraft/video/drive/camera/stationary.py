@@ -9,7 +9,7 @@ import cv2
 import numpy as np
 
 from semraft.geometry.sizes import Matrix
-from semraft.video.drive.camera.corners import REGION_COLUMNS, REGION_ROWS, STILL_PX, GrayPair, Values
+from semraft.inference.scene.corners import REGION_COLUMNS, REGION_ROWS, STILL_PX, GrayPair, Values
 
 SHRINK = 4
 """Landmarks must survive a 5 x 5 median filter in an image that is reduced by this factor."""

@@ -11,8 +11,8 @@ import numpy as np
 
 from semraft.geometry.body import Body, Vector
 from semraft.geometry.sizes import Matrix
+from semraft.inference.scene.corners import Points
 from semraft.sample import Flow, Mask
-from semraft.video.drive.camera.corners import Points
 from semraft.video.drive.robust import fit_robustly
 
 PATCH_PX = 80
