@@ -24,6 +24,8 @@ class ReleaseRules(NamedTuple):
     """Up to 0.8.0, the flow's scores ignored the native classes and their boundaries."""
     scales_plugin_weighting: bool = False
     """Up to 0.8.0, another network scaled the weight of a plugin's term that has `weights_flow_loss`."""
+    compares_names: bool = False
+    """Up to 0.9.0, the training pairs were selected by their ids and paths, and not by their real files."""
 
     def resolve(self, config: RunConfig) -> RunConfig:
         """Resolve each `auto` that meant something else in this release."""
@@ -49,5 +51,6 @@ def rules_of_release(release: str) -> ReleaseRules:
         has_earlier_batch_norm=number < (0, 8),
         ignores_plugin_weights=number < (0, 8),
         scores_common_classes=number < (0, 9),
+        compares_names=number < (0, 10),
         scales_plugin_weighting=number < (0, 9),
     )

@@ -10,6 +10,7 @@ from typing import Literal
 
 from semraft.data.files.locate import fold_name
 from semraft.data.frames import IMAGES
+from semraft.data.identity import Identities
 from semraft.notices import option
 from semraft.sample import FlowDataset
 from semraft.sample.datasets import frame_files
@@ -36,6 +37,7 @@ def part_of_split(
     draw_seed: int,
     part: Literal["train", "val"],
     shares_frames: bool = False,
+    compares_names: bool = False,
 ) -> FlowDataset:
     """Return the pairs that a rule holds out (`val`), or all other pairs (`train`).
 
@@ -43,6 +45,7 @@ def part_of_split(
     A fraction is drawn in whole scenes, because the pairs of a scene are not independent. The scenes with the
     smallest SHA-256 hash of seed and name are held out, so the split is the same on every machine. A pair
     that has a frame of a held-out pair is in neither part, unless `shares_frames` keeps it for training.
+    With `compares_names`, a frame is shared only if its path has the same spelling.
 
     Raises:
         ValueError: If the rule is neither a fraction nor a file, the file lists an unknown name, or the
@@ -51,8 +54,11 @@ def part_of_split(
     held_out = _held_out(dataset, rule, draw_seed)
     kept = tuple(pair for pair in dataset.pairs if (pair.id in held_out) == (part == "val"))
     if part == "train" and not shares_frames:
-        hidden = {frame for pair in dataset.pairs if pair.id in held_out for frame in frame_files(pair)}
-        kept = tuple(pair for pair in kept if hidden.isdisjoint(frame_files(pair)))
+        identify = str if compares_names else Identities().of_frame
+        hidden = {
+            identify(frame) for pair in dataset.pairs if pair.id in held_out for frame in frame_files(pair)
+        }
+        kept = tuple(pair for pair in kept if hidden.isdisjoint(map(identify, frame_files(pair))))
         if not kept and any(pair.id not in held_out for pair in dataset.pairs):
             raise ValueError(
                 f"{dataset.name}: {option('data.split', rule)}: no pair is left to train on, because all "
@@ -80,7 +86,8 @@ def _held_out(dataset: FlowDataset, rule: str, draw_seed: int) -> set[str]:
         scenes[pair.scene].append(pair.id)
     held_out: set[str] = set()
     for scene in sorted(scenes, key=lambda name: hashlib.sha256(f"{draw_seed} {name}".encode()).digest()):
-        if len(held_out) >= max(1, round(fraction * len(dataset))):
+        is_last = bool(held_out) and len(held_out) + len(scenes[scene]) == len(dataset)
+        if is_last or len(held_out) >= max(1, round(fraction * len(dataset))):
             break
         held_out.update(scenes[scene])
     return held_out

@@ -4,21 +4,33 @@ import dataclasses
 from functools import partial
 from typing import Any
 
-from semraft.sample import FlowDataset, Pair
+from semraft.data.identity import Identities
+from semraft.sample import FlowDataset, FlowSample, Pair
 
 
-def merge_splits(train: FlowDataset, val: FlowDataset) -> FlowDataset:
-    """Return a dataset with the pairs of both splits. A pair that is in both splits is included once."""
-    known = {pair.id for pair in train.pairs}
-    added = tuple(pair for pair in val.pairs if pair.id not in known)
-    if not added:
+def merge_splits(train: FlowDataset, val: FlowDataset, compares_names: bool = False) -> FlowDataset:
+    """Return a dataset with the pairs of both splits. A pair that is in both splits is included once.
+
+    Another pair with the id of a training pair gets the prefix `val/`, or is left out with `compares_names`.
+    """
+    taken = {pair.id for pair in train.pairs}
+    if compares_names:
+        others = [pair for pair in val.pairs if pair.id not in taken]
+    else:
+        identities = Identities()
+        known = identities.of_datasets([train])
+        others = [pair for pair in val.pairs if identities.of_pair(val, pair) not in known]
+    if not others:
         return train
-    ids = frozenset(pair.id for pair in added)
+    own_ids = {f"val/{pair.id}" if pair.id in taken else pair.id: pair.id for pair in others}
+    added = (dataclasses.replace(pair, id=name) for pair, name in zip(others, own_ids, strict=True))
+    ids = frozenset(own_ids)
     changes: dict[str, Any] = {"problems": (*train.problems, *val.problems)}
     changes["stills"] = train.stills and val.stills
     for name in ("read", "read_window", "origin"):
         functions = getattr(train, name), getattr(val, name)
-        changes[name] = partial(_call_by_split, functions, ids) if all(functions) else None
+        by_split = functions[0], partial(_call_with_own_id, functions[1], own_ids)
+        changes[name] = partial(_call_by_split, by_split, ids) if all(functions) else None
     pairs, provides = (*train.pairs, *added), train.provides & val.provides
     return dataclasses.replace(train, pairs=pairs, provides=provides, **changes)
 
@@ -26,3 +38,14 @@ def merge_splits(train: FlowDataset, val: FlowDataset) -> FlowDataset:
 def _call_by_split(functions: tuple[Any, Any], val_ids: frozenset[str], pair: Pair, *arguments: Any) -> Any:
     """Call the function of the split that a pair belongs to. Unlike a closure, a partial can be pickled."""
     return functions[pair.id in val_ids](pair, *arguments)
+
+
+def _call_with_own_id(function: Any, own_ids: dict[str, str], pair: Pair, *arguments: Any) -> Any:
+    """Call a split's function with the id that it knows, and give a returned sample the merged id."""
+    match function(dataclasses.replace(pair, id=own_ids[pair.id]), *arguments):
+        case FlowSample() as sample:
+            return dataclasses.replace(sample, id=pair.id)
+        case FlowSample() as sample, frame:
+            return dataclasses.replace(sample, id=pair.id), frame
+        case origin:
+            return origin

@@ -7,9 +7,10 @@ from typing import NamedTuple
 
 from semraft.config import DataConfig, load_config
 from semraft.config.data import SAME_FOLDER, parse_roots
-from semraft.data import MADE, open_dataset
+from semraft.data import MADE, kind_of, open_dataset
 from semraft.data.files.locate import fold_name
 from semraft.data.held_out import part_of_split
+from semraft.data.identity import Identities
 from semraft.data.merged_splits import merge_splits
 from semraft.data.subsets import limit_pairs
 from semraft.notices import option
@@ -17,6 +18,7 @@ from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.find import is_run
 from semraft.runs.schema import Environment, TrainedScenes
 from semraft.sample import FlowDataset
+from semraft.sample.datasets import frame_files
 from semraft.shipped import hugging_face
 from semraft.shipped.public import identify
 from semraft.storage.paths import user_path
@@ -81,11 +83,17 @@ def training_overlap(
         except UNREADABLE as error:
             return f"{trained} on {dataset.name}, and perhaps on the scored pairs, which is unknown: {error}"
         for record in records:
-            if not (shared := scored.intersection(map(fold_name, record["scenes"]))):
+            named = scored.intersection(map(fold_name, record["scenes"]))
+            same = set() if named == scored else _scenes_of_same_pairs(ancestor, record, dataset, root)
+            if not (shared := named | (same & scored)):
                 continue
             seen |= shared
             subject = subject or trained
-            if root is not None and record["root"] not in ("", str(user_path(root).resolve())):
+            if (
+                named - same
+                and root is not None
+                and record["root"] not in ("", str(user_path(root).resolve()))
+            ):
                 doubt = f" (going by their names, since the run read them from {record['root']})"
     if not seen:
         return ""
@@ -160,11 +168,41 @@ def _trained_scenes(ancestor: _Ancestor, name: str, root: Path | None) -> list[T
     return records
 
 
+def _scenes_of_same_pairs(
+    ancestor: _Ancestor, record: TrainedScenes, dataset: FlowDataset, root: Path | None
+) -> set[str]:
+    """Return the scenes of a dataset that have a pair of a run's recorded scenes, under whatever name."""
+    if ancestor.data is None or not record["root"] or not dataset.pairs or not dataset.pairs[0].files:
+        return set()
+    folder = Path(record["root"])
+    places = [*filter(None, [root]), *frame_files(dataset.pairs[0])]
+    is_inside = any(user_path(place).resolve().is_relative_to(folder) for place in places)
+    scenes = set(record["scenes"])
+    identities = Identities()
+    trained = set()
+    for name in ancestor.data.training_sets:
+        # Listing a large dataset takes a while, and only a table can name files outside its folder.
+        if name not in MADE and (is_inside or "files" in (kind_of(name), kind_of(dataset.name))):
+            with suppress(*UNREADABLE):  # The folder is gone, or holds another dataset of the mixture.
+                listed = _all_pairs(ancestor.data, name, folder)
+                trained |= {identities.of_pair(listed, pair) for pair in listed.pairs if pair.scene in scenes}
+    if not trained:
+        return set()
+    return {fold_name(pair.scene) for pair in dataset.pairs if identities.of_pair(dataset, pair) in trained}
+
+
+def _all_pairs(data: DataConfig, name: str, root: Path | None) -> FlowDataset:
+    """List the pairs of a dataset from which a configuration selects its training pairs."""
+    options = data.world, data.shapes, data.table_of(name)
+    dataset = open_dataset(name, root, "train", *options)
+    if data.train_split == "all":
+        return merge_splits(dataset, open_dataset(name, root, "val", *options))
+    return dataset
+
+
 def _training_pairs(data: DataConfig, name: str, root: Path | None) -> FlowDataset:
     """List the pairs of a dataset that a configuration trains on."""
-    dataset = open_dataset(name, root, "train", data.world, data.shapes)
-    if data.train_split == "all":
-        dataset = merge_splits(dataset, open_dataset(name, root, "val", data.world, data.shapes))
+    dataset = _all_pairs(data, name, root)
     if rule := data.split_of(name):
         dataset = part_of_split(dataset, rule, data.draw_seed, "train", shares_frames=True)
     return dataset if data.train_pairs is None else limit_pairs(dataset, data.train_pairs, data.draw_seed)

@@ -73,7 +73,7 @@ def _open_variants(study: Study, jobs: Sequence[Job], rules: ReleaseRules) -> di
 
 def _open(config: DataConfig, rules: ReleaseRules) -> _Data | None:
     try:
-        training, _ = run_data.training_data(config, rules.shares_frames)
+        training, _ = run_data.training_data(config, rules.shares_frames, rules.compares_names)
         validation, _ = run_data.validation_data(config)
     except (ValueError, OSError):
         return None

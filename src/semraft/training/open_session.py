@@ -138,7 +138,7 @@ def _prepare(
     """
     rules = rules_of_run(run, resume)
     config = _checked_config(rules.resolve(asked), run, resume, device, processes.is_main)
-    training, weights = run_data.checked_training_data(config, rules.shares_frames)
+    training, weights = run_data.checked_training_data(config, rules.shares_frames, rules.compares_names)
     validation, left_out = run_data.checked_validation_data(config)
     recorded: RunData = {}
     if resume and (run / directory.ENVIRONMENT).exists():

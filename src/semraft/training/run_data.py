@@ -1,8 +1,6 @@
 """Opening of a run's training and validation datasets, and their record in environment.json."""
 
-import functools
-import os
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Literal
@@ -28,6 +26,7 @@ from semraft.data.checks.requirements import (
 )
 from semraft.data.held_out import part_of_split
 from semraft.data.hidden_truth import hide_truth, pictures_only
+from semraft.data.identity import Identities
 from semraft.data.labels.taxonomy import CLASSES
 from semraft.data.merged_splits import merge_splits
 from semraft.data.sample_cache import WORLD_MEMORY_MB, keep_in_memory
@@ -38,7 +37,7 @@ from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.heads import given_by
 from semraft.notices import option
 from semraft.runs.schema import TRAIN_SUFFIX, RunData, condition_of
-from semraft.sample import DamagedFile, FlowDataset, Pair, required
+from semraft.sample import DamagedFile, FlowDataset, required
 from semraft.training.data_fingerprints import fingerprint, sampled_pairs, truth_checksums
 from semraft.training.head_training import adapt_to_heads, check_head_training
 from semraft.training.release import ReleaseRules
@@ -50,11 +49,14 @@ MAX_COUNTED_LABELS = 2000
 """With more label files, only `data check` compares the classes of the splits, so that a run starts soon."""
 
 
-def training_data(config: DataConfig, shares_frames: bool = False) -> tuple[list[FlowDataset], list[float]]:
+def training_data(
+    config: DataConfig, shares_frames: bool = False, compares_names: bool = False
+) -> tuple[list[FlowDataset], list[float]]:
     """Open the datasets of the training mixture, and return them with their weights.
 
     Args:
         shares_frames: Keep the training pairs that have a frame of a pair that `split` holds out.
+        compares_names: Compare pairs by their ids, and frames by the spelling of their paths.
 
     Raises:
         ValueError: A name, weight or root is invalid, or an option names a dataset or condition that is
@@ -74,7 +76,7 @@ def training_data(config: DataConfig, shares_frames: bool = False) -> tuple[list
             )
     datasets = []
     for name in names:
-        dataset = _opened(config, name, roots[name], "train", shares_frames)
+        dataset = _opened(config, name, roots[name], "train", shares_frames, compares_names)
         if config.train_pairs is not None:
             dataset = limit_pairs(dataset, config.train_pairs, config.draw_seed)
         if name == "world":
@@ -100,6 +102,7 @@ def _opened(
     root: Path | None,
     part: Literal["train", "val"],
     shares_frames: bool = False,
+    compares_names: bool = False,
 ) -> FlowDataset:
     """Open the training or validation pairs of a dataset, according to `split` and `label_table`.
 
@@ -113,18 +116,22 @@ def _opened(
     dataset = open_dataset(name, root, split, config.world, config.shapes, table)
     if split == "train" and config.train_split == "all":
         others = open_dataset(name, root, "val", config.world, config.shapes, table)
-        dataset = merge_splits(dataset, others)
+        dataset = merge_splits(dataset, others, compares_names)
     refuse_problems(dataset, config.damaged, config.missing, "data.")
     if table is None:
         refuse_doubtful_table(dataset)
-    return part_of_split(dataset, rule, config.draw_seed, part, shares_frames) if rule else dataset
+    return (
+        part_of_split(dataset, rule, config.draw_seed, part, shares_frames, compares_names)
+        if rule
+        else dataset
+    )
 
 
 def checked_training_data(
-    config: RunConfig, shares_frames: bool = False
+    config: RunConfig, shares_frames: bool = False, compares_names: bool = False
 ) -> tuple[list[FlowDataset], list[float]]:
     """Open the training data, and check that it provides everything that the losses and the network read."""
-    training, weights = training_data(config.data, shares_frames)
+    training, weights = training_data(config.data, shares_frames, compares_names)
     return check_training_data(config, training), weights
 
 
@@ -231,8 +238,8 @@ def data_record(training: list[FlowDataset], validation: Validation, left_out: l
 
     `trained_on` is the number of validation pairs that are also training pairs.
     """
-    identity = functools.partial(_identity, functools.cache(_resolve_folder))
-    trained = {identity(dataset, pair) for dataset in training for pair in dataset.pairs}
+    identities = Identities()
+    trained = identities.of_datasets(training)
     every = (*training, *(dataset for dataset, _ in validation.values()))
     train = [
         {"name": one.name, "pairs": len(one), "problems": len(one.problems), "fingerprint": fingerprint(one)}
@@ -247,7 +254,8 @@ def data_record(training: list[FlowDataset], validation: Validation, left_out: l
     draws, overlaps = {}, []
     for split, (dataset, indices) in validation.items():
         pairs = [dataset.pairs[index] for index in indices]
-        ids, count = [pair.id for pair in pairs], sum(identity(dataset, pair) in trained for pair in pairs)
+        ids = [pair.id for pair in pairs]
+        count = sum(identities.of_pair(dataset, pair) in trained for pair in pairs)
         draws[split] = {"ids": ids, "fingerprint": fingerprint(dataset), "trained_on": count}
         overlaps += [f"{split}: {line}" for line in split_overlaps(training, dataset, indices)]
         if split.endswith(TRAIN_SUFFIX):
@@ -278,28 +286,3 @@ def _compare_own_splits(training: list[FlowDataset], validation: FlowDataset) ->
         if dataset.name == validation.name and kind_of(dataset.name) == "files":
             yield from filter(None, [describe_leaks({"train": dataset.pairs, "val": validation.pairs})])
             yield from describe_coverage(dataset, validation, MAX_COUNTED_LABELS)
-
-
-def _identity(
-    resolve_folder: Callable[[Path], tuple[Path, set[str]]], dataset: FlowDataset, pair: Pair
-) -> str:
-    """Identify a pair by the real path of frame 1, or a synthetic scene by its dataset and id."""
-    if "image1" not in pair.files:
-        return f"{dataset.name} {dataset.split} {pair.id}"
-    path = pair.files["image1"]
-    # Resolving every path would cost one `stat` call for each of its components.
-    folder, links = resolve_folder(path.parent)
-    if path.name in links:
-        path = folder / path.readlink()
-        folder, links = resolve_folder(path.parent)
-    return str(path.resolve() if path.name in links else folder / path.name)
-
-
-def _resolve_folder(folder: Path) -> tuple[Path, set[str]]:
-    """Return the real path of a folder and the names of the symbolic links in it."""
-    try:
-        with os.scandir(folder) as entries:
-            links = {entry.name for entry in entries if entry.is_symlink()}
-    except OSError:  # A folder may allow opening its files without allowing to list them.
-        links = set()
-    return folder.resolve(), links

@@ -18,6 +18,7 @@ from semraft.data.checks.alignment import Alignment
 from semraft.data.checks.alignment_errors import Sums
 from semraft.data.checks.ignored_pixels import count_labeled, ignored_warning
 from semraft.data.frames.scene_change import is_scene_change
+from semraft.data.identity import Identities
 from semraft.data.labels.class_table import COMMON, COMMON_NAMES
 from semraft.data.labels.label_tables import contradiction, count_ids, label_files
 from semraft.data.labels.taxonomy import classes_of, read_source_ids, table_name
@@ -165,6 +166,7 @@ def check_dataset(
     tested = set(spread(numbers, alignment_pairs))
     problems, misfits, scene_changes = list(dataset.problems), list[Problem](), list[str]()
     sums, sizes, longest_px, moving = Sums(), Counter[str](), 0.0, dict[bytes, Pair]()
+    identities = Identities()
     pool = ThreadPoolExecutor(min(8, usable_cores()))  # Decoding releases the GIL.
     try:
         results = pool.map(lambda number: _measure(dataset, number, number in tested), numbers)
@@ -179,7 +181,8 @@ def check_dataset(
             longest_px = max(longest_px, result.magnitude_max_px)
             if result.frames:
                 original, path = moving.setdefault(result.frames, pair), pair.files["image1"]
-                if original.files["image1"] != path:  # Listing the same files twice is intentional.
+                # Listing the same files twice is intentional.
+                if identities.of_frame(original.files["image1"]) != identities.of_frame(path):
                     problems.append(Problem(pair.id, path, "copied", f"frames of pair {original.id}"))
             if reason := alignment.misfit(result.sums):
                 path = pair.files.get("flow", Path(pair.id))

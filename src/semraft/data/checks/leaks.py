@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from semraft.data.checks.overlap import appearance, middle_block
+from semraft.data.identity import Identities
 from semraft.sample import Pair
 from semraft.sample.datasets import frame_files
 from semraft.storage.hashes import file_sha256
@@ -22,11 +23,12 @@ def find_leaks(uses: Iterable[Use]) -> list[list[Use]]:
     keys: list[Callable[[Path], Hashable]] = [os.path.getsize, middle_block, file_sha256]
     for key in keys:
         groups = [part for group in groups for part in _divide(group, key)]
+    identities = Identities()
     # Two cameras can record the same blank frame.
     return [
         part
         for group in groups
-        for part in ([group] if appearance(group[0][0]).any() else _divide(group, Path.resolve))
+        for part in ([group] if appearance(group[0][0]).any() else _divide(group, identities.of_frame))
     ]
 
 

@@ -14,6 +14,7 @@ from jaxtyping import Bool, Float32
 from semraft.data import kind_of
 from semraft.data.files.locate import fold_name
 from semraft.data.files.pictures import read_full_depth
+from semraft.data.identity import Identities
 from semraft.notices import join_some
 from semraft.sample import DamagedFile, FlowDataset, Pair, spread
 from semraft.storage.hashes import file_sha256
@@ -39,10 +40,11 @@ def split_overlaps(
         indices: The validation pairs that are used.
     """
     training = [dataset for dataset in training if dataset.pairs and dataset.pairs[0].files]
-    trained = {(dataset.name, pair.id): pair.scene for dataset in training for pair in dataset.pairs}
+    identities = Identities()
+    trained = identities.of_datasets(training)
     pairs = validation.pairs
-    indices = [k for k in indices if trained.get((validation.name, pairs[k].id)) != pairs[k].scene]
-    trained_scenes = set(map(fold_name, set(trained.values())))
+    indices = [k for k in indices if identities.of_pair(validation, pairs[k]) not in trained]
+    trained_scenes = set(map(fold_name, {pair.scene for dataset in training for pair in dataset.pairs}))
     warnings = []
     if shared := [pairs[k].scene for k in indices if fold_name(pairs[k].scene) in trained_scenes]:
         scenes = list(dict.fromkeys(shared))

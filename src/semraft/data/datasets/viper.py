@@ -5,7 +5,7 @@ every frame. The second frame of a pair is always the next frame. VIPER has no b
 masks.
 """
 
-import os
+import re
 from functools import partial
 from pathlib import Path
 
@@ -13,6 +13,7 @@ from semraft.data.datasets import pairs
 from semraft.data.labels.taxonomy import viper_instances
 from semraft.notices import warn
 from semraft.sample import FlowDataset, LabelTable, Pair
+from semraft.storage.paths import absolute_path
 
 WITHOUT_SECOND_FRAME = {
     *("train/006_00950", "train/008_01320", "train/014_02520", "train/026_00850"),
@@ -39,9 +40,8 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
         ValueError: If there is no flow folder, or `root` is the folder of another split.
     """
     folder = pairs.find_folder("viper", root / split / "flow", root / "flow").parent
-    named = Path(os.path.abspath(root)).name
-    if folder == root and named in {"train", "val", "test"} - {split}:
-        raise ValueError(f"viper: {split} was requested, but {root} holds {named}: pass its parent folder")
+    if folder == root:
+        _check_split_folder(root, split)
     listing, candidates = pairs.new_listing(), []
     frames = [
         (flows, frame)
@@ -85,6 +85,18 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
     fields: pairs.Readers = dict.fromkeys(("instances1", "instances2"), viper_instances)
     reads = partial(pairs.read_frames, fields=fields, label_table=label_table)
     return pairs.make_dataset("viper", split, candidates, listing, reads, label_table=label_table)
+
+
+def _check_split_folder(root: Path, split: str) -> None:
+    """Reject the folder of another split, and warn if a renamed folder may hold another split."""
+    name = absolute_path(root).name
+    if name in {"train", "val", "test"} - {split}:
+        raise ValueError(f"viper: {split} was requested, but {root} holds {name}: pass its parent folder")
+    if split != ("val" if re.search(r"(?<![a-z])val", name.lower()) else "train"):
+        warn(
+            f"viper: {root} holds only one split, so its {split} pairs are also the pairs of the other "
+            "split: to keep training and validation apart, pass the folder that holds train/ and val/"
+        )
 
 
 def _describe_missing_archive(folder: Path, split: str, has_first: bool) -> str:
