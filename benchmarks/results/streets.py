@@ -1,9 +1,9 @@
-"""Print the table of docs/answer.md, from the study `streets`.
+"""Print the tables of docs/answer.md, from the study `streets`.
 
     python -m benchmarks.results.streets studies/streets --json docs/results/streets.json
     python -m benchmarks.results.streets docs/results/streets.json
 
-The file holds the rows of the table, with each seed's difference from the base.
+The file holds the rows of the tables, with each seed's difference from the base.
 """
 
 import argparse
@@ -24,7 +24,8 @@ VARIANTS = {
     "objects": "`class-weight`",
     "objects-no-labels": "`class-weight`'s control",
 }
-COLUMNS = ("scored on", "network", "Fl, %", "against the base", "against its control", "detectable")
+COLUMNS = ("scored on", "network", "Fl, %", "against the base", "against its control")
+TABLES = (("real streets",), ("synthetic, all pixels", "synthetic, people and vehicles"))
 Row = dict[str, Any]
 
 
@@ -70,9 +71,11 @@ def format_change(change: list[float] | None) -> str:
     return f"{mark}{difference:+.2f}{mark} ({low:+.2f} to {high:+.2f})"
 
 
-def format_table(results: dict[str, list[Row]]) -> str:
+def format_table(results: dict[str, list[Row]], titles: tuple[str, ...]) -> str:
+    """Format some of the scores. A control has no row, because the last column compares with it."""
     lines = [COLUMNS, ("---",) * len(COLUMNS)]
-    for title, rows in results.items():
+    for title in titles:
+        rows = [row for row in results[title] if not row["network"].endswith("control")]
         for row in rows:
             cells = (
                 title if row is rows[0] else "",
@@ -80,10 +83,10 @@ def format_table(results: dict[str, list[Row]]) -> str:
                 f"{row['fl']:.2f}",
                 format_change(row.get("base")),
                 format_change(row.get("control")),
-                f"{row['detectable']:.2f}" if "detectable" in row else "",
             )
             lines.append(cells)
-    return "\n".join(f"| {' | '.join(cells)} |".replace("  ", " ") for cells in lines)
+    first = 0 if len(titles) > 1 else 1
+    return "\n".join(f"| {' | '.join(cells[first:])} |".replace("  ", " ") for cells in lines)
 
 
 def main() -> None:
@@ -98,7 +101,7 @@ def main() -> None:
         results = json.loads(arguments.source.read_text("utf-8"))
     if arguments.json:
         arguments.json.write_text(json.dumps(results, indent=1) + "\n", "utf-8")
-    print(format_table(results))
+    print("\n\n".join(format_table(results, titles) for titles in TABLES))
 
 
 if __name__ == "__main__":
