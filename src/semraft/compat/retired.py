@@ -32,6 +32,7 @@ from semraft.video.sequence.writers.overlay import Overlay
 BOTH_WAYS = formats_that_need("backward")
 CHOICES = {"encoding": FLOW_ENCODINGS, "sparse": ("yes", "no"), "split": ("train", "val", "test")}
 CLEAR_RATIO = 4.0
+QUEUED = 1000
 ROAD_AND_SKY = {"label-ids": (7, 23), "train-ids": (0, 10), "viper-ids": (3, 2)}
 VIPER_LIMIT_PX = 512.0
 

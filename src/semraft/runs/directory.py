@@ -1,12 +1,9 @@
 """The run directory, which is the only interface between training and reports."""
 
 import json
-import threading
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import nullcontext, suppress
-from functools import partial
+from contextlib import ExitStack, closing, nullcontext, suppress
 from pathlib import Path
-from time import sleep
 from typing import Any, Protocol, runtime_checkable
 
 from semraft.config import flat, load_config, to_json
@@ -15,6 +12,8 @@ from semraft.notices import option
 from semraft.runs.checkpoints import CHECKPOINTS as CHECKPOINTS
 from semraft.runs.checkpoints import UNTRAINED, kept_checkpoints
 from semraft.runs.checkpoints import is_same_file as is_same_file
+from semraft.runs.event_file import CURVES as CURVES
+from semraft.runs.event_file import EventFile
 from semraft.runs.schema import StepLine
 from semraft.storage.atomic import append_line as append_line
 from semraft.storage.atomic import write_text as write_text
@@ -23,7 +22,6 @@ from semraft.system.files import remove_file
 from semraft.system.quoting import shell_command
 
 CONFIG = "config.json"
-CURVES = "events.out.tfevents.*"
 ENVIRONMENT = "environment.json"
 METRICS = "metrics.jsonl"
 PER_SAMPLE = "per_sample.csv"
@@ -35,8 +33,6 @@ ROLLBACKS = "rollbacks.jsonl"
 WEIGHTS = "weights.jsonl"
 """The file with the measured weights of the loss terms that are given as a gradient-norm ratio (`share`)."""
 PAIRS = "pairs"
-QUEUED = 1000
-"""Capacity of TensorBoard's queue, in scalars. TensorBoard also flushes it every two minutes."""
 SAVING = "saving.flag"
 """An empty file that exists from the first score of a validation until its checkpoints are complete. It
 distinguishes a run that was killed in between from a run whose checkpoints the user has removed."""
@@ -159,35 +155,18 @@ class ScalarWriter(Protocol):
         """Flush any pending scalars and close the writer."""
 
 
-def _open_tensorboard(run: Path, first_step: int) -> ScalarWriter:
-    """Start a file of TensorBoard curves, which replaces the points of earlier files from `first_step` on."""
-    from torch.utils.tensorboard import SummaryWriter
-
-    # The queue must hold a whole line of metrics, because a full queue blocks training.
-    open_writer = partial(SummaryWriter, str(run), purge_step=first_step, max_queue=QUEUED)
-    latest = max(run.glob(CURVES), default=None)
-    writer = open_writer()
-    # TensorBoard reads the files in the order of their names, which is arbitrary within one second.
-    if max(run.glob(CURVES)) == latest:
-        writer.close()
-        sleep(1)
-        writer = open_writer()
-    return writer
-
-
 class Tracker:
     """Writes the metrics of one run to metrics.jsonl, TensorBoard and any additional trackers."""
 
     def __init__(self, run: Path, first_step: int, others: Sequence[ScalarWriter] = ()) -> None:
         self._metrics, self._health = run / METRICS, run / HEALTH
-        self._writers: list[ScalarWriter] = [_open_tensorboard(run, first_step), *others]
+        self._events = EventFile(run, first_step)
+        self._writers: list[ScalarWriter] = [self._events, *others]
 
     def log(self, step: int, split: str, values: Mapping[str, float]) -> None:
         """Write one split's metrics at one step to metrics.jsonl and to all trackers."""
         append_line(self._metrics, {"step": step, "split": split, **values})
-        for name, value in values.items():
-            for writer in self._writers:
-                writer.add_scalar(scalar_name(split, name), value, step)
+        self._send(step, {scalar_name(split, name): value for name, value in values.items()})
 
     def log_health(self, step: int, values: Mapping[str, float]) -> None:
         """Write the monitor's statistics at one step to health.jsonl and to all trackers."""
@@ -196,25 +175,19 @@ class Tracker:
 
     def draw(self, step: int, group: str, values: Mapping[str, float]) -> None:
         """Send scalars to the trackers as GROUP-NAME, without writing them to a .jsonl file."""
-        for name, value in values.items():
+        self._send(step, {f"{group}-{name}": value for name, value in values.items()})
+
+    def _send(self, step: int, scalars: Mapping[str, float]) -> None:
+        for name, value in scalars.items():
             for writer in self._writers:
-                writer.add_scalar(f"{group}-{name}", value, step)
+                writer.add_scalar(name, value, step)
+        self._events.flush()
 
     def __enter__(self) -> "Tracker":
-        self._hook, threading.excepthook = threading.excepthook, _ignore_full_disk
         return self
 
     def __exit__(self, kind: object, error: object, trace: object) -> None:
-        try:
+        # On a full disk, closing fails too. That must not hide the error that ended training.
+        with suppress(OSError) if error else nullcontext(), ExitStack() as writers:
             for writer in self._writers:
-                # On a full disk, closing fails too. That must not hide the error that ended training.
-                with suppress(OSError) if error else nullcontext():
-                    writer.close()
-        finally:
-            threading.excepthook = self._hook
-
-
-def _ignore_full_disk(thrown: threading.ExceptHookArgs) -> None:
-    """Suppress the traceback of TensorBoard's thread on a full disk, which training reports by itself."""
-    if not (issubclass(thrown.exc_type, OSError) and type(thrown.thread).__name__ == "_AsyncWriterThread"):
-        threading.__excepthook__(thrown)
+                writers.enter_context(closing(writer))

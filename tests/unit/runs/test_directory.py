@@ -1,15 +1,14 @@
 """The run directory: atomic files, truncated lines, and the names of scalars."""
 
 import json
+import threading
 from contextlib import nullcontext, suppress
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
-from tensorboard.summary.writer import event_file_writer
 
-from semraft.runs import directory
+from semraft.runs import directory, event_file
 from tests.systems import limit_files
 
 
@@ -41,8 +40,8 @@ def test_numbers_that_json_lacks_become_null(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("numbers", "reason", "shown"),
-    [(60, ValueError("the reason"), "the reason"), (60, None, "too large"), (3000, None, "too large")],
-    ids=["a reason", "at the end", "on the way"],
+    [(60, ValueError("the reason"), "the reason"), (60, None, "too large")],
+    ids=["a reason", "no other reason"],
 )
 def test_curves_that_a_full_disk_refuses_hide_no_reason(
     tmp_path: Path,
@@ -55,7 +54,6 @@ def test_curves_that_a_full_disk_refuses_hide_no_reason(
 
     def draw() -> None:
         with directory.Tracker(tmp_path, 1) as tracker:
-            # TensorBoard writes in a thread, which may meet the limit before the reason is raised.
             with suppress(OSError) if reason else nullcontext():
                 for step in range(numbers):
                     tracker.draw(step, "group", {"name": 1.0})
@@ -81,13 +79,21 @@ def test_a_run_is_not_overwritten(tmp_path: Path) -> None:
         directory.create_run(run, "{}")
 
 
-def test_curves_stay_in_order_when_a_run_resumes_within_a_second(tmp_path, monkeypatch):
-    """TensorBoard sorts its files by name, which ends with a counter, so file 10 comes before file 9."""
-    clock = SimpleNamespace(now=1e9, time=lambda: clock.now)
-    monkeypatch.setattr(event_file_writer, "time", clock)
-    monkeypatch.setattr(event_file_writer, "_global_uid", event_file_writer.AtomicCounter(9))
-    monkeypatch.setattr(directory, "sleep", lambda seconds: setattr(clock, "now", clock.now + seconds))
-    for step in (1, 2):
-        with directory.Tracker(tmp_path, step) as tracker:
-            tracker.log(step, "train", {"epe": 1.0})
-    assert [event.step for event in EventAccumulator(str(tmp_path)).Reload().Scalars("epe")] == [1, 2]
+def test_curves_are_visible_at_once_and_need_no_thread(tmp_path):
+    threads = set(threading.enumerate())
+    with directory.Tracker(tmp_path, 1) as tracker:
+        tracker.log(3, "kitti", {"fl": 1.5})
+        assert set(threading.enumerate()) <= threads
+        (event,) = EventAccumulator(str(tmp_path)).Reload().Scalars("kitti-f1")
+    assert (event.step, event.value) == (3, 1.5)
+
+
+@pytest.mark.parametrize("later_s", [0, -3600])
+def test_a_resumed_run_replaces_its_repeated_points_whatever_the_clock_says(tmp_path, monkeypatch, later_s):
+    for first_step, now_s in ((1, 2e9), (2, 2e9 + later_s)):
+        monkeypatch.setattr(event_file, "time", lambda now_s=now_s: now_s)
+        with directory.Tracker(tmp_path, first_step) as tracker:
+            for step in (first_step, first_step + 1):
+                tracker.log(step, "train", {"epe": float(first_step)})
+    events = EventAccumulator(str(tmp_path)).Reload().Scalars("epe")
+    assert [(event.step, event.value) for event in events] == [(1, 1), (2, 2), (3, 2)]
