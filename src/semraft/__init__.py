@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from semraft.models.sea_raft import sea_raft_s as sea_raft_s
     from semraft.notices import SemraftWarning as SemraftWarning
     from semraft.ops.user_arrays import flow_to_image as flow_to_image
+    from semraft.ops.user_arrays import resize_flow as resize_flow
     from semraft.ops.user_arrays import warp as warp
     from semraft.sample import FlowDataset as FlowDataset
     from semraft.sample import FlowSample as FlowSample
@@ -53,7 +54,7 @@ if TYPE_CHECKING:
 
 install_finder()
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
 
 _HOMES = {
     "Augment": "semraft.data.torch_data",
@@ -79,6 +80,7 @@ _HOMES = {
     "evaluate": "semraft.api",
     "evaluate_flow": "semraft.metrics",
     "flow_to_image": "semraft.ops.user_arrays",
+    "resize_flow": "semraft.ops.user_arrays",
     "label": "semraft.inference.label",
     "lidar_flow": "semraft.data.lidar",
     "load": "semraft.inference",

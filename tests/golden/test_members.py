@@ -9,11 +9,7 @@ from tests.releases.history import RELEASES
 from tests.releases.write_interface import members_by_base
 
 RELEASED = json.loads(interface_file(RELEASES[-1]).read_text("utf-8"))["members"]
-NEW_MEMBERS = {
-    "Origin.checksums": "A pack is compared with its source by them. It is the last field.",
-    "Evaluation.native_classes": "Tables order and explain the strata by it. It is the last field.",
-    "FlowDataset.has_native_strata": "A stored study keeps its scores by it. It is the last field.",
-}
+NEW_MEMBERS = {}
 """`Class.member` -> why it is public, for each member that the last release lacks."""
 ADVICE = """\
 These members of stable classes are new: {names}.

@@ -21,8 +21,9 @@ RELEASES = (
     "9e34d34d",
     "288a55ef",
     "afe0309e",
+    "0bb8fdbc",
 )
-"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.8.0."""
+"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.9.0."""
 SOURCES = ROOT / "build" / "releases"
 """Where their source code is unpacked. The path is fixed so that Numba finds its compiled kernels again."""
 
