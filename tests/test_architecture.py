@@ -61,7 +61,8 @@ UPWARD_IMPORTS = {
     ("semraft.training.state", "semraft.compat.optimizer_groups"),
     ("semraft.training.release", "semraft.compat.resumed_data"),
     ("semraft.studies.status", "semraft.compat.job_logs"),
-    ("semraft.video.sequence.jobs.identity", "semraft.compat.members"),
+    ("semraft.inference.identity.networks", "semraft.compat.members"),
+    ("semraft.export.submission_record", "semraft.compat.submissions"),
     ("semraft.video.sequence.jobs.finished", "semraft.compat.job_keys"),
 }
 """The only exceptions: the readers of stored files ask `compat` about those of earlier releases."""

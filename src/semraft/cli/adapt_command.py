@@ -20,7 +20,6 @@ from semraft.cli.camera_options import (
 from semraft.cli.frame_options import Every, FrameRange, ObjectFlags, object_options, video_cut
 from semraft.cli.options import Device, LabelTable
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
-from semraft.outputs.checks import require_output_folder
 from semraft.system.quoting import shell_command
 
 
@@ -74,7 +73,6 @@ def adapt(
         from semraft.video.adaptation.adapt import TARGETS
         from semraft.video.adaptation.adapt import adapt as adapt_network
 
-    require_output_folder(out)
     source = "detect" if "detect" in objects else max(objects, default="")
     options = object_options(source, reading, label_table, model, mask_model)
     result = adapt_network(

@@ -19,7 +19,6 @@ from semraft.cli.camera_options import (
 from semraft.cli.frame_options import FrameRange, ObjectFlags, object_options, video_cut
 from semraft.cli.options import Device, LabelTable
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
-from semraft.outputs.checks import require_writable
 
 
 def calibrate(
@@ -57,10 +56,8 @@ def calibrate(
             metric scale, even without a turn.
     """
     with fast_imports():
-        from semraft import runtime
         from semraft.video.sequence.calibration.calibrate import calibrate as measure
 
-    require_writable(out)
     found = measure(
         inputs,
         out,
@@ -76,6 +73,6 @@ def calibrate(
         frames_per_s=frames_per_s,
         track=track,
         object_options=object_options(objects, reading, label_table, model, mask_model),
-        device=runtime.choose_device(device) if objects == "detect" else "cpu",
+        device=device,
     )
     print(*found.describe(), f"camera: {out}", sep="\n")

@@ -47,7 +47,6 @@ from semraft.config.formats import DEFAULT_FORMATS, FORMATS, Format, formats_tha
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.engine.worker import start_early
 from semraft.notices import inform, join_some
-from semraft.outputs.checks import require_output_folder, require_writable
 from semraft.runs.find import is_run, spell_weights
 from semraft.system.limits import usable_cores, usable_memory
 
@@ -153,7 +152,7 @@ def predict(
             from semraft.inference.loading import choose_network, describe_network
             from semraft.models.kernel_choice import use_kernels
             from semraft.video.sequence.jobs.job_options import JobOptions
-            from semraft.video.sequence.options import read_fixed_mask, to_camera, to_matrix
+            from semraft.video.sequence.options import convert_camera
             from semraft.video.sequence.predict_files import run_jobs
 
         if inputs and (inputs[0].suffix in (".pt", ".pth", ".safetensors") or is_run(inputs[0])):
@@ -169,9 +168,7 @@ def predict(
             max_side=max_side,
             independent=independent,
             average_classes=average_classes,
-            mask=read_fixed_mask(mask),
-            intrinsics=to_matrix(intrinsics),
-            camera=to_camera(camera),
+            **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera),
             field_of_view=field_of_view,
             fisheye=fisheye,
             camera_height=camera_height,
@@ -191,14 +188,8 @@ def predict(
             ray=ray,
             device=device,
             compares=bool(against),
+            mask_file=mask,
         )
-        # The overlay may lie in the output folder, which the job creates.
-        if overlay is not None and (
-            overlay.parent.exists() or out is None or overlay.parent.resolve() != out.resolve()
-        ):
-            require_writable(overlay)
-        if out is not None:
-            require_output_folder(out)
         network = choose_network(weights, arch, device)
         inform(f"network: {describe_network(network)}")
         other = None

@@ -13,12 +13,14 @@ from typing import Any, NamedTuple
 
 import torch
 
+from semraft.inference.identity.digests import digest
+from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.objects import ObjectOptions, ObjectSource
 from semraft.inference.objects.file_source import FileSource
 from semraft.inference.settings import Settings
 from semraft.storage.hashes import hash_file
 from semraft.video.sequence.jobs.clips import Clip
-from semraft.video.sequence.jobs.identity import Description, JobKey, NetworkIdentity, digest
+from semraft.video.sequence.jobs.identity import Description, JobKey
 from semraft.video.sequence.jobs.job_options import JobOptions
 
 _BOTH_SOURCES = {

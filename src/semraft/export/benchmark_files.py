@@ -77,7 +77,7 @@ def wanted_files(benchmark: Benchmark, root: Path) -> Iterator[Wanted]:
                     f"{root / VIPER_LIST} does not exist. It lists the pairs that VIPER scores: copy it from "
                     "VIPER's toolkit"
                 )
-            for sequence, frame in re.findall(r"^(\d{3})_(\d{5})", read_text(lists[0]), re.MULTILINE):
+            for sequence, frame in re.findall(r"^\ufeff?(\d{3})_(\d{5})", read_text(lists[0]), re.MULTILINE):
                 stems = (test / "img" / sequence / f"{sequence}_{int(frame) + step:05d}" for step in (0, 1))
                 image1, image2 = (
                     png if (png := stem.with_suffix(".png")).exists() else stem.with_suffix(".jpg")

@@ -18,7 +18,7 @@ from semraft.models.custom import CustomNetwork
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import revert
 from semraft.models.network import FlowNetwork, copy_network, get_architecture, get_flow_loss
-from semraft.models.weights import CHECKPOINT_VERSION
+from semraft.models.weights import CHECKPOINT_VERSION, inference_settings
 from semraft.notices import inform, option
 from semraft.storage.atomic import trial_path, write_bytes
 
@@ -109,10 +109,7 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
     notes: dict[str, object] = {
         "semraft": CHECKPOINT_VERSION,
         "arch": model.arch,
-        "validation_updates": model.validation_updates,
-        "precision": model.validation_precision,
-        "start": model.validation_start,
-        "finish": model.validation_finish,
+        **inference_settings(model),
     }
     if model.predicts_mixtures:
         notes["flow_loss"] = get_flow_loss(model)

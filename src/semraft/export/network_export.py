@@ -163,6 +163,8 @@ def _compare_outputs(
                 f"{difference.mean():.2g} on average: try {option('size')}, or the other format"
             )
         inform(f"output {name}: the values on a synthetic pair differ by {difference.max():.1g}")
+    if not np.isfinite(flow).all():
+        raise ValueError(f"{out} was not written, because its flow is NaN or infinite: use other weights")
     return float(flow.max())
 
 

@@ -1,11 +1,10 @@
 """Write predictions in the formats of the public benchmarks (see docs/how-to/submit.md)."""
 
-import json
 import zipfile
 from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
-from typing import Any, Literal
+from typing import Literal
 
 import numpy as np
 from tqdm import tqdm
@@ -21,22 +20,30 @@ from semraft.export.benchmark_files import (
     identify_benchmark,
     wanted_files,
 )
+from semraft.export.submission_record import (
+    RECORD,
+    digest_pairs,
+    method_entries,
+    require_resumable,
+    write_record,
+)
 from semraft.inference.api import predict
 from semraft.inference.decoder_objects import open_network_objects
+from semraft.inference.identity.networks import identify_network
+from semraft.inference.identity.requests import network_entries, object_entries
 from semraft.inference.network import carried_forward
 from semraft.inference.objects import InputFrames, ObjectOptions
-from semraft.inference.revision import METHOD_REVISION
-from semraft.inference.settings import Finish, Start, resolve_finish, resolve_settings
+from semraft.inference.settings import Finish, NamedStart, Start, resolve_finish, resolve_settings
+from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork
-from semraft.models.tensor_files import digest_of
 from semraft.notices import inform, option, warn
+from semraft.outputs.checks import require_output_folder, require_writable
 from semraft.sample import Flow
-from semraft.storage.atomic import atomic_write, write_text
+from semraft.storage.atomic import atomic_write
+from semraft.storage.paths import user_path
 from semraft.system.files import remove_file, remove_folder
 from semraft.system.quoting import shell_command
 
-RECORD = ".semraft.json"
-"""The file that identifies the call which has written a folder."""
 PACKED_BY = {
     "kitti": "",
     "kitti-2012": "",
@@ -86,47 +93,42 @@ def write_submission(
             `previous` is requested for single pairs, or the flow is not finite.
         DamagedFile: If a frame, or the flow file from which a submission resumes, can't be read.
     """
+    root = user_path(root)
+    out = user_path(out)
     benchmark = identify_benchmark(benchmark, root)
     is_kitti = benchmark in KITTI_PAIRS
-    if (out.suffix == ".zip") != is_kitti:
-        raise ValueError(
-            f"{out}: a submission to {benchmark} must be {'a .zip file' if is_kitti else 'a folder'}"
-        )
+    folder = _check_output(benchmark, out)
     wanted = _find_test_pairs(benchmark, root, partial)
     if num_updates is None and benchmark == "sintel" and not model.has_validation_updates:
         num_updates = SINTEL_UPDATES
-    followed = {
-        after.file: before.file
-        for before, after in pairwise(wanted)
-        # Spring's backward flow starts at the frame where its forward flow ends, but in another folder.
-        if before.image2 == after.image1 and Path(before.file).parent == Path(after.file).parent
-    }
-    if start == "previous" and not followed:
-        raise ValueError(
-            f"{option('start', 'previous')}: the test set of {benchmark} has no consecutive pairs"
-        )
-    folder = out.with_suffix(".files") if is_kitti else out
+    followed = _find_warm_starts(benchmark, model, wanted) if start == "previous" else {}
+    cold_start: NamedStart = "as-validated" if start == "previous" else start
     finish = resolve_finish(finish, model.validation_finish, option("objects") if objects else "")
+    settings = resolve_settings(model, num_updates, start=cold_start, finish=finish, max_side=max_side)
     source = None
     if objects:
         every = dict.fromkeys(path for pair in wanted for path in (pair.image1, pair.image2))
         frames = InputFrames.of_images(every, None, dict.fromkeys(pair.image1 for pair in wanted))
-        settings = resolve_settings(model, max_side=max_side)
         source = open_network_objects(model, settings, objects, frames, object_options)
         inform(f"objects: {source.description}")
-    call = [benchmark, str(root.resolve()), digest_of(model.state_dict()), num_updates, start]
-    # A record of release 0.1.0 has no finish, and implies the finish that the weights had in that release.
-    if finish != ("none" if model.validation_finish == "none" else "fused"):
-        call += [finish, source.fingerprint if source else None]
-    _begin(folder, call if max_side is None else [*call, max_side], is_refined=finish == "rigid")
+    request = {
+        "benchmark": benchmark,
+        "test set": str(root.resolve()),
+        **network_entries(identify_network(model)),
+        "objects": object_entries(objects, object_options, source) if objects else None,
+        **method_entries(model, settings, is_warm=bool(followed)),
+    }
+    pairs = digest_pairs(wanted, followed)
+    require_resumable(folder, request, pairs, model, source)
+    is_recorded = False
     flow: Flow | None = None  # The flow of the previous pair, if this call predicted it.
     for file, image1, image2 in tqdm(wanted, unit="pair"):
         path = folder / file
         if path.exists():
             flow = None
             continue
-        first: Start = "as-validated" if start == "previous" else start
-        if start == "previous" and file in followed:
+        first: Start = cold_start
+        if file in followed:
             first = carried_forward(read_flow(folder / followed[file])[0] if flow is None else flow)
         frame1 = read_image(image1)
         flow = predict(
@@ -142,6 +144,9 @@ def write_submission(
         )
         if not np.isfinite(flow).all():
             raise ValueError(f"the flow of {image1} is NaN or infinite: these weights have diverged")
+        if not is_recorded:  # Only a prediction shows that the network accepts the options.
+            write_record(folder, request, pairs)
+            is_recorded = True
         path.parent.mkdir(parents=True, exist_ok=True)
         if is_kitti:
             write_flow(path, flow.clip(*KITTI_RANGE_PX), encoding="kitti")
@@ -181,20 +186,34 @@ def _find_test_pairs(benchmark: Benchmark, root: Path, partial: bool) -> list[Wa
     return [entry for entry in wanted if entry.image1.is_file() and entry.image2.is_file()]
 
 
-def _begin(folder: Path, call: list[Any], is_refined: bool) -> None:
-    """Create the folder of a submission, or check that the existing folder was written by the same call."""
-    record = folder / RECORD
-    text = json.dumps([*call, {"revision": METHOD_REVISION}] if is_refined else call)
-    earlier = record.read_text(encoding="utf-8") if record.exists() else ""
-    if earlier == text:
-        return
-    if folder.exists() and any(folder.iterdir()):
-        start = json.dumps(call)[:-1]  # A record of an earlier release has no revision.
-        is_older = earlier.startswith((f"{start}]", f"{start}, {{"))
-        origin = "another version of the refinement" if is_older else "other weights, options or frames"
-        raise ValueError(f"{folder} holds flow of {origin}: delete it, or change {option('out')}")
-    folder.mkdir(parents=True, exist_ok=True)
-    write_text(record, text)
+def _check_output(benchmark: Benchmark, out: Path) -> Path:
+    """Check that a submission can be written, and return the folder of its flow files."""
+    is_kitti = benchmark in KITTI_PAIRS
+    if (out.suffix == ".zip") != is_kitti:
+        raise ValueError(
+            f"{out}: a submission to {benchmark} must be {'a .zip file' if is_kitti else 'a folder'}"
+        )
+    if is_kitti:
+        require_writable(out, creates_folder=True)
+    folder = out.with_suffix(".files") if is_kitti else out
+    require_output_folder(folder)
+    return folder
+
+
+def _find_warm_starts(benchmark: Benchmark, model: FlowNetwork, wanted: Sequence[Wanted]) -> dict[str, str]:
+    """Return for each flow file that continues a sequence the file from whose flow it starts."""
+    followed = {
+        after.file: before.file
+        for before, after in pairwise(wanted)
+        # Spring's backward flow starts at the frame where its forward flow ends, but in another folder.
+        if before.image2 == after.image1 and Path(before.file).parent == Path(after.file).parent
+    }
+    if not followed:
+        raise ValueError(
+            f"{option('start', 'previous')}: the test set of {benchmark} has no consecutive pairs"
+        )
+    require_warm_start(model)
+    return followed
 
 
 def write_archive(out: Path, folder: Path, files: Sequence[str]) -> None:

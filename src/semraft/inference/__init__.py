@@ -2,6 +2,7 @@
 
 - `scene` refines the flow with the geometry of the static scene and of each object.
 - `objects` reads or detects the people and vehicles that guide this refinement.
+- `identity` decides whether stored predictions belong to a network and a request.
 """
 
 from semraft.inference.api import estimate, estimate_scene, predict, refine_flow, segment

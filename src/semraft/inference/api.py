@@ -17,12 +17,18 @@ from semraft.inference.conversions import (
     to_flow_arrays,
     to_image_pairs,
     to_images,
+    to_matrix,
     to_tensor_like,
 )
-from semraft.inference.decoder_objects import DecoderSource
+from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.finishing import Keep, estimate_pair
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
-from semraft.inference.objects import AnyObjects, to_instances, to_instances_per_pair
+from semraft.inference.objects import (
+    AnyObjects,
+    ObjectOptions,
+    to_instances,
+    to_instances_per_pair,
+)
 from semraft.inference.scene.pipeline import refine_scene
 from semraft.inference.segmentation import class_probabilities, require_decoder, to_labels, to_probabilities
 from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, require_one_of, resolve_settings
@@ -58,8 +64,9 @@ def predict(
     Args:
         model: A network from `load`, or any module whose `forward(image1, image2, num_updates)` takes RGB
             tensors in 0..255 and returns a list of flows (B, 2, H, W).
-        image1: A path, a Pillow image, a uint8 RGB array (H, W, 3), or a uint8 RGB tensor (3, H, W) or
-            (B, 3, H, W). The pairs of a batch are predicted one after another.
+        image1: A path, a Pillow image, an RGB array (H, W, 3), or an RGB tensor (3, H, W) or (B, 3, H, W).
+            The values are uint8, or floats in 0..255, which are rounded. The pairs of a batch are predicted
+            one after another.
         image2: The second image, of the same size.
         num_updates: Number of flow update iterations. Default: the value stored with the weights.
         precision: The precision of the network. Default: the one stored with the weights if the device
@@ -72,8 +79,9 @@ def predict(
         finish: "rigid" refines the flow with the geometry of the scene (see `refine_flow`), "fused" takes a
             classical flow where that matches the images better, and "none" returns the network's flow.
             Default: the value stored with the weights, which is "rigid" for the included weights.
-        objects: The objects of image1, as for `refine_flow`, or "decoder" for the people and vehicles that
-            the network's decoder finds. They imply the finish "rigid".
+        objects: The objects of image1, as for `refine_flow`. "detect" finds the people and vehicles with a
+            pretrained model (see `label`), and "decoder" with the network's decoder. Objects imply the
+            finish "rigid".
         fast: Refine the flow of OpenCV's DIS instead of the network's. The network runs only if the scene is
             not rigid. This implies the finish "rigid".
         max_side: Reduce larger images to this longer side, in pixels. The flow is scaled back to their size.
@@ -101,7 +109,7 @@ def predict(
         [start] * len(pairs) if isinstance(start, str) else to_flow_arrays("start", start, len(pairs))
     )
     per_pair: Sequence[AnyObjects] = [objects] * len(pairs)
-    if not _is_decoder(objects):
+    if not _names_model(objects):
         per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs])
     flows = [
         estimate(
@@ -123,8 +131,8 @@ def predict(
     return to_tensor_like(flows, image1) if isinstance(image1, torch.Tensor) else flows[0].view(FlowArray)
 
 
-def _is_decoder(objects: AnyObjects) -> bool:
-    return isinstance(objects, str) and objects == "decoder"
+def _names_model(objects: AnyObjects) -> bool:
+    return isinstance(objects, str) and objects in ("detect", "decoder")
 
 
 def segment(
@@ -271,22 +279,12 @@ def estimate_scene(
 
 def to_hints(intrinsics: ArrayLike | None, fixed: ArrayLike | None, size: tuple[int, ...]) -> Hints:
     """Check a camera matrix and a mask of fixed pixels for images of a height and width."""
-    matrix = None if intrinsics is None else np.array(intrinsics, np.float64)
-    if matrix is not None and not (
-        matrix.shape == (3, 3)
-        and np.isfinite(matrix).all()
-        and min(matrix[0, 0], matrix[1, 1]) >= 2
-        and np.allclose([matrix[1, 0], *matrix[2]], [0, 0, 0, 1])
-    ):
-        raise ValueError(
-            f"intrinsics: expected [[fx, 0, cx], [0, fy, cy], [0, 0, 1]] in pixels, got {matrix.tolist()}"
-        )
     mask = None if fixed is None else np.ascontiguousarray(np.asarray(fixed) != 0)
     if mask is not None and mask.shape != size[:2]:
         raise ValueError(
             f"fixed: expected a mask of the images' height and width {size[:2]}, got {mask.shape}"
         )
-    return Hints(intrinsics=matrix, fixed=mask)
+    return Hints(intrinsics=to_matrix(intrinsics), fixed=mask)
 
 
 def _warn_if_rejected(scene: Scene | None) -> None:
@@ -336,6 +334,9 @@ def estimate(
         >>> found.flows[-1].shape, found.labels1.shape, found.occluded1
         ((64, 96, 2), (64, 96), None)
     """
+    require_one_of("top_padding", top_padding, TopPadding)
+    if isinstance(keep, str):
+        require_one_of("keep", keep, Keep)
     for name in outputs:
         require_one_of("outputs", name, HeadOutput)
     network = as_network(model)
@@ -349,8 +350,8 @@ def estimate(
     settings = resolve_settings(
         network, num_updates, precision, start, finish, fast=fast, needs_geometry=implying, max_side=max_side
     )
-    if _is_decoder(objects):
-        objects = DecoderSource(network, settings).find_objects(first)
+    if _names_model(objects):
+        objects = open_network_objects(network, settings, objects, None, ObjectOptions()).instances(0, first)
     ids = None if objects is None else to_instances(objects, first.shape).ids
     found = estimate_pair(
         network,

@@ -6,11 +6,18 @@ from typing import Any, Protocol, runtime_checkable
 
 import numpy as np
 import torch
+from numpy.typing import ArrayLike
 from torch import Tensor
 
 from semraft.data.files.pictures import encode, read_image
+from semraft.geometry.sizes import Matrix
+from semraft.notices import option
 from semraft.ops.color import flow_to_color
+from semraft.ops.image_range import describe_range, normalized_range
 from semraft.sample import Flow, Image
+
+MAX_OVERSHOOT = 64
+"""The gray levels by which a float image may leave 0..255, as after bicubic resizing."""
 
 
 class FlowArray(np.ndarray):
@@ -41,7 +48,7 @@ class PillowImage(Protocol):
 
 
 AnyImage = np.ndarray | Tensor | str | os.PathLike[str] | PillowImage
-"""A uint8 RGB array (H, W, 3), a uint8 RGB tensor (3, H, W) or (B, 3, H, W), a path, or a Pillow image."""
+"""An RGB array (H, W, 3) or tensor (3, H, W) or (B, 3, H, W) in 0..255, a path, or a Pillow image."""
 
 
 def to_image_pairs(image1: object, image2: object) -> list[tuple[np.ndarray, np.ndarray]]:
@@ -58,15 +65,17 @@ def to_image_pairs(image1: object, image2: object) -> list[tuple[np.ndarray, np.
 
 
 def to_images(name: str, image: object) -> list[Image]:
+    """Convert an image or a batch to contiguous uint8 arrays (H, W, 3). An error starts with `name`."""
     if isinstance(image, str | os.PathLike):
         return [read_image(os.fspath(image), upright=True)]
     if isinstance(image, Tensor):
-        if image.dtype != torch.uint8 or image.ndim not in (3, 4) or image.shape[-3] != 3 or not len(image):
+        has_levels = image.dtype == torch.uint8 or image.is_floating_point()
+        if not has_levels or image.ndim not in (3, 4) or image.shape[-3] != 3 or not len(image):
             raise ValueError(
-                f"{name}: expected a uint8 tensor (3, H, W) or (B, 3, H, W) of RGB values 0..255, got "
-                f"{image.dtype} of shape {tuple(image.shape)}"
+                f"{name}: expected a uint8 or float tensor (3, H, W) or (B, 3, H, W) of RGB values 0..255, "
+                f"got {image.dtype} of shape {tuple(image.shape)}"
             )
-        batch = image if image.ndim == 4 else image[None]
+        batch = _to_gray_levels(name, image if image.ndim == 4 else image[None])
         return list(batch.permute(0, 2, 3, 1).contiguous().cpu().numpy())
     if isinstance(image, PillowImage):
         if image.mode == "F" or image.mode.startswith("I"):  # Pillow would clip these values at 255.
@@ -74,16 +83,30 @@ def to_images(name: str, image: object) -> list[Image]:
                 f"{name}: expected a Pillow image with 8 bits per channel, got mode {image.mode}"
             )
         image = np.asarray(image.convert("RGB"))
-    # Copy, because PyTorch warns about read-only arrays and OpenCV rejects some strides.
-    return [np.array(require_image_array(name, image), order="C")]
-
-
-def require_image_array(name: str, image: object) -> Image:
-    """Return `image`, or raise a ValueError that names the argument if it is not a uint8 array (H, W, 3)."""
-    if not isinstance(image, np.ndarray) or image.dtype != np.uint8 or image.shape[2:] != (3,):
+    has_levels = isinstance(image, np.ndarray) and (image.dtype == np.uint8 or image.dtype.kind == "f")
+    if not isinstance(image, np.ndarray) or not has_levels or image.shape[2:] != (3,):
         found = f"{image.dtype} of shape {image.shape}" if isinstance(image, np.ndarray) else type(image)
-        raise ValueError(f"{name}: expected a uint8 array (H, W, 3) of RGB values 0..255, got {found}")
-    return image
+        raise ValueError(
+            f"{name}: expected a uint8 or float array (H, W, 3) of RGB values 0..255, got {found}"
+        )
+    # Copy, because PyTorch warns about read-only arrays and OpenCV rejects some strides.
+    copy = np.array(image, order="C")
+    return [copy if copy.dtype == np.uint8 else _to_gray_levels(name, torch.from_numpy(copy)).numpy()]
+
+
+def _to_gray_levels(name: str, image: Tensor) -> Tensor:
+    """Round values in 0..255 to uint8, which the classical flow and the geometry work on."""
+    if not image.is_floating_point() or not image.numel():
+        return image.byte()
+    if found := normalized_range(image):
+        raise ValueError(describe_range(name, found))
+    lowest, highest = map(float, torch.aminmax(image.detach()))
+    if not -MAX_OVERSHOOT <= lowest <= highest <= 255 + MAX_OVERSHOOT:
+        raise ValueError(
+            f"{name}: expected a uint8 or float image of RGB values 0..255, got values from {lowest:g} to "
+            f"{highest:g}"
+        )
+    return image.detach().round().clamp(0, 255).byte()
 
 
 def to_flow_arrays(name: str, flow: np.ndarray | Tensor, count: int) -> list[np.ndarray]:
@@ -108,6 +131,23 @@ def to_flow_arrays(name: str, flow: np.ndarray | Tensor, count: int) -> list[np.
 
 
 def to_tensor_like(flows: Sequence[Flow], image: Tensor) -> Tensor:
-    """Stack flows as a tensor on the device of `image`, with a batch axis only if the image has one."""
+    """Stack flows on the device of `image`, which decides whether a single flow has a batch axis."""
     batch = torch.from_numpy(np.stack(flows)).permute(0, 3, 1, 2).contiguous().to(image.device)
-    return batch if image.ndim == 4 else batch[0]
+    return batch if image.ndim == 4 or len(batch) > 1 else batch[0]
+
+
+def to_matrix(intrinsics: ArrayLike | None) -> Matrix | None:
+    """Convert a camera matrix, or the four numbers fx, fy, cx and cy."""
+    if intrinsics is None:
+        return None
+    values = np.array(intrinsics, np.float64)
+    if values.shape == (4,):
+        fx, fy, cx, cy = values
+        values = np.array([[fx, 0, cx], [0, fy, cy], [0, 0, 1]])
+    is_matrix = values.shape == (3, 3) and np.allclose([values[1, 0], *values[2]], [0, 0, 0, 1])
+    if not (is_matrix and np.isfinite(values).all() and min(values[0, 0], values[1, 1]) >= 2):
+        raise ValueError(
+            f"{option('intrinsics')}: expected fx, fy, cx and cy in pixels, or their matrix K, "
+            f"got {np.asarray(intrinsics).tolist()}"
+        )
+    return values

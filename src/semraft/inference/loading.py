@@ -14,7 +14,6 @@ from semraft.models.custom_weights import build_custom, names_plugin_network
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, get_architecture, reference_tensor
 from semraft.models.plugin_facts import inspect_network
-from semraft.models.tensor_files import digest_of
 from semraft.models.weights import load_model
 from semraft.notices import option, warn
 from semraft.plugins.loading import Plugins
@@ -97,12 +96,6 @@ def describe_network(network: FlowNetwork) -> str:
     kind = network.arch if network.plugin else get_architecture(network).title
     source = "included weights" if network.source == shipped.DEFAULT else network.source
     return f"{kind}{f' ({source})' if source else ''} on {reference_tensor(network).device}"
-
-
-def fingerprint_of(network: FlowNetwork) -> str:
-    """Compute a digest of a network's weights and of its plugin's code. It does not depend on the device."""
-    plugin = getattr(network, "plugin", None)
-    return digest_of(unwrap_module(network).state_dict()) + (f"-{plugin['sha256'][:16]}" if plugin else "")
 
 
 def _default_network() -> FlowNetwork:

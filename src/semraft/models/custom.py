@@ -86,9 +86,7 @@ class CustomNetwork(NetworkWithHeads):
         reject_keywords(unknown)
         check_call(image1, image2, num_updates)
         if flow_init is not None:
-            raise ValueError(
-                f"network {self.arch!r} does not accept an initial flow: use {option('start', 'zero')}"
-            )
+            raise _no_initial_flow(self)
         prediction = self._run_module(image1, image2, num_updates)
         self._add_warp_occlusion(prediction, image1, image2)
         if keep == "all":
@@ -208,6 +206,18 @@ def unwrap_module(module: nn.Module) -> nn.Module:
         return unwrap_module(module.module)
     inner = next((child for name, child in module.named_children() if f"{name}." in PREFIXES), None)
     return module if inner is None else unwrap_module(inner)
+
+
+def require_warm_start(network: FlowNetwork) -> None:
+    """Raise a ValueError if a network takes no initial flow. A job would fail only at its second pair."""
+    if type(network).forward is CustomNetwork.forward:
+        raise _no_initial_flow(network)
+
+
+def _no_initial_flow(network: FlowNetwork) -> ValueError:
+    return ValueError(
+        f"network {network.arch!r} does not accept an initial flow: use {option('start', 'zero')}"
+    )
 
 
 def as_network(model: object) -> FlowNetwork:

@@ -10,6 +10,7 @@ import torch
 import semraft
 from semraft.cli.main import run
 from semraft.config import ModelConfig
+from semraft.export.conversion import convert_weights
 from semraft.models.weights import build_model, load_state, revert
 from tests.parity.torchvision_shim import raft_small
 
@@ -199,3 +200,10 @@ def test_an_untrained_head_stays_marked(with_heads: Path, tmp_path: Path, name: 
     assert run(["convert", str(with_heads), str(tmp_path / name), "--mix-with", str(with_heads)]) == 0
     with pytest.warns(UserWarning, match="segmentation"):
         assert semraft.load(tmp_path / name).untrained_heads == ("segmentation",)
+
+
+@pytest.mark.parametrize("name", ["a.pt", "a.safetensors"])
+def test_converted_weights_state_no_iterations_unless_their_source_did(tmp_path, name):
+    """A stated number would replace the 32 iterations of a submission to Sintel."""
+    convert_weights(semraft.raft_tiny(), tmp_path / name, "semraft")
+    assert not semraft.load(tmp_path / name).has_validation_updates

@@ -154,8 +154,9 @@ def test_a_submission_of_another_revision_is_not_completed(weights, tmp_path, ca
     command += ["--weights", str(weights), "--num-updates", "1", "--finish", "rigid"]
     assert [run(command), run(command)] == [0, 0]
     record = tmp_path / "s" / ".semraft.json"
-    *call, last = json.loads(record.read_text("utf-8"))
-    for earlier in (call, [*call, {"revision": last["revision"] - 1}]):
+    stored = json.loads(record.read_text("utf-8"))
+    call = ["sintel", stored["test set"], stored["weights"], 1, "as-validated", "rigid", None]
+    for earlier in (call, [*call, {"revision": 9}], stored | {"version of the refinement": 9}):
         record.write_text(json.dumps(earlier))
         assert run(command) == 2
         assert "another version of the refinement" in capsys.readouterr().err
@@ -170,7 +171,7 @@ def test_files_of_another_call_are_not_handed_in(
     command += ["--weights", str(weights), "--partial", "--num-updates"]
     assert run([*command, "1"]) == 0
     assert run([*command, "2"]) == 2
-    assert "other weights" in capsys.readouterr().err
+    assert "--num-updates" in capsys.readouterr().err
     command = ["submit", "kitti", str(tmp_path / "kitti"), "--out", str(tmp_path / "k.zip"), *command[5:]]
     found = []
     for updates in ("1", "2"):

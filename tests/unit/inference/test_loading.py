@@ -9,7 +9,8 @@ import torch
 
 import semraft
 from semraft.cli import main
-from semraft.inference.loading import describe_network, fingerprint_of
+from semraft.inference.identity.networks import fingerprint_of
+from semraft.inference.loading import describe_network
 from semraft.notices import SemraftWarning
 
 NETWORKS = """

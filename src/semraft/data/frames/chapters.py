@@ -4,7 +4,7 @@
   and frame size, and one starts when the other ends.
 - Consecutive segments of a route of openpilot, such as `ROUTE--3/fcamera.hevc`, are joined.
 - GoPro's chapters of one recording, such as `GH020007.MP4`, are joined.
-- Other videos of a folder are joined if their names differ only in numbers other than a date.
+- Other videos of a folder are joined if their names differ only in numbers other than a date or a camera's.
 
 The pause or overlap between two clips may be a tenth of the first clip's duration, but at least 2 s and at
 most 6 s are allowed. Event clips and locked clips take their place in the trip, even if they have another
@@ -20,7 +20,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.data.frames.clip_names import DATE, ClipName, parse_clip_name
+from semraft.data.frames.clip_names import DATE, WORD, ClipName, parse_clip_name
 from semraft.data.frames.lengths import read_length
 from semraft.data.frames.sequences import mask_numbers
 
@@ -80,7 +80,10 @@ def group_chapters(
 def _series_key(path: Path) -> object:
     """Return what the chapters of a recording share if their names hold no time."""
     gopro = GOPRO.fullmatch(path.stem)
-    return path.parent, gopro[1] if gopro else mask_numbers(path.stem), *DATE.findall(path.stem), path.suffix
+    pattern = gopro[1] if gopro else mask_numbers(path.stem)
+    # The only number of a name counts the chapters, even after the word `cam`.
+    words = WORD.findall(path.stem.lower()) if pattern.count("#") > 1 else []
+    return path.parent, pattern, *words, *DATE.findall(path.stem), path.suffix
 
 
 def _join_segments(segments: list[tuple[int, Path]]) -> list[list[Path]]:

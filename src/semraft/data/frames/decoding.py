@@ -12,7 +12,7 @@ from av.container import InputContainer
 from av.video.reformatter import VideoReformatter
 from jaxtyping import UInt8
 
-from semraft.data.frames.video import WHOLE, Cut, VideoIndex, open_video, read_packets
+from semraft.data.frames.video import WHOLE, Cut, VideoIndex, is_leading, open_video, read_packets
 from semraft.notices import warn
 from semraft.sample import Image
 
@@ -89,8 +89,13 @@ def _decode(
                 yield None
 
     packets = (packet for packet in read_packets(container) if packet and packet.stream_index == stream.index)
+    key_stamp = None
     for position, packet in enumerate(chain(islice(packets, start, None), [None]), start):
         if packet is not None:
+            if packet.is_keyframe:
+                key_stamp = packet.pts if position == start > index.key_positions[0] else None
+            elif is_leading(packet, key_stamp):  # It may refer to the frames that were skipped.
+                continue
             # A hole counts as one lost frame, and starts in the previous packet.
             if position in index.holes:
                 waiting[-position] = group

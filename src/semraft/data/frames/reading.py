@@ -152,7 +152,7 @@ def _is_video(inputs: Sequence[Path], cut: Cut, chapters: bool = False) -> bool:
                 f"{path} is a pipe or a device, which can't be read twice: save it as a file, or pass its "
                 "frames to semraft.Stream in Python"
             )
-    is_one_video = (chapters or len(inputs) == 1) and all(map(is_video, inputs))
+    is_one_video = (len(inputs) == 1 or (chapters and bool(inputs))) and all(map(is_video, inputs))
     is_folder = len(inputs) == 1 and inputs[0].is_dir()
     if chapters and not is_one_video:
         raise ValueError(f"{option('chapters')} can be used only with a video")

@@ -81,7 +81,7 @@ class VideoIndex:
     key_positions: "array[int]" = field(default_factory=lambda: array("q"))
     """Position of each keyframe."""
     key_numbers: "array[int]" = field(default_factory=lambda: array("q"))
-    """Number of frames that the file stores before each keyframe."""
+    """Number of frames that are shown before each keyframe."""
     timing: Timing = field(default_factory=Timing)
     times_s: Float64[np.ndarray, " packets"] | None = None
     """The time of each packet's frame, or None if the frames follow each other at a constant rate."""
@@ -162,6 +162,8 @@ def index_video(path: Path, track: int | None = None, frames_per_s: float | None
             if not packet.is_discard:  # An edit list hides the frames that were trimmed without re-encoding.
                 index.frames += 1
                 shown.append(position)
+                if len(index.key_numbers) > 1 and is_leading(packet, ending[0].pts):
+                    index.key_numbers[-1] += 1
             position, last_size = position + 1, packet.size
         _add_times(index, stream, np.array(stamps), np.array(runs, int), np.array(shown, int))
         read_until_s = max(stamps, default=-np.inf) + 1 / index.frames_per_s
@@ -177,6 +179,14 @@ def index_video(path: Path, track: int | None = None, frames_per_s: float | None
             index.holes = set() if "mp4" in container.format.name else after_unused_bytes - {position}
             index.truncated |= not index.holes
     return index
+
+
+def frame_times(index: VideoIndex) -> Float64[np.ndarray, " frames"] | None:
+    """Return the time of each frame of one file in display order, or None if the times are not known."""
+    if index.times_s is not None:
+        return np.sort(index.times_s)[-index.frames :]  # The packets that are not shown have the time 0.
+    rate = index.timing.frames_per_s
+    return np.arange(index.frames) / rate if rate else None
 
 
 def join_chapters(chapters: Sequence[VideoIndex]) -> VideoIndex:
@@ -236,6 +246,11 @@ def _is_raw(container: Container) -> bool:
 def _tracks(container: InputContainer) -> list[av.VideoStream]:
     """Return the video streams of a file, without cover images."""
     return [one for one in container.streams.video if not one.disposition & Disposition.attached_pic]
+
+
+def is_leading(packet: "av.Packet[Any]", key_stamp: int | None) -> bool:
+    """Return whether a packet after a keyframe is shown before it, as in an open group of pictures."""
+    return packet.pts is not None and key_stamp is not None and packet.pts < key_stamp
 
 
 def read_packets(container: InputContainer) -> "Iterator[av.Packet[Any] | None]":

@@ -4,6 +4,7 @@ import math
 import os
 import shutil
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,14 +17,16 @@ from semraft.config.label_models import ObjectOptions
 from semraft.config.recipes import ADAPT_LABELS, RECIPES, retaining_start
 from semraft.data.frames import WHOLE, Cut
 from semraft.geometry.camera import Camera
+from semraft.inference.identity.requests import Request, require_same
 from semraft.inference.loading import load
 from semraft.models.network import FlowNetwork, get_architecture
 from semraft.notices import inform, option, warn
-from semraft.runs.find import resolve_checkpoint
+from semraft.outputs.checks import require_output_folder
+from semraft.runs.find import resolve_checkpoint, spell_weights
 from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.scores import read_scores
 from semraft.sample import spread
-from semraft.storage.paths import user_path
+from semraft.storage.paths import PathName, expand_home, user_path
 from semraft.system.files import replace_file
 from semraft.video.adaptation.frames import (
     Drive,
@@ -32,21 +35,20 @@ from semraft.video.adaptation.frames import (
     list_copies,
 )
 from semraft.video.adaptation.request import (
-    Request,
     describe_objects,
     describe_request,
     read_request,
     recorded_stretches,
-    require_same,
     require_same_objects,
     require_same_refinement,
     write_refinement,
     write_request,
 )
 from semraft.video.adaptation.targets import MIN_PAIRS, TABLE, refine_frames, write_tables
-from semraft.video.sequence.jobs.clips import Clip, find_videos
+from semraft.video.sequence.jobs.advice import report_shared_labels
+from semraft.video.sequence.jobs.clips import Clip, find_videos, videos_below
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.options import Intrinsics, PathName, read_fixed_mask, to_camera, to_matrix
+from semraft.video.sequence.options import Intrinsics, convert_camera
 
 TARGETS = "targets"
 CPU_PAIRS = 600
@@ -129,10 +131,9 @@ def adapt(
         if value is not None and value < least:
             raise ValueError(f"{option(name)} is {value}: expected {least} or more")
     run = user_path(out)
+    require_output_folder(run)
     options = JobOptions(
-        mask=read_fixed_mask(mask),
-        intrinsics=to_matrix(intrinsics),
-        camera=to_camera(camera),
+        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera),
         field_of_view=field_of_view,
         fisheye=fisheye,
         camera_height=camera_height,
@@ -144,7 +145,7 @@ def adapt(
         out=run,
     )
     where = runtime.choose_training_device(device)
-    weights = os.fspath(weights) or shipped.DEFAULT
+    weights = spell_weights(weights) or shipped.DEFAULT
     clips = _open_clips(_as_list(drives), _as_list(objects), options)
     network = load(weights, device=where)
     if weights in shipped.shipped_names():
@@ -163,7 +164,9 @@ def adapt(
 
 
 def _as_list(paths: PathName | Sequence[PathName]) -> list[str]:
-    return [os.fspath(path) for path in ([paths] if isinstance(paths, str | os.PathLike) else paths) if path]
+    return [
+        expand_home(path) for path in ([paths] if isinstance(paths, str | os.PathLike) else paths) if path
+    ]
 
 
 def _open_clips(drives: list[str], objects: list[str], options: JobOptions) -> list[tuple[Clip, str]]:
@@ -172,16 +175,26 @@ def _open_clips(drives: list[str], objects: list[str], options: JobOptions) -> l
         raise ValueError(f"{option('objects')} has {len(objects)} entries: give one, or one for each drive")
     clips = []
     for drive, source in zip(drives, (objects or [""]) * len(drives), strict=False):
-        for path in find_videos([Path(drive)]) or [Path(drive)]:
-            if options.out and options.out.resolve().is_relative_to(path.resolve()):
-                raise ValueError(f"{option('out')} lies inside the drive {path}: choose a folder beside it")
-            clips.append((Clip([path], options), source))
+        clips += [(Clip([path], options), source) for path in _list_inputs(Path(drive), options.home)]
+    for source in dict.fromkeys(objects):
+        report_shared_labels(source, sum(used == source for _, used in clips))
     if (count := sum(clip.found.count for clip, _ in clips)) < MIN_PAIRS:
         raise ValueError(
             f"the drives have {count} pairs of consecutive frames, and at least {MIN_PAIRS} are needed to "
             "train and to check the result: add videos or folders of frames"
         )
     return clips
+
+
+def _list_inputs(drive: Path, run: Path) -> list[Path]:
+    """Return the videos of a folder, or else the drive itself."""
+    if not run.resolve().is_relative_to(drive.resolve()):
+        return list(find_videos([drive])) or [drive]
+    # The frames that the run has copied must not turn its folder of videos into a folder of frames.
+    videos = videos_below(drive) if read_request(run / TARGETS) else list(find_videos([drive]))
+    if not videos:
+        raise ValueError(f"{option('out')} lies inside the drive {drive}: choose a folder beside it")
+    return videos
 
 
 def _choose_pairs(
@@ -214,24 +227,47 @@ def _prepare(network: FlowNetwork, drives: list[Drive], run: Path, options: JobO
     if (root / TABLE).exists():
         require_same_refinement(run, root, options)
         return
-    with lock_run(run):
-        root.mkdir(exist_ok=True)
-        for number, drive in enumerate(drives):
-            if not (folder := root / f"{number:03d}").exists():
-                _copy_drive(drive, folder, request)
-        inform(f"making the targets in {root}")
-        folders = []
-        for number, drive in enumerate(drives):
-            for folder in list_copies(root / f"{number:03d}"):
-                refine_frames(network, drive, folder, options)
-                folders.append(folder)
-        # Until the tables are written, a wrong mask or camera can still be corrected.
-        write_refinement(root, options)
-        write_tables(root, folders)
+    created = [folder for folder in (run, *run.parents) if not folder.exists()]
+    is_own = False
+    try:
+        with lock_run(run):
+            is_own = read_request(root) is None
+            _make_targets(network, drives, root, request, options)
+    except ValueError:
+        if is_own:  # The record of a refused request would refuse the corrected one.
+            _remove_targets(run, created)
+        raise
+
+
+def _remove_targets(run: Path, created: list[Path]) -> None:
+    """Remove what `_make_targets` has written, and the folders that were created for it."""
+    shutil.rmtree(run / TARGETS, ignore_errors=True)
+    with suppress(OSError):
+        (run / LOCK).unlink()
+        for folder in created:
+            folder.rmdir()
+
+
+def _make_targets(
+    network: FlowNetwork, drives: list[Drive], root: Path, request: Request, options: JobOptions
+) -> None:
+    root.mkdir(exist_ok=True)
+    for number, drive in enumerate(drives):
+        if not (folder := root / f"{number:03d}").exists():
+            _copy_drive(drive, folder, request)
+    inform(f"making the targets in {root}")
+    folders = []
+    for number, drive in enumerate(drives):
+        for folder in list_copies(root / f"{number:03d}"):
+            refine_frames(network, drive, folder, options)
+            folders.append(folder)
+    # Until the tables are written, a wrong mask or camera can still be corrected.
+    write_refinement(root, options)
+    write_tables(root, folders)
 
 
 def _copy_drive(drive: Drive, folder: Path, request: Request) -> None:
-    """Copy a drive atomically. Until the first one has been copied, a wrong option can still be corrected."""
+    """Copy a drive atomically, and record the request with the first one."""
     for notice in filter(None, (drive.clip.found.gaps, *drive.clip.found.notices)):
         warn(notice)
     unfinished = folder.with_name(".copying")

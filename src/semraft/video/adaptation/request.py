@@ -3,20 +3,26 @@
 import json
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 from semraft.compat.adaptation import upgrade_request
-from semraft.config.label_models import ObjectOptions
-from semraft.inference.loading import fingerprint_of
-from semraft.inference.objects.file_source import FileSource
+from semraft.inference.identity.digests import digest
+from semraft.inference.identity.networks import identify_network
+from semraft.inference.identity.requests import (
+    Request,
+    as_stored,
+    digest_frames,
+    network_entries,
+    object_entries,
+    other_request,
+    require_same,
+    stated_object_options,
+)
 from semraft.models.network import FlowNetwork
-from semraft.notices import inform, option
+from semraft.notices import inform
 from semraft.storage.atomic import write_text
-from semraft.storage.hashes import digest_files
-from semraft.storage.paths import user_path
 from semraft.storage.records import DamagedFile, read_json
 from semraft.video.adaptation.frames import Drive, Stretch
-from semraft.video.sequence.jobs.identity import stated_options
+from semraft.video.sequence.jobs.identity import digest_calibration, stated_options
 from semraft.video.sequence.jobs.job_options import JobOptions
 
 REQUEST = "request.json"
@@ -24,20 +30,34 @@ REQUEST = "request.json"
 REFINEMENT = "refinement.json"
 """The file that records the options that change only the flow, such as the mask and the camera."""
 
-Request = dict[str, Any]
-
 
 def describe_request(network: FlowNetwork, drives: Sequence[Drive], options: JobOptions) -> Request:
     """Describe the inputs, without the content of their objects. Nothing depends on the machine."""
     request = {
-        "drives": [[[file.name, file.stat().st_size] for file in drive.clip.files] for drive in drives],
+        "drives": [[_name_and_size(file) for file in drive.clip.files] for drive in drives],
         "frames": options.cut,
         "track": options.track,
         "frame rate": options.frames_per_s,
         "pairs": [drive.stretches for drive in drives],
-        "weights": fingerprint_of(network),
+        **network_entries(identify_network(network)),
+        "calibration files": [digest_calibration(drive.clip) for drive in drives],
+        "content of the drives": [_digest_drive(drive) for drive in drives],
     }
-    return dict(json.loads(json.dumps(request)))
+    return as_stored(request)
+
+
+def _name_and_size(file: Path) -> tuple[str, int]:
+    return file.name, file.stat().st_size if file.exists() else 0  # A broken link is only a lost frame.
+
+
+def _digest_drive(drive: Drive) -> str:
+    """Hash a video, or the chosen frames of a folder and their times."""
+    found = drive.clip.found
+    if found.video is not None:
+        return digest_frames(drive.clip.files)
+    pairs = (pair for _, start, stop in drive.stretches for pair in found.files[start:stop])
+    files = dict.fromkeys(file for pair in pairs for file in pair)
+    return digest(digest_frames(files), [found.times_s.get(file) for file in files])
 
 
 def read_request(root: Path) -> Request | None:
@@ -51,7 +71,7 @@ def read_request(root: Path) -> Request | None:
         recorded_stretches(recorded)
     except (KeyError, TypeError, ValueError, SyntaxError) as error:
         raise DamagedFile(root / REQUEST, "is not a request of `semraft adapt`") from error
-    return recorded
+    return {"track": None, "frame rate": None} | recorded  # Not every release had these options.
 
 
 def recorded_stretches(recorded: Request) -> list[list[Stretch]]:
@@ -62,31 +82,13 @@ def recorded_stretches(recorded: Request) -> list[list[Stretch]]:
 def describe_objects(drives: Sequence[Drive]) -> list[dict[str, str] | None]:
     """Describe each drive's objects by the content of their files or models, and by the stated options."""
     return [
-        {"content": _digest_objects(drive), **_stated(drive.object_options)}
+        object_entries(
+            drive.objects, drive.object_options, None if drive.objects == "detect" else drive.source
+        )
         if drive.objects and drive.stretches
         else None
         for drive in drives
     ]
-
-
-def _digest_objects(drive: Drive) -> str:
-    if drive.objects == "detect":
-        models = filter(None, (drive.object_options.model, drive.object_options.mask_model))
-        return digest_files(file for model in models for file in sorted(user_path(model).glob("*")))
-    return drive.source.digest_labels() if isinstance(drive.source, FileSource) else ""
-
-
-def _stated(options: ObjectOptions) -> dict[str, str]:
-    """Leave out the defaults, so that a later release may add options and change their defaults."""
-    defaults = vars(ObjectOptions())
-    return {name: repr(value) for name, value in vars(options).items() if value != defaults[name]}
-
-
-def require_same(run: Path, recorded: Request, wanted: Request) -> None:
-    """Raise a ValueError that names the first input or option that is not the recorded one."""
-    for name, value in wanted.items():
-        if recorded.get(name) != value:
-            raise _refuse(run, f"other {name}" if name.endswith("s") else f"another {name}")
 
 
 def require_same_objects(run: Path, recorded: Request, drives: Sequence[Drive]) -> None:
@@ -96,10 +98,10 @@ def require_same_objects(run: Path, recorded: Request, drives: Sequence[Drive]) 
         return
     for text, drive in zip(recorded["names of objects"], drives, strict=True):
         name, _, options = text.rpartition(" ObjectOptions(")
-        stated = _stated(drive.object_options) if drive.objects else {}
+        stated = stated_object_options(drive.object_options) if drive.objects else {}
         has_options = all(f"{key}={value}" in options for key, value in stated.items())
         if name != Path(drive.objects).name or not has_options:
-            raise _refuse(run, "other objects")
+            raise other_request(run, "other objects")
     if any(drive.objects for drive in drives):
         inform(f"{run} has not recorded the content of its objects, so it keeps those that it has copied")
 
@@ -118,11 +120,4 @@ def write_refinement(root: Path, options: JobOptions) -> None:
 def require_same_refinement(run: Path, root: Path, options: JobOptions) -> None:
     """Raise a ValueError if the finished targets were made with another mask or camera."""
     recorded = read_json(root / REFINEMENT, dict) if (root / REFINEMENT).exists() else {}
-    wanted = stated_options(options, has_objects=False)
-    for name in recorded | wanted:
-        if recorded.get(name) != wanted.get(name):
-            raise _refuse(run, f"another value of {option(name)}")
-
-
-def _refuse(run: Path, what: str) -> ValueError:
-    return ValueError(f"{run} was started with {what}: delete it, or choose another {option('out')}")
+    require_same(run, {"options": recorded}, {"options": stated_options(options, has_objects=False)})

@@ -6,8 +6,7 @@ An option is defined by its field here. `Stream`, `predict_files` and the comman
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass, fields
-from pathlib import Path
-from typing import Literal
+from typing import Literal, TypedDict
 
 import numpy as np
 
@@ -15,15 +14,16 @@ from semraft.data.files.pictures import read_full_depth
 from semraft.geometry.camera import Camera
 from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.geometry.sizes import Matrix, resize_mask
+from semraft.inference.conversions import to_matrix
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
 from semraft.inference.objects import ObjectOptions
 from semraft.inference.settings import Finish, NamedStart, Settings, resolve_settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
 from semraft.sample import Mask
+from semraft.storage.paths import user_path
 from semraft.video.drive.calibration.camera_file import read_camera
 
-PathName = str | os.PathLike[str]
 Intrinsics = np.ndarray | Sequence[float] | Sequence[Sequence[float]]
 MAX_FIXED_FRAC = 0.6
 """A mask that covers more of the frame is probably inverted."""
@@ -65,13 +65,16 @@ class StreamOptions:
         for name, (low, high, unit) in RANGES.items():
             if (value := getattr(self, name)) is not None and not low <= value <= high:
                 raise ValueError(f"{option(name)} is {value}: expected {low:g} to {high:g} {unit}")
-        lenses = [
-            name for name in ("camera", "intrinsics", "field_of_view") if getattr(self, name) is not None
-        ]
+        lenses = self.stated_lenses
         if self.fisheye and self.camera is not None:
             lenses.append("fisheye")
         if len(lenses) > 1:
             raise ValueError(f"{option(lenses[0])} and {option(lenses[1])} both describe the lens: omit one")
+
+    @property
+    def stated_lenses(self) -> list[str]:
+        """The names of the given options that state a focal length."""
+        return [name for name in ("camera", "intrinsics", "field_of_view") if getattr(self, name) is not None]
 
     @property
     def head_outputs(self) -> tuple[HeadOutput, ...]:
@@ -116,13 +119,31 @@ class StreamOptions:
         )
 
 
-def read_fixed_mask(mask: PathName | np.ndarray | None) -> Mask | None:
+class CameraFields(TypedDict):
+    """The fields of `StreamOptions` that a user may give as files or in other forms."""
+
+    mask: np.ndarray | None
+    intrinsics: np.ndarray | None
+    camera: Camera | None
+
+
+def convert_camera(*, mask: object, intrinsics: Intrinsics | None, camera: object) -> CameraFields:
+    """Read and check the camera's options, as every command and function that follows a camera takes them."""
+    return CameraFields(
+        mask=read_fixed_mask(mask), intrinsics=to_matrix(intrinsics), camera=to_camera(camera)
+    )
+
+
+def read_fixed_mask(mask: object) -> Mask | None:
     """Read the user's mask of the pixels that are fixed to the camera, which are its bright ones."""
     if mask is None:
         return None
-    if not isinstance(mask, np.ndarray) and not Path(mask).is_file():
+    if not isinstance(mask, str | os.PathLike):
+        values = np.asarray(mask)
+    elif user_path(mask).is_file():
+        values = read_full_depth(user_path(mask))
+    else:
         raise ValueError(f"{option('mask')} {mask}: no such file")
-    values = mask if isinstance(mask, np.ndarray) else read_full_depth(Path(mask))
     if values.ndim not in (2, 3) or not values.size:
         raise ValueError(f"mask: expected an image file or an array (H, W), got the shape {values.shape}")
     values = values[..., :3].max(axis=2) if values.ndim == 3 else values
@@ -136,23 +157,6 @@ def read_fixed_mask(mask: PathName | np.ndarray | None) -> Mask | None:
     return fixed
 
 
-def to_matrix(intrinsics: Intrinsics | None) -> Matrix | None:
-    """Convert a camera matrix, or the four numbers fx, fy, cx and cy."""
-    if intrinsics is None:
-        return None
-    values = np.array(intrinsics, np.float64)
-    if values.shape == (4,):
-        fx, fy, cx, cy = values
-        values = np.array([[fx, 0, cx], [0, fy, cy], [0, 0, 1]])
-    is_matrix = values.shape == (3, 3) and np.allclose([values[1, 0], *values[2]], [0, 0, 0, 1])
-    if not (is_matrix and np.isfinite(values).all() and min(values[0, 0], values[1, 1]) >= 2):
-        raise ValueError(
-            f"{option('intrinsics')}: expected fx, fy, cx and cy in pixels, or their matrix K, "
-            f"got {np.asarray(intrinsics).tolist()}"
-        )
-    return values
-
-
 def to_camera(camera: object) -> Camera | None:
     """Return a camera as it is, or read it from its file."""
     if camera is None or isinstance(camera, Camera):
@@ -161,7 +165,7 @@ def to_camera(camera: object) -> Camera | None:
         raise ValueError(
             "camera: expected a camera file or the result of calibrate. Pass a matrix as intrinsics"
         )
-    return read_camera(Path(camera))
+    return read_camera(user_path(camera))
 
 
 def require_positive(name: str, value: float | None) -> None:

@@ -14,19 +14,22 @@ from semraft.config.formats import FORMATS, Format
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
 from semraft.data.frames import WHOLE, Cut, FramePairs
 from semraft.geometry.camera import Camera
+from semraft.inference.identity.networks import identify_network
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.models.network import FlowNetwork
-from semraft.notices import inform, option, warn
+from semraft.notices import inform, warn
+from semraft.outputs.checks import require_output_folder, require_writable
 from semraft.results.report.drive_index import INDEX, find_drives, render_index
 from semraft.storage.atomic import write_text
 from semraft.storage.output_folder import OutputFolder
+from semraft.storage.paths import PathName, expand_home, optional_path, user_path, user_paths
+from semraft.video.sequence.jobs.advice import advise
 from semraft.video.sequence.jobs.against import prepare_against
-from semraft.video.sequence.jobs.identity import identify_network
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.resume import remove_ended_journals, remove_workspace
 from semraft.video.sequence.jobs.summary import JobResult
-from semraft.video.sequence.options import Intrinsics, PathName, read_fixed_mask, to_camera, to_matrix
+from semraft.video.sequence.options import Intrinsics, convert_camera
 from semraft.video.sequence.scheduling.dispatch import predict_all
 from semraft.video.sequence.scheduling.meter import PairBar
 from semraft.video.sequence.scheduling.recordings import (
@@ -35,9 +38,6 @@ from semraft.video.sequence.scheduling.recordings import (
     require_space_for_videos,
 )
 from semraft.video.sequence.writers.overlay import Overlay
-
-TRAFFIC_FORMATS = frozenset({"objects", "moving", "depth", "report"})
-"""The formats that are incomplete if moving vehicles are missed."""
 
 
 class PredictedFiles(NamedTuple):
@@ -162,18 +162,16 @@ def predict_files(
         max_side=max_side,
         independent=independent,
         average_classes=average_classes,
-        mask=read_fixed_mask(mask),
-        intrinsics=to_matrix(intrinsics),
-        camera=to_camera(camera),
+        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera),
         field_of_view=field_of_view,
         fisheye=fisheye,
         camera_height=camera_height,
         frames_per_s=frames_per_s,
         object_options=object_options,
-        objects=os.fspath(objects or ""),
-        out=None if out is None else Path(out),
+        objects=expand_home(objects or ""),
+        out=optional_path(out),
         formats=() if formats is None else tuple(formats),
-        overlay=None if overlay is None else Path(overlay),
+        overlay=optional_path(overlay),
         overlay_scale=overlay_scale,
         cut=cut,
         track=track,
@@ -183,8 +181,9 @@ def predict_files(
         jobs=jobs,
         ray=ray,
         compares=against is not None,
+        mask_file=user_path(mask) if isinstance(mask, str | os.PathLike) else None,
     )
-    paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
+    paths = user_paths(inputs)
     results = run_jobs(as_network(model), paths, options, None if against is None else as_network(against))
     first, *others = sorted(results, key=lambda result: result.number)
     found = first.found
@@ -192,6 +191,7 @@ def predict_files(
     for other in others:
         for name in ("frames", "count", "sequences", "left_out", "damaged", "notices"):
             setattr(found, name, getattr(found, name) + getattr(other.found, name))
+        found.notices += filter(None, [other.found.gaps])
     left_out = [f"{len(found.left_out)} left out, such as {found.left_out[0]}"] if found.left_out else []
     for notice in filter(None, (found.gaps, *found.notices, *left_out)):
         warn(notice)
@@ -209,21 +209,13 @@ def run_jobs(
     for path in inputs:
         if not path.exists():
             raise ValueError(f"{path} does not exist")
-        if options.overlay is not None and options.overlay.exists() and options.overlay.samefile(path):
-            raise ValueError(
-                f"{option('overlay')} {options.overlay} is the video itself: give it another name"
-            )
+    _require_outputs(inputs, options)
     method = Method(network, identify_network(network), options, settings)
     if against is not None:
         method = method._replace(against=prepare_against(network, against, options))
     recordings = list_recordings(inputs, options)
     require_space_for_videos(recordings, options)
-    is_one_pair = len(inputs) == 2 and not recordings[0].name
-    is_drive = settings.finish == "rigid" and not (options.independent or is_one_pair)
-    shows_traffic = options.overlay is not None or not TRAFFIC_FORMATS.isdisjoint(options.formats)
-    if is_drive and shows_traffic and not options.objects:
-        remedy = option("objects", "detect")
-        inform(f"without labels, traffic that drives along the road is mostly missed: add {remedy}")
+    advise(recordings, options, settings)
     remove_ended_journals(options.home)
     numbers = {recording.name: number for number, recording in enumerate(recordings)}
     workspaces = []
@@ -246,6 +238,14 @@ def run_jobs(
             remove_workspace(workspace)
     elif "report" in options.formats:
         _write_index(options.out, sorted(problems), is_needed=len(recordings) > 1)
+
+
+def _require_outputs(inputs: Sequence[Path], options: JobOptions) -> None:
+    if options.out is not None:
+        require_output_folder(options.out)
+    if options.overlay is not None:
+        is_created = options.home.resolve().is_relative_to(options.overlay.parent.resolve())
+        require_writable(options.overlay, *inputs, creates_folder=is_created)
 
 
 def _write_index(out: Path, problems: Sequence[str], is_needed: bool) -> None:

@@ -19,16 +19,14 @@ from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.notices import warn
 from semraft.sample import Image
+from semraft.storage.paths import PathName
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.video.drive.camera.travel import metric_depth
 from semraft.video.drive.objects.motions import ObjectMotion
 from semraft.video.sequence.options import (
     Intrinsics,
-    PathName,
     StreamOptions,
-    read_fixed_mask,
-    to_camera,
-    to_matrix,
+    convert_camera,
 )
 from semraft.video.sequence.pairs.clock import Clock, to_stamp
 from semraft.video.sequence.pairs.steps import Steps, discover
@@ -168,9 +166,7 @@ class Stream:
             max_side=max_side,
             independent=independent,
             average_classes=average_classes,
-            mask=read_fixed_mask(mask),
-            intrinsics=to_matrix(intrinsics),
-            camera=to_camera(camera),
+            **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera),
             field_of_view=field_of_view,
             fisheye=fisheye,
             camera_height=camera_height,

@@ -27,6 +27,8 @@ from semraft.video.drive.calibration.camera_file import write_camera
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.pairs.steps import Steps
+from tests.unit.data.frames.clips import frame as panned_frame
+from tests.unit.data.frames.clips import write_clip
 from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
@@ -345,3 +347,34 @@ def test_adapt_has_every_option_that_describes_the_camera_for_predict():
     hints = get_type_hints(adapt_command.adapt, include_extras=True)
     assert [hint for hint in of_camera if hint not in hints.values()] == []
     assert {name for name in hints if hints[name] in of_camera} <= set(signature(semraft.adapt).parameters)
+
+
+@pytest.mark.parametrize("changed_file", ["000003.bmp", "times.txt"])
+def test_a_drive_is_recognized_by_its_content(tmp_path, jobs, changed_file):
+    (drive := tmp_path / "drive").mkdir()
+    for number in range(8):
+        cv2.imwrite(str(drive / f"{number:06d}.bmp"), np.full((32, 48, 3), number, "u1"))
+    (drive / "times.txt").write_text("\n".join(f"0.{number}" for number in range(8)))
+    semraft.adapt(drive, tmp_path / "run", steps=0)
+    drive = drive.rename(tmp_path / "moved")
+    semraft.adapt(drive, tmp_path / "run", steps=0)
+    (drive / changed_file).write_bytes((drive / changed_file).read_bytes()[:-1] + b"9")
+    with pytest.raises(ValueError, match="was started with other"):
+        semraft.adapt(drive, tmp_path / "run", steps=0)
+
+
+def test_a_drive_can_be_added_if_too_few_pairs_were_usable(tmp_path, jobs, monkeypatch):
+    monkeypatch.setattr(targets, "MIN_PAIRS", 10)
+    drives = [write_numbered(tmp_path / name, range(8)) for name in "ab"]
+    with pytest.raises(ValueError, match="add drives"):
+        semraft.adapt(drives[0], tmp_path / "runs/mine", steps=0)
+    assert sorted(tmp_path.iterdir()) == drives
+    semraft.adapt(drives, tmp_path / "runs/mine", steps=0)
+    assert len(rows_of(tmp_path / "runs/mine")) == 14
+
+
+def test_a_run_in_a_folder_of_videos_resumes(tmp_path, jobs):
+    write_clip(tmp_path / "a.mp4", [panned_frame(number) for number in range(8)])
+    for _ in range(2):
+        semraft.adapt(tmp_path, tmp_path / "run", steps=0)
+    assert (len(jobs), len(rows_of(tmp_path / "run"))) == (1, 7)

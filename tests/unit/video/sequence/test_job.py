@@ -19,6 +19,7 @@ from semraft.config.formats import FORMATS
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_ids, read_image, write_ids, write_mask
 from semraft.data.frames import Cut, pictures_of
+from semraft.inference.identity.networks import identify_network
 from semraft.notices import SemraftWarning
 from semraft.results.report.drive_index import read_summary
 from semraft.storage.output_folder import OutputFolder
@@ -229,8 +230,9 @@ def test_a_finished_job_stays_finished_after_an_upgrade(pan, tmp_path, monkeypat
     count_calls()
     before = contents(out)
     monkeypatch.setattr(owner, name, value)
-    identify = identity.identify_network
-    monkeypatch.setattr(predict_files, "identify_network", lambda one: identify(one)._replace(code="new"))
+    monkeypatch.setattr(
+        predict_files, "identify_network", lambda one: identify_network(one)._replace(code="new")
+    )
     with pytest.warns(SemraftWarning, match="keeping the 4 pairs .* restart"):
         assert count_calls() == 0
     assert contents(out) == before
@@ -263,7 +265,7 @@ def test_an_older_job_is_kept_only_if_it_is_the_same_and_complete(pan, tmp_path,
 def test_a_new_option_changes_the_key_only_if_it_is_used(pan, tmp_path, monkeypatch):
     def key_of(options):
         arguments = Clip([pan], options), options, options.resolve(network), None
-        return identity.describe_job(network, identity.identify_network(network), *arguments)[0]
+        return identity.describe_job(network, identify_network(network), *arguments)[0]
 
     network = semraft.raft_tiny()
     before = key_of(JobOptions(out=tmp_path))

@@ -124,7 +124,7 @@ def test_predict_writes_the_overlay(
         ([], "--out DIR"),
         (["--overlay", "a.mp4", "--frames", "3", "3"], "--frames and --every would select 1"),
         (["--overlay", "a.mp4", "--every", "0"], "--every is 0"),
-        (["--overlay", "CLIP"], "is the video itself"),
+        (["--overlay", "CLIP"], "also an input"),
         (["--overlay", "a.mp4", "--num-updates", "0"], "at least one"),
     ],
 )

@@ -1,7 +1,6 @@
 """The implementation of `semraft calibrate`, which measures a camera on its own drives."""
 
 import math
-import os
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -9,11 +8,14 @@ from typing import NamedTuple
 import numpy as np
 import torch
 
+from semraft import runtime
 from semraft.config.label_models import ObjectOptions
 from semraft.data.frames import WHOLE, Cut
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import open_objects
 from semraft.notices import inform, option, warn
+from semraft.outputs.checks import require_writable
+from semraft.storage.paths import PathName, expand_home, user_path, user_paths
 from semraft.video.drive.calibration.camera_file import is_own_file, write_camera
 from semraft.video.drive.calibration.frames import FrameShape, scale_camera
 from semraft.video.drive.calibration.height import with_measured_height
@@ -23,7 +25,7 @@ from semraft.video.sequence.calibration.scale import fit_known_speed, measure_ca
 from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.jobs.clips import Clip, find_recordings
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.options import Intrinsics, PathName, read_fixed_mask, to_camera, to_matrix
+from semraft.video.sequence.options import Intrinsics, convert_camera
 
 EFFORT = Effort(scanned=20_000, turns=12)
 DETECTED_FRAMES = 40
@@ -99,9 +101,7 @@ def calibrate(
         'focal length: 96 px, or 90 degrees horizontally (stated)'
     """
     options = JobOptions(
-        mask=read_fixed_mask(mask),
-        intrinsics=to_matrix(intrinsics),
-        camera=to_camera(camera),
+        **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera),
         field_of_view=field_of_view,
         fisheye=fisheye,
         camera_height=camera_height,
@@ -109,12 +109,13 @@ def calibrate(
         cut=cut,
         track=track,
         object_options=object_options,
-        objects=os.fspath(objects or ""),
+        objects=expand_home(objects or ""),
         out=Path(),
     )
-    paths = [Path(path) for path in ([inputs] if isinstance(inputs, str | os.PathLike) else inputs)]
+    paths = user_paths(inputs)
+    device = runtime.choose_device(str(device)) if options.objects == "detect" else "cpu"
     if out is not None:
-        _check_output(Path(out))
+        _check_output(user_path(out))
     opened = _open_inputs(paths, options, needs_first=known_speed is not None)
     found = state_camera(options, opened[0].shape, opened[0].file)
     for one in opened:
@@ -142,13 +143,14 @@ def calibrate(
             f"cars ({option('objects', 'detect')})"
         )
     if out is not None:
-        write_camera(Path(out), found)
+        write_camera(user_path(out), found)
     return found
 
 
 def _check_output(out: Path) -> None:
     if out.suffix.lower() not in (".yaml", ".yml"):
         raise ValueError(f"{option('out')} {out}: the name of a camera file ends in .yaml")
+    require_writable(out)
     if out.is_file() and out.stat().st_size and not is_own_file(out):
         raise ValueError(f"{out} exists and was not written by semraft: choose another {option('out')}")
 
@@ -239,13 +241,12 @@ def _check_known_speed(known_speed: tuple[float, float], first: _Input) -> None:
         raise ValueError(
             f"{name}: expected the time in seconds, and then {low:g} to {high:g} km/h, not {speed_km_h:g}"
         )
-    pairs = first.footage.available
-    start_s = next(first.footage.read_pairs(pairs.start, len(pairs))).time_s
-    if start_s is None or not first.clip.frames_per_s:
+    times_s = first.footage.list_times()
+    if times_s is None:
         raise ValueError(
             f"{name} needs the frame rate of {first.clip.inputs[0]}: pass {option('frames_per_s')}"
         )
-    end_s = start_s + len(pairs) * first.footage.step_s
+    start_s, end_s = times_s[[0, -1]].round(6)
     if not start_s <= time_s <= end_s:
         raise ValueError(
             f"{name}: {time_s:g} s is not in {first.clip.inputs[0]}, which spans {start_s:g} to {end_s:.1f} s"

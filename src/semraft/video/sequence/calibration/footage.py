@@ -5,8 +5,11 @@ from dataclasses import replace
 from itertools import islice
 from typing import NamedTuple
 
+import numpy as np
+
 from semraft.data.frames import Cut, FramePair, FramePairs
 from semraft.data.frames.reading import pairs_at
+from semraft.data.frames.video import frame_times
 from semraft.sample import Image
 from semraft.video.drive.camera.repeats import ASSUMED_STEP_S
 from semraft.video.sequence.jobs.clips import Clip
@@ -35,6 +38,17 @@ class Footage(NamedTuple):
         chosen = range(before + sequence.start, before + sequence.stop)
         whole = Cut(first, None, clip.cut.every)
         return cls(replace(clip.found, frames=frames), whole, range(frames - 1), chosen, step_s)
+
+    def list_times(self) -> np.ndarray | None:
+        """Return the start of each available pair and the end of the last, or None if they are not known."""
+        start, stop = self.available.start, self.available.stop
+        if self.found.video is not None:
+            times_s = frame_times(self.found.video)
+            return None if times_s is None else times_s[self.cut.first :: self.cut.every][start : stop + 1]
+        pairs = self.found.files[start:stop]
+        files = [*(first for first, _ in pairs), pairs[-1][1]]
+        known = self.found.times_s
+        return np.array([known[file] for file in files]) if files[0] in known else None
 
     def read_pairs(self, start: int, count: int) -> Iterator[FramePair]:
         """Read at most `count` pairs from an index on, up to a change of the frame size."""

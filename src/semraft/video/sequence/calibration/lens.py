@@ -1,7 +1,7 @@
 """Estimation of the lens from the largest turns in the footage, within a bounded time."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -16,13 +16,15 @@ from semraft.sample import Mask
 from semraft.video.drive.calibration.adjustment import MIN_FRAMES, LensFit, fit_lens
 from semraft.video.drive.calibration.corner_tracks import track_through
 from semraft.video.drive.calibration.lens import combine_fits, is_usable, with_measured_lens
-from semraft.video.drive.calibration.turns import SCAN_PIXELS, find_turns, measure_sweep
+from semraft.video.drive.calibration.turns import MAX_TURN_S, SCAN_PIXELS, find_turns, measure_sweep
 from semraft.video.sequence.calibration.footage import Footage
 
 SCAN_STEP_S = 1 / 6
 """The interval of the frames in which turns are searched for."""
 WINDOWS = 10
-"""Footage that is too long to be searched whole is searched in this many places."""
+"""Footage that is too long to be searched whole is searched in at most this many places."""
+MIN_WINDOW_S = 2 * MAX_TURN_S
+"""The shortest of these places. A shorter one would seldom hold a whole turn."""
 TRACKING_STEP_S = 1 / 22
 """The shortest interval at which a turn's corners are tracked."""
 TRACKING_PIXELS = 320_000
@@ -63,11 +65,10 @@ def measure_lens(
     camera: Camera, footages: Sequence[Footage], effort: Effort, fixed: Mask | None
 ) -> LensResult:
     """Measure the focal length and the distortion of a camera whose principal point is the center."""
-    total = sum(len(footage.chosen) for footage in footages)
     stretches = [
         stretch
-        for footage in footages
-        for stretch in _find_stretches(footage, effort.scanned * len(footage.chosen) // total)
+        for footage, scanned in _share_frames(footages, effort.scanned)
+        for stretch in _find_stretches(footage, scanned)
     ]
     stretches.sort(key=lambda stretch: -stretch.sweep)
     fits: list[LensFit] = []
@@ -82,8 +83,24 @@ def measure_lens(
     return LensResult(measured, tried, [fit.turned_deg for fit in fits])
 
 
+def _share_frames(footages: Sequence[Footage], scanned: int) -> Iterator[tuple[Footage, int]]:
+    """Divide the frames to scan by the lengths. A share that cannot hold a turn passes to the next one."""
+    total = sum(len(footage.chosen) for footage in footages)
+    share = 0.0
+    for footage in footages:
+        share += scanned * len(footage.chosen) / total
+        needed = min(MIN_WINDOW_S / footage.step_s, len(footage.chosen))
+        if int(share) * _scan_stride(footage) >= needed:
+            yield footage, int(share)
+            share %= 1
+
+
+def _scan_stride(footage: Footage) -> int:
+    return max(round(SCAN_STEP_S / footage.step_s), 1)
+
+
 def _find_stretches(footage: Footage, scanned: int) -> list[_Stretch]:
-    stride = max(round(SCAN_STEP_S / footage.step_s), 1)
+    stride = _scan_stride(footage)
     stretches = []
     for window in _choose_windows(footage, scanned * stride):
         sweeps = _scan(footage, window, stride)
@@ -99,6 +116,7 @@ def _choose_windows(footage: Footage, most: int) -> list[range]:
     chosen = footage.chosen
     if len(chosen) > most:
         count = math.ceil(WINDOWS * (1 - most / len(chosen)))
+        count = max(min(count, int(most * footage.step_s / MIN_WINDOW_S)), 1)
         starts = np.linspace(chosen.start, chosen.stop - most // count, count).astype(int).tolist()
         return [range(start, start + most // count) for start in starts]
     stop = min(chosen.stop + (most - len(chosen)) // 2, footage.available.stop)

@@ -75,19 +75,22 @@ def measure_speed(
 ) -> Sequence[float] | None:
     """Return the median speed around a time and its standard deviation, or None if the camera has none."""
     pinhole = Pinhole(camera, fixed)
-    first = next(footage.read_pairs(footage.available.start, 1))
-    start = footage.available.start + max(int((time_s - LEAD_S - (first.time_s or 0)) / footage.step_s), 0)
-    if start not in footage.available:
+    if (times_s := footage.list_times()) is None:
         return None
+    started = int(np.searchsorted(times_s[:-1], time_s - LEAD_S, side="right"))
+    start = footage.available.start + max(started - 1, 0)
     hints = pinhole.hints
     follower = CameraFollower(
         hints.fixed, hints.intrinsics, _warm_up(pinhole, footage, start), camera.height_m
     )
     speeds = []
+    next_name = None
     for pair in map(pinhole.rectify_pair, footage.read_pairs(start, len(footage.available))):
         if pair.time_s is None or pair.time_s > time_s + READING_S:
             break
-        travel = follower.observe(pair.image1, pair.image2, True, pair.duration_s).travel
+        follows = next_name in (None, pair.name)
+        next_name = pair.name2
+        travel = follower.observe(pair.image1, pair.image2, follows, pair.duration_s).travel
         if pair.time_s >= time_s - READING_S and travel.speed_m_s and travel.speed_std_m_s:
             speeds.append((travel.speed_m_s, travel.speed_std_m_s))
     return np.median(speeds, axis=0).tolist() if speeds else None

@@ -6,6 +6,9 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft import shipped
+from semraft.inference.identity.digests import digest
+from semraft.inference.identity.networks import identify_network
+from semraft.inference.identity.requests import USER_PARTS, Request
 from semraft.inference.network import HeadOutput
 from semraft.inference.segmentation import has_decoder, require_decoder
 from semraft.inference.settings import Settings
@@ -13,7 +16,6 @@ from semraft.models.network import FlowNetwork, get_class_list
 from semraft.notices import inform, option, warn
 from semraft.ops.class_lists import COMMON_LIST, missing_from, quote_names
 from semraft.sample import Estimate
-from semraft.video.sequence.jobs.identity import digest, identify_network
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.writers.class_comparison import compare_classes
 from semraft.video.sequence.writers.comparison import Comparison
@@ -23,8 +25,8 @@ class Against(NamedTuple):
     """A second network, and how it is run and shown."""
 
     network: FlowNetwork
-    fingerprint: str
-    """A digest of its weights and of the user's code in it."""
+    entries: Request
+    """The digests of its weights and of the user's code in it, for the description of a job."""
     captions: tuple[str, str]
     """The names of the first and the second network in the images."""
     outputs: tuple[HeadOutput, ...]
@@ -53,9 +55,11 @@ def prepare_against(network: FlowNetwork, other: FlowNetwork, options: JobOption
         for name, settings in zip(names, (first, second), strict=True)
     ]
     identity = identify_network(other)
-    fingerprint = digest(identity.weights, identity.own_code, second)
+    entries = {"against": digest(identity.weights, identity.own_code, second)}
+    if identity.user_parts:
+        entries[f"against {USER_PARTS}"] = identity.user_parts
     outputs = _choose_outputs(network, other, options)
-    return Against(other, fingerprint, (f"A: {captions[0]}", f"B: {captions[1]}"), outputs)
+    return Against(other, entries, (f"A: {captions[0]}", f"B: {captions[1]}"), outputs)
 
 
 def _choose_outputs(network: FlowNetwork, other: FlowNetwork, options: JobOptions) -> tuple[HeadOutput, ...]:

@@ -1,6 +1,5 @@
 """The inputs of a job: two images, a folder of frames, or each of several videos."""
 
-import os
 import re
 from bisect import bisect_right
 from collections import Counter
@@ -14,7 +13,7 @@ import numpy as np
 
 from semraft.config.formats import FORMATS
 from semraft.data.file_names import in_order
-from semraft.data.frames import VIDEOS, WHOLE, FramePair, files_below
+from semraft.data.frames import VIDEOS, WHOLE, Cut, FramePair, files_below
 from semraft.data.frames.chapters import group_chapters
 from semraft.data.frames.clip_names import parse_clip_name
 from semraft.data.frames.reading import is_video, open_pairs, pairs_at
@@ -25,7 +24,7 @@ from semraft.inference.objects import InputFrames
 from semraft.inference.scene.dense import opencv_flow
 from semraft.notices import inform, option, warn
 from semraft.storage.hashes import digest_files
-from semraft.storage.paths import below_common_folder
+from semraft.storage.paths import absolute_path, below_common_folder
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.writers.overlay import choose_scale, is_overlay
 
@@ -57,7 +56,7 @@ class Clip:
         self.found = found = open_pairs(
             inputs, options.cut, options.track, options.frames_per_s, options.chapters
         )
-        path = Path(os.path.abspath(inputs[0]))
+        path = absolute_path(inputs[0])
         video = found.video
         self.name = name or (path.name if path.is_dir() else path.stem)
         self.files = list(found.names) if video is None else list(inputs)
@@ -140,6 +139,14 @@ class Clip:
             if (name := file.removesuffix(ending)) != file
         )
 
+    def name_results(self, formats: Sequence[str]) -> Iterator[str]:
+        """Yield the names of the files that the selected pairs get in these formats."""
+        pairs = sorted(self._names)
+        if self.found.video is not None:
+            pairs = list(name_pairs(self.name, self.cut, self.found.count))
+        for kind in (FORMATS[name] for name in formats if name != "colmap"):  # Its endings vary.
+            yield from (f"{name}{kind.ending}" for name in ([self.name] if kind.is_table else pairs))
+
     def frames(self, size: tuple[int, ...]) -> InputFrames:
         """Describe the frames, which have this height and width, to a source of objects."""
         if (video := self.found.video) is None:
@@ -166,14 +173,24 @@ class Clip:
         return choose_scale(flows)
 
 
+def name_pairs(video: str, cut: Cut, count: int) -> Iterator[str]:
+    """Yield the names of the first pairs that a cut selects from a video of this name."""
+    return (f"{video}_{cut.first + at * cut.every:06d}" for at in range(count))
+
+
+def videos_below(folder: Path) -> list[Path]:
+    """Return the videos in a folder and its subfolders, without the overlays that semraft wrote."""
+    below = (folder / path for path in files_below(folder) if path.suffix.lower() in VIDEOS)
+    return [path for path in below if not is_overlay(path)]
+
+
 def find_videos(inputs: Sequence[Path]) -> dict[Path, str]:
     """Return the name of each video if the inputs are several videos or a folder of them, and else nothing.
 
     A video is named by its path below the common folder, with its extension only where that is needed.
     """
     if len(inputs) == 1 and inputs[0].is_dir():
-        below = (inputs[0] / path for path in files_below(inputs[0]) if path.suffix.lower() in VIDEOS)
-        videos = [path for path in below if not is_overlay(path)]
+        videos = videos_below(inputs[0])
         if videos and _has_frames(inputs[0], len(videos)):
             warn(f"{inputs[0]} holds frames, so its videos are not used: pass {videos[0]} to predict a video")
             return {}
@@ -181,8 +198,8 @@ def find_videos(inputs: Sequence[Path]) -> dict[Path, str]:
         videos = list(inputs)
     else:
         return {}
-    places = {Path(os.path.abspath(path)): path for path in videos}
-    folders = [Path(os.path.abspath(inputs[0]))] if len(inputs) == 1 else [path.parent for path in places]
+    places = {absolute_path(path): path for path in videos}
+    folders = [absolute_path(inputs[0])] if len(inputs) == 1 else [path.parent for path in places]
     names = zip(places.values(), below_common_folder(list(places), folders), strict=True)
     stems = {path: name.with_suffix("").as_posix() for path, name in names}
     counts = Counter(stems.values())

@@ -10,12 +10,14 @@ from typing import Any, NamedTuple
 import msgspec
 
 from semraft.compat.job_keys import match_older_job
-from semraft.inference.loading import fingerprint_of, load
+from semraft.inference.identity.networks import NetworkIdentity, fingerprint_of
+from semraft.inference.identity.requests import find_changes
+from semraft.inference.loading import load
 from semraft.inference.objects import ObjectSource
 from semraft.inference.settings import Settings
 from semraft.notices import option
 from semraft.video.sequence.jobs.clips import Clip
-from semraft.video.sequence.jobs.identity import Description, JobKey, NetworkIdentity, versions_of
+from semraft.video.sequence.jobs.identity import Description, JobKey, versions_of
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.resume import PROGRESS, SETTINGS, Progress, Workspace
 from semraft.video.sequence.writers.overlay import OverlayState
@@ -78,7 +80,9 @@ def find_finished(
     for folder, progress, stored in _finished_jobs(workspace):
         key = JobKey(*folder.name.split("-"))
         if "request" in stored:
-            is_same = (stored["request"], stored.get("outputs")) == (now["request"], now["outputs"])
+            is_same = not any(
+                find_changes(stored.get(part, {}), now[part]) for part in ("request", "outputs")
+            )
             if is_same and versions_of(stored) != versions_of(now):
                 maker = "semraft {} (method {}, torch {})".format(*versions_of(stored))
                 return FinishedJob(key, progress, maker, is_certain=True)

@@ -1,28 +1,23 @@
 """What makes two jobs the same: their input, their settings and their outputs."""
 
-import hashlib
-import inspect
 import json
-import os
-from contextlib import suppress
 from dataclasses import asdict, fields
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import msgspec
-import numpy as np
 import torch
 
 import semraft
-from semraft.compat.members import in_stored_order
-from semraft.inference.loading import fingerprint_of
+from semraft.inference.identity.digests import digest
+from semraft.inference.identity.networks import NetworkIdentity
+from semraft.inference.identity.requests import USER_PARTS, Request, as_stored
 from semraft.inference.objects import ObjectSource
 from semraft.inference.objects.file_source import FileSource
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, warn
-from semraft.storage.hashes import digest_files
+from semraft.video.drive.calibration.kitti import find_kitti_camera
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.options import StreamOptions
@@ -36,8 +31,6 @@ ALWAYS_LISTED = (
 )
 """The options that the settings hold even at their defaults. A new option must not be added, because it would
 change the key of every job that does not use it."""
-LIBRARIES = ("semraft", "torch")
-"""The packages whose upgrade leaves a finished job finished."""
 
 
 class JobKey(NamedTuple):
@@ -51,21 +44,6 @@ class JobKey(NamedTuple):
     """The range of frames, and the files to write."""
 
 
-class NetworkIdentity(NamedTuple):
-    """What makes two networks the same."""
-
-    weights: str
-    """A digest of the weights, and of the plugin that defines the network."""
-    attributes: list[str]
-    """The plain attributes of each module."""
-    sources: dict[Path, str]
-    """The source files of the modules, each with the name of its package if that is one of `LIBRARIES`."""
-    code: str
-    """A digest of all source files."""
-    own_code: str
-    """A digest of the attributes and the source files of the modules that the user has written."""
-
-
 def describe_job(
     network: FlowNetwork,
     identity: NetworkIdentity,
@@ -73,12 +51,12 @@ def describe_job(
     options: JobOptions,
     settings: Settings,
     source: ObjectSource | None,
-    against: str = "",
+    against: Request | None = None,
 ) -> tuple[JobKey, Description]:
     """Return the key of a job, and the values that it covers. Large values are given by their digests.
 
     The description has the `settings` with which this version predicts, and the `request`, which holds only
-    what the user has given and is therefore the same in every version. `against` is the fingerprint of a
+    what the user has given and is therefore the same in every version. `against` describes a
     second network. It counts as an output, because it does not change the first network's flow.
     """
     given = _plain_options(options, source is not None)
@@ -89,8 +67,11 @@ def describe_job(
         "every": options.cut.every,
         "track": None if clip.found.video is None else clip.found.video.track,
     }
+    calibration = "" if options.stated_lenses else digest_calibration(clip)
+    others = {USER_PARTS: identity.user_parts, "calibration": calibration}
     request = {
         **frames,
+        **others,
         "weights": digest(identity.weights, identity.own_code),
         "objects": None if source is None else labels or options.objects,
         "options": stated,
@@ -104,6 +85,7 @@ def describe_job(
         "device": reference_tensor(network).device.type,
         "objects": None if source is None else digest(labels or _without_options(source, options)),
         **{name: value for name, value in given.items() if name in ALWAYS_LISTED or name in stated},
+        **{name: value for name, value in others.items() if value},
         **asdict(settings),
         "start": "previous" if options.start == "previous" else settings.start,
     }
@@ -115,7 +97,8 @@ def describe_job(
         "overlay_scale": options.overlay_scale,
     }
     if against:
-        stated["against"] = outputs["against"] = against
+        stated["against"] = against["against"]
+        outputs |= against
     inputs = [path.resolve() for path in clip.inputs]
     whole = {
         "input": inputs,
@@ -124,9 +107,15 @@ def describe_job(
         "request": request,
         "torch": torch.__version__,
     }
-    # As JSON, the values equal those that are read back, also for names that are not valid UTF-8.
-    plain: Description = json.loads(json.dumps(whole, default=str))
+    plain = as_stored(whole)
     return JobKey(digest(inputs), *(digest(json.dumps(plain[part])) for part in JobKey._fields[1:])), plain
+
+
+def digest_calibration(clip: Clip) -> str:
+    """Hash the cameras that files beside the frames describe. Return "" if there are none."""
+    frames = {file.parent: file for file in clip.found.names}.values()
+    cameras = [camera for camera, _ in filter(None, map(find_kitti_camera, frames))]
+    return digest([(one.size, one.intrinsics, one.distortion) for one in cameras]) if cameras else ""
 
 
 def stated_options(options: StreamOptions, has_objects: bool) -> dict[str, Any]:
@@ -168,40 +157,3 @@ def report_change(name: str, earlier: Description, now: Description) -> None:
     elif changed:
         changes = (f"{key} from {json.dumps(old.get(key))} to {json.dumps(new.get(key))}" for key in changed)
         inform(f"{name}: starting again, because these settings have changed: {', '.join(changes)}")
-
-
-def digest(*values: object) -> str:
-    """Return a short hash of plain values, dataclasses, paths and arrays."""
-    return hashlib.sha256(msgspec.msgpack.encode(values, enc_hook=from_array)).hexdigest()[:16]
-
-
-def identify_network(network: FlowNetwork) -> NetworkIdentity:
-    """Describe a network. Only the process that has defined its classes can find their source files."""
-    attributes = []
-    own_attributes = []
-    sources = {}
-    for module in network.modules():
-        package = type(module).__module__.partition(".")[0]
-        plain = {name: value for name, value in vars(module).items() if isinstance(value, str | int | float)}
-        if "_has_checked_range" in plain:  # The first prediction sets it, and the same model must resume.
-            plain["_has_checked_range"] = False
-        attributes.append(repr(in_stored_order(plain) | {"training": False, "source": ""}))
-        if package not in LIBRARIES:
-            own_attributes.append(attributes[-1])
-        with suppress(TypeError, OSError):  # A class that was typed into a console has no file.
-            sources[Path(inspect.getfile(type(module)))] = package if package in LIBRARIES else ""
-    own_sources = sorted(file for file, package in sources.items() if not package)
-    return NetworkIdentity(
-        weights=fingerprint_of(network),
-        attributes=attributes,
-        sources=sources,
-        code=digest_files(sorted(sources)),
-        own_code=digest(own_attributes, digest_files(own_sources)),
-    )
-
-
-def from_array(value: object) -> object:
-    """Convert what MessagePack does not have to what it has."""
-    if isinstance(value, np.ndarray):
-        return value.dtype.str, value.shape, value.tobytes()
-    return value.item() if isinstance(value, np.generic) else os.fsencode(str(value))

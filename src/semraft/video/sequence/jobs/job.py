@@ -12,9 +12,12 @@ from semraft.config.formats import formats_that_need
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.inference.decoder_objects import open_network_objects
+from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.objects import ObjectSource
+from semraft.inference.objects.file_source import FileSource
 from semraft.inference.segmentation import has_decoder, has_occlusion_head
 from semraft.inference.settings import Settings
+from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork, evaluation_mode
 from semraft.notices import inform, option, warn
 from semraft.video.drive.camera.follower import WARM_UP_PAIRS
@@ -23,7 +26,7 @@ from semraft.video.sequence.calibration.stated import describe_assumed
 from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.finished import find_finished
-from semraft.video.sequence.jobs.identity import JobKey, NetworkIdentity, describe_job, report_change
+from semraft.video.sequence.jobs.identity import JobKey, describe_job, report_change
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.publisher import Publisher, Solved, create_overlay, name_tables
 from semraft.video.sequence.jobs.resume import (
@@ -87,7 +90,7 @@ class Job:
             )
             if clip.found.count > 1:
                 inform(f"objects of {clip.name}: {self.source.description}")
-        against = "" if self.against is None else self.against.fingerprint
+        against = None if self.against is None else self.against.entries
         key, self._description = describe_job(
             self.network, self.identity, clip, options, self.settings, self.source, against
         )
@@ -98,6 +101,7 @@ class Job:
                     clip, options, self._is_drive, self._description, workspace, self._folder, progress
                 )
                 try:
+                    self._check()
                     self._predict(chain([first], clip.found.pairs), publisher)
                 finally:
                     publisher.leave()
@@ -105,6 +109,20 @@ class Job:
             elif self._key != key:  # Another version has finished it.
                 workspace.remove()
         return self._result(progress)
+
+    def _check(self) -> None:
+        """Raise the errors that would otherwise stop the job after it has replaced earlier results."""
+        clip = self.clip
+        options = self.options
+        if options.start == "previous" and not options.fast and max(map(len, clip.sequences)) > 1:
+            require_warm_start(self.network)
+            if self.against is not None:
+                require_warm_start(self.against.network)
+        if self._folder is not None:
+            labels = self.source.files.files.values() if isinstance(self.source, FileSource) else ()
+            inputs = filter(None, (*clip.inputs, options.mask_file, *labels))
+            self._folder.require_inputs_stay(inputs, clip.is_result)
+            self._folder.require_free(clip.name_results(options.formats))
 
     def _result(self, progress: Progress) -> JobResult:
         tables, page = name_tables(self.clip.name, self.options.formats)

@@ -35,10 +35,14 @@ class JobOptions(StreamOptions):
     """The device that the user of the command has named. By default all jobs use the network's device."""
     compares: bool = False
     """Whether a second network predicts the same pairs."""
+    mask_file: Path | None = None
+    """The file that `mask` was read from, which the job must not replace."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
         require_positive("overlay_scale", self.overlay_scale)
+        if self.cut.every < 1:
+            raise ValueError(f"{option('cut')}: every is {self.cut.every}, expected 1 or more")
         require_positive("workers", self.workers)
         if self.jobs not in (None, "auto") and not (isinstance(self.jobs, int) and self.jobs >= 1):
             raise ValueError(f"{option('jobs')} is {self.jobs}: expected 1 or more")

@@ -3,11 +3,12 @@
 import logging
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from tqdm import tqdm
 
-from semraft.config.formats import IMAGE_FORMATS
+from semraft.config.formats import FORMATS, IMAGE_FORMATS
 from semraft.data.files.orientation import upright_size
 from semraft.data.files.pictures import read_grid
 from semraft.data.frames import WHOLE, FramePairs, Frames
@@ -20,8 +21,9 @@ from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork, get_class_list
 from semraft.notices import inform, logger, option
 from semraft.sample import DamagedFile, required, spread
-from semraft.storage.output_folder import OutputFolder
+from semraft.video.sequence.jobs.identity import JobKey
 from semraft.video.sequence.jobs.job_options import JobOptions
+from semraft.video.sequence.jobs.resume import JobFolder
 from semraft.video.sequence.jobs.summary import JobResult
 from semraft.video.sequence.writers.outputs import write_classes
 
@@ -149,10 +151,20 @@ def _segment(
     settings: Settings,
 ) -> int:
     """Write the files of each image, record in `found` those that cannot be used, and count the others."""
-    folder = OutputFolder(required(options.out))
+    if not names:
+        return 0
+    # A file that is claimed for no job no longer counts as a result of the job that first wrote it.
+    folder = JobFolder(required(options.out), JobKey("", "", ""))
+    place = partial(folder.claim_for, pair=None)
     frames = Frames(count=len(names), left_out=found.left_out)
     reader = ImageReader(frames)
     formats = options.formats or IMAGE_FORMATS
+    folder.require_free(
+        f"{name}{FORMATS[kind].ending}"
+        for name in names.values()
+        for kind in formats
+        if kind in IMAGE_FORMATS
+    )
     count = 0
     is_silent = len(names) < 2 or not logger.isEnabledFor(logging.INFO)
     for path, name in tqdm(names.items(), unit="image", disable=is_silent):
@@ -161,7 +173,8 @@ def _segment(
                 found.left_out.append(f"{path}: each side needs at least {MIN_SIZE_PX} px: enlarge the image")
                 continue
             labels = segment_frame(network, image, settings)
-            write_classes(name, image, labels, get_class_list(network), formats, folder.claim)
+            folder.path.mkdir(parents=True, exist_ok=True)
+            write_classes(name, image, labels, get_class_list(network), formats, place)
             count += 1
     found.damaged += frames.damaged
     found.notices += frames.notices

@@ -214,8 +214,6 @@ class Publisher:
         done = self.progress.done
         sizes = dict(self.progress.table_bytes)
         if not done:  # Earlier results stay in place until one pair has succeeded.
-            if self._page is not None:
-                folder.require_own(self._page)
             folder.set_aside(self.clip.is_result)
         for file, name in self._tables.items():
             header = TABLES[name].header() if name in TABLES and not done else b""

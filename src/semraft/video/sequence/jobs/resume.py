@@ -4,7 +4,7 @@ import json
 import os
 import shutil
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -13,6 +13,7 @@ from typing import Any, BinaryIO
 import msgspec
 import numpy as np
 
+from semraft.inference.identity.digests import from_array
 from semraft.notices import inform, option
 from semraft.results.report.drive_log import ROW
 from semraft.storage.atomic import append_to, open_shared, write_bytes, write_text
@@ -21,7 +22,7 @@ from semraft.storage.output_folder import RECORD, OutputFolder, WrittenFile
 from semraft.storage.records import lines_of
 from semraft.system.files import move_file, remove_file, when_closed
 from semraft.system.locks import NO_LOCKS, is_held, lock_file
-from semraft.video.sequence.jobs.identity import Description, JobKey, from_array
+from semraft.video.sequence.jobs.identity import Description, JobKey
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.pairs.tasks import StepsState
 from semraft.video.sequence.writers.class_comparison import ClassCounts
@@ -209,6 +210,26 @@ class JobFolder(OutputFolder):
         files = (file for file, pair in self._pairs.items() if pair < done)
         lost = (file for file in files if self._jobs[file] != self.job or not (self.path / file).exists())
         return next((self.path / file for file in lost), None)
+
+    def require_free(self, files: Iterable[str]) -> None:
+        """Raise a ValueError if one of the files exists and is the user's."""
+        taken = [file for file in files if file not in self.own and (self.path / file).exists()]
+        if taken and (self.path / RECORD).exists():  # Another job may have just written them.
+            with open_shared(self.path / RECORD) as record:
+                self._catch_up(record)
+        for file in taken:
+            self.require_own(file)
+
+    def require_inputs_stay(self, inputs: Iterable[Path], belongs_to_input: Callable[[str], bool]) -> None:
+        """Raise a ValueError if the job reads an earlier result that it would replace or set aside."""
+        folder = self.path.resolve()
+        for path in map(Path.resolve, set(inputs)):
+            file = path.relative_to(folder).as_posix() if path.is_relative_to(folder) else ""
+            if file in self.own and belongs_to_input(file):
+                raise ValueError(
+                    f"{self.path / file} is an earlier result that this job would replace, but also an "
+                    f"input: choose another {option('out')}"
+                )
 
     def set_aside(self, belongs_to_input: Callable[[str], bool]) -> None:
         """Move this input's files to `EARLIER` if they were written with other settings or other content."""

@@ -23,13 +23,14 @@ from semraft.engine.local import local_engine, share_cores, visible_gpus
 from semraft.engine.ray_cluster import ray_engine
 from semraft.engine.tasks import NoSlotLeft, Slot, SlotFailed, Submit
 from semraft.engine.worker import WorkerLost
+from semraft.inference.identity.networks import NetworkIdentity
 from semraft.models.kernel_choice import prefers_plain, use_kernels
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, option, warn
 from semraft.plugins.loading import import_plugin
 from semraft.plugins.registry import active_plugins
 from semraft.video.sequence.jobs.against import Against
-from semraft.video.sequence.jobs.identity import JobKey, NetworkIdentity
+from semraft.video.sequence.jobs.identity import JobKey
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.resume import JOURNALS, Workspace
 from semraft.video.sequence.jobs.summary import JobResult

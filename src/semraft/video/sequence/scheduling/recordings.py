@@ -13,16 +13,18 @@ import numpy as np
 
 from semraft.config.formats import formats_that_need
 from semraft.data.frames import Cut, FramePairs
+from semraft.data.frames.image_files import name_files
 from semraft.data.frames.lengths import read_length
 from semraft.data.frames.reading import pairs_at
 from semraft.engine.worker import WorkerLost
+from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option
+from semraft.outputs.checks import require_writable
 from semraft.runtime import is_device_failure
 from semraft.video.sequence.jobs.against import Against
-from semraft.video.sequence.jobs.clips import Clip, find_recordings
-from semraft.video.sequence.jobs.identity import NetworkIdentity
+from semraft.video.sequence.jobs.clips import Clip, find_recordings, name_pairs
 from semraft.video.sequence.jobs.job import Job
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.photographs import find_photographs, segment_photographs, segment_unpaired
@@ -63,14 +65,19 @@ class Recording(NamedTuple):
 def list_recordings(inputs: Sequence[Path], options: JobOptions) -> list[Recording]:
     """Return the videos if the inputs are several or a folder of them, and else the one input."""
     videos = find_recordings(inputs, options.chapters, options.track, options.frames_per_s)
+    # The videos `day/a` and `day_a` must not share an overlay.
+    endings = name_files([Path(f"{name.replace('/', '_')}.mp4") for name in videos.values()])
     recordings = []
     for number, (paths, name) in enumerate(videos.items(), 1):
         overlay = options.overlay
         refusal = ""
         if overlay is not None and len(videos) > 1:
-            overlay = overlay.with_stem(f"{overlay.stem}_{name.replace('/', '_')}")
-        if overlay is not None and overlay.exists() and any(map(overlay.samefile, chain(*videos))):
-            refusal = f"its overlay would overwrite the video {overlay}"
+            overlay = overlay.with_stem(f"{overlay.stem}_{endings[number - 1]}")
+        if overlay is not None and overlay.exists():
+            try:
+                require_writable(overlay, *chain(*videos))
+            except ValueError as error:
+                refusal = str(error)
         heading = f"video {number} of {len(videos)}: {' + '.join(map(str, paths))}"
         recordings.append(Recording(paths, name, overlay, heading, *_read_extent(paths, options), refusal))
     return recordings or [Recording(tuple(inputs), overlay=options.overlay)]
@@ -100,7 +107,7 @@ def _read_extent(paths: Sequence[Path], options: JobOptions, exact: bool = False
 
 def extent_of(recording: Recording, cut: Cut) -> Extent:
     """Return how much of a video is to be predicted."""
-    names = (f"{recording.name}_{cut.first + at * cut.every:06d}" for at in range(recording.pairs))
+    names = name_pairs(recording.name, cut, recording.pairs)
     return Extent(recording.name, recording.pairs, recording.pixels, names, recording.overlay)
 
 

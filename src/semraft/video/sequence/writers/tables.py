@@ -102,7 +102,7 @@ def _pair_rows(facts: PairFacts) -> list[Row]:
         pitch, yaw, roll = np.degrees(cv2.Rodrigues(camera.rotation.T)[0]).ravel().tolist()
         angles = yaw, pitch, roll
     mean_px = cv2.mean(cv2.magnitude(*cv2.split(scene.flow)))[0]
-    moving_frac = np.count_nonzero(scene.moving) / scene.moving.size
+    moving_frac = None if scene.is_rejected else np.count_nonzero(scene.moving) / scene.moving.size
     reason = REPEATED if facts.step.is_repeated else scene.reason
     speeds = travel.speed_m_s, travel.speed_std_m_s
     return [[facts.status, scene.has_road, *focus, *angles, mean_px, moving_frac, reason, *speeds]]

@@ -1,0 +1,87 @@
+"""The record by which a submission resumes its own flow, and never the flow of another request."""
+
+import json
+from collections.abc import Mapping, Sequence
+from functools import cache
+from pathlib import Path
+
+from semraft.compat.submissions import upgrade_record
+from semraft.export.benchmark_files import Wanted
+from semraft.inference.identity.digests import digest
+from semraft.inference.identity.requests import (
+    USER_PARTS,
+    Request,
+    digest_frames,
+    other_request,
+    require_same,
+)
+from semraft.inference.objects import ObjectSource
+from semraft.inference.revision import METHOD_REVISION
+from semraft.inference.settings import Settings
+from semraft.models.network import FlowNetwork
+from semraft.notices import warn
+from semraft.outputs.checks import require_empty_folder
+from semraft.storage.atomic import write_text
+from semraft.storage.records import DamagedFile, parse_json
+
+RECORD = ".semraft.json"
+"""The file that identifies the request which has written a folder."""
+
+
+def method_entries(model: FlowNetwork, settings: Settings, is_warm: bool) -> Request:
+    """Describe how the flow is predicted. A stated option equals the same value stored with the weights."""
+    return {
+        "options": {
+            "num_updates": settings.num_updates,
+            "start": "previous" if is_warm else settings.start,
+            "finish": settings.finish,
+            "max_side": settings.max_side,
+        },
+        "settings of the weights": [model.validation_precision, settings.start, settings.network_pixels],
+        "version of the refinement": METHOD_REVISION if settings.finish == "rigid" else None,
+    }
+
+
+def digest_pairs(wanted: Sequence[Wanted], started_from: Mapping[str, str]) -> dict[str, str]:
+    """Hash the frames of each flow file, together with those of the file from whose flow it starts."""
+    of_frame = cache(lambda frame: digest_frames([frame]))
+    pairs: dict[str, str] = {}
+    for file, image1, image2 in wanted:
+        pairs[file] = digest(of_frame(image1), of_frame(image2), pairs.get(started_from.get(file, "")))
+    return pairs
+
+
+def require_resumable(
+    folder: Path, request: Request, pairs: Mapping[str, str], model: FlowNetwork, source: ObjectSource | None
+) -> None:
+    """Raise a ValueError if a folder holds anything but flow that this request would write.
+
+    Frames may be added or repaired as long as they have no flow.
+    """
+    path = folder / RECORD
+    if not path.exists():
+        require_empty_folder(folder)
+        return
+    if not any(file.is_file() for file in folder.rglob("[!.]*")):
+        return
+    recorded = parse_json(path, path.read_bytes())
+    try:
+        if isinstance(recorded, list):
+            recorded = upgrade_record(recorded, model, source.fingerprint if source else None)
+            earlier_pairs = {}
+        else:
+            earlier_pairs = dict(recorded["pairs"])
+    except (KeyError, TypeError, ValueError) as error:
+        raise DamagedFile(path, "is not a record of `semraft submit`: delete its folder") from error
+    require_same(folder, recorded, request)
+    for file, frames in earlier_pairs.items():
+        if pairs.get(file) != frames and (folder / file).exists():
+            raise other_request(folder, f"other frames for {file}")
+    if request[USER_PARTS] and USER_PARTS not in recorded:
+        warn(f"{folder} has not recorded the network's code: delete the folder if that code has changed")
+
+
+def write_record(folder: Path, request: Request, pairs: Mapping[str, str]) -> None:
+    """Create the folder of a submission with its record."""
+    folder.mkdir(parents=True, exist_ok=True)
+    write_text(folder / RECORD, json.dumps(request | {"pairs": pairs}))

@@ -1,0 +1,81 @@
+"""The parts that the requests of `predict`, `adapt` and `submit` share, and their comparison.
+
+A request is stored with its results. It has an entry for every input, even one that is not given, so a
+missing entry means that an earlier release did not record it.
+"""
+
+import json
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+from semraft.inference.identity.digests import digest
+from semraft.inference.identity.networks import NetworkIdentity
+from semraft.inference.objects import ObjectOptions, ObjectSource
+from semraft.inference.objects.file_source import FileSource
+from semraft.notices import option
+from semraft.storage.checksums import file_checksum
+from semraft.storage.hashes import digest_files
+from semraft.storage.paths import user_path
+
+Request = dict[str, Any]
+USER_PARTS = "network code or settings"
+"""The entry for `NetworkIdentity.user_parts`."""
+
+
+def as_stored(request: Request) -> Request:
+    """Return the values that would be read back from JSON, also for names that are not valid UTF-8."""
+    return dict(json.loads(json.dumps(request, default=str)))
+
+
+def network_entries(identity: NetworkIdentity) -> Request:
+    """Describe a network without the versions of the libraries and without the device."""
+    return {"weights": identity.weights, USER_PARTS: identity.user_parts}
+
+
+def object_entries(objects: str, options: ObjectOptions, source: ObjectSource | None) -> dict[str, str]:
+    """Describe objects by the content of their files or models, and by the options that are stated.
+
+    The defaults are left out, so that a later release may add options. "detect" needs no `source`.
+    """
+    content = source.digest_labels() if isinstance(source, FileSource) else ""
+    if objects == "detect":
+        models = filter(None, (options.model, options.mask_model))
+        content = digest_files(file for model in models for file in sorted(user_path(model).glob("*")))
+    return {"content": content, **stated_object_options(options)}
+
+
+def stated_object_options(options: ObjectOptions) -> dict[str, str]:
+    """Return the text of each option that differs from its default."""
+    defaults = vars(ObjectOptions())
+    return {name: repr(value) for name, value in vars(options).items() if value != defaults[name]}
+
+
+def digest_frames(files: Iterable[Path]) -> str:
+    """Hash the content of images or videos. A long video is only sampled, and a lost file counts as empty."""
+    return digest([file_checksum(file) if os.access(file, os.R_OK) else "" for file in files])
+
+
+def find_changes(recorded: Request, wanted: Request) -> list[str]:
+    """Return the names of the entries that differ, among those that were recorded."""
+    return [name for name, value in wanted.items() if recorded.get(name, value) != value]
+
+
+def require_same(folder: Path, recorded: Request, wanted: Request) -> None:
+    """Raise a ValueError that names the first input that differs from the one that a folder has recorded.
+
+    The entry "options" holds values by the names of their arguments, and may omit defaults.
+    """
+    for name in find_changes(recorded, wanted):
+        if name == "options" and isinstance(before := recorded[name], dict):
+            for key in before | wanted[name]:
+                if before.get(key) != wanted[name].get(key):
+                    raise other_request(folder, f"another value of {option(key)}")
+        else:
+            raise other_request(folder, f"other {name}" if name.endswith("s") else f"another {name}")
+
+
+def other_request(folder: Path, what: str) -> ValueError:
+    """Return the error for a folder that holds the results of another request."""
+    return ValueError(f"{folder} was started with {what}: delete it, or choose another {option('out')}")

@@ -1,0 +1,79 @@
+"""The forms of images, flows and objects that the functions for one pair take."""
+
+import inspect
+
+import numpy as np
+import pytest
+import torch
+
+import semraft
+from semraft.inference import api
+from semraft.inference.conversions import to_images
+from semraft.inference.objects import sources
+from tests.unit.data.frames.clips import frame
+from tests.unit.video.sequence.test_job import Shift
+
+pytestmark = pytest.mark.filterwarnings("ignore:.*no rigid scene")
+
+
+def batch(*numbers):
+    return torch.from_numpy(np.stack([frame(number) for number in numbers])).permute(0, 3, 1, 2)
+
+
+@pytest.mark.parametrize("dtype", [torch.float32, torch.float64, torch.bfloat16])
+def test_float_images_are_rounded_to_their_gray_levels(dtype):
+    np.testing.assert_array_equal(
+        to_images("a", batch(0, 1).to(dtype).requires_grad_()), [frame(0), frame(1)]
+    )
+    np.testing.assert_array_equal(to_images("a", frame(0) - 0.4), [frame(0)])
+    assert to_images("a", np.array([[[-7.0, 100, 262]]]))[0].tolist() == [[[0, 100, 255]]]
+
+
+@pytest.mark.parametrize(
+    ("gain", "offset", "named"),
+    [
+        (1 / 255, 0, r"\* 255"),
+        (2 / 255, -1, r"127\.5"),
+        (1, -128, "from -"),
+        (257, 0, "from"),
+        (1, np.nan, "nan"),
+    ],
+)
+def test_floats_in_another_range_are_rejected(gain, offset, named):
+    with pytest.raises(ValueError, match=f"image2.*{named}"):
+        semraft.predict(Shift(), batch(0).float(), batch(1).float() * gain + offset)
+
+
+def test_predict_detects_the_objects_of_each_first_image(monkeypatch):
+    class Detector(sources.ModelSource):
+        description = fingerprint = ""
+        every = 1
+
+        def __init__(self, *options):
+            pass
+
+        def find_objects(self, image):
+            return semraft.Instances((image[..., 0] > 200).astype(np.int32))
+
+    def record(*arguments, objects, **options):
+        used.append(objects)
+        return estimate_pair(*arguments, objects=objects, **options)
+
+    used = []
+    estimate_pair = api.estimate_pair
+    monkeypatch.setattr(sources, "ModelSource", Detector)
+    monkeypatch.setattr(api, "estimate_pair", record)
+    semraft.predict(Shift(), batch(0, 5), batch(1, 6), objects="detect")
+    np.testing.assert_array_equal(used, batch(0, 5)[:, 0] > 200)
+
+
+def test_one_flow_for_a_batch_gives_a_result_for_each_pair():
+    flow = torch.ones(2, 64, 96)
+    refined = semraft.refine_flow(batch(0, 5), batch(1, 7), flow)
+    torch.testing.assert_close(refined[1], semraft.refine_flow(frame(5), frame(7), flow))
+
+
+@pytest.mark.parametrize("name", ["top_padding", "keep"])
+def test_estimate_rejects_a_misspelled_option(name):
+    with pytest.raises(ValueError, match=name):
+        inspect.unwrap(semraft.estimate)(Shift(), frame(0), frame(1), **{name: "Half"})
