@@ -125,7 +125,7 @@ class WorldConfig:
     seed: int = 0
     """Seed of the scenes. The run's seed does not change them."""
     scenes: int = 320
-    """Number of training scenes."""
+    """Number of training scenes. A run keeps those that it will read again in memory, up to 4 GB in all."""
     interval_s: float = 0.1
     """Time between the two frames in seconds. The motion is roughly proportional to it."""
     clear_interval_s: float | None = None

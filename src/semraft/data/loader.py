@@ -26,6 +26,7 @@ from semraft.data.block import Block, block_bytes, block_of, is_pinned_for
 from semraft.data.derived_occlusion import read_with_occlusion
 from semraft.data.labels.native_classes import convert_labels
 from semraft.data.mixture import REPLACEMENT, block_shares, sample_address
+from semraft.data.sample_cache import WORLD_MEMORY_MB, keep_in_memory
 from semraft.data.still_motion import move_still
 from semraft.notices import option, warn
 from semraft.sample import (
@@ -180,13 +181,20 @@ def training_batches(
                 f"{dataset.name}: no usable pair in split {dataset.split!r}; check {option('data.root')}"
             )
     block_shares(tuple(weights))
+    share = optim.batch // processes
+    part = range(rank * share, (rank + 1) * share)
+    workers = usable_workers(datasets, config, share)
+    numbers = range(first_step, optim.steps)
+    draws = _Draws(datasets, weights, seed, numbers, optim.batch, part)
+    cache_mb = WORLD_MEMORY_MB / (processes * max(workers, 1))
+    datasets = [
+        keep_in_memory(one, cache_mb, partial(draws.pair_ids, which)) if one.name == "world" else one
+        for which, one in enumerate(datasets)
+    ]
     sample = partial(
         training_sample, seed=seed, datasets=datasets, weights=weights, config=config, resized=resized
     )
-    share = optim.batch // processes
-    steps = _Steps(sample, optim.batch, range(rank * share, (rank + 1) * share), _common_fields(datasets))
-    workers = usable_workers(datasets, config, share)
-    numbers = range(first_step, optim.steps)
+    steps = _Steps(sample, optim.batch, part, _common_fields(datasets))
     classes = datasets[0].target_classes
     if not workers or are_forked():
         return _load_batches(steps, numbers, workers, device, classes)
@@ -214,6 +222,27 @@ def _common_fields(datasets: Sequence[FlowDataset]) -> tuple[str, ...]:
     if all(dataset.target_classes for dataset in datasets):
         shared += tuple(CLASS_FIELDS[name] for name in shared if name in CLASS_FIELDS)
     return shared
+
+
+class _Draws(NamedTuple):
+    """The samples of one training process, which are the places `part` of the batch in each of `steps`."""
+
+    datasets: Sequence[FlowDataset]
+    weights: Sequence[float]
+    seed: int
+    steps: range
+    batch: int
+    part: range
+
+    def pair_ids(self, which: int) -> Iterator[str]:
+        """Yield the pairs of one dataset that the calling worker reads. Workers take the steps in turn."""
+        worker = get_worker_info()
+        lengths = [len(dataset) for dataset in self.datasets]
+        for step in self.steps[worker.id :: worker.num_workers] if worker else self.steps:
+            for place in self.part:
+                dataset, pair = sample_address(step * self.batch + place, self.seed, lengths, self.weights)
+                if dataset == which:
+                    yield self.datasets[which].pairs[pair].id
 
 
 class _Loaded(NamedTuple):

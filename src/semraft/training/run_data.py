@@ -29,7 +29,6 @@ from semraft.data.hidden_truth import hide_truth, pictures_only
 from semraft.data.identity import Identities
 from semraft.data.labels.taxonomy import CLASSES
 from semraft.data.merged_splits import merge_splits
-from semraft.data.sample_cache import WORLD_MEMORY_MB, keep_in_memory
 from semraft.data.subsets import limit_pairs, validation_draw
 from semraft.evaluation.validate import Validation
 from semraft.losses.terms import check_terms
@@ -79,8 +78,6 @@ def training_data(
         dataset = _opened(config, name, roots[name], "train", shares_frames, compares_names)
         if config.train_pairs is not None:
             dataset = limit_pairs(dataset, config.train_pairs, config.draw_seed)
-        if name == "world":
-            dataset = keep_in_memory(dataset, WORLD_MEMORY_MB)
         datasets.append(
             pictures_only(dataset)
             if name in config.pictures_only
