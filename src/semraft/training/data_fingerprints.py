@@ -91,9 +91,23 @@ def truth_checksums(dataset: FlowDataset, indices: Sequence[int]) -> TruthChecks
         for pair in pairs
     }
     if not paths and kind_of(dataset.name) != "files":
-        for index in spread(indices, MAX_DECODED_PAIRS):
-            with suppress(DamagedFile):  # The loader reports or skips it.
-                checksums[dataset.pairs[index].id] = {"decoded": _digest_truth(dataset[index])}
+        checksums |= _decoded_checksums(dataset, spread(indices, MAX_DECODED_PAIRS))
+    return checksums
+
+
+def _decoded_checksums(dataset: FlowDataset, indices: Sequence[int]) -> TruthChecksums:
+    """Compute the checksums of decoded ground truth. A dataset that draws it at random has none."""
+    checksums = {}
+    for index in indices:
+        with suppress(DamagedFile):  # The loader reports or skips it.
+            digest = _digest_truth(dataset[index])
+            if digest != _digest_truth(dataset[index]):
+                warn(
+                    f"the ground truth of {dataset.name} differs between two reads of one pair, so its "
+                    "changes go unnoticed and a run is not repeatable: seed its random numbers by the pair"
+                )
+                return {}
+            checksums[dataset.pairs[index].id] = {"decoded": digest}
     return checksums
 
 
