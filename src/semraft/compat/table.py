@@ -138,7 +138,10 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.describe.kinds": {"MOST_CLASSES": "MAX_CLASSES", "MOST_INSTANCES": "MAX_INSTANCES"},
     "semraft.data.file_names": {"series_of": "semraft.compat.retired:series_of"},
     "semraft.data.files.formats": {"VIPER_LIMIT_PX": "semraft.compat.retired:VIPER_LIMIT_PX"},
-    "semraft.data.files.packed": {"_read_part": "semraft.compat.retired:read_pickled_pack"},
+    "semraft.data.files.packed": {
+        "_read_part": "semraft.compat.retired:read_pickled_pack",
+        "PackedFiles": "semraft.data.files.packed_pairs:PackedFiles",
+    },
     "semraft.data.files.pictures": {"MOST_JPEG_PIXELS": "MAX_JPEG_PIXELS"},
     "semraft.data.labels.label_images": {
         "classes_of_ids": "semraft.compat.retired:classes_of_ids",

@@ -4,7 +4,6 @@ import functools
 import os
 from collections.abc import Callable
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 from semraft.config import ShapesConfig, WorldConfig
@@ -29,6 +28,7 @@ from semraft.data.stills import declare_stills
 from semraft.data.synthetic.shapes import shapes_dataset as shapes_scenes
 from semraft.data.synthetic.world import world_dataset
 from semraft.sample import FlowDataset
+from semraft.storage.pack_layout import is_pack
 from semraft.storage.paths import optional_path, user_path
 from semraft.storage.user_code import describe_missing
 
@@ -127,7 +127,7 @@ def open_dataset(
         raise ValueError(f"{name}: no root was given: pass the folder that the dataset was unpacked into")
     if root is not None and not root.is_dir():
         raise ValueError(f"{name}: the root {root} is not a folder")
-    if root is not None and packed.is_pack(root):
+    if root is not None and is_pack(root):
         if label_table:
             raise ValueError(
                 f"{root} is a packed dataset with mapped labels: pass the label table to `semraft data pack`"

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from semraft.sample import FlowDataset, Pair
 from semraft.sample.datasets import frame_files
+from semraft.storage.pack_layout import unpacked_name
 
 PairIdentity = tuple[str, ...]
 
@@ -22,13 +23,13 @@ class Identities:
         self._resolve_folder = functools.cache(_resolve_folder)
 
     def of_frame(self, path: Path) -> str:
-        """Return the real path of a file."""
+        """Return the real path of a file. A pack may store one frame several times, with other labels."""
         # Resolving every path would cost one `stat` call for each of its components.
         folder, links = self._resolve_folder(path.parent)
         if path.name in links:
             path = folder / path.readlink()
             folder, links = self._resolve_folder(path.parent)
-        return os.path.realpath(path) if path.name in links else str(folder / path.name)
+        return os.path.realpath(path) if path.name in links else str(unpacked_name(folder / path.name))
 
     def of_pair(self, dataset: FlowDataset, pair: Pair) -> PairIdentity:
         """Identify a pair by its frames. The id counts too if one file holds several frames."""

@@ -14,6 +14,7 @@ from semraft.describe.kinds import FLOW_SUFFIXES
 from semraft.evaluation.evaluate import Predict
 from semraft.notices import option
 from semraft.sample import FlowDataset, FlowSample, require_size
+from semraft.storage.pack_layout import unpacked_name
 from semraft.storage.paths import below_common_folder
 
 SUFFIXES = (*FLOW_SUFFIXES, ".png")
@@ -34,7 +35,9 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
     given = option("flow", folder)
     if not folder.is_dir():
         raise ValueError(f"{given}: no such folder")
-    frames = {pair.id: pair.files.get("image1", Path(pair.id)).absolute() for pair in dataset.pairs}
+    frames = {
+        pair.id: unpacked_name(pair.files.get("image1", Path(pair.id))).absolute() for pair in dataset.pairs
+    }
     relative = below_common_folder(list(frames.values()), (frame.parent for frame in frames.values()))
     names = dict(zip(frames, relative, strict=True))
     known, found = FrameNames(list(names.values())), dict[Path, Path]()

@@ -20,6 +20,7 @@ from semraft.models.network import FlowNetwork
 from semraft.notices import option
 from semraft.sample import Estimate, FlowDataset, FlowSample
 from semraft.sample.datasets import is_still
+from semraft.storage.pack_layout import unpacked_name
 
 
 class SampleObjects(NamedTuple):
@@ -46,8 +47,13 @@ def open_sample_objects(
                 f"{option('objects', 'dataset')}: {dataset.name} has no labels; pass a folder or `detect`"
             )
         return SampleObjects(objects_of_sample, f"the labels of {dataset.name}")
-    paths = {pair.id: pair.files.get("image1", Path(f"{pair.id}.png")) for pair in dataset.pairs}
-    every = {*paths.values(), *(pair.files["image2"] for pair in dataset.pairs if "image2" in pair.files)}
+    paths = {
+        pair.id: unpacked_name(pair.files.get("image1", Path(f"{pair.id}.png"))) for pair in dataset.pairs
+    }
+    every = {
+        *paths.values(),
+        *(unpacked_name(pair.files["image2"]) for pair in dataset.pairs if "image2" in pair.files),
+    }
     size = None if all(path.is_file() for path in paths.values()) else dataset[0].valid.shape
     source = open_objects(
         objects, InputFrames.of_images(sorted(every), size, paths.values()), options, device

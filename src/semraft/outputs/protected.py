@@ -14,6 +14,7 @@ from semraft.runs.find import is_run
 from semraft.runs.lock import LOCK
 from semraft.runs.study_layout import STUDY
 from semraft.shipped import HERE
+from semraft.storage.pack_layout import JOURNAL, MANIFEST, UNFINISHED, is_pack
 
 START_BYTES = 4096
 
@@ -46,10 +47,6 @@ def _has_pair_table(folder: Path) -> bool:
     starts = (read_start(folder / name) for name in ("pairs.csv", "pairs.jsonl"))
     letters = (re.sub(rb"[\0 _#-]", b"", start.lower()) for start in starts)  # UTF-16 has zero bytes.
     return any(re.search(rb"(?<![\w/])image1(?![\w/.])", text) for text in letters)
-
-
-def _is_pack(folder: Path) -> bool:
-    return (folder / "packing.json").exists() or b'"splits"' in read_start(folder / "manifest.json")
 
 
 _OF_RUN = (
@@ -91,7 +88,7 @@ RECORDS = (
         _has_pair_table,
         ("pairs.csv", "pairs.jsonl", "classes.csv", "converted-labels/*"),
     ),
-    Records("a record of a pack", _is_pack, ("manifest.json", "packing.json")),
+    Records("a record of a pack", is_pack, (MANIFEST, UNFINISHED, JOURNAL)),
     Records("a record of a dataset", Path.is_dir, _OF_DATASETS),
     Records("a record of a job", Path.is_dir, (".semraft.json", ".semraft-*")),
     Records("a file of the included weights", HERE.samefile, ("*",)),

@@ -13,7 +13,6 @@ from semraft.sample.datasets import (
     FlowDataset,
     FramePart,
     LabelTable,
-    Origin,
     OwnTable,
     Pair,
     Problem,
@@ -22,6 +21,7 @@ from semraft.sample.datasets import (
     require_size,
     unreadable_is_damaged,
 )
+from semraft.sample.origin import Origin
 from semraft.sample.predictions import Estimate, Prediction, View, Viewed, join_predictions
 from semraft.sample.samples import (
     IGNORE_LABEL,

@@ -11,6 +11,7 @@ from typing import Literal, NamedTuple
 import numpy as np
 
 from semraft.sample.classes import ClassList
+from semraft.sample.origin import Origin
 from semraft.sample.samples import FlowSample, Window
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import DamagedFile
@@ -177,16 +178,6 @@ def unreadable_is_damaged(pair: Pair) -> Iterator[None]:
             raise
         path = error.filename or next(iter(pair.files.values()), pair.id)
         raise DamagedFile(path, f"can't be read: {error.strerror}") from error
-
-
-class Origin(NamedTuple):
-    """The information that identifies the original files of a pair."""
-
-    sizes: dict[str, int]
-    """The size in bytes of the file of each role."""
-    image1_sha256: str
-    checksums: dict[str, str] | None = None
-    """The checksum of each file of ground truth by its role. Packs before release 0.9.0 have none."""
 
 
 @accepts_old_pickles

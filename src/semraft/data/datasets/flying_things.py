@@ -1,6 +1,5 @@
 """FlyingThings3D: randomly flying objects at 960x540, in ten-frame sequences with flow in both directions."""
 
-from dataclasses import replace
 from itertools import product
 from pathlib import Path
 
@@ -19,6 +18,7 @@ def index(
     renderings: tuple[str, ...] = ("clean", "final"),
     cameras: tuple[str, ...] = ("left",),
     directions: tuple[str, ...] = ("future", "past"),
+    dataset: str = "flying-things",
 ) -> FlowDataset:
     """FlyingThings3D: rendered objects that fly at random, with forward and backward flow.
 
@@ -60,9 +60,9 @@ def index(
             }
             name = f"{rendering}/{place}/{camera}/{direction}/{frame:04d}"
             pairs.append(Pair(id=name, scene=f"flying-things/{part}/{place}", files=files))
-    return make_dataset("flying-things", split, pairs, listing)
+    return make_dataset(dataset, split, pairs, listing)
 
 
 def index_clean(root: Path, split: str) -> FlowDataset:
     """FlyingThings3D: only the clean pass, which RAFT's third stage mixes with Sintel."""
-    return replace(index(root, split, renderings=("clean",)), name="flying-things-clean")
+    return index(root, split, renderings=("clean",), dataset="flying-things-clean")

@@ -6,6 +6,7 @@ pack by its manifest and opens it with `index`.
 
     PACK/manifest.json    the pairs, the problems of unusable pairs, and the source; written last
     PACK/packing.json     the source and the options; exists only while the pack is incomplete
+    PACK/packing.jsonl    the pairs that the incomplete pack holds
     PACK/frames/..., PACK/pairs/...    the arrays (see `packed_arrays`), named after the source files
     PACK/samples/...      the arrays of pairs that list no file for each frame, named by number
 """
@@ -14,7 +15,7 @@ import hashlib
 import json
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Literal, NotRequired, TypedDict
@@ -22,10 +23,11 @@ from typing import Any, Literal, NotRequired, TypedDict
 import numpy as np
 
 from semraft.data.datasets.pairs import SamplePart, new_listing, placeholders, read_whole
-from semraft.data.files.orientation import UPRIGHT
-from semraft.data.files.packed_arrays import OF_A_FRAME, PackedFile, Stored, to_bytes
-from semraft.data.files.pictures import grid_of, has_16_bits
-from semraft.data.stills import has_one_frame
+from semraft.data.files.locate import fold_name
+from semraft.data.files.packed_arrays import PackedFile
+from semraft.data.files.packed_pairs import ROLES, Images, PackedPair, pack_pair, stored_files
+from semraft.notices import inform, option
+from semraft.outputs.checks import require_empty_folder
 from semraft.sample import (
     OPTIONAL_FIELDS,
     Choose,
@@ -35,43 +37,24 @@ from semraft.sample import (
     Origin,
     Pair,
     Problem,
-    Window,
+    spread,
 )
 from semraft.sample.classes import StoredClasses
-from semraft.sample.samples import CLASS_FIELDS
-from semraft.storage.atomic import write_bytes, write_text
-from semraft.storage.checksums import FRAME_ROLES, file_checksum
-from semraft.storage.paths import portable_name, relative_path
-from semraft.storage.records import Count, DamagedFile, read_json, validate_schema
+from semraft.storage.atomic import append_line, write_text
+from semraft.storage.pack_layout import JOURNAL, MANIFEST, UNFINISHED, array_files, is_pack
+from semraft.storage.paths import absolute_path, user_path
+from semraft.storage.records import DamagedFile, read_json, read_lines, validate_schema
 from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
 
-MANIFEST = "manifest.json"
-UNFINISHED = "packing.json"
-
-ROLES: tuple[Literal["flow", "image1", "image2"], ...] = ("flow", "image1", "image2")
-"""The files that each pair has in a pack. A still image has only `image1`."""
-Images = Literal["pixels", "files"]
+VERIFIED_PAIRS = 8
+"""The number of packed pairs per split that are read again before an unfinished pack is continued."""
 
 
-class PackedFiles(TypedDict):
-    """The path and the size in bytes of each file of a packed pair."""
+class JournalLine(TypedDict):
+    """A pair that an unfinished pack holds, and the `_stamp` that it had when it was packed."""
 
-    flow: NotRequired[tuple[str, Count]]
-    image1: tuple[str, Count]
-    image2: NotRequired[tuple[str, Count]]
-
-
-class PackedPair(TypedDict):
-    """The entry of a pair in the manifest."""
-
-    id: str
-    scene: str
-    files: PackedFiles
-    sizes: dict[str, Count]
-    image1_sha256: str
-    sparse: NotRequired[bool]
-    """Whether the ground truth is sparse. Default: the value of the split."""
-    checksums: NotRequired[dict[str, str]]
+    stamp: str
+    pair: PackedPair
 
 
 class PackedSplit(TypedDict):
@@ -107,10 +90,10 @@ def pack(
     """Copy splits of a dataset into the pack `out`, and return the number of packed pairs per split.
 
     Every file is written atomically, and the manifest is written last. An interrupted pack cannot be opened,
-    and the same call completes it.
+    and the same call completes it. A pair whose files have changed since then is packed again.
 
     Args:
-        source: A function that opens a split of the dataset, whose files lie under `root`.
+        source: A function that opens a split of the dataset in the folder `root`.
         images: Whether to store images as pixels or as the bytes of their files. Files need a fifth of the
             space, but each crop then decodes the whole frame.
         damaged: Whether a corrupt pair raises an error, or is skipped and listed in the manifest. Missing
@@ -120,29 +103,37 @@ def pack(
     Raises:
         ValueError: If `out` holds anything but this incomplete pack, or the dataset has no files.
     """
+    if workers < 1:
+        raise ValueError(f"{option('workers', workers)}: expected at least 1")
+    root = user_path(root)
+    out = user_path(out)
     datasets = {split: source(split) for split in splits}
     bad = [bad for dataset in datasets.values() for bad in dataset.problems if bad.kind != "missing"]
     if bad and damaged == "refuse":
         raise DamagedFile(bad[0].path, f"{bad[0].kind} {bad[0].detail} ({len(bad)} such files)")
-    sources = {}
-    for split, dataset in datasets.items():
-        # Only the names and sizes of the files are hashed, because this must be fast.
-        files = "".join(repr((pair.id, pair.sizes())) for pair in dataset.pairs)
-        identity = f"{dataset.name}{files}{dataset.reading or dataset.label_table}"
-        sources[split] = hashlib.sha256(identity.encode()).hexdigest()[:16]
+    if not any(pair.files for dataset in datasets.values() for pair in dataset.pairs):
+        raise ValueError(
+            f"{root} has no files to pack: the dataset is synthetic, or none of its pairs is complete"
+        )
+    readings = {split: f"{one.name}{one.reading or one.label_table}" for split, one in datasets.items()}
+    sources = {split: _digest(reading) for split, reading in readings.items()}
     begun = {"format": FORMAT_VERSIONS["pack"], "images": images, "sources": sources}
-    if (out / UNFINISHED).exists() and (out / UNFINISHED).read_text(encoding="utf-8") == json.dumps(begun):
-        # The frames that are already in this pack have no class ids.
-        datasets = {split: replace(dataset, classes=()) for split, dataset in datasets.items()}
-    elif any(dataset.classes for dataset in datasets.values()):
+    if any(dataset.classes for dataset in datasets.values()):
         begun["class_ids"] = True
-    _begin(out, begun)
+    earlier = _begin(out, begun)
     packed: dict[str, Any] = {}
     for split, dataset in datasets.items():
+        write = partial(pack_pair, dataset, root=root, out=out, images=images)
+        stamps = [_stamp(split, pair) for pair in dataset.pairs]
+        kept = _reusable(dict(enumerate(map(earlier.get, stamps))), write, out)
+        entries = []
         pool = ThreadPoolExecutor(workers)  # Decoding and compressing release the GIL.
         try:
-            results = pool.map(partial(_pack_pair, dataset, root, out, images, damaged), range(len(dataset)))
-            entries = list(progress(results, total=len(dataset)))
+            results = pool.map(partial(_entry, dataset, write, kept, damaged), range(len(dataset)))
+            for number, entry in enumerate(progress(results, total=len(dataset))):
+                entries.append(entry)
+                if number not in kept and not isinstance(entry, Problem):
+                    append_line(out / JOURNAL, JournalLine(stamp=stamps[number], pair=entry))
         finally:
             pool.shutdown(cancel_futures=True)
         problems = [*dataset.problems, *(entry for entry in entries if isinstance(entry, Problem))]
@@ -155,14 +146,11 @@ def pack(
             "problems": [[bad.pair_id, str(bad.path), bad.kind, bad.detail] for bad in problems],
             "pairs": [entry for entry in entries if not isinstance(entry, Problem)],
         }
+    _remove_outdated(out, (pair for entry in packed.values() for pair in entry["pairs"]))
     write_text(out / MANIFEST, json.dumps(begun | {"splits": packed}))
     (out / UNFINISHED).unlink(missing_ok=True)
+    (out / JOURNAL).unlink(missing_ok=True)
     return {split: len(entry["pairs"]) for split, entry in packed.items()}
-
-
-def is_pack(root: Path) -> bool:
-    """Return whether a folder is a pack, complete or not."""
-    return (root / MANIFEST).exists() or (root / UNFINISHED).exists()
 
 
 def index(name: str, root: Path, split: str) -> FlowDataset:
@@ -183,7 +171,8 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
             f"{root} holds only {', '.join(manifest['splits'])}: create a new pack that includes {split}"
         )
     entry = manifest["splits"][split]
-    if entry["dataset"] != name:
+    # Names such as `files-night` only tell the folders of a mixture apart.
+    if entry["dataset"] != name and not (name == "files" and entry["dataset"].startswith("files-")):
         raise ValueError(f"{root} is a pack of {entry['dataset']}, not of {name}")
     if unknown := set(entry["provides"]) - set(OPTIONAL_FIELDS):
         raise DamagedFile(root / MANIFEST, f"{unknown} are not fields of a sample")
@@ -193,8 +182,7 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
         known, files = len(problems), dict[str, Path]()
         if len(row["files"].keys() & ROLES) == 2:
             raise DamagedFile(root / MANIFEST, f"lacks a file of the pair {row['id']}")
-        for role in (role for role in ROLES if role in row["files"]):
-            place, size = row["files"][role]
+        for role, (place, size) in stored_files(row).items():
             path = files[role] = root / place
             found = listing(path.parent).get(path.name)
             if found != size:
@@ -262,110 +250,74 @@ def read_packed_part(
     return FlowSample(id=pair.id, scene=pair.scene, dataset=name, sparse=is_sparse, **arrays), own.frame
 
 
-def _begin(out: Path, begun: dict[str, Any]) -> None:
-    """Create the folder of a new pack, or check that it holds an incomplete pack of the same data."""
-    text = json.dumps(begun)
-    if (out / MANIFEST).exists():
+def _begin(out: Path, begun: dict[str, Any]) -> dict[str, PackedPair]:
+    """Create the folder of a new pack, or return the pairs of an incomplete one by their stamps."""
+    if is_pack(out) and (out / MANIFEST).exists():
         raise ValueError(f"{out} is a finished pack and is not overwritten: choose a new folder")
-    if (out / UNFINISHED).exists():
-        if (out / UNFINISHED).read_text(encoding="utf-8") != text:
-            raise ValueError(
-                f"{out} is an unfinished pack with different data or options: delete it or use a new folder"
-            )
-    elif out.exists() and (not out.is_dir() or any(out.iterdir())):
-        raise ValueError(f"{out} is not empty and is not overwritten: choose a new folder")
-    else:
-        out.mkdir(parents=True, exist_ok=True)
-        write_text(out / UNFINISHED, text)
+    if not (out / UNFINISHED).exists():
+        require_empty_folder(out)
+    elif not (out / JOURNAL).exists():
+        inform(f"{out} does not record which pairs it holds, so packing starts again")
+    elif read_json(out / UNFINISHED, dict) != begun:
+        raise ValueError(
+            f"{out} is an unfinished pack with different data or options: delete it or use a new folder"
+        )
+    out.mkdir(parents=True, exist_ok=True)
+    write_text(out / UNFINISHED, json.dumps(begun))
+    (out / JOURNAL).touch()
+    return {line["stamp"]: line["pair"] for line in read_lines(out / JOURNAL, JournalLine).records}
 
 
-def _pack_pair(
-    dataset: FlowDataset, root: Path, out: Path, images: Images, damaged: str, number: int
-) -> dict[str, Any] | Problem:
-    """Write the missing files of a pair. Return its manifest entry, or a `Problem` if it is corrupt."""
-    pair = dataset.pairs[number]
-    if not pair.files:
-        raise ValueError(f"{dataset.name} has no files to pack: its scenes are synthetic")
-    roles = ("image1",) if pair.is_still else ROLES
-    has_frame_files = _has_frame_files(pair)
-    if has_frame_files:
-        paths = {role: _place(pair, role, root, dataset.provides) for role in roles}
-    else:
-        paths = {role: Path("samples", dataset.split, f"{number:07}.{role}.pack") for role in roles}
-    copies_files = images == "files" and has_frame_files
-    is_packed, is_sparse = all((out / path).exists() for path in paths.values()), dataset.sparse
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
+def _stamp(split: str, pair: Pair) -> str:
+    """Return a digest that changes if a pair's files are edited or exchanged."""
+    files = []
+    for role, path in pair.files.items():
+        with suppress(OSError):  # Reading the pair reports it.
+            status = path.stat()
+            files.append((role, str(absolute_path(path)), status.st_size, status.st_mtime_ns))
+    return _digest(repr((split, pair.id, pair.scene, files)))
+
+
+def _reusable(
+    earlier: dict[int, PackedPair | None], write: Callable[[int], PackedPair], out: Path
+) -> dict[int, PackedPair]:
+    """Return those of the earlier entries, by the number of their pair, that need not be packed again."""
+    kept = {
+        number: entry
+        for number, entry in earlier.items()
+        if entry and all((out / place).is_file() for place, _ in stored_files(entry).values())
+    }
+    # A plugin's code or a calibration can change the samples although no listed file has changed.
+    with suppress(DamagedFile):
+        if all(write(number) == kept[number] for number in spread(list(kept), VERIFIED_PAIRS)):
+            return kept
+    return {}
+
+
+def _entry(
+    dataset: FlowDataset,
+    write: Callable[[int], PackedPair],
+    kept: dict[int, PackedPair],
+    damaged: str,
+    number: int,
+) -> PackedPair | Problem:
+    """Return the manifest entry of a pair, or a `Problem` if it is corrupt and may be skipped."""
     try:
-        if not is_packed:
-            sample = dataset[number]
-            is_sparse = sample.sparse
-        elif dataset.sparse:  # A sparse dataset may have dense pairs too.
-            is_sparse = dataset.read_part(pair, lambda frame: Window(0, 0, 1, 1))[0].sparse
+        return kept.get(number) or write(number)
     except DamagedFile as error:
         if damaged == "refuse":
             raise
-        return Problem(pair.id, error.path, "damaged", error.reason)
-    if not is_packed:
-        if pair.is_still and not has_one_frame(sample):
-            raise ValueError(
-                f"{dataset.name}: {pair.id} is listed as a still image, but it has a second frame or valid "
-                "flow: create its Pair with still=False"
-            )
-        contents: dict[str, dict[str, Stored]] = {role: {} for role in paths}
-        class_fields = CLASS_FIELDS.values() if dataset.classes else ()
-        for field in ("image1", "image2", "flow", "valid", *OPTIONAL_FIELDS, *class_fields):
-            if (array := getattr(sample, field)) is None:
-                continue
-            is_of_frame = field[:-1] in OF_A_FRAME
-            name, role = (field[:-1], f"image{field[-1]}") if is_of_frame else (field, "flow")
-            if role not in paths:
-                continue
-            file = pair.files[field].read_bytes() if name == "image" and copies_files else b""
-            # A pack records neither the bits of a 16-bit frame nor whether a photograph was turned.
-            is_plain = (
-                file and not has_16_bits(file) and grid_of(pair.files[field], file).orientation == UPRIGHT
-            )
-            contents[role][name] = file if is_plain else array
-        height, width = sample.valid.shape
-        for role, path in paths.items():
-            if not (out / path).exists():
-                (out / path).parent.mkdir(parents=True, exist_ok=True)
-                write_bytes(out / path, to_bytes((height, width), contents[role]))
-    # As in the fingerprint of the original dataset, pixels stand in for a missing file.
-    image1 = pair.files["image1"].read_bytes() if "image1" in pair.files else dataset[number].image1.tobytes()
-    return {
-        "id": pair.id,
-        "scene": pair.scene,
-        "files": {role: (path.as_posix(), (out / path).stat().st_size) for role, path in paths.items()},
-        "sizes": pair.sizes(),
-        "image1_sha256": hashlib.sha256(image1).hexdigest(),
-        "sparse": is_sparse,
-        "checksums": {
-            role: file_checksum(path) for role, path in pair.files.items() if role not in FRAME_ROLES
-        },
-    }
+        return Problem(dataset.pairs[number].id, error.path, "damaged", error.reason)
 
 
-def _has_frame_files(pair: Pair) -> bool:
-    """Return whether each frame has a file of its own, by which pairs can share it."""
-    frames = {"image1"} if pair.is_still else {"image1", "image2"}
-    return len({pair.files[role] for role in frames & pair.files.keys()}) == len(frames)
-
-
-def _place(pair: Pair, role: str, root: Path, provides: frozenset[str]) -> Path:
-    """Return the path of a frame, or of a pair's flow and masks, in the pack, based on its source path."""
-    source = pair.files.get(role, pair.files["image1"])  # A pair without flow has this file too.
-    relative = Path(relative_path(source, root))
-    if ".." in relative.parts or relative.is_absolute():
-        raise ValueError(f"{source} lies outside {root}: only files in the dataset's folder can be packed")
-    path = Path(*map(portable_name, relative.parts))
-    if role == "flow":
-        partner = "" if "flow" in pair.files else f"+{portable_name(pair.files['image2'].name)}"
-        return Path("pairs", path.with_name(f"{path.name}{partner}.pack"))
-    # A frame with labels in one pair and none in another needs two files. "u" marks a placeholder field.
-    fields = {f"{kind}{role[-1]}": kind[0] for kind in OF_A_FRAME}
-    known = "".join(
-        letter if field in pair.files else f"u{letter}"
-        for field, letter in fields.items()
-        if field in pair.files or field in provides
-    )
-    return Path("frames", path.with_name(f"{path.name}.{known}.pack"))
+def _remove_outdated(out: Path, entries: Iterable[PackedPair]) -> None:
+    """Delete the arrays that an interrupted call has written and that no pair refers to."""
+    # A file system may list a name in another letter case or Unicode form than it was given.
+    used = {fold_name(place) for entry in entries for place, _ in stored_files(entry).values()}
+    for path in list(array_files(out)):
+        if fold_name(path.relative_to(out).as_posix()) not in used:
+            path.unlink()
