@@ -102,6 +102,27 @@ def test_a_rollback_drops_the_faulty_term(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("wish", ["stop", "drop-term"])
+def test_a_growing_term_does_not_collapse_a_longer_run(tmp_path, wish):
+    options = (
+        "--model.arch small --weights small --data.crop 64 96 --data.world.size 64 128 --optim.batch 1 "
+        "--num-updates 3 --validation-updates 3 --optim.steps 240 --optim.learning-rate 1e-4 "
+        "--loss.terms semantic-v1:150,ramp=600 --data.validation-pairs 24 --validate-every 60"
+    )
+    run = tmp_path / "run"
+    command = ["train", "world-divergence-v1", *options.split(), "--when-worse", wish, "--out", str(run)]
+    done = semraft(*command, check=False)
+    errors_px = [line["epe"] for line in lines(run) if line["split"] == "world-val"]
+    assert "semantic-v1" in done.stderr
+    if wish == "stop":
+        assert (done.returncode, verdict(run)["state"]) == (1, "stopped")
+        assert sum(error > 1.25 * errors_px[0] for error in errors_px) <= 2
+    else:
+        assert (done.returncode, verdict(run)["state"]) == (0, "healthy")
+        assert errors_px[-1] < 1.05 * errors_px[0]
+
+
+@pytest.mark.slow
 def test_two_processes_go_back_together(tmp_path: Path) -> None:
     run = tmp_path / "run"
     options = [*SHORT, "--optim.steps", "60", "--altered", "v1-weight@25", "--when-worse", "drop-term"]

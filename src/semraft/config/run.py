@@ -316,9 +316,8 @@ class RunConfig:
     when_worse: Literal["go-on", "stop", "lower-rate", "drop-term"] = "go-on"
     """What to do when the diagnosis finds a problem. `go-on` only reports it, and `stop` ends the run.
     `lower-rate` rolls back to the last healthy checkpoint and halves the learning rate. `drop-term` rolls
-    back and removes the loss term that caused the problem, or halves the rate if no term did. Statistical
-    symptoms trigger these actions only in runs of up to 180 steps, the length on which they were validated.
-    """
+    back and removes the loss term that caused the problem, or halves the rate if no term did. A run of more
+    than 180 steps acts only on a certain fault, or on a clear and lasting rise of the error."""
     saved_pairs: int = 8
     """Number of validation pairs whose images and flow the last validation saves for the report."""
 

@@ -18,7 +18,7 @@ from semraft.results.diagnosis.rollback import (
 )
 from semraft.results.diagnosis.symptoms import Finding
 from semraft.runs import directory
-from semraft.runs.checkpoints import BEST, LAST, UNTRAINED, checkpoints_of
+from semraft.runs.checkpoints import BEST, LAST, UNTRAINED, numbered_checkpoints
 from semraft.runs.scores import best_score, read_scores
 from semraft.system.files import remove_file, stays_open
 from semraft.training.monitor.monitor import Monitor
@@ -26,6 +26,8 @@ from semraft.training.state import TrainingState, link_checkpoint
 
 SOUND_KEPT = 3
 """Number of recent checkpoints kept for rollbacks, in addition to the validation checkpoints."""
+KEPT_PARTS = 10
+"""Each of this many parts of a run keeps a checkpoint, because a slow rise is detected late."""
 
 
 def goes_back(monitor: Monitor, state: TrainingState) -> bool:
@@ -87,6 +89,10 @@ def keep_sound(run: Path, step: int, config: RunConfig) -> None:
     if config.when_worse not in GOES_BACK:
         return
     link_checkpoint(run / LAST, f"sound-{step:06d}.pt")
-    for path in checkpoints_of(run, "sound")[1:-SOUND_KEPT]:  # The first holds the initial weights.
-        if not stays_open(path):  # A later call removes it.
+    part_steps = config.optim.steps / KEPT_PARTS
+    covered = {saved // part_steps for saved in numbered_checkpoints(run, "step")}
+    for saved, path in list(numbered_checkpoints(run, "sound").items())[:-SOUND_KEPT]:
+        # The initial weights always stay. A later call removes a file that is open.
+        if saved and saved // part_steps in covered and not stays_open(path):
             remove_file(path)
+        covered.add(saved // part_steps)

@@ -10,7 +10,7 @@ from typing import Literal
 
 import pytest
 
-from semraft.config import LossConfig, parse_term
+from semraft.config import LossConfig, changed, parse_term
 from semraft.distributed import OutOfTime, TrainingStopped
 from semraft.results.diagnosis.rollback import Rollback
 from semraft.results.diagnosis.symptoms import Finding
@@ -59,7 +59,7 @@ def test_a_healthy_run_continues(run: Path, state: TrainingState) -> None:
 
 
 @pytest.mark.usefixtures("as_command")
-def test_a_symptom_that_was_not_validated_over_such_runs_is_only_printed(
+def test_a_rise_that_has_not_lasted_is_only_printed(
     run: Path, state: TrainingState, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monitor = monitor_of(run, state, "stop")
@@ -71,8 +71,7 @@ def test_a_symptom_that_was_not_validated_over_such_runs_is_only_printed(
     assert not goes_back(monitor, state)
     said = capsys.readouterr().err.splitlines()
     (of_spike,) = [number for number, line in enumerate(said) if line.startswith("! spike since step 62")]
-    assert re.match("! --when-worse stop .*not act.*spike", said[of_spike + 1])
-    assert "up to 180 steps" in said[of_spike + 1]
+    assert re.match("! --when-worse stop .*spike only .*lasting rise", said[of_spike + 1])
 
 
 @pytest.mark.usefixtures("as_command")
@@ -186,5 +185,14 @@ def test_the_start_and_the_last_three_are_kept(run: Path, state: TrainingState) 
 def test_the_latest_are_kept_beyond_a_million_steps(run: Path) -> None:
     """From that step on the file names are longer, so they cannot be sorted as text."""
     checkpoints(run, ("last", "sound-000000", "sound-999997", "sound-999998", "sound-999999"))
-    keep_sound(run, 1_000_000, replace(CONFIG, when_worse="lower-rate"))
+    keep_sound(run, 1_000_000, changed(CONFIG, when_worse="lower-rate", optim={"steps": 10**8}))
     assert kept(run) == ["last", "sound-000000", "sound-1000000", "sound-999998", "sound-999999"]
+
+
+def test_each_tenth_of_a_run_keeps_a_checkpoint_for_a_slow_rise(run):
+    config = changed(CONFIG, when_worse="drop-term", optim={"steps": 1000})
+    checkpoints(run, ("last", "sound-000000", "step-000250"))
+    for step in range(20, 500, 20):
+        keep_sound(run, step, config)
+    steps = [int(name[6:]) for name in kept(run) if name.startswith("sound")]
+    assert steps == [0, 100, 300, 400, 440, 460, 480]

@@ -136,8 +136,12 @@ def recovery(record: Record, onset: int | None) -> Iterator[Fact]:
     if place == 0 or len(error) < max(place + 1, SPIKE_LINES) + BACK_LINES:
         return
     usual = float(np.median(error[max(0, place - SPIKE_LINES) : place]))
-    windows = np.median(sliding_window_view(error[place + 1 :], BACK_LINES), axis=1)
-    if (back := first(windows < BACK_TIMES * usual)) is None:
+    later = error[place + 1 :]
+    windows = np.median(sliding_window_view(later, BACK_LINES), axis=1)
+    # A small rise must be undone at least by half, and a few easy batches are no recovery.
+    limit = min(BACK_TIMES * usual, (usual + float(error[place : place + SPIKE_LINES].mean())) / 2)
+    is_back = np.median(later[len(later) // 2 :]) < limit
+    if not is_back or (back := first(windows < limit)) is None:
         yield Fact(f"the error has not recovered after {steps[-1] - steps[place]} steps", False)
     else:
         yield Fact(f"the error recovers at step {steps[place + 1 + back]}", True)

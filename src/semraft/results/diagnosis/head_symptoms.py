@@ -29,7 +29,7 @@ def head_worsening(record: Record) -> Iterator[Finding]:
         if since is not None:
             was = f"{scores.max():.1f}% at step {steps[scores.argmax()]}"
             evidence = f"{split}: {title} {was}, {scores[-1]:.1f}% at step {steps[-1]}"
-            yield Finding("head-worsening", int(steps[since - 1]) + 1, evidence)
+            yield Finding("head-worsening", int(steps[since]), evidence)
 
 
 def head_collapse(record: Record) -> Iterator[Finding]:

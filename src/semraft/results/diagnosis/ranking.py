@@ -13,7 +13,7 @@ from semraft.results.diagnosis.causes import CAUSES, experiment
 from semraft.results.diagnosis.evidence import Fact
 from semraft.results.diagnosis.record import Record
 from semraft.results.diagnosis.run_diff import Comparison
-from semraft.results.diagnosis.symptoms import LEARNT_FRAC, MIN_LINES, Finding
+from semraft.results.diagnosis.symptoms import LEARNT_FRAC, MIN_LINES, Finding, last_healthy_step
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.results.diagnosis.zero_flow import zero_flow_curves
 
@@ -106,8 +106,11 @@ def _timing(record: Record, cause: Finding, verdict: Verdict) -> Fact:
     if not verdict.symptoms:
         return Fact("the errors show no symptom so far", False)
     first = verdict.symptoms[0]
+    absent_at = cause.first_step - 1
+    if cause.term:  # Its gradient is measured rarely, and may have grown since the previous measurement.
+        absent_at = int(record.health.between(0, absent_at).steps.max(initial=0))
     # Symptoms are detected over windows, so only a much earlier symptom is evidence against a cause.
-    early = len(record.pulse.between(first.first_step, cause.first_step - 1).steps) > MIN_LINES
+    early = len(record.pulse.between(first.first_step, absent_at).steps) > MIN_LINES
     name, when = first.name.replace("-", " "), "long before" if early else "close enough to"
     text = f"the first symptom ({name}) appears at step {first.first_step}"
     return Fact(f"{text}, {when} the start of this cause at step {cause.first_step}", not early)
@@ -219,7 +222,7 @@ OFTEN = 30.0
 
 def _overfitting(record: Record, worse: list[Finding]) -> Iterator[Fact]:
     yield from _facts_of(worse)
-    yield from evidence.training_since(record, worse[0].first_step)
+    yield from evidence.training_since(record, last_healthy_step(worse[0]) + 1)
     data, optim = record.config.data, record.config.optim
     if pairs := data.train_pairs or (data.world.scenes if data.train == "world" else None):
         often = record.last_step * optim.batch / pairs
@@ -235,7 +238,7 @@ def _differs(record: Record, worse: list[Finding]) -> Iterator[Fact]:
         ([split for split in record.validation if split not in bad], "does not show this symptom", True),
     ):
         yield from (Fact(f"{split} {text}", supports) for split in splits)
-    yield from evidence.training_since(record, worse[0].first_step)
+    yield from evidence.training_since(record, last_healthy_step(worse[0]) + 1)
 
 
 def _split_of(symptom: Finding) -> str:

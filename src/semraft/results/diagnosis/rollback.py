@@ -6,7 +6,7 @@ from pathlib import Path
 
 from semraft.config import RunConfig
 from semraft.results.diagnosis.record import read_whole_lines
-from semraft.results.diagnosis.symptoms import Finding
+from semraft.results.diagnosis.symptoms import Finding, last_healthy_step
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.runs.checkpoints import numbered_checkpoints
 from semraft.runs.directory import ROLLBACKS
@@ -17,7 +17,7 @@ LOWER_RATE_FRAC = 0.5
 MAX_ROLLBACKS = 3
 """Maximum number of rollbacks. A run that fails again after that is stopped."""
 VALIDATED_STEPS = 180
-"""Longest run in which `when_worse` acts on statistical symptoms (docs/reference/diagnosis.md)."""
+"""Longest run in which `when_worse` acts on statistical findings before the error has a lasting rise."""
 OF_ANY_LENGTH = (
     "non-finite",
     "no-flow-truth",
@@ -38,7 +38,7 @@ NOT_VALIDATED = (
     "head-worsening",
     "head-collapse",
 )
-"""Symptoms that `when_worse` ignores, because they were not measured on enough runs."""
+"""Symptoms that `when_worse` ignores unless they are a lasting rise, because healthy runs have them too."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -67,21 +67,40 @@ class Rollback:
 
 def is_acted_on(config: RunConfig, cause: Finding) -> bool:
     """Return whether `when_worse` acts on a cause, given the length of the run."""
+    if cause.is_lasting_rise:
+        return True
     if cause.name in NOT_VALIDATED:
         return False
     return cause.name in OF_ANY_LENGTH or config.optim.steps <= VALIDATED_STEPS
 
 
 def acted_on(config: RunConfig, verdict: Verdict) -> Finding | None:
-    """Return the most likely cause that `when_worse` acts on, if there is one."""
+    """Return the most likely cause that `when_worse` acts on, or else a lasting rise of the error."""
     # A cause that is only reported must not hide a loss that is not finite.
-    findings = (*verdict.causes, *verdict.symptoms_named("non-finite"))
-    return next((cause for cause in findings if is_acted_on(config, cause)), None)
+    for cause in (*verdict.causes, *verdict.symptoms_named("non-finite")):
+        if is_acted_on(config, cause) and not cause.is_lasting_rise:
+            return cause
+    rise = next((symptom for symptom in verdict.symptoms if symptom.is_lasting_rise), None)
+    if rise and (suspect := _find_suspect(config, verdict)):
+        # The rise keeps its dates, because a term may have been biased from the start without doing harm.
+        evidence = f"{rise.evidence}; the likely cause is {suspect.name}: {suspect.evidence}"
+        return replace(rise, evidence=evidence, term=suspect.term)
+    return rise
+
+
+def _find_suspect(config: RunConfig, verdict: Verdict) -> Finding | None:
+    """Return the gravest finding on a term that the run still has. Among equal ones, it is the latest."""
+    terms = {chosen.name for chosen in config.loss.terms}
+    findings = [found for found in (*verdict.causes, *verdict.symptoms) if found.term in terms]
+    for name in ("term-too-heavy", "term-biased", "gradient-conflict"):
+        if named := [found for found in findings if found.name == name]:
+            return named[-1]
+    return None
 
 
 def plan(config: RunConfig, cause: Finding, seen_at: int, sound: Iterable[int]) -> Rollback | None:
     """Plan a rollback to the last healthy step in `sound` before the cause. Return None if there is none."""
-    before = [step for step in sound if step < cause.first_step]
+    before = [step for step in sound if step <= last_healthy_step(cause)]
     if not before:
         return None
     guilty = cause.term if cause.term in {chosen.name for chosen in config.loss.terms} else ""

@@ -14,6 +14,7 @@ from scipy.special import stdtr
 
 from semraft.config.architectures import architecture_of
 from semraft.results.diagnosis.record import Record, Values, with_truth
+from semraft.storage.pickles import accepts_old_pickles
 
 FALSE_ALARM = 1e-5
 """False-positive rate of a statistical test on the noise of a healthy run, per tested position."""
@@ -21,6 +22,7 @@ AGAIN = 3
 """Number of five consecutive log lines that must show a value, so that a single outlier is ignored."""
 
 
+@accepts_old_pickles
 @dataclass(frozen=True, slots=True)
 class Finding:
     """A symptom or a violated invariant, with the step at which it first appears."""
@@ -31,9 +33,18 @@ class Finding:
     """One sentence with the measured values."""
     term: str = ""
     """The loss term that the finding refers to."""
+    healthy_step: int | None = None
+    """For a rising error, the last step at which it was at its best level. A slow rise shows much later."""
+    is_lasting_rise: bool = False
+    """Whether an error has risen clearly, and is still that high at the end of the record."""
 
 
 Detector = Callable[[Record], Iterator[Finding]]
+
+
+def last_healthy_step(finding: Finding) -> int:
+    """Return the last step that a finding does not affect."""
+    return finding.first_step - 1 if finding.healthy_step is None else finding.healthy_step
 
 
 def non_finite(record: Record) -> Iterator[Finding]:
@@ -67,6 +78,10 @@ MIN_LINES = 15
 """Minimum number of log lines on each side of a change point."""
 WORSE_FRAC = 0.05
 COLLAPSED_FRAC = 0.03
+LARGE_RISE_FRAC = 0.25
+"""A rise that exceeds what the warm-up of the learning rate usually does to pretrained weights."""
+LEVEL_LINES = 25
+"""Number of log lines whose mean is a level of the training error. A lasting rise has two high levels."""
 
 
 def worsening(record: Record) -> Iterator[Finding]:
@@ -78,10 +93,20 @@ def worsening(record: Record) -> Iterator[Finding]:
     if record.begin and len(steps):
         highest = int(np.argmax([record.config.optim.rate_at(step - 1) for step in steps.tolist()]))
         steps, values = steps[highest:], values[highest:]
-    if found := change_point(np.log(np.maximum(values, 1e-6)), MIN_LINES, WORSE_FRAC):
+    log_errors = np.log(np.maximum(values, 1e-6))
+    if found := change_point(log_errors, MIN_LINES, WORSE_FRAC):
         place, p, rise = found
-        evidence = f"the training error, relative to the motion, rises by {np.expm1(rise):.0%} (p = {p:.1g})"
-        yield Finding("worsening", int(steps[place]), evidence)
+        levels = sliding_window_view(log_errors[:place], min(place, 2 * LEVEL_LINES)).mean(axis=1)
+        healthy = np.flatnonzero(levels < levels.min() + WORSE_FRAC)[-1]
+        latest = min(half.mean() for half in np.array_split(log_errors[-2 * LEVEL_LINES :], 2))
+        is_long = len(steps) - place >= 2 * LEVEL_LINES
+        yield Finding(
+            "worsening",
+            int(steps[place]),
+            f"the training error, relative to the motion, rises by {np.expm1(rise):.0%} (p = {p:.1g})",
+            healthy_step=int(steps[healthy]),
+            is_lasting_rise=bool(is_long and np.expm1(latest - levels[healthy]) > LARGE_RISE_FRAC),
+        )
 
 
 LEARNT_FRAC = 0.8

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from itertools import product
+from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Bool, Float64
@@ -9,7 +10,7 @@ from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.metrics import SPEED_EDGES_PX, SPEEDS
 from semraft.results.diagnosis.record import Record, Series, Values
-from semraft.results.diagnosis.symptoms import Finding, learnt_at
+from semraft.results.diagnosis.symptoms import LARGE_RISE_FRAC, Finding, learnt_at
 from semraft.runs.scores import EPE, PHOTOMETRIC, error_text
 
 MIN_CHANGE = 0.02
@@ -19,6 +20,8 @@ VALIDATIONS_APART = ((2, 5.0), (4, 3.0))
 """Pairs (count, factor): `count` consecutive validations must all exceed the best level by `factor` times
 the usual difference between validations."""
 MAX_AVERAGED, MAX_LUCK = 8, 3.0
+CLEAR_RISE_FRAC = 0.1
+"""A lasting rise keeps the latest two validations this far above the best level."""
 WORSE_THAN_START_FRAC = 0.1
 UNDONE_FRAC = 0.15
 MIN_RISE_PX = 0.1
@@ -34,18 +37,49 @@ def validation_worsening(record: Record) -> Iterator[Finding]:
     for split, found in record.validation.items():
         steps, epe_px = found.finite("epe")
         steps, epe_px = steps[steps > record.begin], epe_px[steps > record.begin]
-        changes = np.diff(np.log(epe_px))
-        for last, (row, apart) in product(range(MIN_VALIDATIONS - 1, len(epe_px)), VALIDATIONS_APART):
-            if (before := last + 1 - row) < 2:
-                continue
-            level_px = _best_level(epe_px[:before])
-            usual = max(float(np.median(np.abs(changes[:before]))), MIN_CHANGE)
-            if np.log(epe_px[before : last + 1] / level_px).min() > apart * usual:
-                best = int(np.flatnonzero(epe_px[:before] <= level_px)[-1])
-                was = f"{epe_px[best]:.2f} px at step {steps[best]}"
-                now = f"{epe_px[last]:.2f} at step {steps[last]}"
-                yield Finding("validation-worsening", int(steps[best]) + 1, f"{split}: EPE {was}, {now}")
-                break
+        if not (rises := list(_find_rises(epe_px))):
+            continue
+        latest = rises[-1]
+        is_lasting = _stays_above(epe_px, (1 + CLEAR_RISE_FRAC) * latest.level_px)
+        # A rise from which the run has recovered must not hide the present one.
+        rise = next(one for one in rises if not is_lasting or one.first > latest.best)
+        was = f"{epe_px[rise.best]:.2f} px at step {steps[rise.best]}"
+        now = f"{epe_px[rise.last]:.2f} at step {steps[rise.last]}"
+        yield Finding(
+            "validation-worsening",
+            int(steps[rise.first]),
+            f"{split}: EPE {was}, {now}",
+            healthy_step=int(steps[rise.best]),
+            is_lasting_rise=is_lasting,
+        )
+
+
+class _Rise(NamedTuple):
+    """The validations from `first` to `last`, which exceed the level that the validation `best` still had."""
+
+    best: int
+    first: int
+    last: int
+    level_px: float
+
+
+def _find_rises(epe_px: Values) -> Iterator[_Rise]:
+    changes = np.diff(np.log(epe_px))
+    for last, (row, apart) in product(range(MIN_VALIDATIONS - 1, len(epe_px)), VALIDATIONS_APART):
+        first = last + 1 - row
+        if first < 2:
+            continue
+        level_px = _best_level(epe_px[:first])
+        usual = max(float(np.median(np.abs(changes[:first]))), MIN_CHANGE)
+        if np.log(epe_px[first : last + 1] / level_px).min() > apart * usual:
+            yield _Rise(int(np.flatnonzero(epe_px[:first] <= level_px)[-1]), first, last, level_px)
+
+
+def _stays_above(errors: Values, limit: float) -> bool:
+    """Return whether the latest two errors exceed a limit, without being on their way back to it."""
+    if len(errors) < 2 or errors[-2:].min() <= limit:
+        return False
+    return bool(errors[-1] >= (errors[-2] + limit) / 2)
 
 
 def worse_than_start(record: Record) -> Iterator[Finding]:
@@ -56,6 +90,9 @@ def worse_than_start(record: Record) -> Iterator[Finding]:
     if record.begin and not _is_over(record):
         return
     before = f"at step {record.begin}, before the extension" if record.begin else "before the first step"
+    # Fine-tuning may give up accuracy on other data on purpose, so a rise must show on every set.
+    curves = [found.known(main_metric(found))[1] for found in record.validation.values()]
+    is_lasting = all(_stays_above(one, (1 + LARGE_RISE_FRAC) * one[0]) for one in curves if len(one))
     for split, found in record.validation.items():
         metric = main_metric(found)
         steps, errors = found.known(metric)
@@ -69,7 +106,13 @@ def worse_than_start(record: Record) -> Iterator[Finding]:
             *_by_speed(found, record.begin),
             *_by_refinement(found, record.begin),
         ]
-        yield Finding("worse-than-start", int(steps[since]) + 1, "; ".join(parts))
+        yield Finding(
+            "worse-than-start",
+            int(steps[since + 1]),
+            "; ".join(parts),
+            healthy_step=int(steps[errors.argmin()]),
+            is_lasting_rise=is_lasting,
+        )
 
 
 def refinements_undone(record: Record) -> Iterator[Finding]:

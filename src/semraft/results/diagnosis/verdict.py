@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from operator import attrgetter
 from pathlib import Path
 from typing import Any, Literal
@@ -41,6 +41,7 @@ class Verdict:
         """Return the content of verdict.json."""
         content = asdict(self)
         for found in (*content["causes"], *content["symptoms"]):
+            del found["healthy_step"], found["is_lasting_rise"]  # Only `when_worse` reads these.
             if not found["term"]:
                 del found["term"]
         return content
@@ -51,6 +52,9 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
     by_step = attrgetter("first_step")
     detectors = (*SYMPTOMS, *(HEAD_SYMPTOMS if record.config.model.has_frozen_flow else VALIDATION_SYMPTOMS))
     found = [symptom for cycle in by_cycle(record) for see in detectors for symptom in see(cycle)]
+    begin = record.config.optim.cycle_at(max(record.last_step - 1, 0)).begin
+    # A rise that lasted to the end of a cycle says nothing about the extension that follows it.
+    found = [one if one.first_step > begin else replace(one, is_lasting_rise=False) for one in found]
     # These read the whole run, because an extension can beat zero flow after the first cycle.
     found += [*oversized_updates(record), *no_better_than_zero(record)]
     symptoms = tuple(sorted(found, key=by_step))

@@ -11,7 +11,7 @@ from semraft.distributed import StopReason
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
 from semraft.results.diagnosis.record import RecordReader
-from semraft.results.diagnosis.rollback import VALIDATED_STEPS, is_acted_on, read_rollbacks
+from semraft.results.diagnosis.rollback import acted_on, read_rollbacks
 from semraft.results.diagnosis.verdict import Verdict, judge, write_verdict
 from semraft.runs import directory
 from semraft.sample import FlowBatch
@@ -35,6 +35,9 @@ JUDGED_LINES = 10
 
 def is_judged(step: int, config: RunConfig) -> bool:
     """Return whether the monitor computes a verdict after this step."""
+    follows_validation = step > 1 and (step - 1) % config.validate_every == 0
+    if follows_validation and config.when_worse != "go-on":
+        return True
     return step % (line_every(config) * JUDGED_LINES) == 0
 
 
@@ -112,9 +115,9 @@ class Monitor:
                 what = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
                 warn(f"{what} ({shell_command('semraft', 'diagnose', self.run)})")
                 asked = self.config.when_worse
-                if asked != "go-on" and not is_acted_on(self.config, cause):
-                    why = f"its false-positive rate is unknown, or known only up to {VALIDATED_STEPS} steps"
-                    warn(f"{option('when_worse', asked)} does not act on {cause.name}: {why}")
+                if asked != "go-on" and acted_on(self.config, verdict) is None:
+                    when = "only once the flow's error has a clear and lasting rise"
+                    warn(f"{option('when_worse', asked)} acts on {cause.name} {when}")
 
     def end(self) -> None:
         """Write the final verdict. Call this after the last step and its validation."""

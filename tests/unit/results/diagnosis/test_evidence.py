@@ -76,6 +76,13 @@ def test_a_spell_of_hard_batches(motion: float, hard: bool) -> None:
     assert says(evidence.recovery(made(stays), ONSET), ("after 59 steps", False), ("", False))
 
 
+@pytest.mark.parametrize("times", [1.25, 2.0])
+def test_a_few_easy_batches_are_no_recovery(times):
+    risen = zip(pulse({"epe_px": times}), pulse(), strict=True)
+    lines = [easy if 90 <= line["step"] < 95 else line for line, easy in risen]
+    assert says(evidence.recovery(made(lines), ONSET), ("not recovered", False), ("", False))
+
+
 def test_training_since() -> None:
     for times, expected in ((0.5, ("fell by", True)), (2.0, ("rose by", False))):
         lines = pulse({"epe_px": times})

@@ -250,7 +250,7 @@ def test_an_extension_keeps_a_bias_that_was_found() -> None:
 def test_a_late_jump_of_validation_is_found_and_dated(before_px: np.ndarray) -> None:
     found = Series(steps=10 * np.arange(1, 29), values={"epe": np.append(before_px, [1.12] * 4)})
     (jump,) = validation_symptoms.validation_worsening(replace(sound(), validation={"val": found}))
-    assert jump.first_step == 241
+    assert (jump.healthy_step, jump.first_step) == (240, 250)
 
 
 def test_a_run_of_any_length_is_judged() -> None:
@@ -277,7 +277,7 @@ def test_the_new_rate_of_an_extension_is_no_symptom() -> None:
     assert (worse.name, abs(worse.first_step - 400) <= 10) == ("worsening", True)
     ended = Series(steps=steps, values={"epe": np.where(steps <= 200, 2.0, 2.5)})
     (worse,) = judge(replace(record, validation={"world-val": ended})).symptoms
-    assert (worse.name, worse.first_step) == ("worse-than-start", 201)
+    assert (worse.name, worse.first_step) == ("worse-than-start", 240)
     assert "2.00 at step 200, before the extension" in worse.evidence
 
 
@@ -304,7 +304,7 @@ def test_a_validation_that_gets_worse(epe: tuple[float, ...], seen: bool) -> Non
     """A symptom needs two large increases or four small ones."""
     split = Series(steps=np.arange(1, len(epe) + 1) * 40, values={"epe": np.array(epe)})
     found = list(validation_symptoms.validation_worsening(replace(sound(), validation={"kitti": split})))
-    assert [(sign.first_step, sign.evidence[:5]) for sign in found] == ([(201, "kitti")] if seen else [])
+    assert [(sign.first_step, sign.evidence[:5]) for sign in found] == ([(240, "kitti")] if seen else [])
 
 
 @pytest.mark.parametrize("seed", range(5))

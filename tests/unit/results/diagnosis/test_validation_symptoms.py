@@ -57,7 +57,7 @@ def test_a_run_that_is_worse_than_where_it_began_is_named_first(
     found = json.loads(capsys.readouterr().out)
     assert (found["state"], found["first_symptom"]["name"]) == ("worse", "worse-than-start")
     (worse,) = [entry for entry in found["symptoms"] if entry["name"] == "worse-than-start"]
-    assert worse["first_step"] == 1
+    assert worse["first_step"] == 60
     overall, by_speed, by_iteration = worse["evidence"].split("; ")
     assert re.match("kitti: .*5.39.*step 120.*4.01", overall)
     assert re.search("13.90 -> 19.30.*above 40.*1.59 -> 2.06.*10 to 40.*0.70 -> 0.64.*below 10", by_speed)
@@ -83,11 +83,11 @@ def made_of(folder: Path, epe_px: Sequence[float], steps: Sequence[int], last_st
 @pytest.mark.parametrize(
     ("epe_px", "steps", "last_step", "since"),
     [
-        ((4.0, 5.4), (0, STEPS), STEPS, 1),
+        ((4.0, 5.4), (0, STEPS), STEPS, STEPS),
         ((4.0, 5.4), (0, 60), 70, None),
-        ((4.0, 5.4, 5.3), (0, 30, 60), 70, 1),
+        ((4.0, 5.4, 5.3), (0, 30, 60), 70, 30),
         ((4.0, 5.4, 3.9), (0, 60, STEPS), STEPS, None),
-        ((4.0, 3.9, 5.4, 5.4), (0, 30, 60, 90), 100, 31),
+        ((4.0, 3.9, 5.4, 5.4), (0, 30, 60, 90), 100, 60),
         ((4.0, 4.3), (0, STEPS), STEPS, None),
         ((0.2, 0.28), (0, STEPS), STEPS, None),
         ((4.0, 5.4), (60, STEPS), STEPS, None),

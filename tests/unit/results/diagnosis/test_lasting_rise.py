@@ -1,0 +1,79 @@
+"""`when_worse` acts on a lasting rise of the error in a long run, and not on noise or a bias."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from benchmarks.results import guard, long_runs
+
+from semraft.config import changed
+from semraft.results.diagnosis.record import Series
+from semraft.results.diagnosis.rollback import acted_on, plan
+from semraft.results.diagnosis.verdict import judge
+
+CONFIG = changed(long_runs.EMPTY.config, when_worse="drop-term")
+HEALTHY = (2.0, 1.2, 1.1, 1.06, 1.04, 1.03, 1.02, 1.01, 1.0)
+
+
+def validated(*curves):
+    """Return the record of a run with a biased V1 that has validated every 5,000 steps."""
+    steps = 5000 * np.arange(len(curves[0]))
+    sets = {f"set{n}": Series(steps=steps, values={"epe": np.array(one)}) for n, one in enumerate(curves)}
+    record = long_runs.term(guard.BIASED_V1)(np.random.default_rng(0))
+    return guard.record_at(replace(record, validation=sets), int(steps[-1]) + 1)
+
+
+@pytest.mark.parametrize(
+    ("curves", "back_to"),
+    [
+        pytest.param([HEALTHY], None, id="falling"),
+        pytest.param([(*HEALTHY, 1.08, 1.08, 1.08, 1.08)], None, id="small"),
+        pytest.param([(*HEALTHY, 1.9)], None, id="once"),
+        pytest.param([(*HEALTHY, 1.9, 1.3)], None, id="recovering"),
+        pytest.param([(*HEALTHY, 1.5, 1.5, 1.0)], None, id="recovered"),
+        pytest.param([(*HEALTHY, 1.04, 1.2, 1.3)], 40_000, id="slow"),
+        pytest.param([(*HEALTHY, 1.5, 1.5, 1.0, 0.99, 1.5, 1.5)], 60_000, id="again"),
+        pytest.param([(1.3, 1.9, 2.5)], 0, id="from the start"),
+        pytest.param([(1.3, 1.5, 1.5)], None, id="warm-up"),
+        pytest.param([(1.3, 1.9, 2.5), (2.0, 1.5, 1.2)], None, id="specializing"),
+    ],
+)
+def test_a_biased_term_is_dropped_only_after_a_lasting_rise(curves, back_to):
+    verdict = judge(validated(*curves))
+    assert verdict.causes[0].name == "term-biased"
+    reason = acted_on(CONFIG, verdict)
+    if back_to is None:
+        assert reason is None
+    else:
+        rollback = plan(CONFIG, reason, 90_000, range(0, 90_000, 1000))
+        assert (rollback.step, rollback.dropped) == (back_to, "semantic-v1")
+
+
+def test_a_dropped_term_is_not_blamed_again():
+    reason = acted_on(changed(CONFIG, loss={"terms": ()}), judge(validated((*HEALTHY, 1.5, 1.5))))
+    assert (reason.name, reason.term) == ("validation-worsening", "")
+
+
+def test_an_extension_is_not_stopped_for_the_rise_before_it():
+    record = validated((*HEALTHY, 1.5, 1.5, 1.4))
+    config = changed(CONFIG, optim={"restarts": ((50_000, 1e-5),)})
+    verdict = judge(replace(record, config=config))
+    assert verdict.symptoms_named("validation-worsening")
+    assert acted_on(config, verdict) is None
+
+
+@pytest.mark.parametrize(("rise", "is_stopped"), [(0.15, False), (1.0, True)])
+def test_the_training_error_protects_a_run_without_validations(rise, is_stopped):
+    record = replace(guard.Simulation(rise=rise).draw(np.random.default_rng(0)), validation={})
+    verdict = judge(record)
+    (worsening,) = verdict.symptoms_named("worsening")
+    assert (acted_on(CONFIG, verdict) is not None) == is_stopped
+    if is_stopped:
+        assert guard.ONSET - 5000 < worsening.healthy_step <= guard.ONSET < worsening.first_step
+
+
+@pytest.mark.extended
+def test_the_guard_acts_on_the_step_after_the_second_high_validation():
+    step, _ = guard.find_stop(validated((*HEALTHY, 1.2, 1.3, 1.4)))
+    assert step == 50_001
+    assert not any(map(guard.find_stop, guard.late_records()[:2]))
