@@ -7,13 +7,14 @@ import cv2
 import numpy as np
 import scipy
 
+from semraft.data.lidar_beams import GAP_RAD, is_behind, wide_gaps
 from semraft.notices import warn
 from semraft.sample import Flow, Image, Mask
 
 NEAR_M, FAR_M = 2.0, 80.0
 """The range of depths that is used. Nearer points belong to the vehicle itself."""
-GAP_RAD = 0.007
-"""The angle between two beams of a lidar with 64 beams. Depths are compared within this angle."""
+MIN_WIDE_FRAC = 0.05
+"""A scan has few beams if this fraction of its points lies beside a wide gap."""
 MOVING_RADIUS_M = 3.0
 """The side of a car slides along itself, so only its ends show that it moves. This radius covers the rest."""
 TRACKED_POINTS = 600
@@ -45,6 +46,7 @@ def lidar_flow(
     other_scans: Iterable[tuple[np.ndarray, np.ndarray]] = (),
     moving_boxes: Iterable[np.ndarray] = (),
     refine: bool = True,
+    beam_gap_deg: float | None = None,
 ) -> LidarFlow:
     """Compute the sparse flow of the static scene from 3D points and two camera poses.
 
@@ -63,9 +65,11 @@ def lidar_flow(
         moving_boxes: The corners (8, 3) of each moving object, in the coordinates of camera 1.
         refine: Correct the motion between the poses with points that are tracked in the images. Poses from
             GPS need this, because an error of a few centimeters shifts the flow by pixels.
+        beam_gap_deg: The vertical angle between the lidar's beams. A surface may end anywhere between two
+            beams, so farther points within this angle of it are left out. Default: measured from the scan.
 
     Raises:
-        ValueError: An array has the wrong shape, or a pose is not a rigid transform.
+        ValueError: An array has the wrong shape, K is transposed, or a pose is not a rigid transform.
 
     Examples:
         >>> image, pose2 = np.zeros((60, 80, 3), np.uint8), np.eye(4)
@@ -78,9 +82,19 @@ def lidar_flow(
     """
     if np.shape(image1)[2:] != (3,) or np.shape(image1) != np.shape(image2) or image1.dtype != np.uint8:
         raise ValueError(f"expected two uint8 images (H, W, 3), got {np.shape(image1)}, {np.shape(image2)}")
-    camera = _Camera(_array("intrinsics", intrinsics, (3, 3)), image1.shape[:2])
+    if beam_gap_deg is not None and not 0 < beam_gap_deg < 90:
+        raise ValueError(
+            f"beam_gap_deg is {beam_gap_deg}: expected a positive angle in degrees, such as 1.33"
+        )
+    gap_rad = None if beam_gap_deg is None else float(np.radians(beam_gap_deg))
+    camera = _Camera(_intrinsics(intrinsics), image1.shape[:2], gap_rad)
     pose1 = _pose("pose1", pose1)
-    motion = np.linalg.solve(_pose("pose2", pose2), pose1)
+    motion = _motion_to("pose2", pose2, pose1)
+    if np.linalg.det(pose1) < 0:
+        warn(
+            "pose1 and pose2 are reflections, which is right only if the world's axes are left-handed: check "
+            "that the camera's axes are x right, y down and z forward"
+        )
     points = _array("points", points, (-1, 3))
     points = points[camera.shows(points)]
     moving = _moving_region(camera, points, pose1, other_scans)
@@ -89,7 +103,8 @@ def lidar_flow(
         if corners[:, 2].max() > NEAR_M:
             outline = camera.project(np.maximum(corners, (-np.inf, -np.inf, NEAR_M / 4)))
             cv2.fillConvexPoly(moving, cv2.convexHull(outline.astype(np.int32)), (1,))
-    points = points[cv2.dilate(moving, camera.window(2))[camera.pixels(points)] == 0]
+    if moving.any():
+        points = points[cv2.dilate(moving, camera.window(2, points))[camera.pixels(points)] == 0]
     if refine:
         motion = _refine_motion(camera, image1, image2, points, motion)
     return LidarFlow(*camera.draw_flow(points, transform(motion, points)), motion)
@@ -108,7 +123,7 @@ def vehicle_flow(
     Each of the `vehicles` is a mask of its points, and its transform (4, 4) from the coordinates of camera 1
     to the coordinates of camera 2.
     """
-    camera = _Camera(intrinsics, image1.shape[:2])
+    camera = _Camera(intrinsics, image1.shape[:2], GAP_RAD)
     is_shown = camera.shows(points)
     grays = [cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2)]
     texture = cv2.cornerMinEigenVal(grays[0], 5)
@@ -138,6 +153,8 @@ def rigid(rotation: np.ndarray, translation: np.ndarray | float = 0.0) -> np.nda
 class _Camera(NamedTuple):
     intrinsics: np.ndarray
     size: tuple[int, ...]
+    gap_rad: float | None
+    """The angle between the beams, or None if it is to be measured."""
 
     def project(self, points: np.ndarray) -> np.ndarray:
         return np.asarray(points @ self.intrinsics[:2].T / points[:, 2:])
@@ -156,7 +173,8 @@ class _Camera(NamedTuple):
         """Return True for the visible points. The lidar is mounted elsewhere, so it also sees hidden ones."""
         shown = self.sees(points)
         points = points[shown]
-        shown[shown] = points[:, 2] <= 1.08 * self.nearest(points)[self.pixels(points)] + 0.5
+        nearest = cv2.erode(self.surfaces(points), self.window(0.8))
+        shown[shown] = ~is_behind(points[:, 2], nearest[self.pixels(points)])
         return shown
 
     def draw_flow(self, starts: np.ndarray, ends: np.ndarray) -> tuple[Flow, Mask]:
@@ -170,15 +188,40 @@ class _Camera(NamedTuple):
         valid[pixels] = True
         return flow, valid
 
-    def window(self, gaps: float) -> np.ndarray:
-        """Return a square that reaches this many gaps between beams from its center."""
-        return np.ones((2 * round(gaps * GAP_RAD * self.intrinsics[1, 1]) + 1,) * 2, np.uint8)
+    def window(self, gaps: float, scan: np.ndarray | None = None) -> np.ndarray:
+        """Return a window that reaches this many times `GAP_RAD`, and at least the next beams of `scan`."""
+        wide = np.zeros(0) if scan is None else wide_gaps(scan, self.gap_rad)
+        usual_rad = np.median(wide[wide > 0]) if np.count_nonzero(wide) > MIN_WIDE_FRAC * len(wide) else 0
+        # The gaps look wider on a near object if the lidar is behind the camera.
+        reaches_rad = max(gaps * GAP_RAD, 1.3 * usual_rad), gaps * GAP_RAD
+        return np.ones([2 * round(reach * self.intrinsics[1, 1]) + 1 for reach in reaches_rad], np.uint8)
 
-    def nearest(self, points: np.ndarray, gaps: float = 0.8) -> np.ndarray:
-        """Return the smallest depth around each pixel, or a huge value where there is no point."""
+    def depths(self, points: np.ndarray) -> np.ndarray:
+        """Return the smallest depth in each pixel, or a huge value where there is no point."""
         depth = np.full(self.size, np.finfo(np.float32).max)
         np.minimum.at(depth, self.pixels(points), points[:, 2].astype(np.float32))
-        return cv2.erode(depth, self.window(gaps))
+        return depth
+
+    def free_depths(self, scan: np.ndarray) -> np.ndarray:
+        """Return how far a scan has seen around each pixel, or a huge value where that is unknown."""
+        depth = self.depths(scan)
+        window = self.window(1.5, scan)
+        nearest = cv2.erode(depth, window)
+        # Below the lowest beam, the road is always nearer than that beam's points.
+        window[: (window.shape[0] - window.shape[1]) // 2] = 0
+        return np.where(cv2.erode(depth, window) < FAR_M, nearest, np.finfo(np.float32).max)
+
+    def surfaces(self, points: np.ndarray) -> np.ndarray:
+        """Return `depths`, with each upright surface continued to the beams above and below it."""
+        depth = self.depths(points)
+        rows, columns = self.pixels(points)
+        reaches_px = np.rint(wide_gaps(points, self.gap_rad) * self.intrinsics[1, 1]).astype(int)
+        for offset in range(1, reaches_px.max(initial=0) + 1):
+            own = reaches_px >= offset
+            for moved in (rows[own] - offset, rows[own] + offset):
+                pixels = moved.clip(0, len(depth) - 1), columns[own]
+                np.minimum.at(depth, pixels, points[own, 2].astype(np.float32))
+        return depth
 
 
 def _moving_region(
@@ -188,9 +231,9 @@ def _moving_region(
     gone, region = np.zeros(len(points), bool), np.zeros(camera.size, np.uint8)
     for scan, other_pose in scans:
         scan = _array("other_scans", scan, (-1, 3))
-        there = transform(np.linalg.solve(_pose("other_scans", other_pose), pose), points)
+        there = transform(_motion_to("other_scans", other_pose, pose), points)
         seen = camera.sees(there)
-        behind = camera.nearest(scan[camera.sees(scan)], 1.5)[camera.pixels(there[seen])]
+        behind = camera.free_depths(scan[camera.sees(scan)])[camera.pixels(there[seen])]
         gone[seen] |= (behind > 1.02 * there[seen, 2] + 0.3) & (behind < FAR_M)
     # Beams hit leaves and wires by chance, so most of a point's neighbors must agree.
     if gone.any() and len(points) > 12:
@@ -286,6 +329,25 @@ def _array(name: str, values: np.ndarray, shape: tuple[int, int]) -> np.ndarray:
     if array.ndim != 2 or array.shape[1] != shape[1] or shape[0] not in (-1, len(array)):
         raise ValueError(f"{name}: expected the shape {str(shape).replace('-1', 'N')}, got {array.shape}")
     return array
+
+
+def _intrinsics(values: np.ndarray) -> np.ndarray:
+    matrix = _array("intrinsics", values, (3, 3))
+    if not (np.isfinite(matrix).all() and matrix[1, 1] > 0 and np.allclose(matrix[2, :2], 0, atol=1e-6)):
+        raise ValueError(
+            "intrinsics: expected the rows [fx 0 cx], [0 fy cy] and [0 0 1] with positive focal lengths; "
+            "transpose a matrix from MATLAB"
+        )
+    return matrix
+
+
+def _motion_to(name: str, pose: np.ndarray, pose1: np.ndarray) -> np.ndarray:
+    """Return the transform from the coordinates of camera 1 to those of the camera with another pose."""
+    motion = np.linalg.solve(_pose(name, pose), pose1)
+    if np.linalg.det(motion) < 0:
+        mirrored = "pose1" if np.linalg.det(pose1) < 0 else name
+        raise ValueError(f"{mirrored}: is a reflection, not a rigid transform: check the signs of its axes")
+    return motion
 
 
 def _pose(name: str, values: np.ndarray) -> np.ndarray:

@@ -35,6 +35,7 @@ POSES = "oxts/data"
 TRACKLETS = "tracklet_labels.xml"
 TRACKING_LABELS = "tracking*.txt"
 EARTH_RADIUS_M = 6378137.0
+BEAM_GAP_DEG = 0.4
 NEIGHBORS = 2
 """Velocities are measured, and scans are compared, over this many frames before and after a frame."""
 BOX_MARGIN_M = 0.2
@@ -129,6 +130,7 @@ class RawDrive:
             self.poses[number + 1],
             other_scans=[(self.scan(at), self.poses[at]) for at in scanned],
             moving_boxes=[track.corners[number] for track in present if self.moves(track, number)],
+            beam_gap_deg=BEAM_GAP_DEG,
         )
 
     def vehicle_flow(
@@ -226,6 +228,8 @@ def _unscanned_frames(folder: Path) -> set[int]:
 
 def _index(name: str, folders: list[Path], split: str, with_vehicles: bool) -> FlowDataset:
     labels = {folder: found for folder in folders if (found := _find_labels(folder))}
+    if labels and (bare := [folder for folder in folders if folder not in labels]):
+        warn(f"{name}: no labels are read, because {len(bare)} drives have none, such as {bare[0]}")
     listing = pairs.new_listing()
     candidates = []
     for folder in folders:
