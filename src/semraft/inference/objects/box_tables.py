@@ -93,22 +93,25 @@ def read_named_rows(path: Path, rows: Iterable[NamedRow], kind: str) -> Detectio
 
 
 def _named_rows(path: Path, lines: Sequence[str], header: Header) -> Iterator[NamedRow]:
-    """Yield the rows of a table. Raise a ValueError if its only decimals may be groups of thousands."""
+    """Yield the rows of a table. Raise a ValueError if a comma or a point may separate thousands."""
     titles = [keyword(title) if keyword(title) in _NESTED else title for title in header.cells]
     places = {title: titles.index(title) for title in titles}
     numeric = [at for name, at in find_columns(titles).items() if name != "score"]
-    ambiguous = ""
-    has_decimals = False
+    ambiguous: dict[str, str] = {}
+    decimal_marks = set()
     for number, cells in cells_below(path, lines, header):
-        for cell in () if has_decimals else (cells[at] for at in numeric):
-            if not cell.lstrip("-").isdigit() and NUMBER.fullmatch(cell):
-                # No frame is ten thousand pixels wide.
-                either = readings_of(cell, header.delimiter) if len(cell) == len("1,280") else ""
-                has_decimals |= not either
-                ambiguous = ambiguous or f"line {number}: {cell!r} is ambiguous: write {either}"
+        for cell in (cells[at] for at in numeric if not cells[at].isdigit()):
+            mark = "," if "," in cell else "."
+            if mark in decimal_marks or mark not in cell or not NUMBER.fullmatch(cell):
+                continue
+            # No frame is ten thousand pixels wide.
+            if len(cell) == len("1,280") and (either := readings_of(cell, header.delimiter)):
+                ambiguous.setdefault(mark, f"line {number}: {cell!r} is ambiguous: write {either}")
+            else:
+                decimal_marks.add(mark)
         yield f"line {number}", {title: cells[at] for title, at in places.items()}
-    if ambiguous and not has_decimals:
-        raise ValueError(ambiguous)
+    if doubtful := ambiguous.keys() - decimal_marks:
+        raise ValueError(ambiguous[min(doubtful)])
 
 
 def _flatten(row: dict[str, Any]) -> dict[str, Any]:
@@ -146,8 +149,10 @@ def _with_outline(found: Detection, row: dict[str, Any]) -> Detection:
     """Add the polygon of a segment, or the corners of an oriented box."""
     if isinstance(outline := row.get("segments"), dict) and outline:
         xs, ys = outline["x"], outline["y"]
-    else:
+    elif "x4" in row:
         xs, ys = ([row.get(f"{axis}{number}") for number in "1234"] for axis in "xy")
+    else:
+        return found
     if len(xs) < 3 or None in xs or "" in xs:
         return found
     points = np.array([xs, ys], float).T.reshape(-1, 2)

@@ -121,11 +121,13 @@ def _table_header(lines: Sequence[str], stated: str) -> Header | None:
 
 
 def _as_plain_table(lines: Sequence[str], header: Header) -> tuple[list[str], Header]:
-    """Undo what a script adds to a table: comments, repeated titles, and a header that was typed apart.
+    """Undo what a script adds to a table: comments, units, repeated titles, and a separate header.
 
     Such a header may have another delimiter than the rows, and may name only the first columns of MOT.
     """
-    above = set(map(str.strip, lines[: header.start + 1]))
+    units = takewhile(lambda line: re.fullmatch(r"[^\d.]*", line), lines[header.start + 1 : MAX_TITLE_LINES])
+    above = {line.strip() for line in (*lines[: header.start + 1], *units) if line.count('"') % 2 == 0}
+    above.update(map(str.strip, lines[: header.start]))
     plain = []
     is_quoted = False
     for line in lines:

@@ -16,6 +16,7 @@ TABLES = {
     "tabs and an index": f",{CORNERS}\n{lines('{id},0,{},{},{},{}', BOXES)}".replace(",", "\t"),
     "a comment above blanks": f"# {CORNERS}\n# more\n" + lines("0 {} {} {} {}", BOXES),
     "blanks above commas": "frame x1 y1 x2 y2\n" + lines("0,{},{},{},{}", BOXES),
+    "a row of units": f"{CORNERS}\n,px,px,px,px\n" + lines("0,{},{},{},{}", BOXES),
     "aligned": "frame   x1  y1  x2  y2\n" + lines("    0  {}  {}  {}  {}", BOXES),
     "some titles of MOT": "frame,id,left,top,width,height\n" + MOT + "2,5,9,9,9,9,1,-1,-1,-1",
     "numbered columns": "0,1,2,3,4,5,6,7,8,9\n" + MOT,
@@ -38,7 +39,7 @@ def test_the_tables_of_scripts_give_the_two_cars(form, tmp_path):
         (f"{CORNERS}\n1,0,10,20,30,40", "line 2: has 6 cells"),
         ("frame id x1 y1 x2 y2 class\n0  10 20 30 40 50", "line 2: has only 6"),
         (f"video,{CORNERS}\na,0,10,20,30,40\nb,0,50,20,70,40", "line 3: both a and b"),
-        (f'{CORNERS}\n0,"1,020",20,"1,280",40', "line 2.*ambiguous"),
+        (f'{CORNERS}\n0,"1,020",20.5,"1,280",40', "line 2.*ambiguous"),
     ],
     ids=["row names", "an empty cell between blanks", "two videos", "thousands"],
 )
