@@ -169,6 +169,7 @@ def describe(
         consecutive: Pair labeled frames by their numbers, even if they look too different for flow.
     """
     from semraft.data.files.flow_units import FlowUnits
+    from semraft.data.labels.converted import trial_conversion
     from semraft.describe import description
     from semraft.describe import folder as described
     from semraft.describe.stated import Stated
@@ -201,7 +202,7 @@ def describe(
         raise ValueError(f"{folder} is not a folder: pass the folder that holds the frames")
     require_output_folder(where)
     description.refuse_tables(where)
-    with trial_folder(where):
+    with trial_folder(where), trial_conversion(where):
         found = described.describe(folder, stated, where)
         written = description.write(found, where)
     description.note_coverage(found, where)

@@ -106,7 +106,7 @@ def read_annotations(
                     image = extract_image(folder, out, path, content.embedded)
                 _add_file(found, path, content, {content.images[0]: image}, is_embedded)
             elif content.images:
-                _add_file(found, path, content, {text: images.find(text, path) for text in content.images})
+                _add_file(found, path, content, images.find_listed(content, path, left_out))
             elif is_stated and not describe_unread([folder / path]):
                 found.unusable[path] = "names no image files: expected COCO's list `images`"
     _drop_files_without_shapes(found)
@@ -192,6 +192,21 @@ class _ImageIndex:
         own_file = image.with_suffix(".json") if image else file
         return None if content.embedded and own_file != file and own_file in self.documents else image
 
+    def find_listed(
+        self, content: DetectionFile, file: Path, left_out: "_ImageIndex"
+    ) -> dict[str, Path | None]:
+        """Return the image of each name in a COCO file.
+
+        A name whose own image is missing or left out does not get its namesake in another folder.
+        """
+        found = {text: self.find(text, file) for text in content.images}
+        fits = {text: _shared_parts(text, image) for text, image in found.items()}
+        best = {found[text]: fits[text] for text in sorted(fits, key=fits.__getitem__)}
+        for text, image in found.items():
+            if fits[text] < max(best[image], _shared_parts(text, left_out.find(text, file))):
+                found[text] = None
+        return found
+
     def find(self, text: str, file: Path) -> Path | None:
         """Return the image whose path ends most like `text` and lies closest to `file`, if it is unique."""
         if beside := self.paths.get(os.path.normpath(file.parent / text.replace("\\", "/"))):
@@ -211,6 +226,12 @@ class _ImageIndex:
         }
         second, first = sorted(scores, key=scores.__getitem__)[-2:]
         return first if scores[first] > scores[second] else None
+
+
+def _shared_parts(text: str, image: Path | None) -> int:
+    """Count the last components that a name shares with the path of an image."""
+    shared = set(_endings(text)) & set(_endings(image.as_posix())) if image else set()
+    return max(map(len, shared), default=0)
 
 
 def _endings(text: str) -> list[tuple[str, ...]]:

@@ -20,6 +20,7 @@ from semraft.data.labels.label_images import ClassGuess, Sure
 from semraft.describe.label_set import LabelSet, with_progress
 from semraft.notices import limit_lines
 from semraft.ops.class_lists import palette_of, with_distinct_colors
+from semraft.outputs.checks import require_unused
 from semraft.sample import IGNORE_LABEL, NamedClass
 from semraft.storage.atomic import errors_with_path, write_text
 from semraft.storage.paths import relative_path
@@ -66,13 +67,10 @@ class Description:
 
 def refuse_tables(out: Path) -> None:
     """Raise a ValueError if a folder has a table of pairs or classes already, so that none is overwritten."""
-    for name in (*TABLES, CLASSES_FILE):
-        if (out / name).exists():
-            again = f" ({out / CONVERTED} is then written again)" if (out / CONVERTED).exists() else ""
-            raise ValueError(
-                f"{out / name} already exists and will not be overwritten: delete it{again}, or pass "
-                "--out FOLDER"
-            )
+    again = f" ({out / CONVERTED} is then written again)" if (out / CONVERTED).exists() else ""
+    require_unused(
+        (out / name for name in (*TABLES, CLASSES_FILE)), f"delete it{again}, or pass --out FOLDER"
+    )
 
 
 def write(description: Description, out: Path) -> list[Path]:

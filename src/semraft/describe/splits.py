@@ -10,12 +10,15 @@ from semraft.storage.table_rows import read_lines
 
 _FILLERS = re.compile(r"20\d\d$|images?|imgs?|[\W_]")
 """What the name of a split's folder may hold besides the split, as in `val2017` and `train_images`."""
+_WEAK_FILLERS = re.compile(r"frames|data|set|split")
+"""Further such words. They count only without a clearer folder, because `test_data/train` is for training."""
 
 
 @lru_cache(maxsize=4096)
 def split_of_folder(folder: Path) -> str:
     """Return the split that a folder or one above it is named after, or an empty string."""
-    names = (_FILLERS.sub("", part.lower()) for part in folder.parts)
+    names = [_FILLERS.sub("", part.lower()) for part in folder.parts]
+    names += [_WEAK_FILLERS.sub("", name) for name in reversed(names)]
     return next((SPLITS[name] for name in names if name in SPLITS), "")
 
 

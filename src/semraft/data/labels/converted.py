@@ -4,10 +4,13 @@ Training reads these masks, so no process parses the annotations again or holds 
 """
 
 import json
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
+import os
+import shutil
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from semraft.outputs.checks import require_unused
 from semraft.storage.atomic import write_text
 from semraft.storage.hashes import file_sha256
 from semraft.storage.paths import relative_path
@@ -35,10 +38,21 @@ def claim_folder(root: Path) -> None:
     """
     if (root / _RECORD).exists():
         return
-    if any((root / CONVERTED).glob("[!.]*")):
-        raise ValueError(f"{root / CONVERTED} already exists and will not be overwritten: rename it")
+    require_unused((root / CONVERTED).glob("[!.]*"), f"rename the folder {CONVERTED}")
     (root / CONVERTED).mkdir(exist_ok=True)
     write_text(root / _RECORD, "{}")
+
+
+@contextmanager
+def trial_conversion(root: Path) -> Iterator[None]:
+    """Remove the folder of masks after an error in the block, if the block has created it."""
+    is_new = not os.path.lexists(root / CONVERTED)
+    try:
+        yield
+    except BaseException:
+        if is_new:
+            shutil.rmtree(root / CONVERTED, ignore_errors=True)
+        raise
 
 
 def record_sources(root: Path, sources: Iterable[Path]) -> None:
