@@ -84,7 +84,7 @@ def block_of(samples: Sequence[FlowSample], optional: Collection[str] = _ALL_OPT
         arrays = [getattr(sample, name) for sample in samples]
         if all(array is not None for array in arrays):
             first_byte = -(-end // ALIGNED_BYTES) * ALIGNED_BYTES
-            dtype = torch.from_numpy(arrays[0][:0]).dtype
+            dtype = torch.from_numpy(np.empty(0, arrays[0].dtype)).dtype
             places[name] = Place(first_byte, (len(arrays), *arrays[0].shape), dtype)
             end = first_byte + sum(array.nbytes for array in arrays)
     content = torch.empty(end, dtype=torch.uint8)

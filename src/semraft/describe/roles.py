@@ -122,13 +122,13 @@ def _choose_instances(families: Sequence[Family], frames: set[Path]) -> Choice |
 def _instance_channels(folder: Path, family: Family) -> Channels:
     """Return the smallest set of channels that encodes the instances, which is empty for ids and colors."""
     paths, images = _sample(folder, family), {}
-    if count_labels(paths).palette is None:
-        return CHANNELS[:3]
     for path in paths:
         with suppress(DamagedFile, OSError):
             images[path] = read_samples(path)
     if any(map(alpha_holds_ids, images.values())):
         options = [CHANNELS[2:], CHANNELS[1:], CHANNELS]
+    elif count_labels(paths).palette is None:
+        return CHANNELS[:3]
     elif any(image.dtype == np.uint16 and image.shape[2] > 1 for image in images.values()):
         return ("green",) if any(image[..., 1].any() for image in images.values()) else ("blue",)
     elif family.kind.name == "panoptic":

@@ -8,12 +8,14 @@ import numpy as np
 from jaxtyping import Int32, Integer
 
 from semraft.data.files import png
-from semraft.data.files.pictures import chosen, decode, read_colors, stored_pixels
+from semraft.data.files.pictures import chosen, decode, stored_pixels
 from semraft.sample import DamagedFile, FramePart
 from semraft.storage.records import read_bytes
 
 CHANNELS = ("red", "green", "blue", "alpha")
 """The channels of a PNG file, in the order in which they are stored."""
+MIN_OVERLAY_LEVEL = 64
+"""The colors of an overlay reach this level, unlike the class ids that accompany ids in alpha."""
 Channels = tuple[str, ...]
 """Names from `CHANNELS`. The first channel holds the most significant part of an id."""
 
@@ -30,12 +32,12 @@ def parse_channels(text: str) -> Channels:
 
 
 def read_samples(path: Path, part: FramePart | None = None) -> Integer[np.ndarray, "H W C"]:
-    """Read all channels of a PNG file with their stored bit depth. A palette is expanded to RGB."""
+    """Read all channels of a PNG file with their stored bit depth. A palette is expanded to RGB or RGBA."""
     data, choose = read_bytes(path), chosen(path, part)
     chunks = png.split_png(path, data)
     header = png.header_of(chunks)
     if header.color_type == png.PALETTE:
-        return read_colors(path, part)
+        return np.asarray(png.palette_entries(chunks)[stored_pixels(path, chunks, choose)[..., 0]])
     if header.color_type in (png.GREY, png.RGB) or png.is_plain(header):
         return stored_pixels(path, chunks, choose)
     bgra = decode(path, data, cv2.IMREAD_UNCHANGED)
@@ -61,8 +63,9 @@ def join_channels(
 
 
 def alpha_holds_ids(samples: Integer[np.ndarray, "H W C"]) -> bool:
-    """Return whether an image has an alpha channel with values other than transparent and opaque."""
+    """Return whether an alpha channel does more than hide pixels or let bright colors show through."""
     if samples.shape[2] < 4:
         return False
     alpha = samples[..., 3]
-    return bool(((alpha != 0) & (alpha != np.iinfo(samples.dtype).max)).any())
+    partial = samples[(alpha != 0) & (alpha != np.iinfo(samples.dtype).max)]
+    return bool(len(partial) and (np.ptp(partial[:, 3]) or partial[:, :3].max() < MIN_OVERLAY_LEVEL))

@@ -16,6 +16,7 @@ _MARKER = re.compile(rb"\xff([^\x00\x01\xd0-\xd9\xff])")
 """A marker that starts a segment. Decoders skip any other bytes between segments."""
 _START_OF_FRAME = frozenset(range(0xC0, 0xD0)) - {0xC4, 0xC8, 0xCC}
 _START_OF_SCAN = 0xDA
+_END_OF_IMAGE = b"\xff\xd9"
 _APP1 = 0xE1
 
 
@@ -24,6 +25,7 @@ class JpegHeader(NamedTuple):
 
     size: tuple[int, int]
     exif: bytes
+    scan_start: int
 
 
 def parse_header(path: Path, data: bytes) -> JpegHeader:
@@ -44,4 +46,9 @@ def parse_header(path: Path, data: bytes) -> JpegHeader:
             exif = body
     if marker is None or size is None:
         raise DamagedFile(path, "cannot be decoded, because its JPEG header is truncated or corrupt")
-    return JpegHeader(size, exif)
+    return JpegHeader(size, exif, marker.end())
+
+
+def is_truncated(path: Path, data: bytes) -> bool:
+    """Return whether the scans have no end. Any bytes may follow that end, such as a phone's short video."""
+    return data.find(_END_OF_IMAGE, parse_header(path, data).scan_start) < 0

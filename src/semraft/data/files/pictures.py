@@ -132,7 +132,7 @@ def grid_of(path: Path, data: bytes) -> Grid:
         grid = Grid((int(found[3]), int(found[2])), UPRIGHT)
         most = 8 * len(data)
     elif data.startswith(jpeg.SIGNATURE):
-        size, exif = jpeg.parse_header(path, data)
+        size, exif, _ = jpeg.parse_header(path, data)
         grid = Grid(size, orientation_in(exif))
         most = MAX_JPEG_PIXELS * len(data)
     elif data.startswith(b"BM") or data[:4] + data[8:12] == b"RIFFWEBP":
@@ -222,7 +222,7 @@ def _decode_stored(
         if (header.depth, header.color_type) == (8, png.RGB):
             return stored_pixels(path, chunks, choose)
     # Older versions of OpenCV silently fill the missing part of a truncated file with gray.
-    if data.startswith(jpeg.SIGNATURE) and data.rfind(b"\xff\xd9") < data.rfind(b"\xff\xda"):
+    if data.startswith(jpeg.SIGNATURE) and jpeg.is_truncated(path, data):
         raise DamagedFile(path, "the JPEG data is truncated: there is no end marker after the last scan")
     flags = cv2.IMREAD_COLOR | cv2.IMREAD_ANYDEPTH | cv2.IMREAD_IGNORE_ORIENTATION
     image = decode(path, data, flags)
@@ -327,9 +327,18 @@ def read_colors(path: Path | str, part: FramePart | None = None) -> UInt8[np.nda
 
 def read_mask(path: Path | str, part: FramePart | None = None) -> Bool[np.ndarray, "H W"]:
     """Read a PNG file as a mask that is True where a pixel is not zero, or not black."""
-    values = read_ids(path, part)[..., None] if holds_ids(path) else read_colors(path, part)
+    is_numbered = holds_ids(path) and not _has_reordered_palette(Path(path))
+    values = read_ids(path, part)[..., None] if is_numbered else read_colors(path, part)
     mask: Bool[np.ndarray, "H W"] = np.any(values != 0, axis=-1)
     return mask
+
+
+def _has_reordered_palette(path: Path) -> bool:
+    """Return whether a gray palette does not start with black, as Pillow and optimizers write it."""
+    if is_grayscale(path):
+        return False
+    colors = png.palette_entries(png.split_png(path, read_bytes(path)))[:, :3]
+    return bool(colors[0].any() and not np.ptp(colors, axis=1).any())
 
 
 def write_mask(path: Path | str, mask: Bool[np.ndarray, "H W"]) -> None:

@@ -105,6 +105,15 @@ def header_of(chunks: Chunks) -> Header:
     return Header(*_HEADER.unpack(chunks[0][1]))
 
 
+def palette_entries(chunks: Chunks) -> UInt8[np.ndarray, "256 C"]:
+    """Return the RGB color of each palette index, followed by its alpha if the file has transparency."""
+    bodies = dict(chunks)
+    colors = np.frombuffer(bodies.get(b"PLTE", b"").ljust(768, b"\0"), np.uint8, 768).reshape(256, 3)
+    if b"tRNS" not in bodies:
+        return colors
+    return np.column_stack([colors, np.frombuffer(bodies[b"tRNS"].ljust(256, b"\xff"), np.uint8, 256)])
+
+
 def peek_header(data: bytes) -> Header | None:
     """Parse the header from the first `HEAD_BYTES` of a file, unverified. Any other format gives None."""
     if not data.startswith(SIGNATURE) or len(data) < HEAD_BYTES:

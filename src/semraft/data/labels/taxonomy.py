@@ -12,7 +12,7 @@ import numpy as np
 from jaxtyping import Int32, Integer, UInt8
 
 from semraft.data.files.channels import join_channels, read_samples
-from semraft.data.files.pictures import holds_ids, read_colors, read_ids
+from semraft.data.files.pictures import holds_ids, is_grayscale, read_colors, read_ids
 from semraft.data.labels import public_classes
 from semraft.data.labels.public_classes import CITYSCAPES_CLASSES as CITYSCAPES_CLASSES
 from semraft.notices import join_some
@@ -176,7 +176,7 @@ def read_source_ids(
         by_color = table.by_color
     else:
         by_color = table == "virtual-kitti-colours" or (table == "viper-ids" and not holds_ids(path))
-    codes = packed_colors(path, part) if by_color else _stored_ids(path, table, part)
+    codes = _stored_colors(path, table, part) if by_color else _stored_ids(path, table, part)
     ids = _ids_by_code(table, by_color).take(codes)
     missing = ids == _UNKNOWN
     if missing.any():
@@ -186,8 +186,16 @@ def read_source_ids(
     return ids
 
 
+def _stored_colors(path: Path, table: AnyTable, part: FramePart | None) -> Int32[np.ndarray, "H W"]:
+    # Some programs save the mask of an image without objects in grayscale, because it is all black.
+    if isinstance(table, OwnTable) and is_grayscale(path) and not read_ids(path).any():
+        return read_ids(path, part).astype(np.int32)
+    return packed_colors(path, part)
+
+
 def _stored_ids(path: Path, table: AnyTable, part: FramePart | None) -> Integer[np.ndarray, "H W"]:
-    if isinstance(table, OwnTable) and not holds_ids(path):
+    # If a channel holds the ids, a palette only stands for the colors, and its order is arbitrary.
+    if isinstance(table, OwnTable) and (not holds_ids(path) or (table.channel and not is_grayscale(path))):
         if not table.channel:
             remedy = "add the column `color`, or `channel` if one channel holds the ids"
             raise DamagedFile(path, f"holds colors, but {table.path} lists ids only: {remedy}")

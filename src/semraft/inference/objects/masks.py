@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 
 from semraft.data.files import png
-from semraft.data.files.channels import read_samples
+from semraft.data.files.channels import alpha_holds_ids, read_samples
 from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
 from semraft.inference.objects.instances import Instances, number_values, split_into_parts
 from semraft.storage.npz import ANY_SHAPE, read_npy
@@ -39,10 +39,14 @@ def read_pixels(path: Path) -> np.ndarray:
     if png.read_header(path) is None:
         return read_full_depth(path)
     samples = read_samples(path)
-    if samples.shape[2] == 3 and holds_ids(path):
+    if samples.shape[2] >= 3 and holds_ids(path) and not alpha_holds_ids(samples):
         # The indices of a palette are ids, unless an optimizer has made them from colors.
-        indices, is_black = read_ids(path), samples.max(axis=2) == 0
-        if is_black.all() or (np.ptp(samples, axis=2).any() and is_black[indices == 0].all()):
+        indices = read_ids(path)
+        colors, alpha = samples[..., :3], samples[..., 3:]
+        is_black = colors.max(axis=2) == 0
+        if is_black.all():
+            return samples if alpha[indices == 0].any() and not alpha.all() else indices
+        if np.ptp(colors, axis=2).any() and is_black[indices == 0].all():
             return indices
     return samples
 
