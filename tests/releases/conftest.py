@@ -10,6 +10,7 @@ WRITERS = {
     "prediction": "write_files.py",
     "classes": "write_classes.py",
     "objects": "write_objects.py",
+    "checksums": "write_checksums.py",
 }
 """The script that writes each kind of files."""
 

@@ -9,7 +9,15 @@ import torch
 
 from tests.releases.history import RELEASES
 
-SLOW = {("288a55ef", "training"), ("288a55ef", "prediction"), ("afe0309e", "classes")}
+SLOW = {
+    ("288a55ef", "training"),
+    ("288a55ef", "prediction"),
+    ("afe0309e", "classes"),
+    ("afe0309e", "training"),
+    ("afe0309e", "prediction"),
+    ("0bb8fdbc", "classes"),
+    ("0bb8fdbc", "objects"),
+}
 """The files that only `make test-all` opens. CI opens the same kind from a neighboring release."""
 
 

@@ -187,7 +187,7 @@ def write_refused_run() -> None:
     file.write_bytes(content)
 
 
-def write_study(file: str, source: str) -> None:
+def write_study(file: str, source: str, options: str = "") -> None:
     """Run the file of a study in `study/`. Its runs train in this process, to save the imports."""
 
     def train(job) -> Future:  # tests/e2e/jobs.py follows today's runner, and this follows the released one.
@@ -198,7 +198,7 @@ def write_study(file: str, source: str) -> None:
 
     Path(file).write_text(source, "utf-8")
     with patch("semraft.studies.runner.engine", return_value=lambda: nullcontext(train)):
-        run(f"study run {file} --out study")
+        run(f"study run {file} --out study {options}")
 
 
 def write_jobs() -> None:
