@@ -8,6 +8,7 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from types import FrameType
 from typing import Any
 
 import torch
@@ -25,6 +26,7 @@ from semraft.runs.scores import DECODER_FROZEN, FLOW_FROZEN, read_scores
 from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.user_code import PluginError, plugin_options
 from semraft.system.files import remove_file, stays_open
+from semraft.system.interrupts import raise_interrupt
 from semraft.system.quoting import shell_command
 from semraft.system.signals import STOP_SIGNALS
 from semraft.training.clearml_tracker import ClearMLSession
@@ -306,10 +308,10 @@ def asked_to_stop(processes: distributed.Processes) -> Iterator[Callable[[], boo
     """
     asked = False
 
-    def ask(number: int, frame: object) -> None:
+    def ask(number: int, frame: FrameType | None) -> None:
         nonlocal asked
         if asked and number == signal.SIGINT and processes.count == 1:
-            raise KeyboardInterrupt
+            raise_interrupt(frame)
         asked = True
 
     # Only the main thread may install handlers. In another thread, the caller's handlers stay.
