@@ -64,7 +64,7 @@ def test_pickles_keep_their_checksums_heads_and_classes():
     again = semraft.evaluate(model, dataset, num_updates=1)
     assert again.native_classes == scores.native_classes
     assert again.metrics["epe_forklift"] == pytest.approx(scores.metrics["epe_forklift"], rel=1e-3)
-    assert semraft.estimate(model, dataset[0].image1, dataset[0].image2, 1).occluded.shape == (64, 72)
+    assert semraft.estimate(model, dataset[0].image1, dataset[0].image2, 1).occluded1.shape == (64, 72)
 
 
 def test_converted_masks_are_recognized_as_unedited():
