@@ -26,7 +26,7 @@ from semraft.evaluation.geometry import (
     score_with_finish,
 )
 from semraft.evaluation.pair_choice import holds_out_of_both_splits, select_pairs
-from semraft.evaluation.score_files import ScoreFiles
+from semraft.evaluation.score_files import NO_FILES, ScoreFiles
 from semraft.evaluation.score_table import table as table
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import predictor_with
@@ -70,7 +70,7 @@ def score(
     max_side: int | None = None,
     progress: bool = True,
     classes: ScoredClasses = "auto",
-    files: ScoreFiles = ScoreFiles(),
+    files: ScoreFiles = NO_FILES,
 ) -> dict[str, Evaluation]:
     """Score networks, baselines and a folder of flow files on the same pairs, and list the skipped pairs.
 

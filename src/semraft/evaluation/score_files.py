@@ -37,6 +37,9 @@ class ScoreFiles(NamedTuple):
             write_per_sample(Path(self.per_sample), evaluations)
 
 
+NO_FILES = ScoreFiles()
+
+
 def write_json(path: str, evaluations: dict[str, Evaluation]) -> None:
     """Write one evaluation as a JSON object, or several as an object with one entry per checkpoint."""
     contents = {name: {"checkpoint": name, **item.to_json()} for name, item in evaluations.items()}

@@ -70,7 +70,7 @@ class PluginIndex:
 
 
 def _has_stale_window_reader(dataset: FlowDataset) -> bool:
-    """Return whether a plugin has replaced a built-in `read`, which training would bypass in `read_window`."""
+    """Return whether a plugin replaced a built-in `read`, which training would bypass in `read_window`."""
     reader = getattr(dataset.read_window, "func", dataset.read_window)
     is_built_in = getattr(reader, "__module__", "").startswith("semraft.")
     return is_built_in and getattr(dataset.read, "func", None) is not read_whole

@@ -58,7 +58,7 @@ def trial_path(path: Path) -> Iterator[Path]:
 
 @contextmanager
 def trial_folder(folder: Path) -> Iterator[None]:
-    """Create a folder and its parents. If the block raises an error, those that are still empty are removed."""
+    """Create a folder and its parents. After an error, those that are still empty are removed."""
     new = [path for path in (folder, *folder.parents) if not path.exists()]
     folder.mkdir(parents=True, exist_ok=True)
     try:
