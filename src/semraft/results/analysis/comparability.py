@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from semraft.results.analysis.runs import Run, truth_of
 from semraft.results.analysis.study_file import machine_fields
-from semraft.results.analysis.variants import comparable, differences
+from semraft.results.analysis.variants import Counted, comparable, differences
 from semraft.runs.schema import TruthChecksums, changed_truth
 
 FINGERPRINTS = {
@@ -65,6 +65,16 @@ def find_unpaired_runs(
         for run in groups[variant]:
             if run.seed in partners and (differs := tuple(_unshared(run, partners[run.seed]))):
                 yield UnpairedRun(variant, run.seed, differs)
+
+
+def pair_runs(counted: Counted, variant: str, reference: str) -> list[tuple[Run, Run]]:
+    """Return each run of a variant with the reference's run of the same seed, unless they are unpaired."""
+    partners = counted.get(reference, {})
+    return [
+        (run, partners[seed])
+        for seed, run in sorted(counted[variant].items())
+        if seed in partners and not any(_unshared(run, partners[seed]))
+    ]
 
 
 def without_fingerprints(runs: Sequence[Run]) -> list[str]:

@@ -5,7 +5,7 @@ excludes zero if and only if the verdict is `better` or `worse`.
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import cast
 
 import numpy as np
@@ -231,6 +231,17 @@ def counted(number: int, noun: str) -> str:
 def list_words(words: Sequence[str], conjunction: str = "and") -> str:
     """Join words as in a sentence: `a`, `a and b`, `a, b and c`."""
     return f" {conjunction} ".join(filter(None, [", ".join(words[:-1]), *words[-1:]]))
+
+
+def quoted(name: str) -> str:
+    """Set a variant's name apart in a sentence, where it could pass for an ordinary word."""
+    return f'"{name}"'
+
+
+def name_variants(names: Iterable[str]) -> str:
+    """List the distinct variants in a sentence, or count them if there are more than MAX_LISTED."""
+    distinct = [quoted(name) for name in dict.fromkeys(names)]
+    return list_words(distinct) if len(distinct) <= MAX_LISTED else f"{len(distinct)} variants"
 
 
 def capitalize(text: str) -> str:

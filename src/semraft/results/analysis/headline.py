@@ -15,6 +15,8 @@ from semraft.results.analysis.conclusion import (
     describe_relation,
     format_change,
     list_words,
+    name_variants,
+    quoted,
     with_unit,
 )
 from semraft.results.analysis.label_claims import ControlTest
@@ -33,20 +35,27 @@ MAX_FIGURES = 4
 _WITHOUT_FINDING: tuple[Claim, ...] = ("no gain", "undecided")
 
 
-def headline(numbers: Summary, outcomes: Sequence[Outcome], tests: Sequence[ControlTest]) -> str:
-    """Answer the question of a summary. If it has only one variant, state the main scores."""
+def headline(
+    numbers: Summary, outcomes: Sequence[Outcome], tests: Sequence[ControlTest], titles: Mapping[str, str]
+) -> str:
+    """Answer the question of a summary. If it has only one variant, state the main scores.
+
+    `titles` has the words for those validation sets whose names would mislead.
+    """
     verdict = numbers["verdict"]
     if len(numbers["variants"]) == 1:
-        return _sentence(list(_describe_scores(numbers)) or ["no score has been measured yet"])
+        return _sentence(list(_describe_scores(numbers, titles)) or ["no score has been measured yet"])
+    broken = list(_describe_broken(numbers))
     if verdict["checks_fit"] or not outcomes:
-        return verdict["sentences"][0]
+        return _sentence(broken) if broken else verdict["sentences"][0]
     # A control is there to test its variant. Its own result matters only if it gains without the labels.
     controls = {(test.against_control.against, test.against_control.split) for test in tests}
     by_split: dict[str, list[Outcome]] = {}
     for outcome in outcomes:
         if (outcome.variant, outcome.split) not in controls or outcome.metrics("better"):
             by_split.setdefault(outcome.split, []).append(outcome)
-    sentences = [*_about_variants(numbers, by_split), list(_about_labels(verdict["results"], tests))]
+    sentences = [*_about_variants(numbers, by_split, titles), list(_about_labels(verdict["results"], tests))]
+    sentences[0] += broken
     return " ".join(_sentence(clauses) for clauses in sentences if clauses)
 
 
@@ -56,7 +65,9 @@ def main_metric(metrics: Mapping[str, float | None], deciding: str) -> str | Non
     return next((name for name in preferred if metrics.get(name) is not None), None)
 
 
-def _about_variants(numbers: Summary, by_split: Mapping[str, Sequence[Outcome]]) -> list[list[str]]:
+def _about_variants(
+    numbers: Summary, by_split: Mapping[str, Sequence[Outcome]], titles: Mapping[str, str]
+) -> list[list[str]]:
     """Return the clauses of up to two sentences. Validation sets with the same answer share a sentence."""
     answers: dict[tuple[str, str], list[str]] = {}
     for split, own in by_split.items():
@@ -67,7 +78,7 @@ def _about_variants(numbers: Summary, by_split: Mapping[str, Sequence[Outcome]])
     when = f" at step {numbers['step']}" if numbers["step"] else ""
     sentences = []
     for (decided, rest), splits in answers.items():
-        where = f"on {list_words(splits)}{when}"
+        where = f"on {list_words([titles.get(split, split) for split in splits])}{when}"
         if decided and rest and len(answers) == 1:
             return [[f"{where}, {decided}"], [f"in the same study, {rest}"]]
         sentences.append(
@@ -77,6 +88,17 @@ def _about_variants(numbers: Summary, by_split: Mapping[str, Sequence[Outcome]])
         return sentences
     first = next(iter(answers.values()))
     return [sentences[0], [_tally([r for r in numbers["verdict"]["results"] if r["split"] not in first])]]
+
+
+def _describe_broken(numbers: Summary) -> Iterator[str]:
+    """Yield a clause on the variants that have no outcome because their flow is NaN or infinite."""
+    names = [
+        run["variant"]
+        for run in numbers["runs"]
+        if run["counted"] and run["metrics"].get("non_finite") and run["metrics"].get(METRIC) is None
+    ]
+    if names:
+        yield f"the EPE of {name_variants(names)} cannot be compared, because the flow is not finite"
 
 
 def _tally(results: Sequence[Result]) -> str:
@@ -89,11 +111,6 @@ def _tally(results: Sequence[Result]) -> str:
 
 def _significant(changes: Sequence[Change]) -> list[Change]:
     return [change for change in changes if change["state"] != "undecided"]
-
-
-def _subject(names: Sequence[str]) -> str:
-    distinct = list(dict.fromkeys(names))
-    return list_words(distinct) if len(distinct) <= MAX_LISTED else f"{len(distinct)} variants"
 
 
 def _size(change: Change) -> str:
@@ -109,8 +126,8 @@ def _describe_decided(outcomes: Sequence[Outcome]) -> Iterator[str]:
     has_room = sum(len(_significant(outcome.changes)) for outcome in decided) <= MAX_FIGURES
     named = list(groups.values())[:MAX_LISTED]
     for group in named:
-        relation = _relation(group[0], group[0].against, with_sizes=has_room and len(group) == 1)
-        subject = _subject([outcome.variant for outcome in group])
+        relation = _relation(group[0], quoted(group[0].against), with_sizes=has_room and len(group) == 1)
+        subject = name_variants([outcome.variant for outcome in group])
         yield f"{subject} {'is' if len(group) == 1 else 'are'} {relation}"
     if others := len(decided) - sum(map(len, named)):
         yield f"there are significant changes for {counted(others, 'more variant')}"
@@ -142,16 +159,16 @@ def _describe_undecided(outcomes: Sequence[Outcome]) -> Iterator[str]:
             groups.setdefault(str(outcome.deciding["reason"]), []).append(outcome)
     for reason, group in groups.items():
         references = {outcome.against for outcome in group}
-        reference = references.pop() if len(references) == 1 else "their references"
+        reference = quoted(references.pop()) if len(references) == 1 else "their references"
         yield describe_relation(
-            reason, _subject([outcome.variant for outcome in group]), reference, len(group) > 1
+            reason, name_variants([outcome.variant for outcome in group]), reference, len(group) > 1
         )
 
 
 def _describe_weighted(outcomes: Sequence[Outcome]) -> Iterator[str]:
     """Yield the significant changes on the classes that `class-weight` names."""
     findings = [
-        f"{outcome.variant} {change['state']} {region_phrase(change['metric'])} by {_size(change)}"
+        f"{quoted(outcome.variant)} {change['state']} {region_phrase(change['metric'])} by {_size(change)}"
         for outcome in outcomes
         for change in _significant(outcome.weighted)
     ]
@@ -172,7 +189,7 @@ def _reservations(results: Sequence[Result]) -> Iterator[str]:
     ]
     best = min(rivals, key=lambda result: sign * result["difference"])
     if best["state"] == "undecided":
-        yield f"{best['variant']} has the best mean, but its gain is less certain"
+        yield f"{quoted(best['variant'])} has the best mean, but its gain is less certain"
     if all(result["from_initial"] == "worse" for result in better):
         yield "the initial weights have a better mean"
 
@@ -184,7 +201,7 @@ def _about_labels(results: Sequence[Result], tests: Sequence[ControlTest]) -> It
     tested = {(test.against_control.variant, test.against_control.split) for test in conclusive}
     gains = [result for result in results if result["better_in"] and result["labels"]]
     if names := [gain["variant"] for gain in gains if (gain["variant"], gain["split"]) not in tested]:
-        yield f"without a tested control, the gain of {_subject(names)} cannot be credited to the labels"
+        yield f"without a tested control, the gain of {name_variants(names)} cannot be credited to the labels"
 
 
 def _describe_claims(tests: Sequence[ControlTest], names_split: bool) -> Iterator[str]:
@@ -193,11 +210,11 @@ def _describe_claims(tests: Sequence[ControlTest], names_split: bool) -> Iterato
         own = tests[0].against_control
         where = f"on {own.split}, " if names_split else ""
         if tests[0].claim == "undecided":
-            finding = own.clause(own.variant, "its control")
+            finding = own.clause(quoted(own.variant), "its control")
         else:
-            finding = f"{own.variant} is {_relation(own, 'its control', with_sizes=True)}"
+            finding = f"{quoted(own.variant)} is {_relation(own, 'its control', with_sizes=True)}"
         is_costly_gain = tests[0].claim == "trade" and tests[0].gains
-        credit = f"the gain of {own.variant} comes from the labels"
+        credit = f"the gain of {quoted(own.variant)} comes from the labels"
         claim = credit if is_costly_gain else tests[0].describe_claim()
         yield f"{claim}: {where}{finding}"
         return
@@ -213,21 +230,24 @@ def _describe_claims(tests: Sequence[ControlTest], names_split: bool) -> Iterato
         elif len(found) > MAX_LISTED:
             yield f"in {len(found)} comparisons with a control, {claim}"
         else:
-            cases = [f"{own.variant} on {own.split}" if names_split else own.variant for own in found]
+            cases = [
+                f"{quoted(own.variant)} on {own.split}" if names_split else quoted(own.variant)
+                for own in found
+            ]
             yield f"for {list_words(cases)}, {claim}"
     others = sum(test.claim in _WITHOUT_FINDING for test in tests)
     if others and len(claims) > 1:
         yield f"{'otherwise, ' if others < len(tests) else ''}the controls show no gain from the labels"
 
 
-def _describe_scores(numbers: Summary) -> Iterator[str]:
+def _describe_scores(numbers: Summary, titles: Mapping[str, str]) -> Iterator[str]:
     for mean in numbers["means"]:
         values = mean["metrics"]
         if main := main_metric(values, numbers["verdict"]["metric"]):
             names = [name for name in SHOWN_TOGETHER.get(main, (main,)) if values.get(name) is not None]
             scores = [f"the {metric_label(name)} is {with_unit(name, values[name])}" for name in names]
             step = max(run["step"] for run in numbers["runs"] if run["split"] == mean["split"])
-            yield f"on {mean['split']} at step {step}, {list_words(scores)}"
+            yield f"on {titles.get(mean['split'], mean['split'])} at step {step}, {list_words(scores)}"
 
 
 def _sentence(clauses: Sequence[str]) -> str:

@@ -11,7 +11,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from semraft.results.analysis.conclusion import MAX_LISTED, counted, judged, list_words, with_unit
+from semraft.results.analysis.conclusion import MAX_LISTED, counted, judged, list_words, quoted, with_unit
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.outcome import answer_metrics, find_outcomes
 from semraft.results.analysis.paired_effects import compare_variant
@@ -35,15 +35,23 @@ def initial_of(run: Run, split: str, scored: Sequence[Run]) -> Run | None:
     """Return the scores of a run's initial weights on a validation set, as a run that ends at step 0."""
     for other in scored:
         same_pairs = split in other.splits and other.validation(split) == run.validation(split)
-        if (
-            same_pairs
-            and have_same_truth([run, other], split)
-            and start_of(other.config) == start_of(run.config)
-        ):
+        if same_pairs and have_same_truth([run, other], split) and _has_same_start(run, other):
             return other
     if 0 in run.logged.get(split, {}) and run.final(split)[0] > 0:
         return replace(run, logged={split: {0: run.logged[split][0]}}, per_sample={}, pair_files={})
     return None
+
+
+def _has_same_start(run: Run, scored: Run) -> bool:
+    """Compare the initial weights. Only within one study, which may have moved, is a path's end enough."""
+    is_of_study = scored.path.parent.resolve() == (run.path / "../.." / INITIAL / RUNS).resolve()
+    has_same_path = run.config.get("model.weights") == scored.config.get("model.weights")
+    return (is_of_study or has_same_path) and start_of(run.config) == start_of(scored.config)
+
+
+def _identify(start: Run) -> tuple[object, ...]:
+    """Return a key for a result of `initial_of`. Two studies can have starts with the same names."""
+    return *start_of(start.config), start.config.get("model.weights") if start.per_sample else None
 
 
 def compare_with_initial(
@@ -62,11 +70,11 @@ def compare_with_initial(
             runs = [run for run in group.values() if split in run.splits and run.final(split)[0] > 0]
             if pairs := [(run, start) for run in runs if (start := initial_of(run, split, scored))]:
                 paired[name] = pairs
-                starts.setdefault(frozenset(start_of(run.config) for run, _ in pairs), []).append(name)
+                starts.setdefault(frozenset(_identify(start) for _, start in pairs), []).append(name)
             elif any(map(_tunes_flow, runs)) and name not in found["missing"]:
                 found["missing"].append(name)
         for names in starts.values():
-            distinct = {start_of(run.config): start for run, start in paired[names[0]]}
+            distinct = {_identify(start): start for _, start in paired[names[0]]}
             label = NAME if len(starts) == 1 else f"{NAME} of {names[0]}"
             means = mean_metrics(split, {label: dict(enumerate(distinct.values()))})
             found["means"] += [mean | {"variants": names} for mean in means]
@@ -123,20 +131,22 @@ def _clauses(changes: Sequence[JointComparison], is_everyone: bool) -> Iterator[
     for entry in changes:
         if direction(entry) == "trade":
             end = with_unit(entry["metric"], entry["means"][1])
-            yield f"{entry['variant']} ends at {end} ({entry['outcome']})"
+            yield f"{quoted(entry['variant'])} ends at {end} ({entry['outcome']})"
     for outcome in ("worse", "no different", "better"):
         own = [entry for entry in changes if direction(entry) == outcome]
         if not own:
             continue
         ends = [with_unit(entry["metric"], entry["means"][1]) for entry in own]
-        subject, details = list_words([entry["variant"] for entry in own]), [list_words(ends)]
+        subject, details = list_words([quoted(entry["variant"]) for entry in own]), [list_words(ends)]
         is_all = is_everyone and len(own) == len(changes)
         if len(own) > MAX_LISTED:
             low, *_, high = (end for _, end in sorted(zip((e["means"][1] for e in own), ends, strict=True)))
             subject, details = f"{len(own)} variants", [f"{low} to {high}"]
         elif is_all:
-            details = [", ".join(f"{entry['variant']} {end}" for entry, end in zip(own, ends, strict=True))]
-        if undecided := [entry["variant"] for entry in own if entry["interval"] and entry["reason"]]:
+            details = [
+                ", ".join(f"{quoted(entry['variant'])} {end}" for entry, end in zip(own, ends, strict=True))
+            ]
+        if undecided := [quoted(entry["variant"]) for entry in own if entry["interval"] and entry["reason"]]:
             names = list_words(undecided) if len(undecided) <= MAX_LISTED else f"{len(undecided)} of them"
             who = "" if len(undecided) == len(own) else f" for {names}"
             details.append(f"the change from the start is not significant{who}")

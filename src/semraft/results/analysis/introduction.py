@@ -10,7 +10,7 @@ from typing import Any
 
 from semraft.config.architectures import architecture_of
 from semraft.config.data import parse_mixture
-from semraft.results.analysis.conclusion import MAX_LISTED, capitalize, counted, list_words
+from semraft.results.analysis.conclusion import MAX_LISTED, capitalize, counted, list_words, quoted
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.outcome import Outcome
 from semraft.results.analysis.runs import Run
@@ -33,7 +33,8 @@ def default_question(about: str, references: Mapping[str, str]) -> str:
         return f"{capitalize(question)}?"
     if not references:
         return ""
-    names, bases = list(references), set(references.values())
+    names = [quoted(name) for name in references]
+    bases = {quoted(name) for name in references.values()}
     subject = list_words(names, "or") if len(names) <= MAX_LISTED else f"any of {len(names)} variants"
     return f"Is {subject} better than {bases.pop() if len(bases) == 1 else 'its reference'}?"
 

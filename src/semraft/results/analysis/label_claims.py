@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import NamedTuple
 
-from semraft.results.analysis.conclusion import OUTCOMES, capitalize, judged
+from semraft.results.analysis.comparability import pair_runs
+from semraft.results.analysis.conclusion import OUTCOMES, capitalize, judged, quoted
 from semraft.results.analysis.controls import changes_labels, find_control
 from semraft.results.analysis.outcome import Outcome, answer_metrics, find_outcomes
 from semraft.results.analysis.paired_effects import compare_variant
@@ -116,15 +117,14 @@ def compare_with_controls(
 def _compare(
     name: str, control: str, split: str, metrics: Sequence[str], counted: Counted
 ) -> Iterator[Effect]:
-    pairs = [(run, counted[control][seed]) for seed, run in counted[name].items() if seed in counted[control]]
-    return compare_variant(name, control, split, pairs, metrics)
+    return compare_variant(name, control, split, pair_runs(counted, name, control), metrics)
 
 
 def describe_labels(
     outcome: Outcome, pairing: Pairing, tests: Sequence[ControlTest], outcomes: Sequence[Outcome]
 ) -> str:
     """State what a variant's outcome shows about labels. Return "" if there is nothing to add to it."""
-    no_credit = f"A gain of {outcome.variant} cannot be credited to the labels"
+    no_credit = f"A gain of {quoted(outcome.variant)} cannot be credited to the labels"
     if pairing.changes_labels and pairing.control is None:
         return f"{no_credit}: no variant repeats it without them."
     test = next((test for test in tests if test.against_reference is outcome), None)
@@ -132,11 +132,12 @@ def describe_labels(
         return ""
     own = test.against_control
     if not own.has_interval:
-        return f"{no_credit}: the test against {own.against} has {OUTCOMES[str(own.deciding['reason'])]}."
+        lack = OUTCOMES[str(own.deciding["reason"])]
+        return f"{no_credit}: the test against {quoted(own.against)} has {lack}."
     claim = test.describe_claim()
     if any(_explains_gain(other, own) for other in outcomes):
-        claim = f"the control {own.against} explains the gain, not the labels"
-    return f"{capitalize(claim)}: {own.clause(own.variant, own.against)}. The control {test.control_does}."
+        claim = f"the control {quoted(own.against)} explains the gain, not the labels"
+    return f"{capitalize(claim)}: {own.statement}. The control {test.control_does}."
 
 
 def _explains_gain(other: Outcome, test: Outcome) -> bool:

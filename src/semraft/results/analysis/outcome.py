@@ -15,6 +15,8 @@ from semraft.results.analysis.conclusion import (
     describe_change,
     describe_relation,
     list_words,
+    name_variants,
+    quoted,
     tested_together,
 )
 from semraft.results.analysis.metric_names import metric_label, region_phrase
@@ -88,6 +90,11 @@ class Outcome:
         if len(self.changes) == 1:
             return f"{text} ({describe_change(self.deciding)})"
         return f"{text} {self.places(self.metrics(self.state), with_changes)}"
+
+    @property
+    def statement(self) -> str:
+        """The `clause` with the names of the variant and its reference."""
+        return self.clause(quoted(self.variant), quoted(self.against))
 
     def to_json(self) -> JointDecision:
         """Return the fields of the summary that describe the outcome as a whole."""
@@ -189,12 +196,11 @@ def _is_trade(changes: Iterable[Change]) -> bool:
 def describe_outcomes(outcomes: Sequence[Outcome]) -> str:
     """Describe the outcomes on one validation set, with the variants that have the same outcome together."""
     references = {outcome.against for outcome in outcomes}
-    reference = references.pop() if len(references) == 1 else "the reference"
+    reference = quoted(references.pop()) if len(references) == 1 else "the reference"
     clauses = []
     for group in _group_alike(outcomes):
-        names = [outcome.variant for outcome in group]
         first = group[0]
-        subject = list_words(names) if len(names) <= MAX_LISTED else f"{len(names)} variants"
+        subject = name_variants(outcome.variant for outcome in group)
         is_notable = len(outcomes) == 1 or first.metrics("better") or first.metrics("worse")
         with_changes = bool(is_notable) and len(group) == 1 and len(first.changes) > 1 and first.has_interval
         clauses.append(first.clause(subject, reference, len(group) > 1, with_changes))

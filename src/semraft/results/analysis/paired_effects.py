@@ -17,7 +17,7 @@ from semraft.results.analysis.records import (
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.scenes import scene_sums
 from semraft.results.analysis.statistics import Interval, IntervalEstimate, Sums, pooled
-from semraft.results.analysis.variants import is_compared, lower_is_better
+from semraft.results.analysis.variants import covers_same_pixels, is_compared, lower_is_better
 
 EFFECTS_PCT = (2, 5, 10)
 """The effects, in percent of the reference's mean, for which the required number of seeds is reported."""
@@ -32,14 +32,16 @@ def compare_variant(
     """Yield one comparison per metric, with its statistics over seeds, scenes and training steps.
 
     `pairs` holds each run of the variant together with the base run of the same seed. `only` restricts the
-    metrics. A metric is compared only if all runs have it.
+    metrics. A metric is compared only if all runs have measured it on the same pixels.
     """
     pairs = [(run, other) for run, other in pairs if split in run.splits and split in other.splits]
     finals = [run.final(split)[1] for pair in pairs for run in pair]
     metrics = [
         metric
         for metric in ((only or finals[0]) if finals else ())
-        if is_compared(metric) and all(math.isfinite(final.get(metric, math.nan)) for final in finals)
+        if is_compared(metric)
+        and all(math.isfinite(final.get(metric, math.nan)) for final in finals)
+        and covers_same_pixels(metric, finals)
     ]
     if not metrics:
         return

@@ -14,6 +14,7 @@ from typing import Any
 from semraft.results.analysis.comparability import (
     find_duplicate_seeds,
     find_unpaired_runs,
+    pair_runs,
     require_one_protocol,
     without_fingerprints,
 )
@@ -26,9 +27,15 @@ from semraft.results.analysis.metric_names import require_deciding_metric, weigh
 from semraft.results.analysis.outcome import find_outcomes
 from semraft.results.analysis.paired_effects import compare_variant
 from semraft.results.analysis.records import Comparison, Summary, ValidationSet
-from semraft.results.analysis.runs import Run, complete_objects, health_of, load_run
+from semraft.results.analysis.runs import Run, complete_objects, have_same_truth, health_of, load_run
 from semraft.results.analysis.steps import at_step, compare_each_step, require_step, validated_steps
-from semraft.results.analysis.study_file import DEFAULT_METRIC, RUNS, read_study, selected_variants
+from semraft.results.analysis.study_file import (
+    DEFAULT_METRIC,
+    RUNS,
+    SPLIT_TITLES,
+    read_study,
+    selected_variants,
+)
 from semraft.results.analysis.study_runs import as_planned, protocol_of
 from semraft.results.analysis.variants import Counted, comparable, mean_metrics, variants
 from semraft.results.analysis.verdict import verdict
@@ -95,7 +102,8 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Su
     # If only a part of the study was run, the reference of that part serves as the base.
     base = next((name for name in (described["base"], *against.values()) if name in done), described["base"])
     metric = default_metric(runs) if described["metric"] == DEFAULT_METRIC else described["metric"]
-    numbers = compare(runs, protocol, base, against, metric, scored_starts(study), step)
+    titles = SPLIT_TITLES.get(described["name"])
+    numbers = compare(runs, protocol, base, against, metric, scored_starts(study), step, titles)
     numbers["question"] = described["question"] or default_question(described["about"], numbers["against"])
     numbers["note"] = described.get("note", "")
     for entry in numbers["runs"]:
@@ -123,6 +131,7 @@ def compare(
     metric: str = DEFAULT_METRIC,
     scored: Sequence[Run] = (),
     step: int | None = None,
+    titles: Mapping[str, str] | None = None,
 ) -> Summary:
     """Return the summary of any runs as a JSON value. Runs that are not comparable get no differences.
 
@@ -132,6 +141,7 @@ def compare(
         against: The reference of each variant that is not compared with `base`.
         scored: Runs that have only scored their initial weights.
         step: The step that the user has selected. The runs must come from `at_step`.
+        titles: The words that replace the names of validation sets in the headline.
 
     Raises:
         ValueError: No run belongs to `base`, or `metric` cannot decide a comparison.
@@ -150,15 +160,7 @@ def compare(
         name: {run.seed: run for run in reversed(group) if (name, run.seed) not in left_out}
         for name, group in groups.items()
     }
-    apart = {(unpaired.variant, unpaired.seed) for unpaired in unpaired_runs}
-    paired = {
-        name: [
-            (run, counted[reference][seed])
-            for seed, run in sorted(counted[name].items())
-            if seed in counted.get(reference, {}) and (name, seed) not in apart
-        ]
-        for name, reference in references.items()
-    }
+    paired = {name: pair_runs(counted, name, reference) for name, reference in references.items()}
     splits: dict[str, ValidationSet] = {}
     comparisons: list[Comparison] = []
     for split in dict.fromkeys(split for run in runs for split in run.splits):
@@ -225,7 +227,7 @@ def compare(
         result["labels"] = describe_labels(outcome, pairing, tests, outcomes)
     _complete_answer(numbers)
     numbers = json_ready(numbers)
-    numbers["verdict"]["headline"] = headline(numbers, outcomes, tests)
+    numbers["verdict"]["headline"] = headline(numbers, outcomes, tests, titles or {})
     return numbers
 
 
@@ -239,9 +241,13 @@ def _weighted_metrics(runs: Sequence[Run], comparisons: Sequence[Comparison]) ->
 
 
 def _with_same_pairs(runs: Sequence[Run], splits: Sequence[str]) -> list[str]:
-    """Return the validation sets that have the same pairs and data in all runs."""
+    """Return the validation sets that have the same pairs, data and ground truth in all runs."""
     drawn = {split: [run.validation(split) for run in runs if split in run.splits] for split in splits}
-    return [split for split, found in drawn.items() if all(entry == found[0] for entry in found)]
+    return [
+        split
+        for split, found in drawn.items()
+        if all(entry == found[0] for entry in found) and have_same_truth(runs, split)
+    ]
 
 
 def _complete_answer(numbers: Summary) -> None:

@@ -11,7 +11,7 @@ import numpy as np
 
 from semraft.config import TermConfig, term_text
 from semraft.config.resumable import PLACES, RESUMABLE_FIELDS
-from semraft.metrics import METRICS, Metric, split_metric_name
+from semraft.metrics import ALL, METRICS, Metric, metric_name, split_metric_name
 from semraft.results.analysis.runs import Run, have_same_truth
 from semraft.results.analysis.study_file import machine_fields
 
@@ -20,6 +20,10 @@ Counted = Mapping[str, Mapping[int, Run]]
 
 DECIMALS = {"px": 3, "fraction": 4, "per cent": 2, "0..100": 2, "pixels": 0}
 """The number of decimal places for each unit."""
+
+REGION_TOLERANCE = 1e-3
+REGION_TOLERANCE_PX = 4
+"""The relative or absolute difference in a region's size that is left to rendering on other processors."""
 
 SAME_VARIANT_FIELDS = {
     "seed",
@@ -120,6 +124,19 @@ def comparable(runs: Sequence[Run], split: str) -> bool:
     scored = [(run.validation(split), *run.final(split)) for run in runs if split in run.splits]
     recorded = [(draw, step, metrics.get("pairs")) for draw, step, metrics in scored]
     return all(entry == recorded[0] for entry in recorded) and have_same_truth(runs, split)
+
+
+def covers_same_pixels(metric: str, scores: Sequence[Mapping[str, float | None]]) -> bool:
+    """Return whether the region of a metric has one size in all of these validations.
+
+    Its pixels depend on the labels and the label table. Before release 0.9.0, the boundaries between a
+    dataset's own classes did not count.
+    """
+    region = split_metric_name(metric)[1] if definition(metric) else ALL
+    sizes = [size for row in scores if (size := row.get(metric_name("valid", region))) is not None]
+    if region == ALL or not sizes:
+        return True
+    return math.isclose(min(sizes), max(sizes), rel_tol=REGION_TOLERANCE, abs_tol=REGION_TOLERANCE_PX)
 
 
 def definition(metric: str) -> Metric | None:

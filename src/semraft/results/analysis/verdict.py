@@ -9,6 +9,7 @@ from semraft.results.analysis.conclusion import (
     capitalize,
     describe_evidence,
     format_change,
+    quoted,
     tested_together,
 )
 from semraft.results.analysis.metric_names import metric_label
@@ -41,9 +42,9 @@ def verdict(
     first: dict[str, Result] = {}
     for result in results:
         first.setdefault(result["variant"], result)
-    why = f"no variant shares a counted seed with {base}"
+    why = f"no variant shares a counted seed with {quoted(base)}"
     if are_paired:
-        why = "the runs have no validation set with the same pairs, data and step"
+        why = "the runs have no validation set with the same pairs, data and step, and finite scores"
     nothing = f"Nothing is compared: {why}."
     return {
         "metric": metric,
@@ -78,7 +79,7 @@ def _result(outcome: Outcome, by_metric: Mapping[str, Comparison], metric: str) 
         "metric": deciding["metric"],
         **outcome.to_json(),
         "difference": deciding["difference"],
-        "text": f"On {outcome.split}, {outcome.clause(outcome.variant, outcome.against)}: {evidence}",
+        "text": f"On {outcome.split}, {outcome.statement}: {evidence}",
         "evidence": evidence,
         "elsewhere": _describe_side_effects(outcome, by_metric),
         "differs": "",

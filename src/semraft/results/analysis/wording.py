@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from semraft.config.class_names import ALL_THINGS, parse_class_weights
 from semraft.config.run import DECODERS
 from semraft.results.analysis.conclusion import MAX_LISTED, list_words
 from semraft.results.analysis.runs import Run
@@ -103,7 +104,7 @@ def describe_control(control: Run, variant: Run) -> str:
 
 def weighted_classes(term: Mapping[str, Any]) -> str:
     """Return the option `classes` of the term `class-weight`."""
-    return str(term.get("options", {}).get("classes", "things"))
+    return str(term.get("options", {}).get("classes", ALL_THINGS))
 
 
 def terms_of(run: Run) -> dict[str, dict[str, Any]]:
@@ -146,8 +147,16 @@ def _describe_term(term: Mapping[str, Any]) -> str:
 
 
 def _weighted_pixels(term: Mapping[str, Any]) -> str:
-    classes = weighted_classes(term)
-    named = "people and vehicles" if classes == "things" else list_words(classes.split("+"))
+    weights = parse_class_weights(weighted_classes(term))
+    words = {name: "people and vehicles" if name == ALL_THINGS else name for name in weights}
+    chosen = [
+        words[name] if weight == 1 else f"{words[name]} ({weight:g} times)"
+        for name, weight in weights.items()
+        if weight
+    ]
+    named = list_words(chosen) or "no class"
+    if excluded := [words[name] for name, weight in weights.items() if not weight]:
+        named += f" except {list_words(excluded)}"
     if term.get("labels") == "none":
         return f"the pixels with the largest errors instead of {named}"
     return named

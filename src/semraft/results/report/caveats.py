@@ -6,13 +6,14 @@ Caveats only inform the reader. `semraft.results.analysis` decides which runs ar
 from collections.abc import Iterable, Sequence
 from typing import Literal, NamedTuple
 
+from semraft.metrics import split_metric_name
 from semraft.notices import join_some
 from semraft.results.analysis.comparability import training_data
-from semraft.results.analysis.conclusion import counted, list_words
+from semraft.results.analysis.conclusion import counted, list_words, name_variants, quoted
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run, broken_losses, have_same_truth, health_of
-from semraft.results.analysis.variants import variants
+from semraft.results.analysis.variants import covers_same_pixels, variants
 
 MAX_NAMED = 10
 """The maximum number of missing runs that a caveat lists. A partly run study can have a hundred of them."""
@@ -51,17 +52,19 @@ def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]
 def replicate_caveats(numbers: Summary) -> Iterable[Caveat]:
     """Yield caveats about runs that are not counted, lack fingerprints, or are missing from the study."""
     for run in numbers["duplicate_seeds"]:
-        text = f"{run['variant']} seed {run['seed']} duplicates seed {run['of']}"
+        text = f"{quoted(run['variant'])} seed {run['seed']} duplicates seed {run['of']}"
         yield Caveat("warning", f"{text} (same {', '.join(run['same'])}) and is not counted.")
     for run in numbers["unpaired_runs"]:
-        text = f"{run['variant']} seed {run['seed']} does not share {', '.join(run['differs'])} with"
+        text = f"{quoted(run['variant'])} seed {run['seed']} does not share {', '.join(run['differs'])} with"
         reference = numbers["against"][run["variant"]]
-        yield Caveat("warning", f"{text} {reference} despite equal settings, so the two are not compared.")
+        yield Caveat(
+            "warning", f"{text} {quoted(reference)} despite equal settings, so the two are not compared."
+        )
     if missing := numbers.get("missing"):
         text = f"Unfinished runs, which are left out: {join_some(missing, MAX_NAMED)}."
         yield Caveat("warning", f"{text} `semraft report --step N` compares the runs that reached step N.")
     if unscored := numbers["initial"]["missing"]:
-        who = "" if len(unscored) == len(numbers["variants"]) else f" of {', '.join(unscored[:MAX_NAMED])}"
+        who = "" if len(unscored) == len(numbers["variants"]) else f" of {name_variants(unscored)}"
         remedy = "Repeat `semraft study run`" if "missing" in numbers else "Train with --validate-start"
         text = f"The score of the initial weights{who} is missing, so training may have made them worse."
         yield Caveat("warning", f"{text} {remedy} to get it.")
@@ -130,6 +133,10 @@ def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
             differs = "the ground truth differs between runs"
         if differs:
             yield Caveat("stop", f"{split}: {differs}. Their scores are not comparable.")
+        elif regions := _unequal_regions(scored, split):
+            text = f"{split}: the regions {join_some(regions, MAX_NAMED)} differ between runs"
+            why = "The runs used other labels, or were scored by different releases."
+            yield Caveat("warning", f"{text}, so their scores are not compared. {why}")
         last = sorted({run.final(split)[0] for run in scored})
         if len(last) > 1:
             text = f"{split}: the last validations are at different steps ({', '.join(map(str, last))})."
@@ -138,6 +145,12 @@ def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
         if len(found) > 1:
             text = f"The training dataset {name} differs between runs"
             yield Caveat("stop", f"{text}, which may explain differences.")
+
+
+def _unequal_regions(runs: Sequence[Run], split: str) -> list[str]:
+    finals = [run.final(split)[1] for run in runs]
+    unequal = [metric for row in finals for metric in row if not covers_same_pixels(metric, finals)]
+    return list(dict.fromkeys(split_metric_name(metric)[1] for metric in unequal))
 
 
 def _seed_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
@@ -152,4 +165,4 @@ def _seed_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
     single = [name for name, found in seeds.items() if len(set(found)) == 1]
     if len(seeds) > 1 and single:
         why = "Runs with different seeds often differ by as much as the variants do."
-        yield Caveat("warning", f"There is only one seed for {', '.join(single)}. {why}")
+        yield Caveat("warning", f"There is only one seed for {', '.join(map(quoted, single))}. {why}")

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from semraft.results.analysis.conclusion import MAX_LISTED, describe_change
+from semraft.results.analysis.conclusion import MAX_LISTED, describe_change, quoted
 from semraft.results.analysis.records import Change, ControlResult, JointDecision, Result, Summary
 
 
@@ -28,7 +28,7 @@ def stated_changes(entry: JointDecision) -> list[Change]:
 def describe_controls(numbers: Summary) -> list[str]:
     """Return a sentence for each of the first controls that states what it does. The cards have all."""
     described = [test for test in numbers["controls"] if "control_does" in test]
-    sentences = [f"The control {test['against']} {test['control_does']}." for test in described]
+    sentences = [f"The control {quoted(test['against'])} {test['control_does']}." for test in described]
     return list(dict.fromkeys(sentences))[:MAX_LISTED]
 
 

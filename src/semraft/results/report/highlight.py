@@ -60,16 +60,17 @@ def choose_highlight(runs: Sequence[Run], against: Mapping[str, str]) -> Highlig
     source = next((run for run in shown.values() if split in run.pair_files and object_ids(run)), first)
     ids = [] if all(run.is_flow_frozen for run in shown.values()) else object_ids(source)
     chosen = max(source.pair_files[split][:MAX_CANDIDATES], key=lambda path: _legibility(path, ids))
+    example = load_pair(chosen)
     versions = {
-        variant: (run, load_pair(path))
+        variant: (run, saved)
         for variant, run in shown.items()
         for path in run.pair_files.get(split, ())
-        if path.name == chosen.name
+        if path.name == chosen.name and (saved := load_pair(path)).shows_same(example)
     }
     pairs = {variant: pair for variant, (_, pair) in versions.items()}
     pair = next(iter(pairs.values()))
     flow_px = None if pair.is_still else flow_scale_px(pair)
-    labels = load_pair(chosen).labels1
+    labels = example.labels1
     close_up = None if labels is None else draw_close_up(np.isin(labels, ids), versions, split, against)
     return Highlight(
         id=pair.id,

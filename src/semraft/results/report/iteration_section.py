@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
-from semraft.results.analysis.conclusion import MAX_LISTED, list_words, with_unit
+from semraft.results.analysis.conclusion import MAX_LISTED, list_words, quoted, with_unit
 from semraft.results.analysis.runs import Run
 from semraft.results.report.figures import (
     Chart,
@@ -29,10 +29,10 @@ def errors_by_iteration(tables: Sequence[Table]) -> Iterator[tuple[str, Chart]]:
             continue
         first, last = (with_unit("epe", trained[0].y[end]) for end in (0, -1))
         text = (
-            f"On {table.split}, the EPE of {trained[0].label} goes from {first} after the first iteration to "
-            f"{last} after iteration {trained[0].x[-1]}."
+            f"On {table.split}, the EPE of {quoted(trained[0].label)} goes from {first} after the first "
+            f"iteration to {last} after iteration {trained[0].x[-1]}."
         )
-        early = [f"{c.label} (iteration {c.x[c.y.argmin()]})" for c in trained if c.y.min() < c.y[-1]]
+        early = [f"{quoted(c.label)} (iteration {c.x[c.y.argmin()]})" for c in trained if c.y.min() < c.y[-1]]
         if early:
             who = list_words(early) if len(early) <= MAX_LISTED else f"{len(early)} variants"
             yield f"{text} An earlier iteration has the lowest error for {who}.", chart

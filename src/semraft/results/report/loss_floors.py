@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.results.analysis.conclusion import quoted
 from semraft.results.analysis.runs import Run
 from semraft.results.diagnosis.record import Series, series
 from semraft.results.report.figures import (
@@ -44,7 +45,7 @@ class LossFloor(NamedTuple):
         """The explanation, in one sentence."""
         why = ", because the true flow varies inside a class" if self.term == V1 else ""
         start = f"The ground truth itself has a {self.term} loss of {self.floor:.3g}{why}"
-        reached = f"the flow of {self.variant} has {self.value:.3g}"
+        reached = f"the flow of {quoted(self.variant)} has {self.value:.3g}"
         if self.value <= self.floor:
             return f"{start}; {reached} already, so even exact flow would not lower the loss."
         fall_pct = 100 * (self.value - self.floor) / max(abs(self.value), abs(self.floor))

@@ -128,7 +128,7 @@ def pair_pictures(
         ordered = sorted(saved, key=lambda name: gain((split, ids[name])))
         for name in ordered[:few] + ordered[few:][-few:]:
             loaded = [(run, color, variant, load_pair(path)) for run, color, variant, path in saved[name]]
-            alike = [entry for entry in loaded if entry[-1].id == ids[name]]
+            alike = [entry for entry in loaded if entry[-1].shows_same(loaded[0][-1])]
             drawn = _pair_pictures(split, alike, numbers["against"], scores.get((split, ids[name])))
             labels = [f"{own} seed {run.seed}" for one in compared for run, _, own, _ in alike if run is one]
             yield drawn._replace(

@@ -14,7 +14,7 @@ from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
 from semraft.notices import option
 from semraft.ops.color import color_wheel_legend
 from semraft.results.analysis.comparability import FINGERPRINTS
-from semraft.results.analysis.conclusion import OUTCOMES, format_change, format_interval, with_unit
+from semraft.results.analysis.conclusion import OUTCOMES, format_change, format_interval, quoted, with_unit
 from semraft.results.analysis.headline import main_metric
 from semraft.results.analysis.initial import NAME, initial_of, scored_starts
 from semraft.results.analysis.metric_names import explain_metrics, metric_label
@@ -209,7 +209,7 @@ def write_page(runs: Sequence[Run], numbers: Summary, out: Path, scored: Sequenc
 
 def _questions(values: dict[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield the anchor and the heading of each question that the page can answer."""
-    compared = list(values["numbers"]["against"])
+    compared = [quoted(name) for name in values["numbers"]["against"]]
     if any(floor.holds_v1_up for floor in values["floors"]):
         yield "floors", "Why does the semantic loss hardly fall?"
     elif values["floors"]:

@@ -5,12 +5,11 @@ from itertools import groupby
 
 from semraft.metrics import split_metric_name
 from semraft.results.analysis.conclusion import (
-    MAX_LISTED,
     OUTCOMES,
     counted,
     format_change,
     format_interval,
-    list_words,
+    name_variants,
 )
 from semraft.results.analysis.metric_names import MEANINGS, metric_label
 from semraft.results.analysis.records import Change, ControlResult, Result, Summary
@@ -105,5 +104,4 @@ def _worse_than_start(numbers: Summary) -> Iterator[str]:
     for split in numbers["splits"]:
         changes = [change for change in numbers["initial"]["changes"] if change["split"] == split]
         if names := [change["variant"] for change in changes if change["state"] == "worse"]:
-            who = list_words(names) if len(names) <= MAX_LISTED else f"{len(names)} variants"
-            yield f"On {split}, the initial weights are better than {who}."
+            yield f"On {split}, the initial weights are better than {name_variants(names)}."

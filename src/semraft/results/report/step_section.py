@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.results.analysis.conclusion import OUTCOMES, counted, describe_change, list_words
+from semraft.results.analysis.conclusion import OUTCOMES, counted, describe_change, list_words, quoted
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.outcome import describe_decided
 from semraft.results.analysis.records import StepResult, Summary
@@ -48,7 +48,8 @@ def step_histories(numbers: Summary, marks: Sequence[Mark]) -> Iterator[StepHist
 
 def _describe(entries: Sequence[StepResult]) -> str:
     """State at which steps a variant was significantly better or worse, and where its mean was best."""
-    variant, reference, split = entries[0]["variant"], entries[0]["against"], entries[0]["split"]
+    variant, reference = quoted(entries[0]["variant"]), quoted(entries[0]["against"])
+    split = entries[0]["split"]
     untested = [e for e in entries if not e["interval"] or e["interval"]["basis"] == ONLY_SEEDS]
     changes = {e["outcome"]: e["changes"] for e in entries if e["better_in"] or e["worse_in"]}
     decided = [

@@ -5,9 +5,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from semraft.metrics import ALL, BY_LABELS, COVERED_F1, METRICS, OF_HEADS, STRATA, split_metric_name
+from semraft.results.analysis.conclusion import quoted
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.study_file import DEFAULT_METRIC
-from semraft.results.analysis.variants import format_value, is_compared, lower_is_better
+from semraft.results.analysis.variants import covers_same_pixels, format_value, is_compared, lower_is_better
 from semraft.results.report.figures import INITIAL_COLOR
 from semraft.runs.scores import PHOTOMETRIC, head_texts
 
@@ -116,7 +117,7 @@ def describe_heads(found: Sequence[Table]) -> Iterator[str]:
     for table in found:
         for row in table.variant_rows:
             if not row.is_initial and (texts := head_texts(row.metrics)):
-                yield f"On {table.split}, {row.variant} has {'; '.join(texts)}."
+                yield f"On {table.split}, {quoted(row.variant)} has {'; '.join(texts)}."
 
 
 def _table(numbers: Summary, split: str) -> Table:
@@ -157,9 +158,13 @@ def _known(values: dict[str, float | None]) -> dict[str, float]:
 
 
 def _best(metric: str, means: Sequence[dict[str, Any]]) -> list[str]:
-    """Return the variants with the best rounded mean, or an empty list if fewer than two have a value."""
+    """Return the variants with the best rounded mean, or an empty list if the means cannot be ranked."""
     values = _known({mean["variant"]: mean["metrics"].get(metric) for mean in means})
-    if not is_compared(metric) or len(values) < 2:
+    if (
+        not is_compared(metric)
+        or len(values) < 2
+        or not covers_same_pixels(metric, [mean["metrics"] for mean in means])
+    ):
         return []
     best = format_value(metric, (min if lower_is_better(metric) else max)(values.values()))
     return [name for name, value in values.items() if format_value(metric, value) == best]

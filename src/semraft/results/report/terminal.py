@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from itertools import chain
 
-from semraft.results.analysis.conclusion import counted
+from semraft.results.analysis.conclusion import counted, quoted
 from semraft.results.analysis.metric_names import explain_metrics, metric_label
 from semraft.results.analysis.records import Result, Summary
 from semraft.results.analysis.runs import Run
@@ -42,7 +42,8 @@ def final_table(runs: Sequence[Run], numbers: Summary) -> str:
 
 
 def _format_result(result: Result) -> str:
-    title = f"{result['variant']} against {result['against']} on {result['split']}: {result['outcome']}"
+    variant, reference = quoted(result["variant"]), quoted(result["against"])
+    title = f"{variant} against {reference} on {result['split']}: {result['outcome']}"
     title += " (ends worse than it began)" if result["from_initial"] == "worse" else ""
     parts = (result["differs"], result["evidence"], result["elsewhere"], result["labels"])
     return "\n".join([wrap(title, ""), *(wrap(part, "  ") for part in parts if part)])

@@ -103,8 +103,8 @@ _DEMO_WEIGHT = "class-weight:0.5"
 VIPER_DEMO = Study(
     name="viper-demo",
     about="the study of `semraft demo`: base, V1, more weight on objects and its control; minutes on a CPU",
-    question="Does the flow of people and vehicles improve if training gives them more weight (objects), or "
-    "adds a smoothness loss inside each class (v1)?",
+    question='Does the flow of people and vehicles improve if training gives them more weight ("objects"), '
+    'or adds a smoothness loss inside each class ("v1")?',
     metric="epe_objects",
     variants={
         "base": _DEMO_BASE,
@@ -115,8 +115,8 @@ VIPER_DEMO = Study(
     base="base",
     seeds=SEEDS,
     note="These short runs use generated frames, not VIPER itself, and do not predict the full study. To "
-    f"show an effect in so few steps, objects adds {_DEMO_WEIGHT} to the plain flow loss of base, which is "
-    f"more than the recommended {OBJECT_WEIGHT}.",
+    f'show an effect in so few steps, "objects" adds {_DEMO_WEIGHT} to the plain flow loss of "base", '
+    f"which is more than the recommended {OBJECT_WEIGHT}.",
     next_command=_FULL_STUDY,
 )
 

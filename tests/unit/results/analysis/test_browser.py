@@ -151,7 +151,7 @@ def test_the_first_screen_has_question_answer_and_images(browser: Any, tmp_path:
     for page in opened(browser, tmp_path / "report.html", width=1280, height=800):
         assert page.locator("h1").inner_text() == question
         assert "EPE on moving objects" in page.locator(".setup").inner_text()
-        assert "better than base" in page.locator(".answer").inner_text()
+        assert 'better than "base"' in page.locator(".answer").inner_text()
         first_screen = "h1, .answer, .main-charts canvas, .panels img"
         assert page.evaluate(BELOW_OR_BESIDE, first_screen) == [False] * 7
         assert page.locator(".panels img").evaluate_all(

@@ -39,7 +39,7 @@ def test_the_sentence_has_the_change_and_its_interval(tmp_path):
     ends = [100 * epe["crossed"][end] / 2.02 for end in ("low", "high")]
     assert list(map(float, printed_interval(good["text"]))) == pytest.approx(ends, abs=0.051)
     assert "80 % power" in null["text"]
-    assert re.search("good is better.*null.*no significant", numbers["verdict"]["answer"])
+    assert re.search('"good" is better.*null.*no significant', numbers["verdict"]["answer"])
 
 
 def test_the_deciding_metric_decides_and_the_cost_is_reported(tmp_path):
@@ -51,7 +51,7 @@ def test_the_deciding_metric_decides_and_the_cost_is_reported(tmp_path):
     (result,) = verdict["variants"]
     assert (verdict["metric"], result["metric"], result["state"]) == ("epe_moving", "epe_moving", "trade")
     assert "moving objects \N{MINUS SIGN}27.9 %" in result["text"]
-    assert "v1 is better than base on moving objects but worse on all pixels" in result["text"]
+    assert '"v1" is better than "base" on moving objects but worse on all pixels' in result["text"]
     assert "Overall EPE +3.0 %" in result["evidence"]
     assert "occluded pixels +23.6 % (significant)" in result["elsewhere"]
 
@@ -108,7 +108,7 @@ def test_an_interval_excludes_zero_if_and_only_if_there_is_a_verdict(tmp_path):
 
 def test_the_question_is_the_studys_own_or_derived(tmp_path):
     study = make_study(tmp_path, {"base": (0.0,), "v1": (-0.3,)})
-    assert summarize(study)["question"] == "Is v1 better than base?"  # As release 0.1.0 wrote study.json.
+    assert summarize(study)["question"] == 'Is "v1" better than "base"?'  # As release 0.1.0 wrote study.json.
     assert summarize(study, about="does V1 help? three seeds")["question"] == "Does V1 help?"
     numbers = summarize(study, question="Do labels help?", metric="fl")
     assert (numbers["question"], numbers["verdict"]["metric"]) == ("Do labels help?", "fl")

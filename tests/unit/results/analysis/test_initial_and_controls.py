@@ -65,7 +65,7 @@ def report(study):
 def test_a_winner_that_ends_worse_than_its_start_is_reported(tmp_path):
     text, header, page, summary = report(plant(tmp_path, 1.5, base=0.0, census=-0.3))
     for shown in (text, header):
-        assert "census is better than base" in shown
+        assert '"census" is better than "base"' in shown
         assert re.search(r"1\.500 px .*every variant ends worse than it began", shown)
     assert [entry["state"] for entry in summary["initial"]["changes"]] == ["worse", "worse"]
     assert "initial weights - 0 1.500*" in text
@@ -77,11 +77,13 @@ def test_a_winner_that_ends_worse_than_its_start_is_reported(tmp_path):
 def test_each_variant_is_compared_with_the_start(tmp_path):
     *_, summary = report(plant(tmp_path, 1.7, base=0.0, census=-0.3, both=-0.6))
     (sentence,) = summary["verdict"]["initial"]
-    assert re.search("base and census end worse .*not significant for census.*both ends better", sentence)
+    assert re.search(
+        '"base" and "census" end worse .*not significant for "census".*"both" ends better', sentence
+    )
 
 
 @pytest.mark.parametrize(
-    ("both", "claim"), [(-0.3, "control census explains the gain"), (-0.6, "labels help")]
+    ("both", "claim"), [(-0.3, 'control "census" explains the gain'), (-0.6, "labels help")]
 )
 def test_a_claim_about_labels_rests_on_the_control(tmp_path, both, claim):
     text, header, _, summary = report(plant(tmp_path, 2.5, base=0.0, census=-0.3, both=both))
@@ -95,7 +97,7 @@ def test_a_missing_control_and_a_missing_start_are_reported(tmp_path):
     text, header, _, summary = report(plant(tmp_path, None, base=0.0, both=-0.3))
     assert summary["initial"]["missing"] == ["base", "both"]
     for shown in (text, header):
-        assert "both cannot be credited to the labels" in shown
+        assert '"both" cannot be credited to the labels' in shown
         assert "initial weights is missing" in shown
 
 
@@ -137,13 +139,13 @@ def test_a_control_may_differ_only_in_what_uses_labels(tmp_path):
         ({"control": -0.3}, "No effect of the labels"),
         ({"control": 0.0}, "The labels help"),
         ({"control": -0.6}, "The labels do harm"),
-        ({}, "v1 cannot be credited to the labels"),
+        ({}, '"v1" cannot be credited to the labels'),
     ],
 )
 def test_the_answer_says_whether_v1_helps_and_whether_the_labels_do(tmp_path, effects, claim):
     *_, summary = report(plant(tmp_path, 2.5, base=0.0, v1=-0.3, **effects))
     of_v1, of_labels = summary["verdict"]["headline"].split(". ")
-    assert re.search("v1 (is|and control are) better than base", of_v1)
+    assert re.search('"v1" (is|and "control" are) better than "base"', of_v1)
     assert claim in of_labels
     assert [entry["against"] for entry in summary["controls"]] == list(effects)
 
@@ -152,7 +154,7 @@ def test_beating_a_harmful_control_is_no_gain(tmp_path):
     text, header, *_ = report(plant(tmp_path, 2.5, base=0.0, v1=0.0, control=0.6))
     for shown in (text, header):
         assert "labels help" not in shown
-        assert "no overall gain is shown: v1 is better than control" in shown
+        assert 'no overall gain is shown: "v1" is better than "control"' in shown
 
 
 def test_an_unfinished_control_credits_nothing_to_the_labels(tmp_path):

@@ -60,7 +60,7 @@ def test_a_trade_is_a_trade_whichever_metric_decides(equal_runs, metric, factors
     for name in ("headline", "answer", "text"):
         assert " but worse " in numbers["verdict"][name]
         assert not re.search(
-            r"better than (its )?(base|control)(?! on | in )\b|labels help", numbers["verdict"][name]
+            r'better than (its control|"base"|"control")(?! on | in )|labels help', numbers["verdict"][name]
         )
 
 
@@ -72,10 +72,10 @@ def test_the_page_and_the_terminal_give_both_changes_with_their_intervals(equal_
     change = r" %, interval \S+ % to \S+ %"
     for text in (page, final_table(runs, numbers)):
         text = " ".join(text.replace("\N{MINUS SIGN}", "-").split())
-        for reference in ("base", "control"):
+        for reference, words in (("base", '"base"'), ("control", "its control")):
             assert re.search(rf"objects {reference} \+10\.0{change} -20\.0{change} (▲▼ )?{TRADE}", text)
-            assert f"{reference} on people and vehicles by 20.0 %, but worse on all pixels by 10.0 %" in text
-    assert "is better than base on people and vehicles but worse on all pixels at step" in page
+            assert f"{words} on people and vehicles by 20.0 %, but worse on all pixels by 10.0 %" in text
+    assert 'is better than "base" on people and vehicles but worse on all pixels at step' in page
 
 
 @pytest.mark.parametrize(("metric", "state"), [("epe", "undecided"), ("epe_objects", "better")])
@@ -119,7 +119,7 @@ def test_earlier_steps_and_the_initial_weights_show_the_trade_too(equal_runs):
     last = [entry for entry in numbers["by_step"] if (entry["step"], entry["variant"]) == (400, "objects")]
     assert [entry["outcome"] for entry in last] == [TRADE]
     assert result_of(numbers)["from_initial"] == "trade"
-    assert re.search(rf"objects ends at \S+ px \({TRADE}\)", numbers["verdict"]["initial"][0])
+    assert re.search(rf'"objects" ends at \S+ px \({TRADE}\)', numbers["verdict"]["initial"][0])
 
 
 def test_old_runs_get_the_region_only_beside_a_new_run_or_if_it_decides(equal_runs):

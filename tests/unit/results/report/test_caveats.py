@@ -66,7 +66,7 @@ def test_an_extended_run_is_named_and_not_compared_with_shorter_ones(tmp_path: P
 
 def test_one_seed_each_proves_nothing(tmp_path: Path) -> None:
     runs = [load_run(make_run(tmp_path / recipe, recipe)) for recipe in ("world-base", "world-semantic-v1")]
-    assert "one seed for world-base, world-semantic-v1" in texts(runs, "warning")
+    assert 'one seed for "world-base", "world-semantic-v1"' in texts(runs, "warning")
     assert "one seed" not in texts(runs[:1], "warning")
 
 
@@ -146,8 +146,8 @@ def test_runs_that_do_not_count_are_named_once(tmp_path: Path) -> None:
     runs = finished_runs(study)
     numbers = compare(runs, {}, "base") | {"missing": ["v1-seed9"]}
     said = [caveat.text for caveat in replicate_caveats(numbers)]
-    assert re.search("v1 seed 2 duplicates seed 0.*sample order", said[0])
-    assert re.search("v1 seed 1 .*first batches.*base", "\n".join(said))
+    assert re.search('"v1" seed 2 duplicates seed 0.*sample order', said[0])
+    assert re.search('"v1" seed 1 .*first batches.*base', "\n".join(said))
     assert ": v1-seed9." in said[-1]
     many = [f"v1-seed{seed}" for seed in range(100)]
     assert " v1-seed9 and 90 more." in [*replicate_caveats(numbers | {"missing": many})][-1].text

@@ -238,7 +238,7 @@ def test_the_terminal_shows_the_same_numbers(tmp_path: Path) -> None:
     loaded = [load_run(run) for run in runs]
     assert text == final_table(loaded, compare(loaded, {}, "world-base"))
     lines = text.splitlines()
-    assert lines[0] == "Question: Is world-semantic-v1 better than world-base?"
+    assert lines[0] == 'Question: Is "world-semantic-v1" better than "world-base"?'
     assert lines[1].startswith("Setup:")
     title = next(index for index, line in enumerate(lines) if line.startswith("world-val, 2 pairs (* "))
     columns, base, variant = (line.split() for line in lines[title + 1 : title + 4])

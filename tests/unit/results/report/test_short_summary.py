@@ -57,7 +57,7 @@ def test_any_result_gives_three_plain_sentences_and_a_short_table(equal_runs, se
 def test_the_classes_of_class_weight_get_their_change_beside_another_metric(equal_runs, tmp_path):
     runs = planted(equal_runs, SPLIT, {"cars": {"epe_car": 0.8}})
     numbers = compare(runs, {}, "base", metric="fl")
-    assert "cars better on car pixels by 20.0 %" in numbers["verdict"]["headline"]
+    assert '"cars" better on car pixels by 20.0 %' in numbers["verdict"]["headline"]
     for reference in ("base", "cars-no-labels"):
         assert re.search(rf"\ncars +{reference} .*20\.0 % \(.*\) better\n", short_summary(runs, numbers))
     write_page(runs, numbers, tmp_path / "report.html")
