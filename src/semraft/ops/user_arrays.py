@@ -1,10 +1,12 @@
-"""`semraft.flow_to_image` and `semraft.warp`, which accept both NumPy arrays and tensors."""
+"""`semraft.flow_to_image`, `semraft.warp` and `semraft.resize_flow`, for both NumPy arrays and tensors."""
 
+from collections.abc import Sequence
 from typing import Any, Literal
 
 import numpy as np
 import torch
 from torch import Tensor
+from torch.nn import functional as F
 
 from semraft.ops import warp as warping
 from semraft.ops.bounds import in_frame
@@ -70,7 +72,8 @@ def warp(
         pixels whose target lies inside the image. The other pixels are 0.
 
     Raises:
-        ValueError: An argument has a wrong shape, or the two differ in size.
+        ValueError: An argument has a wrong shape, or the two differ in size. `resize_flow` fits the flow
+            to a feature map.
 
     Examples:
         >>> image = torch.arange(4.0).view(1, 1, 4)
@@ -89,8 +92,8 @@ def warp(
     images = _to_batch("image", planes)
     if (len(images), *images.shape[2:]) != (len(flows), *flows.shape[2:]):
         raise ValueError(
-            f"image and flow differ in size: {tuple(image.shape)} and {tuple(flow.shape)}; channels "
-            "come first in tensors and last in arrays"
+            f"image and flow differ in size: {tuple(image.shape)} and {tuple(flow.shape)}; "
+            f"{_advise_on_sizes(images, flows)}"
         )
     # Half precision cannot represent the coordinates of large images.
     dtype = torch.promote_types(torch.promote_types(images.dtype, flows.dtype), torch.float32)
@@ -103,6 +106,48 @@ def warp(
     inside = inside if planes.ndim == 4 else inside[0]
     result = _from_batch(warped, planes).reshape(image.shape)
     return result, inside if isinstance(image, Tensor) else inside.numpy()
+
+
+def resize_flow(flow: np.ndarray | Tensor, size: Sequence[int]) -> Any:
+    """Resize a dense flow bilinearly, and scale its vectors to the new pixels.
+
+    For tensors the result is differentiable.
+
+    Args:
+        flow: An array (H, W, 2), or a tensor (2, H, W) or (B, 2, H, W), in pixels.
+        size: The new height and width.
+
+    Returns:
+        The flow in the same layout, in at least float32.
+
+    Raises:
+        ValueError: `flow` has a wrong shape, or `size` is not two positive integers.
+
+    Examples:
+        >>> flow, features = torch.full((1, 2, 96, 160), 8.0), torch.rand(1, 16, 12, 20)
+        >>> small = semraft.resize_flow(flow, features.shape[-2:])
+        >>> small[0, :, 0, 0].tolist()
+        [1.0, 1.0]
+        >>> warped, inside = semraft.warp(features, small)
+    """
+    flows = _to_batch("flow", flow, channels=2)
+    if np.shape(size) != (2,) or not all(np.issubdtype(type(side), np.integer) and side > 0 for side in size):
+        raise ValueError(f"size is {size!r}: expected (height, width) as two positive integers")
+    height, width = map(int, size)
+    flows = flows.to(torch.promote_types(flows.dtype, torch.float32))
+    x, y = F.interpolate(flows, (height, width), mode="bilinear").unbind(1)
+    scaled = [x * (width / flows.shape[3]), y * (height / flows.shape[2])]
+    return _from_batch(torch.stack(scaled, dim=1), flow)
+
+
+def _advise_on_sizes(images: Tensor, flows: Tensor) -> str:
+    """Return the remedy for batches of images and flows that do not match."""
+    _, channels, height, width = images.shape
+    if flows.shape[2:] in ((channels, height), (width, channels)):
+        return "channels come first in tensors and last in arrays"
+    if len(images) != len(flows):
+        return "pass one flow for each image"
+    return f"scale the flow to the image with semraft.resize_flow(flow, ({height}, {width}))"
 
 
 def _holds_ids(images: Tensor) -> bool:
