@@ -17,6 +17,7 @@ from semraft.losses.auxiliary_term import Term, TermInputs
 from semraft.losses.chosen_classes import Weights, class_weight_tables
 from semraft.losses.flow_loss import pixel_losses, supervised_pixels, uses_mixture
 from semraft.losses.reduction import Flows, Loss, at_least_float32, over_counts, refinement_sum
+from semraft.notices import warn
 from semraft.ops.classes import THINGS
 from semraft.sample import MAX_FLOW_PX, required, trusted_pixels
 
@@ -47,7 +48,7 @@ def class_weight(
         flow_gt: The ground-truth flow (B, 2, H, W).
         labels1: The class ids of frame 1.
         valid: The pixels that have ground truth.
-        classes: A list of the distinct ids of the chosen classes, or `{id: weight}`. It is not a list with
+        classes: A list of the ids of the chosen classes, or `{id: weight}`. It is not a list with
             one weight per class. Default: 8 to 11, the people and vehicles among semraft's common classes.
             Labels with other ids, such as Cityscapes' train ids or `batch.class_ids1`, need this argument.
         mixtures: The mixtures as for `laplace_mixture`, whose loss then replaces the L1 error.
@@ -70,7 +71,7 @@ def class_weight(
 
 
 def _weights_by_id(classes: object) -> dict[int, Any]:
-    """Convert the argument `classes`. Anything that may be a list of weights raises a ValueError."""
+    """Convert the argument `classes`. A list with a repeated id gets a warning, as it may hold weights."""
     if isinstance(classes, Mapping):
         entries = list(classes.items())
     elif isinstance(classes, Iterable) and not isinstance(classes, Tensor):
@@ -81,15 +82,20 @@ def _weights_by_id(classes: object) -> dict[int, Any]:
     for class_id, weight in entries:
         is_id = not isinstance(class_id, bool) and isinstance(class_id, Integral) and int(class_id) >= 0
         is_number = isinstance(weight, Real) or (isinstance(weight, Tensor) and not weight.ndim)
-        if not (is_id and is_number and 0 <= weight < math.inf) or class_id in weights:
+        if not (is_id and is_number and 0 <= weight < math.inf):
             raise _wrong_classes(classes)
         weights[int(class_id)] = weight
+    if len(weights) < len(entries):
+        warn(
+            f"classes is {reprlib.repr(classes)}, in which a repeated id counts once: if these are the "
+            "weights of the classes, pass {id: weight}, such as dict(enumerate(weights))"
+        )
     return weights
 
 
 def _wrong_classes(classes: object) -> ValueError:
     return ValueError(
-        f"classes is {reprlib.repr(classes)}: expected a list of distinct integer ids, or {{id: weight}} "
+        f"classes is {reprlib.repr(classes)}: expected a list of integer ids, or {{id: weight}} "
         "with integer ids and weights of 0 or more; for one weight per class, pass dict(enumerate(weights))"
     )
 

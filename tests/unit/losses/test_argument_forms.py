@@ -19,7 +19,7 @@ def without_type_checks(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "classes", [[0, 0, 5, 1], [0.5, 2.0], [True, False], torch.ones(3), 2, None, "2", {"2": 5}, {2: "5"}]
+    "classes", [[0.5, 2.0], [True, False], torch.ones(3), 2, None, "2", {"2": 5}, {2: "5"}]
 )
 def test_wrong_classes_are_shown_the_dict(classes):
     with pytest.raises(ValueError, match=re.escape("{id: weight}")):
@@ -29,6 +29,12 @@ def test_wrong_classes_are_shown_the_dict(classes):
 @pytest.mark.parametrize("classes", [np.array([1, 2]), range(3), dict(enumerate(torch.ones(3)))])
 def test_ids_and_weights_may_come_from_arrays(classes):
     assert semraft.losses.class_weight(FLOW, 0 * FLOW, IDS, IDS > 0, classes).item() == pytest.approx(2)
+
+
+def test_a_repeated_id_counts_once_with_a_warning():
+    with pytest.warns(semraft.SemraftWarning, match=re.escape("{id: weight}")):
+        loss = semraft.losses.class_weight(FLOW, 0 * FLOW, IDS, IDS > 0, [1, 2, 2, 1])
+    assert loss.item() == pytest.approx(2)
 
 
 def test_the_error_for_a_pyramid_names_both_sizes():
