@@ -65,7 +65,7 @@ Finish = Annotated[
 Device = Annotated[str, arg(help="The device to run on: auto, cpu, cuda or cuda:N.", metavar="DEVICE")]
 Kernels = Annotated[
     KernelChoice,
-    arg(help="The correlation lookup. auto: the device's kernels if they work. plain: PyTorch operations."),
+    arg(help="auto: semraft's kernels for the device, if they work. plain: only PyTorch operations."),
 ]
 PrecisionName = Annotated[
     Literal["as-validated", "auto", "float32", "bfloat16", "float16"],

@@ -295,7 +295,7 @@ class RunConfig:
     device: str = "auto"
     """`auto`, `cpu`, `cuda` or `cuda:1`. `auto` stops with an error if a GPU is present but unusable."""
     kernels: KernelChoice = "auto"
-    """The correlation lookup: `auto` uses Triton kernels on a GPU if they pass a check, and Numba kernels on
+    """How to compute: `auto` uses Triton kernels on a GPU if they pass a check, and Numba kernels on
     a CPU. `plain` uses only PyTorch operations."""
     deterministic: bool = False
     """Use deterministic algorithms on a GPU, so that a repeated or resumed run is bit-identical. This is

@@ -6,12 +6,12 @@ from typing import Any, Literal
 import torch
 from jaxtyping import Bool, Float, Int64
 from torch import Tensor
-from torch.autograd.function import once_differentiable
 from torch.nn import functional as F
 
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import DECODED, PLACE, Term, TermInputs
 from semraft.losses.reduction import Flows, Loss, PixelValues, at_least_float32, masked_mean, over_refinements
+from semraft.ops.kernels.first_order import first_order
 from semraft.ops.warp import warp
 from semraft.sample import IGNORE_LABEL, required
 
@@ -183,7 +183,7 @@ class _JensenShannon(torch.autograd.Function):
         return apart1.mul_(share1).addcmul_(apart2, share2).sum(dim=2) / 2
 
     @staticmethod
-    @once_differentiable
+    @first_order("the loss temporal_consistency has no second derivative")
     def backward(
         ctx: Any, slope: Float[Tensor, "t B H W"]
     ) -> tuple[Float[Tensor, "B K H W"], Float[Tensor, "t B K H W"]]:

@@ -22,6 +22,7 @@ from semraft.ops.kernels.conv2d import (
 )
 from semraft.ops.kernels.cpu import convnext_numba
 from semraft.ops.kernels.plain_layers import is_plain
+from semraft.ops.kernels.switch import fixed_shape
 
 INITIAL_SCALE = 1e-6
 
@@ -81,7 +82,7 @@ class ConvNeXtBlock(nn.Module):
             and is_plain(self.contract, nn.Linear)
             and is_plain_convolution(self.to_hidden)
             and has_same_padding(self.depthwise)
-            and self.depthwise.weight.shape[1:] == (1, 7, 7)
+            and fixed_shape(self.depthwise.weight)[1:] == (1, 7, 7)
             and self.to_hidden.kernel_size == (1, 1)
             and self.expand.out_features == 4 * self.to_hidden.out_channels
             and all(

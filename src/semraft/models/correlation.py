@@ -19,7 +19,6 @@ from typing import Any, Literal
 import torch
 from jaxtyping import Float
 from torch import Tensor
-from torch.autograd.function import once_differentiable
 from torch.nn import functional as F
 
 from semraft.config import CorrelationKind
@@ -27,6 +26,7 @@ from semraft.models.kernel_choice import describe_error, kernels_work, prefers_p
 from semraft.models.memory import volumes_fit
 from semraft.ops.kernels.compiled import has_cpu_kernel, require_triton_cache
 from semraft.ops.kernels.conv2d import in_fast_format
+from semraft.ops.kernels.first_order import kernel_backward
 from semraft.system import linux_needed
 
 CHEAPER_ON_DEMAND_CELLS = {"inference": 150, "training": 400}
@@ -192,7 +192,7 @@ class _Share(torch.autograd.Function):
         return tensors[0].new_zeros(())
 
     @staticmethod
-    @once_differentiable
+    @kernel_backward
     def backward(ctx: Any, _: Tensor) -> tuple[Tensor | None, ...]:
         sums, ctx.read.sums = ctx.read.sums, ()
         return None, *sums
@@ -206,7 +206,7 @@ class _ReadOnce(torch.autograd.Function):
         return read.forward(read.tensors, points)
 
     @staticmethod
-    @once_differentiable
+    @kernel_backward
     def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor | None, ...]:
         (points,) = ctx.saved_tensors
         read: Read = ctx.read

@@ -13,6 +13,7 @@ from semraft.ops.kernels.conv2d import Convolution, Kernel, convolve, direct, is
 from semraft.ops.kernels.cpu import fused_winograd
 from semraft.ops.kernels.cpu.normalization import normalize
 from semraft.ops.kernels.plain_layers import is_plain
+from semraft.ops.kernels.switch import is_tracing, is_transformed
 
 STRIDE = 8
 """Image pixels per feature-map location, in each direction."""
@@ -55,7 +56,7 @@ def conv_norm_relu(
         if not isinstance(norm, nn.Identity) and has_cpu_kernel(y, (torch.float32, torch.bfloat16)):
             return _normalized_by_loops(y, norm, rectify)
         # Group norm with one channel per group equals instance norm, and is faster in channels_last.
-        if y.device.type == "cpu" and isinstance(norm, nn.InstanceNorm2d):
+        if y.device.type == "cpu" and isinstance(norm, nn.InstanceNorm2d) and not is_transformed():
             y = F.group_norm(y, y.shape[1], eps=norm.eps)
         else:
             y = norm(y)
@@ -118,7 +119,8 @@ def shortcut(x: Float[Tensor, "B C H W"], layers: nn.Module) -> Float[Tensor, "B
 
 def _rectified_sum(y: Float[Tensor, "B C H W"], other: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C H W"]:
     """Compute relu(y + other), in place if no gradient is needed, because allocation is the larger cost."""
-    return F.relu(y + other if torch.is_grad_enabled() else y.add_(other), inplace=True)
+    keeps_input = torch.is_grad_enabled() or is_transformed()
+    return F.relu(y + other if keeps_input else y.add_(other), inplace=True)
 
 
 class ResidualBlock(nn.Module):
@@ -218,4 +220,4 @@ def pad_to_multiple(images: Float[Tensor, "B C H W"], multiple: int) -> Float[Te
     """
     height, width = images.shape[-2:]
     below, right = -height % multiple, -width % multiple
-    return F.pad(images, (0, right, 0, below), mode="replicate") if below or right else images
+    return F.pad(images, (0, right, 0, below), mode="replicate") if is_tracing() or below or right else images

@@ -93,7 +93,7 @@ def make_head(
     """Create a head whose initial weights depend only on its name and on `seed`."""
     own = np.random.SeedSequence((seed, HEADS.index(head))).generate_state(1)
     with torch.random.fork_rng(devices=[]):
-        torch.manual_seed(int(own[0]))
+        torch.default_generator.manual_seed(int(own[0]))  # torch.manual_seed would reset every GPU too.
         if head == "occlusion":
             return OcclusionHead(hidden_channels)
         if head == "warp-occlusion":

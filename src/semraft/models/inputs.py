@@ -10,6 +10,7 @@ from torch import Tensor
 
 from semraft.models.encoder import STRIDE
 from semraft.ops.kernels.conv2d import computed_in
+from semraft.ops.kernels.switch import fixed_shape
 
 MIN_SIZE_PX = 64
 """Minimum height and width. For smaller images, the coarsest of the four pyramid levels is empty."""
@@ -36,7 +37,7 @@ def even_padding(height: Any, width: Any, multiple: int = STRIDE) -> tuple[Any, 
 
 def check_call(image1: Tensor, image2: Tensor, num_updates: int) -> None:
     """Raise a ValueError for arguments that no network accepts."""
-    if image1.shape != image2.shape:
+    if fixed_shape(image1) != fixed_shape(image2):
         raise ValueError(
             f"image1 and image2 differ in shape: {tuple(image1.shape)} and {tuple(image2.shape)}; "
             "resize or crop them to one size"
@@ -48,17 +49,17 @@ def check_call(image1: Tensor, image2: Tensor, num_updates: int) -> None:
 def check_inputs(image1: Tensor, image2: Tensor, num_updates: int, flow_init: Tensor | None) -> None:
     """Raise a ValueError for arguments that no iterative network accepts."""
     for name, image in (("image1", image1), ("image2", image2)):
-        if not isinstance(image, Tensor) or image.ndim != 4 or image.shape[1] != 3:
+        if not isinstance(image, Tensor) or image.ndim != 4 or fixed_shape(image)[1] != 3:
             found = f"{type(image).__name__} of shape {tuple(getattr(image, 'shape', ()))}"
             raise ValueError(f"{name}: expected a tensor (B, 3, H, W), got {found}")
     check_call(image1, image2, num_updates)
-    height, width = image1.shape[-2:]
+    batch, _, height, width = fixed_shape(image1)
     if min(height, width) < MIN_SIZE_PX:
         raise ValueError(
             f"images are {height} x {width} px, but the minimum is {MIN_SIZE_PX} x {MIN_SIZE_PX}: resize them"
         )
-    cells = (image1.shape[0], 2, -(-height // STRIDE), -(-width // STRIDE))
-    if flow_init is not None and flow_init.shape != cells:
+    cells = (batch, 2, -(-height // STRIDE), -(-width // STRIDE))
+    if flow_init is not None and fixed_shape(flow_init) != cells:
         raise ValueError(
             f"flow_init is {tuple(flow_init.shape)}, expected {cells} (1/8 of the image size, rounded up)"
         )

@@ -42,6 +42,7 @@ from semraft.notices import option, warn
 from semraft.ops.class_lists import COMMON_LIST
 from semraft.ops.image_range import describe_range, normalized_range
 from semraft.ops.kernels.conv2d import in_fast_format
+from semraft.ops.kernels.switch import is_tracing, is_transformed
 from semraft.ops.mixture import expected_error
 from semraft.sample import ClassList, Prediction, required
 from semraft.storage.user_code import locate, report_errors
@@ -129,7 +130,7 @@ class IterativeNetwork(NetworkWithHeads):
         reject_keywords(unknown)
         num_updates = get_architecture(self).num_updates if num_updates is None else num_updates
         check_inputs(image1, image2, num_updates, flow_init)
-        self._check_range(image1)
+        self._check_range(image1, image2)
         if not with_flow:
             logits1 = self.segment(image1)
             logits2 = logits1 if image2 is image1 else self.segment(image2)
@@ -249,7 +250,8 @@ class IterativeNetwork(NetworkWithHeads):
         reject_half_weights(reference_tensor(self))
         scaled = 2 * (images / 255) - 1
         padding = self._padding(images)
-        return in_fast_format(F.pad(scaled, padding, mode="replicate") if any(padding) else scaled)
+        is_padded = is_tracing() or any(padding)  # A trace may be called with another size.
+        return in_fast_format(F.pad(scaled, padding, mode="replicate") if is_padded else scaled)
 
     def _unpad(self, values: Tensor, images: Tensor) -> Tensor:
         height, width = images.shape[-2:]
@@ -309,20 +311,25 @@ class IterativeNetwork(NetworkWithHeads):
         logits: Tensor = required(self.decoder)(*inputs)
         return logits
 
-    def _check_range(self, image: Tensor) -> None:
-        """Reject images in -1..1, and warn on the first call about images in 0..1, which may be merely dark.
+    def _check_range(self, image1: Tensor, image2: Tensor) -> None:
+        """Reject a first image in -1..1, and warn once about any other image that seems to be normalized.
 
-        The check waits for the device, so on a GPU only the first call is checked.
+        Such an image may be merely dark, or come from a generator that is not trained yet. The check waits
+        for the device, so on a GPU only the first call is checked.
         """
-        is_due = image.device.type == "cpu" or not (image.is_meta or self._has_checked_range)
-        if torch.compiler.is_compiling() or type(image) is not Tensor or not is_due:
+        if torch.compiler.is_compiling() or is_transformed() or type(image1) not in (Tensor, nn.Parameter):
             return
-        found = normalized_range(image)
-        if found == "-1..1":
-            raise ValueError(describe_range("image1", found))
-        if found and not self._has_checked_range:
-            warn(describe_range("image1", found))
-        self._has_checked_range = True
+        is_on_cpu = image1.device.type == "cpu"
+        if image1.is_meta or (self._has_checked_range and not is_on_cpu):
+            return
+        found1 = normalized_range(image1)
+        if found1 == "-1..1" and not isinstance(image1, nn.Parameter):
+            raise ValueError(describe_range("image1", found1))
+        if not self._has_checked_range:
+            found = found1 or normalized_range(image2)
+            if found:
+                warn(describe_range("image1" if found1 else "image2", found))
+            self._has_checked_range = bool(found) or not is_on_cpu
 
     @property
     def _architecture(self) -> Architecture:

@@ -17,6 +17,7 @@ from torch import Tensor
 
 from semraft.config import KernelChoice
 from semraft.notices import option, warn
+from semraft.ops.kernels.switch import choose_for_process, needs_plain
 
 TOLERANCE = 1e-4
 """Largest error of a kernel relative to the largest reference value. Rounding causes less than 1e-5."""
@@ -26,7 +27,6 @@ TRIAL_SHAPE = (2, 9, 11)
 Reference = Callable[[list[Tensor], Tensor, int], Tensor]
 """The plain lookup, `semraft.models.correlation.lookup`."""
 
-_choice: KernelChoice = "auto"
 _passed: set[tuple[torch.device, int, int, int]] = set()
 """The configurations in which the kernels were verified. Triton compiles each configuration separately."""
 _rejected: set[torch.device] = set()
@@ -34,29 +34,26 @@ _rejected: set[torch.device] = set()
 
 @contextmanager
 def use_kernels(choice: KernelChoice) -> Iterator[None]:
-    """Select the correlation lookup of all networks inside a `with` block.
+    """Select how all networks and losses compute inside a `with` block. Only the rounding differs.
 
     Args:
-        choice: "auto" uses a device's kernels if they work. "plain" uses only PyTorch operations.
+        choice: "auto" uses a device's kernels if they work. "plain" uses only PyTorch operations, which a
+            second derivative needs. `torch.jit.trace` and `torch.func` always get them.
 
     Examples:
         >>> with use_kernels("plain"):
         ...     prefers_plain(torch.device("cpu"))
         True
     """
-    global _choice
     if choice not in get_args(KernelChoice):
         raise ValueError(f"unknown kernels {choice!r}: expected {' or '.join(get_args(KernelChoice))}")
-    previous, _choice = _choice, choice
-    try:
+    with choose_for_process(choice):
         yield
-    finally:
-        _choice = previous
 
 
 def prefers_plain(device: torch.device) -> bool:
-    """Check whether the plain lookup was selected, or the kernels have failed on this device."""
-    return _choice == "plain" or device in _rejected
+    """Check whether the plain lookup was selected or is needed, or the kernels have failed on this device."""
+    return needs_plain() or device in _rejected
 
 
 def reject_kernels(device: torch.device, reason: str) -> None:

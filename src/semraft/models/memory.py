@@ -13,6 +13,7 @@ from torch.utils.checkpoint import checkpoint
 from semraft.config import Recompute
 from semraft.config.architectures import architecture_of
 from semraft.ops.kernels.conv2d import computed_in
+from semraft.ops.kernels.switch import choose_for_thread, current_choice, is_transformed
 
 RecomputeMode = Literal["nothing", "ends", "everything"]
 """The activations that are recomputed in the backward pass: `config.Recompute` without `auto`."""
@@ -56,7 +57,7 @@ def choose_recompute(
     of the memory. On other devices it recomputes as little as possible while the stored activations fit
     into KEPT_FRAC of the free memory. It recomputes nothing in an architecture that is not built in.
     """
-    if kind != "auto" or not torch.is_grad_enabled():
+    if kind != "auto" or is_transformed() or not torch.is_grad_enabled():
         return "nothing" if kind == "auto" else kind
     if not (kept_bytes_px := architecture_of(arch).kept_bytes_px):
         return "nothing"
@@ -81,11 +82,20 @@ def volumes_fit(batch: int, cells: int, trains: bool, device: torch.device) -> b
 
 
 def maybe_checkpoint(model: nn.Module, again: bool, function: Callable[..., Any], *arguments: Any) -> Any:
-    """Call `function`, a part of `model`, with activation checkpointing if `again` is set."""
-    if not again or not torch.is_grad_enabled():
+    """Call `function`, a part of `model`, with activation checkpointing if `again` is set.
+
+    `torch.func` and traces do not support checkpointing, so they keep the activations.
+    """
+    if not again or not torch.is_grad_enabled() or is_transformed():
         return function(*arguments)
+    choice = current_choice()
+
+    def with_same_kernels(*inputs: Any) -> Any:
+        with choose_for_thread(choice):  # The backward pass may run after a block of `use_kernels`.
+            return function(*inputs)
+
     return checkpoint(
-        function,
+        function if torch.compiler.is_compiling() else with_same_kernels,
         *arguments,
         use_reentrant=False,
         context_fn=lambda: (nullcontext(), FrozenRunningStats(model)),

@@ -1,14 +1,8 @@
 """What happens when a program gives a network a member whose name semraft uses too."""
 
-import inspect
-from collections.abc import Iterable
 from typing import Any, TypeVar, cast
 
-import numpy as np
-from torch import Tensor, nn
-
-from semraft.models.refinement import EncodedPair, Refinement
-from semraft.sample import Prediction
+from torch import nn
 
 Member = TypeVar("Member")
 
@@ -48,31 +42,3 @@ def reject_hidden_layer(network: nn.Module, name: str) -> None:
         raise ValueError(
             f"{type(network).__name__} has a module `{name}`, which is reserved by semraft: rename it"
         )
-
-
-def call_as_refine(member: object, pair: EncodedPair) -> Iterable[Refinement] | None:
-    """Call a network's `refine` with a pair, or return None if it has another purpose and cannot take one."""
-    if isinstance(member, nn.Module) or not callable(member):
-        return None
-    try:
-        inspect.signature(member).bind(pair)
-    except TypeError:
-        return None
-    try:
-        results = member(pair)
-    except (TypeError, AttributeError) as error:
-        if _expects_a_flow(error, pair):
-            return None
-        raise
-    return results if isinstance(results, Iterable) else None
-
-
-def _expects_a_flow(error: TypeError | AttributeError, pair: EncodedPair) -> bool:
-    """Return whether a method has failed because it used the pair as a tensor, an array or a prediction."""
-    if isinstance(error, AttributeError):
-        return error.obj is pair and any(
-            hasattr(kind, str(error.name)) for kind in (Tensor, np.ndarray, Prediction)
-        )
-    # A TypeError has no field for the rejected type. Followed by a dot, the type only names a method.
-    name = type(pair).__name__
-    return name in str(error) and f"{name}." not in str(error)

@@ -15,7 +15,8 @@ from semraft.models.encoder import STRIDE, BottleneckBlock, Encoder, ResidualBlo
 from semraft.models.heads import OcclusionHead
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.memory import RecomputeMode, maybe_checkpoint
-from semraft.models.own_members import call_as_refine, replaceable
+from semraft.models.own_members import replaceable
+from semraft.models.own_refine import call_own_refine
 from semraft.models.refinement import EncodedPair, Refinement, cell_positions
 from semraft.models.update import (
     Kernels,
@@ -25,8 +26,8 @@ from semraft.models.update import (
     upsample_bilinear,
     upsample_convex,
 )
-from semraft.notices import warn
 from semraft.ops.kernels.conv2d import in_fast_format, prepare_all
+from semraft.ops.kernels.switch import fixed_shape
 
 
 class RAFT(IterativeNetwork):
@@ -86,20 +87,13 @@ class RAFT(IterativeNetwork):
             pair.keep,
             pair.recompute,
         ):
-            yield Refinement(pixels[:, :2], occlusion=pixels[:, 2] if pixels.shape[1] > 2 else None)
+            yield Refinement(pixels[:, :2], occlusion=pixels[:, 2] if fixed_shape(pixels)[1] > 2 else None)
 
     def _call_refine(self, pair: EncodedPair) -> Iterable[Refinement]:
         if type(self) is RAFT and "refine" not in self.__dict__ and "refine" not in self._modules:
             return self._refine(pair)
-        results = call_as_refine(self.refine, pair)
-        if results is not None:
-            return results
-        if not torch.compiler.is_compiling():
-            warn(
-                f"{type(self).__name__}.refine is not a method that takes an EncodedPair and yields "
-                "Refinements, so RAFT's own iterations run instead: rename it if it has another purpose"
-            )
-        return self._refine(pair)
+        results = call_own_refine(self, pair)
+        return self._refine(pair) if results is None else results
 
     def refinements(
         self,

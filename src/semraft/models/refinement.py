@@ -12,6 +12,7 @@ from torch.nn import functional as F
 from semraft.config import CorrelationKind
 from semraft.models.correlation import Lookup, make_lookup
 from semraft.models.memory import RecomputeMode
+from semraft.ops.kernels.switch import is_tracing
 from semraft.storage.pickles import accepts_old_pickles
 
 
@@ -132,7 +133,7 @@ def check_refinement(result: object, pair: EncodedPair, has_uncertainty: bool) -
 
 def require_shape(name: str, value: object, shape: tuple[object, ...]) -> None:
     """Raise a ValueError unless a value is a tensor of this shape, in which a letter stands for any size."""
-    if torch.compiler.is_compiling():  # Comparing symbolic sizes would constrain the graph.
+    if torch.compiler.is_compiling() or is_tracing():  # Comparing symbolic sizes would constrain the graph.
         return
     found = tuple(value.shape) if isinstance(value, Tensor) else ()
     fits = (isinstance(size, str) or size == own for size, own in zip(shape, found, strict=True))

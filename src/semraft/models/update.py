@@ -28,6 +28,7 @@ from semraft.ops.kernels.conv2d import (
 )
 from semraft.ops.kernels.cpu import upsampling_numba
 from semraft.ops.kernels.plain_layers import is_plain
+from semraft.ops.kernels.switch import fixed_shape
 
 Kernels = Mapping[nn.Module, Kernel]
 """Maps each plain convolution to its prepared weights (see `prepare_all`)."""
@@ -86,7 +87,7 @@ def run(layers: nn.Module, x: Float[Tensor, "B C h w"], kernels: Kernels) -> Flo
         return cast(Tensor, layers(x))
     may_overwrite = False  # A hook or the caller may hold any tensor that `convolve` has not just made.
     for layer in layers:
-        if layer in kernels and x.shape[1] == kernels[layer].weight.shape[1]:
+        if layer in kernels and fixed_shape(x)[1] == fixed_shape(kernels[layer].weight)[1]:
             x = convolve(x, kernels[layer])
         elif may_overwrite and is_plain(layer, nn.ReLU):
             x = F.relu(x, inplace=True)

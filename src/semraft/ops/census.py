@@ -6,12 +6,12 @@ from typing import Any
 import torch
 from jaxtyping import Bool, Float
 from torch import Tensor
-from torch.autograd.function import once_differentiable
 from torch.nn import functional as F
 
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.cpu import census_numba
 from semraft.ops.kernels.cpu.census_numba import CENSUS_RADIUS_PX, CENSUS_SOFTNESS, HAMMING_SOFTNESS, PATCH_PX
+from semraft.ops.kernels.first_order import first_order
 
 WINDOWS_BYTES = 2**30
 """Memory budget for one row of all patches, enough for 12 x 6 images of 288 x 960 at once."""
@@ -56,7 +56,7 @@ class _CensusDifference(torch.autograd.Function):
         return torch.cat([_differences(grey1, some) for some in torch.split(grey2, _at_once(grey1))])
 
     @staticmethod
-    @once_differentiable
+    @first_order("the loss census has no second derivative")
     def backward(ctx: Any, gradient: Float[Tensor, "t B H W"]) -> tuple[None, Float[Tensor, "t B H W"]]:
         grey1, grey2 = ctx.saved_tensors
         if has_cpu_kernel(grey2):

@@ -7,6 +7,8 @@ from torch import Tensor
 
 MAX_NORMALIZED = 3.0
 """Upper bound on the magnitude of normalized values. ImageNet's mean and deviation give up to 2.64."""
+MAX_OVERSHOOT = 1.5
+"""The largest value of an image in 0..1. A generator's output and bicubic resizing can exceed 1."""
 
 
 @torch.no_grad()
@@ -22,7 +24,7 @@ def normalized_range(image: Tensor) -> Literal["", "-1..1", "0..1"]:
         return ""
     if lowest < 0:
         return "-1..1"
-    return "0..1" if highest <= 1 and bool(image.frac().any()) else ""
+    return "0..1" if highest <= MAX_OVERSHOOT and bool(image.frac().any()) else ""
 
 
 def describe_range(name: str, found: str) -> str:

@@ -9,7 +9,7 @@ import torch
 from torch import Tensor
 
 from semraft.config import HEADS, Head, ModelConfig
-from semraft.models.heads import SegmentationDecoder, is_of_head
+from semraft.models.heads import SegmentationDecoder, is_of_head, make_head
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model, heads_of, load_model, load_state
 from semraft.ops.classes import CLASSES
@@ -136,3 +136,10 @@ def test_weights_with_and_without_heads(tmp_path: Path) -> None:
 def test_one_decoder_at_most() -> None:
     with pytest.raises(ValueError, match=r"^model\.heads is decoder decoder-down: expected distinct heads"):
         ModelConfig(heads=("decoder", "decoder-down"))
+
+
+def test_a_new_head_leaves_the_generators_of_gpus_alone(monkeypatch):
+    seeds = []
+    monkeypatch.setattr(torch.cuda, "manual_seed_all", seeds.append)
+    make_head("occlusion", 8, 8, seed=0)
+    assert seeds == []

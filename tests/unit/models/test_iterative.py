@@ -3,6 +3,7 @@
 import runpy
 import subprocess
 import sys
+import warnings
 from pathlib import Path
 from unittest.mock import Mock, PropertyMock, patch
 
@@ -214,3 +215,18 @@ def test_a_subclass_gets_only_the_keywords_that_its_forward_names(frames):
     np.testing.assert_array_equal(semraft.predict(model, *frames[:2], 1), expected)
     _, result = map(semraft.Stream(model, finish="none", num_updates=1).push, frames[:2])
     np.testing.assert_array_equal(result.flow, expected)
+
+
+@pytest.mark.parametrize(
+    ("name", "scale", "shift"), [("image2", 1, 0), ("image2", 2, -1), ("image1", 1.02, 0)]
+)
+def test_a_normalized_image_gets_one_warning_also_after_a_correct_call(name, scale, shift, generator):
+    model = semraft.raft_tiny()
+    image = torch.rand(1, 3, 64, 72, generator=generator)
+    right = {"image1": 255 * image, "image2": 255 * image, "num_updates": 1}
+    wrong = right | {name: scale * image + shift}
+    model(**right)
+    with pytest.warns(semraft.SemraftWarning, match=f"^{name} .*255"):
+        model(**wrong)
+    with warnings.catch_warnings(action="error"):
+        model(**wrong)

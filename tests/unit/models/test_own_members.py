@@ -10,11 +10,11 @@ from torch import nn
 
 import semraft
 from semraft.data.files.pictures import write_image
+from semraft.inference.identity.networks import identify_network
 from semraft.inference.loading import describe_network
 from semraft.models.raft import RAFT
 from semraft.models.weights import load_model
 from semraft.plugins.registry import use_plugins
-from semraft.video.sequence.jobs.identity import identify_network
 from tests.unit.plugins.made import plugin_of
 
 
@@ -97,19 +97,31 @@ def test_an_override_of_refine_runs(method, frames):
         lambda self, flow: flow.clamp(-9, 9),
         lambda self, flow: nn.Conv2d(2, 2, 1)(flow),
         lambda self, flow, pair: flow,
+        lambda self, pair: pair.device and self.smoother.refine(pair, self.num_updates),
     ],
-    ids=["operator", "method", "layer", "two arguments"],
+    ids=["operator", "method", "layer", "two arguments", "similar names"],
 )
 def test_a_refine_with_another_purpose_is_bypassed_with_a_warning(method, frames):
     model = semraft.raft_tiny().eval()
     expected = streamed(model, frames)
-    with pytest.warns(semraft.SemraftWarning, match=r"Mine\.refine"):
+    with pytest.warns(semraft.SemraftWarning, match=r"Mine\.refine.*Error: "):
         np.testing.assert_array_equal(streamed(with_refine(model, method), frames), expected)
 
 
-@pytest.mark.parametrize("method", [lambda self, x: x.misspelled, lambda self, x: x.lookup()])
-def test_a_mistake_in_an_override_is_raised(method, frames):
-    with pytest.raises((AttributeError, TypeError), match=r"misspelled|levels"):
+@pytest.mark.parametrize(
+    ("method", "cause"),
+    [
+        (lambda self, x: x.misspelled, "misspelled"),
+        (lambda self, x: x.lookup(), "levels"),
+        (lambda self, x: [semraft.Refinement(torch.zeros(1, device=x.device)) for _ in "ab"], "device"),
+        (lambda self, x: x.shape and list(shifted(self, x)), "shape"),
+        (lambda self, x: RAFT.refine(self, x + 1), "operand"),
+        (lambda self, x, scale: shifted(self, x, scale), "scale"),
+        (lambda self, x: [].extend(shifted(self, x)), "returned NoneType"),
+    ],
+)
+def test_a_mistake_in_an_override_is_raised(method, cause, frames):
+    with pytest.raises((AttributeError, TypeError), match=cause):
         streamed(with_refine(semraft.raft_tiny(), method), frames)
 
 

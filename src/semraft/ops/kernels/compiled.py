@@ -25,8 +25,9 @@ from numba import njit as njit
 from numba.core import event
 from torch import Tensor
 
-from semraft.storage.paths import user_path
 from semraft.notices import inform, warn
+from semraft.ops.kernels.switch import needs_plain
+from semraft.storage.paths import user_path
 from semraft.system.files import own_temporary_folder
 
 REORDERED_SUMS = {"reassoc", "contract", "nsz"}
@@ -110,12 +111,14 @@ def _pool(threads: int) -> ThreadPoolExecutor:
 
 
 def has_cpu_kernel(x: Tensor, dtypes: tuple[torch.dtype, ...] = (torch.float32, torch.bool)) -> bool:
-    """Return whether the Numba kernels support this tensor. If not, the caller uses PyTorch operations.
+    """Return whether the Numba kernels may take this tensor. If not, the caller uses PyTorch operations.
 
     Float64 tensors always use PyTorch operations, which the tests use as the reference for the kernels.
     torch.export and torch.compile use them too, because their graphs cannot contain Numba kernels.
     """
-    return x.device.type == "cpu" and x.dtype in dtypes and not torch.compiler.is_compiling()
+    return (
+        x.device.type == "cpu" and x.dtype in dtypes and not (torch.compiler.is_compiling() or needs_plain())
+    )
 
 
 class _CompilationNotice(event.Listener):

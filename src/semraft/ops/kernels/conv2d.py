@@ -17,6 +17,7 @@ from torch.nn import functional as F
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.cpu import fused_winograd, winograd
 from semraft.ops.kernels.plain_layers import is_plain
+from semraft.ops.kernels.switch import fixed_shape, is_transformed
 
 MIN_CHANNELS = 32
 MIN_TILES = 24
@@ -62,13 +63,13 @@ def convolve(
 ) -> Float[Tensor, "B K H W"]:
     """Apply `conv2d` with stride 1 and same padding. Several inputs are concatenated along the channels."""
     weight, bias, spectrum, mirrored = kernel
-    size = (weight.shape[2], weight.shape[3])
+    size = _kernel_size(weight)
     if spectrum is not None:
         return winograd.convolve([x] if isinstance(x, Tensor) else x, size, spectrum, mirrored, bias)
     x = x if isinstance(x, Tensor) else torch.cat(list(x), dim=1)
     if isinstance(kernel, FusedKernel):
         return fused_winograd.convolve_with_gradients(x, weight, bias)
-    if size == (1, 1) and x.device.type == "cpu":
+    if size == (1, 1) and x.device.type == "cpu" and not is_transformed():
         # Use a matrix product over the pixels, which PyTorch does not do for a batch of one image.
         return F.linear(x.permute(0, 2, 3, 1), weight.flatten(1), bias).permute(0, 3, 1, 2)
     return direct(x, kernel)
@@ -76,11 +77,16 @@ def convolve(
 
 def direct(x: Float[Tensor, "B C H W"], kernel: Kernel, stride: int = 1) -> Float[Tensor, "B K h w"]:
     """Apply PyTorch's `conv2d`, padded so that a stride of 1 preserves the size."""
-    padding = (kernel.weight.shape[2] // 2, kernel.weight.shape[3] // 2)
-    if x.device.type != "cpu" or not torch.is_grad_enabled() or not CONTIGUOUS_IS_FASTER:
+    padding = [side // 2 for side in _kernel_size(kernel.weight)]
+    if x.device.type != "cpu" or not torch.is_grad_enabled() or not CONTIGUOUS_IS_FASTER or is_transformed():
         return F.conv2d(x, kernel.weight, kernel.bias, stride, padding)
     y = F.conv2d(x.contiguous(), kernel.weight, kernel.bias, stride, padding)
     return y.contiguous(memory_format=torch.channels_last)
+
+
+def _kernel_size(weight: Tensor) -> tuple[int, int]:
+    _, _, height, width = fixed_shape(weight)
+    return height, width
 
 
 def autocast(device: torch.device, precision: str) -> contextlib.AbstractContextManager[Any]:
@@ -141,8 +147,10 @@ def fast_format(x: Tensor) -> torch.memory_format:
     """Return the fastest memory format for convolving `x`.
 
     This is channels_last on the CPU, and on a GPU in half precision, where the tensor cores require it. The
-    float32 GPU kernels are faster with the contiguous format.
+    float32 GPU kernels are faster with the contiguous format, and `torch.vmap` supports no other.
     """
+    if is_transformed():
+        return torch.contiguous_format
     together = x.device.type == "cpu" or computed_in(x).itemsize == 2
     return torch.channels_last if together else torch.contiguous_format
 
@@ -158,11 +166,11 @@ def has_float32_kernels(weight: Tensor) -> bool:
 
 
 def _suits_winograd(weight: Tensor, like: Tensor) -> bool:
-    size = (weight.shape[2], weight.shape[3])
+    size = _kernel_size(weight)
     return (
-        size in winograd.KERNELS
+        has_float32_kernels(weight)
+        and size in winograd.KERNELS
         and min(weight.shape[:2]) >= MIN_CHANNELS
-        and has_float32_kernels(weight)
         and like.shape[0] * math.prod(winograd.count_tiles(like.shape, size)) >= MIN_TILES
     )
 
@@ -208,7 +216,7 @@ class Convolution(nn.Conv2d):
             return super().forward(x)
         if self.stride != (1, 1):
             return direct(x, Kernel(self.weight, self.bias), self.stride[0])
-        if self.reads_parts and x.shape[1] == self.in_channels:
+        if self.reads_parts and fixed_shape(x)[1] == self.in_channels:
             x = in_parts(x)
         return convolve(x, self.prepare(x))
 

@@ -12,7 +12,6 @@ import numpy as np
 import torch
 from jaxtyping import Float
 from torch import Tensor
-from torch.autograd.function import once_differentiable
 
 from semraft.ops.kernels.compiled import in_threads, kernel
 from semraft.ops.kernels.cpu import winograd
@@ -28,6 +27,7 @@ from semraft.ops.kernels.cpu.panels import (
 )
 from semraft.ops.kernels.cpu.vectors import load, store
 from semraft.ops.kernels.cpu.winograd_transforms import input_6, output_6, tile_position
+from semraft.ops.kernels.first_order import kernel_backward
 
 POINTS = 36
 BLOCK = 48
@@ -74,7 +74,7 @@ class _Convolution(torch.autograd.Function):
         return convolve(x, weight, bias)
 
     @staticmethod
-    @once_differentiable
+    @kernel_backward
     def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor | None, ...]:
         x, weight = ctx.saved_tensors
         x, gradient = (values.contiguous(memory_format=torch.channels_last) for values in (x, gradient))

@@ -17,9 +17,9 @@ from jaxtyping import Float, Shaped
 from numba import types
 from numba.extending import overload, register_jitable
 from torch import Tensor
-from torch.autograd.function import once_differentiable
 
 from semraft.ops.kernels.compiled import checked_kernel, in_threads
+from semraft.ops.kernels.first_order import kernel_backward
 
 BLOCK = 64
 """Number of pixels that are summed in float32 before the sum is accumulated in float64."""
@@ -142,7 +142,7 @@ class _Normalization(torch.autograd.Function):
         return result, *moments
 
     @staticmethod
-    @once_differentiable
+    @kernel_backward
     def backward(ctx: Any, gradient: Tensor, *_: Tensor) -> tuple[Tensor | None, ...]:
         x, weight, bias = ctx.saved_tensors
         mean, scale = (moment.astype(np.float32) for moment in ctx.moments)

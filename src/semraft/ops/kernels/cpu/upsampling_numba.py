@@ -6,10 +6,10 @@ import numpy as np
 import torch
 from jaxtyping import Float
 from torch import Tensor
-from torch.autograd.function import once_differentiable
 from torch.nn import functional as F
 
 from semraft.ops.kernels.compiled import checked_kernel, in_threads
+from semraft.ops.kernels.first_order import kernel_backward
 
 STRIDE = 8
 
@@ -35,7 +35,7 @@ class _ConvexUpsampling(torch.autograd.Function):
         return pixels
 
     @staticmethod
-    @once_differentiable
+    @kernel_backward
     def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor, Tensor]:
         cells, mask = ctx.saved_tensors
         batch, channels, height, width = cells.shape

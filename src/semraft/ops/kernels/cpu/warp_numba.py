@@ -5,9 +5,9 @@ from typing import Any
 import numpy as np
 import torch
 from torch import Tensor
-from torch.autograd.function import once_differentiable
 
 from semraft.ops.kernels.compiled import exact_checked_kernel, in_threads
+from semraft.ops.kernels.first_order import kernel_backward
 
 
 class _Blend(torch.autograd.Function):
@@ -19,7 +19,7 @@ class _Blend(torch.autograd.Function):
         return blended
 
     @staticmethod
-    @once_differentiable
+    @kernel_backward
     def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor | None, Tensor | None, Tensor | None]:
         image, x, y = ctx.saved_tensors
         of_image = of_x = of_y = None

@@ -21,10 +21,10 @@ import numpy as np
 import torch
 from jaxtyping import Float
 from torch import Tensor
-from torch.autograd.function import once_differentiable
 
 from semraft.ops.kernels.compiled import in_threads
 from semraft.ops.kernels.cpu import winograd_transforms as kernels
+from semraft.ops.kernels.first_order import kernel_backward
 
 TILE = 4
 """Number of outputs per tile along each axis that the kernel extends over."""
@@ -106,7 +106,7 @@ class _Convolution(torch.autograd.Function):
         return _convolve(parts, kernel_size, spectrum, bias)
 
     @staticmethod
-    @once_differentiable
+    @kernel_backward
     def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor | None, ...]:
         mirrored_spectrum, *parts = ctx.saved_tensors
         gradient = gradient.contiguous(memory_format=torch.channels_last)

@@ -1,0 +1,58 @@
+"""An error for the second derivative of a function whose backward pass autograd cannot follow.
+
+torch's `once_differentiable` attaches its error to detached copies. `torch.autograd.grad` never visits them,
+and so returns a second derivative that lacks the function's part.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import wraps
+from typing import Any, NoReturn
+
+import torch
+from torch import Tensor
+from torch.utils.checkpoint import CheckpointError
+
+Backward = Callable[..., tuple[Tensor | None, ...]]
+
+
+class _Barrier(torch.autograd.Function):
+    """Links a gradient to the tensors that it depends on, and raises an error if that link is followed."""
+
+    @staticmethod
+    def forward(ctx: Any, message: str, gradient: Tensor, *sources: Tensor | None) -> Tensor:
+        ctx.message = message
+        return gradient.clone()
+
+    @staticmethod
+    def backward(ctx: Any, _: Tensor) -> NoReturn:
+        raise RuntimeError(ctx.message)
+
+
+_add_barrier: Callable[..., Tensor] = _Barrier.apply
+
+
+def first_order(message: str) -> Callable[[Backward], Backward]:
+    """Decorate a `backward`, so that differentiating its results raises a RuntimeError with this message."""
+
+    def decorate(backward: Backward) -> Backward:
+        @wraps(backward)
+        def guarded(ctx: Any, *gradients: Tensor) -> tuple[Tensor | None, ...]:
+            with torch.no_grad():
+                results = backward(ctx, *gradients)
+            if not torch.is_grad_enabled():
+                return results
+            sources = list(gradients)
+            with suppress(CheckpointError):  # A recomputed tensor can be read only once.
+                sources += ctx.saved_tensors
+            return tuple(None if one is None else _add_barrier(message, one, *sources) for one in results)
+
+        return guarded
+
+    return decorate
+
+
+kernel_backward = first_order(
+    "semraft's kernels have no second derivative: run the forward pass inside "
+    '`with semraft.models.kernel_choice.use_kernels("plain")`'
+)
