@@ -83,7 +83,7 @@ def to_instances_per_pair(objects: AnyObjects, sizes: Sequence[Size]) -> list[In
     """
     is_list = isinstance(objects, list | tuple) and not any(map(_is_row, objects))
     is_stack = isinstance(objects, np.ndarray | Tensor) and objects.ndim >= 3
-    is_batch = is_stack or (is_list and (len(sizes) > 1 or (len(objects) == 1 and objects[0] is None)))
+    is_batch = is_stack or is_list
     each = list(objects) if is_batch and len(objects) == len(sizes) else [objects] * len(sizes)
     return [None if one is None else to_instances(one, size) for one, size in zip(each, sizes, strict=True)]
 

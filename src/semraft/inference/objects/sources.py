@@ -17,7 +17,7 @@ from semraft.inference.objects.matching import FrameKey, InputFrames
 from semraft.inference.objects.own_vehicle import is_own_vehicle, without_own_vehicle
 from semraft.notices import inform, option, warn
 from semraft.runtime import choose_precision
-from semraft.sample import FlowSample, Image, Mask
+from semraft.sample import IGNORE_LABEL, FlowSample, Image, Mask
 from semraft.storage.paths import user_path
 
 DRIVE_SIDE_PX = 960
@@ -156,10 +156,13 @@ def open_objects(
 
 
 def objects_of_sample(sample: FlowSample) -> Int32[np.ndarray, "H W"]:
-    """Return the people and vehicles in the labels of a sample's first frame."""
+    """Return the people and vehicles of a sample's first frame, and its instances without a common class."""
     instances = np.zeros(sample.valid.shape, np.int64) if sample.instances1 is None else sample.instances1
     if sample.labels1 is not None:
         # Some datasets also number poles and signs, and some leave distant cars without a number.
         regions = instances_of_classes(sample.labels1)
-        instances = np.where((regions > 0) & (instances != 0), instances, -regions)
+        is_own_class = sample.labels1 == IGNORE_LABEL
+        if sample.class_ids1 is not None:
+            is_own_class &= sample.class_ids1 != IGNORE_LABEL
+        instances = np.where(((regions > 0) | is_own_class) & (instances != 0), instances, -regions)
     return number_values(instances)[0]

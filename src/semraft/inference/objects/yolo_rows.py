@@ -31,7 +31,7 @@ class YoloLayout(NamedTuple):
         number = str(parse_whole(row[0], "class", 0))
         values = _without_keypoints([float(cell) for cell in row[1:]], self.keypoint_values)
         is_tracked = len(values) > (0 if self.has_polygons else 4) and values[-1].is_integer()
-        is_tracked = is_tracked and (values[-1] > 1 or len(values) % 2 == self.tracked_parity)
+        is_tracked = is_tracked and (values[-1] not in (0, 1) or len(values) % 2 == self.tracked_parity)
         track = parse_whole(str(values.pop()), "track id", -1) if is_tracked else -1
         score = parse_score(str(values.pop())) if len(values) % 2 else None
         if not all(-1 <= value <= 2 for value in values):

@@ -11,8 +11,10 @@ import pytest
 import torch
 
 from semraft import SemraftWarning
-from semraft.inference.objects import Tracker, to_instances
-from tests.unit.inference.objects.drawn import BOXES, FRAME, SIZE, assert_two_cars, open_for_video
+from semraft.inference.objects import Tracker, to_instances, to_instances_per_pair
+from semraft.inference.objects.sources import objects_of_sample
+from semraft.sample import FlowSample
+from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
 from tests.unit.inference.objects.test_detection_files import (
     MOT,
     POLYGONS,
@@ -241,3 +243,19 @@ def test_the_csv_of_ultralytics_is_read_as_its_json(tmp_path, index):
     assert (found.classes, found.track_ids.tolist()) == (("car", "person"), [4, 7])
     with pytest.raises(ValueError, match="line 3"):
         read(tmp_path / "cut", {"0.csv": text[:-12]})
+
+
+def test_the_id_of_an_untracked_box_is_no_coordinate(tmp_path):
+    assert_two_cars(read(tmp_path, {"0.txt": lines("2 {} 0.8 -1", YOLO)}))
+
+
+def test_a_batch_of_one_pair_takes_a_list_too():
+    (found,) = to_instances_per_pair([to_instances(BOXES, SIZE)], [SIZE])
+    assert_two_cars(found)
+
+
+def test_the_instances_of_an_own_class_are_objects():
+    arrays = {"image1": FRAME, "image2": FRAME, "flow": np.zeros((*SIZE, 2), np.float32), "valid": CARS > 0}
+    labels = {"labels1": np.full_like(CARS, 255), "class_ids1": CARS.clip(0, 1), "instances1": np.int32(CARS)}
+    sample = FlowSample(id="0", scene="yard", dataset="files", **arrays, **labels)
+    np.testing.assert_array_equal(objects_of_sample(sample), CARS)
