@@ -7,6 +7,7 @@ from tyro.conf import FlagCreatePairsOff, Positional, arg
 
 from semraft.cli.frame_options import ObjectFlags, Objects, object_options
 from semraft.cli.options import Arch, Device, Finish, Kernels, LabelTable, MaxSide, NumUpdates, Weights
+from semraft.config.data import require
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.notices import inform, warn
 from semraft.outputs.checks import require_writable
@@ -156,6 +157,7 @@ def view(folder: Positional[Path], /, port: int = 8000) -> None:
     """
     from semraft.results.report.viewer import make_server
 
+    require(0 <= port < 2**16, "port", port, "0 to 65535")
     with make_server(folder, port) as server:
         print(f"view: http://127.0.0.1:{server.server_address[1]}/ (press Ctrl-C to stop)", flush=True)
         server.serve_forever()
