@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 import torch
-from benchmarks.tools.gpu_check import resuming
+from benchmarks.tools.gpu_check import layouts, resuming, speed
 from benchmarks.tools.gpu_check.__main__ import PARTS, environment_of, main, outcome, parsed
 from benchmarks.tools.gpu_check.setting import Setting
 from benchmarks.tools.gpu_check.table import table
@@ -37,12 +37,25 @@ def small_setting(folder: Path) -> Setting:
     return Setting.of(parsed(options))
 
 
-@pytest.mark.parametrize("part", ["facts", "tests", "agreement", "steps", "feeding", "speed"])
+@pytest.mark.parametrize("part", ["facts", "tests", "agreement", "steps", "feeding", "speed", "layouts"])
 def test_a_part_runs_in_miniature(part: str, tmp_path: Path) -> None:
     module = importlib.import_module(f"benchmarks.tools.gpu_check.{PARTS[part].module}")
     rows = json.loads(json.dumps(list(module.measure(small_setting(tmp_path)))))
     assert rows
     assert not [row for row in rows if "error" in row]
+
+
+def test_the_alternative_layouts_compute_the_same_flow() -> None:
+    case, cpu = speed.SMALL_CASES[1], torch.device("cpu")
+    networks = layouts.networks(case, cpu)
+    images = speed.pair_of_images(case, cpu)
+    expected = networks[layouts.DEFAULT](*images, 2).flow
+    for name, (_, kind) in layouts.ALTERNATIVES.items():
+        assert any(type(layer) is kind for layer in networks[name].modules())
+        assert (networks[name](*images, 2).flow - expected).norm() < 1e-3 * expected.norm()
+    with torch.autocast("cpu"):
+        constants = layouts.PaddedGRU(128, 128, 128, (1, 5)).prepare(torch.zeros(1, 128, 2, 3).bfloat16())
+    assert constants.gates.weight.shape[1] == constants.candidate.weight.shape[1] == 264
 
 
 @pytest.mark.slow

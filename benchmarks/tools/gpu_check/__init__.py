@@ -11,6 +11,7 @@ bandwidth and 80 % of its arithmetic throughput.
 - speed: The stored volume is faster than on-demand correlation, except for inference at 1080p.
 - steps: A bfloat16 step of RAFT large at 6 x 288x960 takes 0.9 to 1.2 times torchvision's time, with one
   synchronization.
+- layouts: The flows differ only by rounding. An alternative is faster if "default / this" is above 1.
 - resume: The resumed run is bit-identical with `--deterministic`.
 - adapt: The held-out Fl falls.
 - feeding: 16 workers deliver 100 to 160 samples per second from 1080p JPEG files.

@@ -56,6 +56,11 @@ PARTS = {
     "steps": Part(
         module="steps", share=0.25, about="Times complete training steps and the cost of each loss term."
     ),
+    "layouts": Part(
+        module="layouts",
+        share=0.15,
+        about="Times the ConvGRU's channels and the feature encoder's memory format against alternatives.",
+    ),
     "resume": Part(
         module="resuming", share=0.15, about="Compares a killed and resumed run with an uninterrupted run."
     ),

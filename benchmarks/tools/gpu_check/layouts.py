@@ -1,0 +1,115 @@
+"""Time two choices for half precision against their alternatives, which compute the same flow.
+
+The split flow has six channels, so the ConvGRU of RAFT large reads 260. Tensor cores work on multiples of 8.
+torch's instance norm returns contiguous tensors, although the convolutions around it are channels_last.
+"""
+
+import copy
+from collections.abc import Iterator
+from contextlib import nullcontext
+from functools import partial
+from unittest.mock import patch
+
+import torch
+from benchmarks.tools.gpu_check.setting import Row, Setting, guarded, in_turn, peak_mb, that_run
+from benchmarks.tools.gpu_check.speed import CASES, SMALL_CASES, Case, pair_of_images, work_of
+from torch import Tensor, nn
+from torch.nn import functional as F
+
+from semraft import runtime
+from semraft.models.encoder import Encoder
+from semraft.models.layouts import build_empty_model
+from semraft.models.raft import RAFT
+from semraft.models.update import ConvGRU, GateConstants
+from semraft.ops.kernels import conv2d
+
+DEFAULT = "default"
+
+
+class PaddedGRU(ConvGRU):
+    """A ConvGRU whose inputs and weights are filled with zeros up to a multiple of 8 channels."""
+
+    def prepare(self, context: Tensor) -> GateConstants:
+        constants = super().prepare(context)
+        missing = -constants.gates.weight.shape[1] % 8
+        self.zeros = conv2d.in_fast_format(torch.zeros_like(constants.gates_share[:, :missing]))
+        gates, candidate = (
+            conv2d.prepare(F.pad(kernel.weight, (0, 0, 0, 0, 0, missing)), None, context)
+            for kernel in (constants.gates, constants.candidate)
+        )
+        return constants._replace(gates=gates, candidate=candidate)
+
+    def forward(self, hidden: Tensor, motion: Tensor, constants: GateConstants) -> Tensor:
+        # The zeros join the concatenation that the default has too, so that they cost no further copy.
+        gates = conv2d.convolve((hidden, motion, self.zeros), constants.gates) + constants.gates_share
+        update, reset = torch.sigmoid(gates).chunk(2, dim=1)
+        candidate = conv2d.convolve((reset * hidden, motion, self.zeros), constants.candidate)
+        return torch.lerp(hidden, torch.tanh(candidate + constants.candidate_share), update)
+
+
+class ContiguousEncoder(Encoder):
+    """An encoder whose input and weights are contiguous, like the output of its instance norms."""
+
+    def forward(self, image: Tensor) -> Tensor:
+        with patch.object(conv2d, "fast_format", lambda _: torch.contiguous_format):
+            return super().forward(image.contiguous())
+
+
+class ChannelsLastNorm(nn.InstanceNorm2d):
+    """An instance norm that keeps the memory format of its input."""
+
+    def forward(self, x: Tensor) -> Tensor:
+        variance, mean = torch.var_mean(x, dim=(2, 3), correction=0, keepdim=True)
+        return (x - mean) * torch.rsqrt(variance.float() + self.eps).to(x.dtype)
+
+
+ALTERNATIVES = {
+    "ConvGRU padded to a multiple of 8 channels": ("update_block", PaddedGRU),
+    "contiguous feature encoder": ("feature_encoder", ContiguousEncoder),
+    "channels_last instance norm": ("feature_encoder", ChannelsLastNorm),
+}
+"""The part of the network that each alternative changes, and the class that replaces its base class there."""
+
+
+def measure(setting: Setting) -> Iterator[Row]:
+    precision = runtime.choose_precision("auto", setting.device) if setting.is_cuda else "bfloat16"
+    for case in SMALL_CASES if setting.small else CASES[:2]:
+        what: Row = {"work": str(case), "precision": precision}
+        with conv2d.one_size() if case.does == "training" else nullcontext():
+            yield from guarded(what, partial(contest, case, what, setting))
+
+
+def contest(case: Case, what: Row, setting: Setting) -> Iterator[Row]:
+    images = pair_of_images(case, setting.device)
+    flows = {name: partial(flows_of, model, case) for name, model in networks(case, setting.device).items()}
+    works = {name: work_of(own, case, what["precision"], images) for name, own in flows.items()}
+    works, broken = that_run(works, lambda name: {**what, "choice": name})
+    yield from broken
+    with torch.no_grad(), conv2d.autocast(setting.device, what["precision"]):
+        final = {name: flows[name](*images)[-1] for name in works}
+    seconds = in_turn(works, setting, turns=6)
+    for name, found in seconds.items():
+        yield {
+            **what,
+            "choice": name,
+            "ms": 1e3 * found,
+            "default / this": seconds[DEFAULT] / found,
+            "relative flow difference": float((final[name] - final[DEFAULT]).norm() / final[DEFAULT].norm()),
+            "peak MB": peak_mb(works[name], setting),
+        }
+
+
+def networks(case: Case, device: torch.device) -> dict[str, RAFT]:
+    """Build the default network and each alternative, with the same random weights."""
+    torch.manual_seed(0)
+    found = {DEFAULT: build_empty_model(case.arch)}
+    for name, (part, kind) in ALTERNATIVES.items():
+        found[name] = copy.deepcopy(found[DEFAULT])
+        for layer in found[name].get_submodule(part).modules():
+            if type(layer) is kind.__base__:
+                layer.__class__ = kind
+    return {name: model.to(device).train(case.does == "training") for name, model in found.items()}
+
+
+def flows_of(model: RAFT, case: Case, image1: Tensor, image2: Tensor) -> list[Tensor]:
+    return model(image1, image2, case.num_updates, keep="all" if model.training else "last").flows
