@@ -8,17 +8,31 @@ the caller, either as it is or in a warning.
 import inspect
 import traceback
 from collections.abc import Iterable
-from functools import partial
-from types import CodeType
+from contextlib import suppress
+from operator import attrgetter
 from typing import Any
 
 import numpy as np
 import torch
 from torch import Tensor, nn
 
-from semraft.models.refinement import EncodedPair, Refinement
+from semraft.models.refinement import EncodedPair, Refinement, WatchedPair, watch_as
 from semraft.notices import warn
 from semraft.sample import Prediction
+
+
+class _DescribedPair(WatchedPair):
+    """A pair that describes itself as a tensor does, so that an override gets past such a mistake.
+
+    It has no tensor's values, so a method that expects a flow still fails before it can use one.
+    """
+
+    device = property(attrgetter("image1.device"))
+    dtype = property(attrgetter("image1.dtype"))
+    is_cuda = property(attrgetter("image1.is_cuda"))
+    ndim = property(attrgetter("image1.ndim"))
+    shape = property(attrgetter("image1.shape"))
+    size = property(attrgetter("image1.size"))
 
 
 def call_own_refine(network: Any, pair: EncodedPair) -> Iterable[Refinement] | None:
@@ -30,16 +44,13 @@ def call_own_refine(network: Any, pair: EncodedPair) -> Iterable[Refinement] | N
     try:
         results = member(pair)
     except (TypeError, AttributeError) as error:
-        if _makes_refinements(member, network, set()) or not _expects_other_input(member, pair, error):
+        if not _expects_other_input(member, pair, error) or _acts_as_override(member, pair):
             raise
         _warn_of_bypass(network, _quote(error))
         return None
     if isinstance(results, Iterable):
         return results
-    returned = f"returned {type(results).__name__}"
-    if _makes_refinements(member, network, set()):
-        raise TypeError(f"refine {returned}: yield a semraft.Refinement after each iteration")
-    _warn_of_bypass(network, f"it {returned}")
+    _warn_of_bypass(network, f"it returned {type(results).__name__}")
     return None
 
 
@@ -72,41 +83,10 @@ def _expects_other_input(member: Any, pair: EncodedPair, error: TypeError | Attr
     return name in str(error) and f"{name}." not in str(error)
 
 
-def _makes_refinements(member: Any, network: nn.Module, visited: set[object]) -> bool:
-    """Return whether a function, or one that it calls, creates a `Refinement` or calls RAFT's `refine`.
-
-    An override has no other source for its results, and a program from before that method has neither.
-    """
-    member = member.func if isinstance(member, partial) else member
-    if not inspect.isroutine(member):
-        return False
-    function = inspect.unwrap(getattr(member, "__func__", member))
-    if not inspect.isfunction(function) or function in visited:
-        return False
-    visited.add(function)
-    if str(function.__module__).startswith(("semraft.", "torch.")):
-        return function.__name__ == "refine"
-    names = _names_in(function.__code__)
-    scope = {**function.__globals__, **inspect.getclosurevars(function).nonlocals}
-    if "Refinement" in names and "Refinement" not in scope:  # It is read from a module.
-        return True
-    used = [scope.get(name, inspect.getattr_static(network, name, None)) for name in names]
-    if "refine" in names:
-        used += _inherited_refines(function, network, names)
-    return any(value is Refinement or _makes_refinements(value, network, visited) for value in used)
-
-
-def _inherited_refines(function: Any, network: nn.Module, names: set[str]) -> list[object]:
-    """Return the methods `refine` that a function reaches through `super` or the name of a base class."""
-    owners: list[Any] = [kind for kind in type(network).__mro__ if "refine" in vars(kind)]
-    methods = [kind.refine for kind in owners if kind.__name__ in names]
-    caller = inspect.getclosurevars(function).nonlocals.get("__class__")
-    if caller is not None and isinstance(network, caller):
-        methods.append(getattr(super(caller, network), "refine", None))
-    return methods
-
-
-def _names_in(code: CodeType) -> set[str]:
-    """Return the attributes and outer variables that code reads, also in comprehensions and lambdas."""
-    inner = [_names_in(constant) for constant in code.co_consts if isinstance(constant, CodeType)]
-    return {*code.co_names, *code.co_freevars}.union(*inner)
+def _acts_as_override(member: Any, pair: EncodedPair) -> bool:
+    """Call a method again with a `_DescribedPair`, and return whether it iterates or gives a `Refinement`."""
+    described = watch_as(_DescribedPair, pair)
+    with suppress(Exception), torch.no_grad():  # The caller reports the error of the first call.
+        if isinstance(next(iter(member(described))), Refinement):
+            return True
+    return described.is_start_read

@@ -66,7 +66,7 @@ class EncodedPair:
         return lambda flow: read(cells + flow.detach())
 
 
-class _WatchedPair(EncodedPair):
+class WatchedPair(EncodedPair):
     """A pair that records whether its initial flow has been read."""
 
     is_start_read: bool
@@ -86,14 +86,19 @@ def watch_start(pair: EncodedPair) -> EncodedPair:
     """Return an equal pair, for which `has_unread_start` can tell later whether its initial flow was used."""
     if pair.flow_init is None or torch.compiler.is_compiling():
         return pair
-    watched = _WatchedPair(**{field.name: getattr(pair, field.name) for field in fields(pair)})
+    return watch_as(WatchedPair, pair)
+
+
+def watch_as(kind: type[WatchedPair], pair: EncodedPair) -> WatchedPair:
+    """Copy a pair into an instance of `kind` whose initial flow has not been read."""
+    watched = kind(**{field.name: getattr(pair, field.name) for field in fields(pair)})
     object.__setattr__(watched, "is_start_read", False)  # A type checker may have read every field.
     return watched
 
 
 def has_unread_start(pair: EncodedPair) -> bool:
     """Return whether a result of `watch_start` has an initial flow that nothing has read."""
-    return isinstance(pair, _WatchedPair) and not pair.is_start_read
+    return isinstance(pair, WatchedPair) and not pair.is_start_read
 
 
 def with_padded_cells(pair: EncodedPair) -> EncodedPair:

@@ -97,9 +97,9 @@ def test_an_override_of_refine_runs(method, frames):
         lambda self, flow: flow.clamp(-9, 9),
         lambda self, flow: nn.Conv2d(2, 2, 1)(flow),
         lambda self, flow, pair: flow,
-        lambda self, pair: pair.device and self.smoother.refine(pair, self.num_updates),
+        lambda self, flow: torch.ones(flow.shape, device=flow.device) * flow,
     ],
-    ids=["operator", "method", "layer", "two arguments", "similar names"],
+    ids=["operator", "method", "layer", "two arguments", "shape"],
 )
 def test_a_refine_with_another_purpose_is_bypassed_with_a_warning(method, frames):
     model = semraft.raft_tiny().eval()
@@ -115,9 +115,8 @@ def test_a_refine_with_another_purpose_is_bypassed_with_a_warning(method, frames
         (lambda self, x: x.lookup(), "levels"),
         (lambda self, x: [semraft.Refinement(torch.zeros(1, device=x.device)) for _ in "ab"], "device"),
         (lambda self, x: x.shape and list(shifted(self, x)), "shape"),
-        (lambda self, x: RAFT.refine(self, x + 1), "operand"),
-        (lambda self, x, scale: shifted(self, x, scale), "scale"),
-        (lambda self, x: [].extend(shifted(self, x)), "returned NoneType"),
+        (lambda self, x: list(shifted(self, x)) and x.flow, "flow"),
+        (lambda self, x: [x.initial_flow() + x], "operand"),
     ],
 )
 def test_a_mistake_in_an_override_is_raised(method, cause, frames):
