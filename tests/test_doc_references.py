@@ -20,7 +20,7 @@ FENCED = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 PATH = re.compile(r"(?<![\w/.-])(?:src|tests|benchmarks|docs|examples)/[\w./*-]*[\w*]")
 OPTION = re.compile(r"(?<![\w-])--[a-z][\w.-]*\w")
 NOT_IN_COMPLETION = {"--help", "--help-all", "--version", "--plugin", "--altered"}
-OF_OTHER_PROGRAMS = {"--shm-size", "--max-restarts"}
+OF_OTHER_PROGRAMS = {"--shm-size", "--max-restarts", "--default-index"}
 
 
 def prose_of(page: Path) -> str:
