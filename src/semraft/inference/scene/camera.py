@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Float, Float32
+from numpy.typing import ArrayLike
 
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion
@@ -66,6 +67,11 @@ def to_parallax_model(
     """Evaluate a motion on a grid of pixels."""
     at_infinity = transform(intrinsics @ rotation @ np.linalg.inv(intrinsics), pixels)
     return ParallaxModel(at_infinity, (intrinsics @ translation).astype(np.float32))
+
+
+def is_across(direction: Float[np.ndarray, " 3"], heading: ArrayLike = (0, 0, 1)) -> bool:
+    """Return whether a unit direction lies more across a heading than along it."""
+    return bool(np.dot(direction, heading) ** 2 < 0.5)
 
 
 def nearest_rotation(matrix: Matrix) -> Matrix:

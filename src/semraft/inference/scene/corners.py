@@ -12,6 +12,9 @@ from semraft.inference.scene.matching import Gray, Region, dilate
 Points = Float[np.ndarray, "_ 2"]
 Values = Float[np.ndarray, " _"]
 
+WORKING_PIXELS = 130_000
+"""Larger frames are reduced to this size, which all thresholds on tracks assume."""
+MIN_SIDE_PX = 48
 CELL_PX = 16
 """One corner is tracked in each square of this side, so that foliage does not outvote the rest."""
 FAINT_CORNER = 2e-5
@@ -36,8 +39,7 @@ class CornerTracks(NamedTuple):
 
     def regions(self, size: tuple[int, ...]) -> np.ndarray:
         """Return the row-major index of the image region in which each track starts."""
-        cells = self.starts // (size[1] / REGION_COLUMNS, size[0] / REGION_ROWS)
-        return np.asarray(cells @ (1, REGION_COLUMNS), int)
+        return to_regions(self.starts, size)
 
     def rays(self, intrinsics: Matrix) -> tuple[np.ndarray, np.ndarray]:
         """Return the starts and the ends as rays (N, 3) with a depth of 1."""
@@ -53,23 +55,36 @@ class GrayPair(NamedTuple):
     """The pixels that are fixed to the camera."""
     intrinsics: Matrix
     tracks: CornerTracks
+    is_blocked: bool = False
+    """Whether crossing traffic, whose tracks are left out, hides a part of a motionless background."""
+
+
+def to_regions(points: Points, size: tuple[int, ...]) -> np.ndarray:
+    """Return the row-major index of the image region of each point."""
+    cells = points // (size[1] / REGION_COLUMNS, size[0] / REGION_ROWS)
+    return np.asarray(cells @ (1, REGION_COLUMNS), int)
 
 
 def track_corners(gray1: Gray, gray2: Gray, ignored: Region) -> CornerTracks:
     """Track the strongest corner of each cell with the Lucas-Kanade method."""
-    strength = cv2.cornerMinEigenVal(gray1, 5)
-    strength[dilate(ignored, 11)] = 0
-    rows, columns = ((side - 8) // CELL_PX for side in gray1.shape)
-    inner = strength[4 : 4 + rows * CELL_PX, 4 : 4 + columns * CELL_PX]
-    cells = inner.reshape(rows, CELL_PX, columns, CELL_PX).transpose(0, 2, 1, 3).reshape(rows, columns, -1)
-    best = cells.max(axis=2)
-    row, column = np.nonzero(best > max(FAINT_CORNER, np.quantile(best, 0.35)))
-    y, x = np.divmod(cells.argmax(axis=2)[row, column], CELL_PX)
-    starts = np.stack([4 + column * CELL_PX + x, 4 + row * CELL_PX + y], axis=1).astype(np.float32)
+    starts = find_corners(gray1, ignored, FAINT_CORNER)
     if not len(starts):
         return CornerTracks(starts, starts, 0)
     ends, is_found = follow_both_ways(gray1, gray2, starts)
     return CornerTracks(starts[is_found], ends[is_found], len(starts))
+
+
+def find_corners(gray: Gray, ignored: Region, min_response: float) -> Points:
+    """Return the strongest corner of each cell, except in the faintest cells."""
+    strength = cv2.cornerMinEigenVal(gray, 5)
+    strength[dilate(ignored, 11)] = 0
+    rows, columns = ((side - 8) // CELL_PX for side in gray.shape)
+    inner = strength[4 : 4 + rows * CELL_PX, 4 : 4 + columns * CELL_PX]
+    cells = inner.reshape(rows, CELL_PX, columns, CELL_PX).transpose(0, 2, 1, 3).reshape(rows, columns, -1)
+    best = cells.max(axis=2)
+    row, column = np.nonzero(best > max(min_response, np.quantile(best, 0.35)))
+    y, x = np.divmod(cells.argmax(axis=2)[row, column], CELL_PX)
+    return np.stack([4 + column * CELL_PX + x, 4 + row * CELL_PX + y], axis=1).astype(np.float32)
 
 
 def follow_both_ways(

@@ -52,9 +52,11 @@ def dense_inverse_search(
     return resize_flow(np.asarray(flow, np.float32), gray1.shape)
 
 
-def refine_variationally(image1: Image, image2: Image, flow: Flow, iterations: int = 5) -> Flow:
+def refine_variationally(
+    image1: Image, image2: Image, flow: Flow, iterations: int = 5, smoothness: float = _SMOOTHNESS
+) -> Flow:
     """Add subpixel detail to a flow with OpenCV's variational refinement (Brox et al., ECCV 2004)."""
     refinement = cv2.VariationalRefinement.create()
-    refinement.setAlpha(_SMOOTHNESS)
+    refinement.setAlpha(smoothness)
     refinement.setFixedPointIterations(iterations)
     return np.asarray(refinement.calc(to_gray(image1), to_gray(image2), flow), np.float32)

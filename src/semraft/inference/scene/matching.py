@@ -30,6 +30,10 @@ NEUTRAL_COST = 0.45
 
 It is the threshold for a good match, and the cost of a match outside the image.
 """
+MATCHED_COST = 0.35
+"""A flow whose local cost on texture is below this value is confirmed by the images."""
+CLEAR_GAIN = 0.2
+"""Another flow must lower that cost by this much to replace a confirmed flow."""
 SLOPE_GAIN = 4
 """The scale of the gradient features, which gives them about the same range as the brightness."""
 _NOISE = 4

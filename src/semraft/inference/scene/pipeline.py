@@ -17,6 +17,9 @@ from semraft.inference.scene.proposals import Proposals, propose
 from semraft.inference.scene.selection import Selection, select
 from semraft.sample import Flow, Image, required
 
+OFF_ROAD_SMOOTHNESS = 15.0
+"""The smoothness of the subpixel refinement without a road. A street's value flattens small moving things."""
+
 
 def refine_scene(
     image1: Image,
@@ -82,9 +85,11 @@ def _add_subpixel_detail(
     image1: Image, image2: Image, selection: Selection, proposals: Proposals, keeps_given: bool
 ) -> Flow:
     """Refine the selected flow. A network's flow that the selector prefers has its own detail."""
-    # On a road, occlusions and reflections make further iterations useless.
-    iterations = 5 if proposals.geometry.road is None else 2
-    refined = refine_variationally(image1, image2, selection.flow.copy(), iterations)
+    refined = selection.flow.copy()
+    if proposals.geometry.road is None:
+        refined = refine_variationally(image1, image2, refined, smoothness=OFF_ROAD_SMOOTHNESS)
+    else:  # On a road, occlusions and reflections make further iterations useless.
+        refined = refine_variationally(image1, image2, refined, iterations=2)
     if keeps_given:
         refined += (selection.flow - refined) * cv2.merge([selection.given_share] * 2)
     return refined

@@ -110,7 +110,7 @@ def propose(
     if options.object_motion and ids.any():
         found = _add_labeled_objects(found, matches._replace(objects=ids), boxed, prior, hints, options)
     if options.object_motion and options.unlabeled_objects and geometry.motion is not None:
-        found = _add_unlabeled_objects(found, fixed)
+        found = _add_unlabeled_objects(found, matches.targets, fixed)
     return found, flow
 
 
@@ -170,7 +170,7 @@ def _add_labeled_objects(
     )
 
 
-def _add_unlabeled_objects(found: Proposals, fixed: Region) -> Proposals:
+def _add_unlabeled_objects(found: Proposals, dense: Positions, fixed: Region) -> Proposals:
     """Search for motions where neither the static scene nor a labeled object matches."""
     pair = found.pair
     before = found.candidates
@@ -180,7 +180,9 @@ def _add_unlabeled_objects(found: Proposals, fixed: Region) -> Proposals:
     if labeled.any():
         is_better = local_mean(pair.cost(before.near) - pair.cost(before.static), 9) < 0
         explained = np.where(is_better, before.near, before.static)
-    moved, around, hulls = find_unlabeled_objects(pair, found.geometry, explained, free, found.is_road_known)
+    moved, around, hulls = find_unlabeled_objects(
+        pair, found.geometry, explained, dense, free, found.is_road_known
+    )
     affine = np.where(around, moved, before.affine)
     near = np.where(around, moved, before.near) if labeled.any() else affine
     candidates = before._replace(affine=affine, near=near)

@@ -22,6 +22,7 @@ from semraft.inference.scene.affinities import tie_objects
 from semraft.inference.scene.evidence import COUNT, collect_evidence, to_cells
 from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.scene.matching import Map, length, local_mean
+from semraft.inference.scene.overrides import Weights, favor_agreement, favor_better_matches, favor_hood
 from semraft.inference.scene.proposals import Candidates, Proposals
 from semraft.inference.scene.selector import CONFIDENCE, MOVING, load_selector
 from semraft.ops.kernels.cpu import scene_numba
@@ -78,12 +79,7 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
         ratings = [
             _to_half_grid(logits[one].sigmoid().numpy(), pair.texture.shape) for one in (CONFIDENCE, MOVING)
         ]
-    fits = {id(cost): cost for cost in costs}  # Several proposals may be the same.
-    fits = {key: np.exp(-COST_WEIGHT * local_mean(cost, 3)) for key, cost in fits.items()}
-    weights = _to_lanes([fits[id(cost)] for cost in costs])
-    scene_numba.weigh_proposals(cells, weights, weights)
-    affinities = tie_objects(proposals.affinities, proposals.objects, OBJECT_AFFINITY)
-    scene_numba.spread_along_links(weights, *affinities, (0,) * scene_numba.LANES)
+    weights = _weigh_points(proposals, cells, costs)
 
     to_pair = scaling(given.shape, pair.size).astype(np.float32)
     x, y = (np.arange(side, dtype=np.float32) for side in given.shape[1::-1])
@@ -107,6 +103,24 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
         given_share,
     )
     return Selection(flow, given_share, *ratings)
+
+
+def _weigh_points(proposals: Proposals, cells: Weights, costs: list[Map]) -> Weights:
+    """Combine the cells' probabilities with the evidence of each point and of its neighbors of one color."""
+    fits = {id(cost): cost for cost in costs}  # Several proposals may be the same.
+    fits = {key: np.exp(-COST_WEIGHT * local_mean(cost, 3)) for key, cost in fits.items()}
+    weights = _to_lanes([fits[id(cost)] for cost in costs])
+    scene_numba.weigh_proposals(cells, weights, weights)
+    is_stationary = proposals.geometry.status == "standing"
+    if is_stationary:
+        favor_agreement(weights, proposals, costs)
+    elif proposals.geometry.road is not None and not proposals.is_road_known:  # A sequence learns its hood.
+        favor_hood(weights, proposals)
+    affinities = tie_objects(proposals.affinities, proposals.objects, OBJECT_AFFINITY)
+    scene_numba.spread_along_links(weights, *affinities, (0,) * scene_numba.LANES)
+    if is_stationary:
+        favor_better_matches(weights, proposals, costs)
+    return weights
 
 
 def _add_priors(logits: Float32[Tensor, "proposals h w"], proposals: Proposals) -> None:

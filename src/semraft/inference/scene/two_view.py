@@ -17,22 +17,28 @@ from semraft.inference.scene.camera import (
     HYPOTHESES,
     ParallaxModel,
     fit_motion,
+    is_across,
     nearest_rotation,
     to_parallax_model,
 )
 from semraft.inference.scene.matching import ImagePair, Map, Positions, Region, length, transform
-from semraft.inference.scene.road import find_road
+from semraft.inference.scene.resting import is_background_at_rest
+from semraft.inference.scene.road import find_road, static_matches
 
 MIN_POINTS = 60
 MAX_POINTS = 2000
 PLANE_PX = 1.0
 """Maximum reprojection error of an inlier of a homography."""
+RESTING_PX = 0.25
+"""The same limit for a background that is known to rest. It keeps slow traffic out of the fit."""
 STATIONARY_FRAC = 0.85
 """The camera counts as stationary if a homography has this fraction of the fundamental matrix's inliers."""
 MIN_DRIVE_FRAC = 0.35
 """Minimum fraction of the matches that must fit the camera's motion if a road confirms that motion."""
 ROCKING_PX = 4.0
 """The largest flow of the background of a camera that is known to be stationary."""
+MIN_RESTING_VOTES = 0.2
+"""With a smaller fraction of such matches, the test for a resting background is not worth its time."""
 STILL_PX = 0.5
 """The flow below which a match may be fixed to the camera."""
 MIN_FLOWING_FRAC = 0.15
@@ -56,18 +62,45 @@ def estimate_two_view(
     """Estimate the camera's motion and the road from the matches of the points in `voters`."""
     intrinsics = _intrinsics(pair.size, hints, options)
     known = hints.road if options.road and hints.road and hints.road.camera.translation.any() else None
+    flow_px = length(matches - pair.pixels)
+    # Traffic may outvote the background, which a stationary camera moves by very little.
+    resting = voters & (flow_px < ROCKING_PX)
     if hints.is_stationary:
-        # Traffic may outvote the background, which a stationary camera moves by very little.
-        resting = voters & (length(matches - pair.pixels) < ROCKING_PX)
         stationary, _ = _fit_stationary(pair, matches, resting, intrinsics)
         return stationary._replace(reason="the sequence shows that the camera is stationary")
-    # A hood, text and reflections have no flow and can outvote the scene, so a drive is tried without them.
-    flowing = voters & (length(matches - pair.pixels) > STILL_PX)
-    if known or flowing.sum() > MIN_FLOWING_FRAC * voters.sum():
+    flowing = voters & (flow_px > STILL_PX)
+    if known:
         drive, inlier_frac = _fit_drive(pair, matches, flowing, intrinsics, known)
-        if known:
-            return _with_known_road(pair, drive if inlier_frac > MIN_DRIVE_FRAC else None, known)
-        if drive and options.road and inlier_frac > MIN_DRIVE_FRAC:
+        return _with_known_road(pair, drive if inlier_frac > MIN_DRIVE_FRAC else None, known)
+    found = _fit_majority(pair, matches, voters, flowing, intrinsics, options)
+    may_rest = found.status in ("driving", "not rigid") and resting.sum() > MIN_RESTING_VOTES * voters.sum()
+    if may_rest and is_background_at_rest(pair, _find_street(pair, found, matches, flowing)):
+        stationary, _ = _fit_stationary(pair, matches, resting, intrinsics)
+        return stationary._replace(reason="the texture beside the moving things is motionless")
+    return found
+
+
+def _find_street(pair: ImagePair, found: TwoView, matches: Positions, flowing: Region) -> Region | None:
+    """Return the flowing matches that fit a drive. Return None if nothing suggests a drive along a road."""
+    if found.motion is None or (found.road is None and is_across(found.motion.translation)):
+        return None
+    parallax, _, on_line = static_matches(pair.pixels, found.camera, matches)
+    return np.asarray(flowing & on_line & (parallax > 0))
+
+
+def _fit_majority(
+    pair: ImagePair,
+    matches: Positions,
+    voters: Region,
+    flowing: Region,
+    intrinsics: Matrix,
+    options: SceneOptions,
+) -> TwoView:
+    """Fit a drive on a road, or else the simplest motion that explains most of the matches."""
+    # A hood, text and reflections have no flow and can outvote the scene, so a drive is tried without them.
+    if options.road and flowing.sum() > MIN_FLOWING_FRAC * voters.sum():
+        drive, inlier_frac = _fit_drive(pair, matches, flowing, intrinsics, None)
+        if drive and inlier_frac > MIN_DRIVE_FRAC:
             road = find_road(pair, drive.camera, matches, flowing)
             if road is not None:
                 return drive._replace(road=road)
@@ -78,22 +111,24 @@ def estimate_two_view(
         return TwoView("no texture", "too few textured pixels match between the images", still)
     if inlier_frac < options.min_rigid_frac:
         return TwoView("not rigid", f"only {inlier_frac:.0%} of the matches fit one camera motion", still)
-    stationary, plane_frac = _fit_stationary(pair, matches, voters, intrinsics)
+    stationary, plane_frac = _fit_stationary(pair, matches, voters, intrinsics, PLANE_PX)
     return drive if plane_frac < STATIONARY_FRAC * inlier_frac else stationary
 
 
 def _fit_stationary(
-    pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix
+    pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix, tolerance_px: float = RESTING_PX
 ) -> tuple[TwoView, float]:
     """Fit a camera that only rotates, and return it with the fraction of the matches that fit it."""
     points = _sample_matches(pair, matches, use)
     plane_frac = 0.0
     homography: Matrix = np.eye(3)
     if len(points[0]) >= MIN_POINTS:
-        found, on_plane = cv2.findHomography(*points, cv2.RANSAC, PLANE_PX, maxIters=HYPOTHESES)
+        found, on_plane = cv2.findHomography(*points, cv2.RANSAC, tolerance_px, maxIters=HYPOTHESES)
         if found is not None:
-            homography = found
             plane_frac = float(on_plane.mean())
+            # A fit is wrong far from its texture, so it must explain more than no motion does.
+            if np.mean(length((points[1] - points[0]).T) < RESTING_PX) < STATIONARY_FRAC * plane_frac:
+                homography = found
     rotation = nearest_rotation(np.linalg.solve(intrinsics, homography @ intrinsics))
     camera = ParallaxModel(transform(homography, pair.pixels), np.zeros(3, np.float32))
     reason = f"{plane_frac:.0%} of the matches fit one homography"

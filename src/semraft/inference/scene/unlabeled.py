@@ -12,7 +12,10 @@ import numpy as np
 from jaxtyping import Float32
 
 from semraft.geometry.derived import once_per_frame
+from semraft.inference.scene.matches import can_distinguish
 from semraft.inference.scene.matching import (
+    CLEAR_GAIN,
+    MATCHED_COST,
     NEUTRAL_COST,
     Box,
     Features,
@@ -57,12 +60,18 @@ _BAND = 16
 
 
 def find_unlabeled_objects(
-    pair: ImagePair, geometry: TwoView, explained: Positions, free: Region, is_road_known: bool
+    pair: ImagePair,
+    geometry: TwoView,
+    explained: Positions,
+    dense: Positions,
+    free: Region,
+    is_road_known: bool,
 ) -> tuple[Positions, Region, Region]:
     """Propose affine motions where the scene has no match.
 
     Args:
         explained: The targets of the static scene and of the labeled objects.
+        dense: The better of the given flow and DIS at each point.
         free: The points that may belong to an unlabeled object.
         is_road_known: Whether the road comes from a sequence, so that the sky need not be searched.
 
@@ -93,12 +102,26 @@ def find_unlabeled_objects(
         box, hull = _surroundings(points / 2, free.shape)
         motion = align(to_motion(affine, around), around, [pair.features])
         proposed = motion.targets(pair.pixels[:, *box])
-        own_cost = local_mean(pair.cost(proposed, box) - np.float32(HULL_BONUS) * hull, 15)
+        point_cost = pair.cost(proposed, box)
+        if _is_look_alike(pair, box, proposed, local_mean(point_cost, 5), dense[:, *box]):
+            continue
+        own_cost = local_mean(point_cost - np.float32(HULL_BONUS) * hull, 15)
         taken = (own_cost < cost[box]) & free[box]
         np.copyto(targets[:, *box], proposed, where=taken)
         np.copyto(cost[box], own_cost, where=taken)
         np.copyto(hulls[box], hull, where=taken)
     return targets, np.isfinite(cost), hulls
+
+
+def _is_look_alike(pair: ImagePair, box: Box, targets: Positions, cost: Map, dense: Positions) -> bool:
+    """Return whether a motion contradicts a dense flow that matches, without being clearly better.
+
+    Such a motion leads to another car of the same model, or to the next section of a tram.
+    """
+    claimed = (cost < MATCHED_COST) & pair.contains(dense) & can_distinguish(pair, targets, dense, box)
+    is_as_good = pair.local_cost(dense, 5, box) < np.minimum(cost + CLEAR_GAIN, MATCHED_COST)
+    disputed = claimed & is_as_good & (length(targets - dense) > _PATCH)
+    return bool(2 * disputed.sum() > claimed.sum())
 
 
 def _match_patches(pair: ImagePair, region1: Region, region2: Region, top: int) -> tuple[Points, Points]:

@@ -8,12 +8,12 @@ import cv2
 import numpy as np
 
 from semraft.data.frames import FramePair
-from semraft.data.frames.scene_change import is_scene_change
+from semraft.data.frames.scene_change import is_in_margin, is_scene_change
 from semraft.geometry.derived import to_gray
 from semraft.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
 from semraft.geometry.sizes import Matrix, reduced_size, resize_mask, scaling, shrink
 from semraft.geometry.types import Hints, Region
-from semraft.inference.scene.corners import GrayPair, track_corners
+from semraft.inference.scene.corners import MIN_SIDE_PX, WORKING_PIXELS, GrayPair, track_corners
 from semraft.inference.scene.matching import Gray
 from semraft.sample import Image
 from semraft.video.drive.camera import speed
@@ -25,9 +25,6 @@ ENOUGH_PAIRS = 30
 """The number of pairs that `warm_up` reads if they determine the speed."""
 WARM_UP_PAIRS = 90
 """The maximum number of pairs that `warm_up` reads."""
-WORKING_PIXELS = 130_000
-"""Larger frames are reduced to this size, which all thresholds in pixels assume."""
-MIN_SIDE_PX = 48
 CUT_FRAC = 0.25
 """A pair is tested for a cut if at most this fraction of its corners is found again."""
 
@@ -143,9 +140,11 @@ def _track(state: DriveState, grays: list[Gray], given: Hints, full: tuple[int, 
 
 def _is_cut(gray_pair: GrayPair, image1: Image, image2: Image) -> bool:
     tracks = gray_pair.tracks
-    if len(tracks.starts) > CUT_FRAC * tracks.tried:
+    is_near = np.linalg.norm(tracks.ends - tracks.starts, axis=1) < 1  # A cut shifts text a little.
+    overlaid = np.count_nonzero(is_near & is_in_margin(tracks.starts[:, 1], len(gray_pair.ignored)))
+    if len(tracks.starts) - overlaid > CUT_FRAC * (tracks.tried - overlaid):
         return False
-    return is_scene_change(image1, image2)
+    return is_scene_change(image1, image2, gray_pair.ignored)
 
 
 def _reduce(*images: Image, max_side: int | None) -> list[Gray]:

@@ -61,6 +61,8 @@ def measure_pair(
     if odometry is None or prior.may_reverse:
         rotation, residuals_px = fit_rotation(pair.tracks, pair.intrinsics)
         still, moving = count_still_landmarks(pair, rotation, residuals_px, prior.heading)
+        if pair.is_blocked:  # The hidden landmarks rest too.
+            still, moving = max(still, MIN_LANDMARKS), 0
         if was_slow and still >= max(MIN_LANDMARKS, moving):  # A camera that rocks beside traffic.
             odometry = None
     is_enough = still >= MIN_LANDMARKS or (was_slow and still >= max(KEPT_LANDMARKS, 2 * moving))

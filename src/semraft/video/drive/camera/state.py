@@ -15,6 +15,7 @@ from semraft.video.drive.camera.mounting import Fault, Mounting, check_mounting
 from semraft.video.drive.camera.odometry import Odometry, Prior, distance_ratio
 from semraft.video.drive.camera.repeats import ASSUMED_STEP_S, Repeats, is_repeat, measure_change
 from semraft.video.drive.camera.road import LEVELS, Tilt, road_motion
+from semraft.video.drive.camera.stationary import drop_crossing_traffic
 from semraft.video.drive.camera.travel import Travel
 
 STATIONARY_M_S = 0.25
@@ -86,10 +87,12 @@ def update_state(
     if is_repeat(state.repeats, pair.grays, change, pair.tracks, state.is_stationary):
         return replace(state, repeats=state.repeats.repeat(step_s)), Step(Hints(), is_repeated=True)
 
+    distance_m = _rough_distance_m(state, step_s)
+    if state.belief.below(SLOW_M_S) > CERTAIN:
+        pair = drop_crossing_traffic(pair, state.heading.direction, distance_m)
+
     # The heading comes first, because the pair's rotation and its road are measured along it.
-    heading = observe_heading(
-        state.heading, pair, step_s, _rough_distance_m(state, step_s), state.is_stationary
-    )
+    heading = observe_heading(state.heading, pair, step_s, distance_m, state.is_stationary)
     state = replace(state, heading=heading)
 
     # The speed's filter also finds the pair's true duration.

@@ -9,7 +9,9 @@ import cv2
 import numpy as np
 
 from semraft.geometry.sizes import Matrix
+from semraft.inference.scene.camera import is_across
 from semraft.inference.scene.corners import REGION_COLUMNS, REGION_ROWS, STILL_PX, GrayPair, Values
+from semraft.video.drive.camera.odometry import MIN_TRACKS, UNKNOWN_STD, Prior, fit_odometry, fit_rotation
 
 SHRINK = 4
 """Landmarks must survive a 5 x 5 median filter in an image that is reduced by this factor."""
@@ -19,6 +21,34 @@ MAX_SHIFT = 0.2
 """The maximum shift of a motionless outline in reduced pixels, estimated from its change in gray levels."""
 MIN_OFF_AXIS = 0.15
 """Within this angle of the heading, in radians, there is little flow at any speed."""
+SUDDEN_PX = 1.5
+"""A vehicle that starts has less flow than this at first."""
+_UPPER_REGIONS = REGION_COLUMNS * REGION_ROWS // 2
+
+
+def drop_crossing_traffic(pair: GrayPair, heading: Values, distance_m: float) -> GrayPair:
+    """Remove the fast tracks of a slow camera if they cross its heading while the background rests.
+
+    A near truck outvotes the background, but a vehicle cannot suddenly move sideways.
+    """
+    tracks = pair.tracks
+    is_slow = np.linalg.norm(tracks.ends - tracks.starts, axis=1) < SUDDEN_PX
+    if min(is_slow.sum(), (~is_slow).sum()) < MIN_TRACKS:
+        return pair
+    slow = tracks._replace(starts=tracks.starts[is_slow], ends=tracks.ends[is_slow])
+    rests = fit_rotation(slow, pair.intrinsics)[1] < STILL_PX
+    regions = np.unique(slow.regions(pair.ignored.shape)[rests])
+    if rests.mean() < 0.5 or np.count_nonzero(regions < _UPPER_REGIONS) < 2:
+        return pair
+    sideways = np.array([heading[2], heading[1], -heading[0]])
+    odometry = fit_odometry(pair, Prior(sideways, UNKNOWN_STD, distance_m, may_reverse=True))
+    if (
+        odometry is None
+        or 2 * len(odometry.starts) < tracks.moves.sum()
+        or not is_across(odometry.heading, heading)
+    ):
+        return pair
+    return pair._replace(tracks=slow, is_blocked=True)
 
 
 def count_still_landmarks(
@@ -51,6 +81,5 @@ def count_still_landmarks(
     counts = slopes > MIN_GRADIENT
     is_still = (residuals_px < STILL_PX) & (changes < 1 + MAX_SHIFT * slopes)
     regions = tracks.regions(gray.shape)
-    upper = REGION_COLUMNS * REGION_ROWS // 2
-    votes = np.bincount(regions[counts], np.where(is_still, 1, -1)[counts], upper)[:upper]
+    votes = np.bincount(regions[counts], np.where(is_still, 1, -1)[counts], _UPPER_REGIONS)[:_UPPER_REGIONS]
     return int((votes > 0).sum()), int((votes < 0).sum())

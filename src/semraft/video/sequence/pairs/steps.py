@@ -219,7 +219,7 @@ class Steps:
             follows = True
         self._is_warm = False
         if is_alone or not self.uses_sequence:
-            return Step(hints, is_scene_change(pair.image1, pair.image2))
+            return Step(hints, is_scene_change(pair.image1, pair.image2, hints.fixed))
         drive = CameraFollower(
             hints.fixed, hints.intrinsics, self._drive_state, pinhole.camera.height_m, self.options.max_side
         )

@@ -1,0 +1,73 @@
+"""Recognition of a stationary camera from the motionless texture beside and between moving things.
+
+Traffic often fits the motion of a camera, and motionless points fit any such motion at infinite depth. But a
+drive has motionless texture only far ahead, in the sky and on the hood, and its flow is largest at the sides.
+The test uses corners, because a lane line looks the same at any speed, and dense flow blurs across outlines.
+"""
+
+import numpy as np
+from jaxtyping import Bool
+
+from semraft.geometry.sizes import reduced_size, resize_mask, shrink
+from semraft.inference.scene.corners import (
+    MIN_SIDE_PX,
+    STILL_PX,
+    WORKING_PIXELS,
+    Points,
+    find_corners,
+    follow_both_ways,
+    to_regions,
+)
+from semraft.inference.scene.matching import ImagePair, Region
+
+CLEAR_CORNER = 2e-4
+"""The minimum corner response. Clouds and frozen compression blocks are fainter."""
+SIDE_FRAC = 0.3
+"""The width of each side of the image."""
+HOOD_FRAC = 1 / 3
+"""The lower part of the image, which may show the vehicle."""
+SHAKE_PX = 2.0
+"""The largest common shift of the corners that counts as no motion."""
+MIN_REGIONS = 8
+MIN_RESTING_FRAC = 0.6
+"""The fraction of the sides' textured regions that must hold a motionless corner."""
+
+
+def is_background_at_rest(pair: ImagePair, on_road: Region | None) -> bool:
+    """Return whether most regions at the sides of the image hold a motionless corner.
+
+    `on_road` marks the points whose flow fits a drive along a road, if there is such a fit.
+    """
+    size = reduced_size(pair.size, WORKING_PIXELS)
+    if min(size) < MIN_SIDE_PX:
+        return False
+    gray1, gray2 = (shrink(gray, size) for gray in pair.grays)
+    fixed = np.zeros(size, bool) if pair.is_open is None else resize_mask(pair.is_open, size) == 0
+    corners = find_corners(gray1, fixed, CLEAR_CORNER)
+    across, down = (corners / size[::-1]).T
+    corners = corners[(np.minimum(across, 1 - across) < SIDE_FRAC) & (down < 1 - HOOD_FRAC)]
+    if len(corners) < MIN_REGIONS:
+        return False
+    ends, is_found = follow_both_ways(gray1, gray2, corners)
+    rests = _find_resting(ends - corners, is_found)
+    regions = to_regions(corners, size)
+    if len(set(regions[rests])) < max(MIN_REGIONS, MIN_RESTING_FRAC * len(set(regions))):
+        return False
+    if on_road is None or not on_road.any():
+        return True
+    # Distant hills rest above the flow of a drive, and drops on the windshield are a minority within it.
+    follows = resize_mask(on_road, size)
+    x, y = corners.astype(int).T
+    is_beside = y >= np.quantile(np.nonzero(follows)[0], 0.1)
+    rests_beside = 2 * len(set(regions[is_beside & rests])) >= MIN_RESTING_FRAC * len(set(regions[is_beside]))
+    return bool(rests_beside and rests.sum() > (~rests & follows[y, x]).sum())
+
+
+def _find_resting(flow: Points, is_found: Bool[np.ndarray, " N"]) -> Bool[np.ndarray, " N"]:
+    """Mark the corners that share the most common small shift, because a camera on a pole sways."""
+    small = flow[is_found & (np.linalg.norm(flow, axis=1) < SHAKE_PX)]
+    if not len(small):
+        return np.zeros_like(is_found)
+    agree = np.linalg.norm(small[:, None] - small, axis=2) < STILL_PX
+    shift = np.median(small[agree[agree.sum(axis=1).argmax()]], axis=0)
+    return np.asarray(is_found & (np.linalg.norm(flow - shift, axis=1) < STILL_PX))

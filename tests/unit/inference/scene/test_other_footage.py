@@ -1,0 +1,89 @@
+"""Footage on which the priors for streets are wrong: fixed cameras, look-alikes, hoods and overlaid text."""
+
+from functools import cache
+from itertools import pairwise
+
+import cv2
+import numpy as np
+import pytest
+
+import semraft
+from semraft.data.frames.scene_change import is_scene_change
+from semraft.video.drive.camera.follower import CameraFollower
+from tests.unit.inference.scene.street import HEIGHT, WIDTH, street, texture
+
+
+@cache
+def wall(seed):
+    return texture(seed).astype(np.uint8)[:HEIGHT, :WIDTH].copy()
+
+
+def film(things, time):
+    """Paste things, each an image with its left edge, top edge and flow to the right, over a fixed view."""
+    image = street().image1.copy()
+    flow = np.zeros((HEIGHT, WIDTH, 2), np.float32)
+    for thing, left, top, step_px in things:
+        columns = left + step_px * time + np.arange(thing.shape[1])
+        visible = (columns >= 0) & (columns < WIDTH)
+        image[top : top + len(thing), columns[visible]] = thing[:, visible]
+        flow[top : top + len(thing), columns[visible], 0] = step_px
+    return image, flow
+
+
+@pytest.mark.parametrize("sway_px", [0, 1])
+def test_traffic_that_fits_one_translation_does_not_move_the_camera(sway_px):
+    cars = [
+        (wall(9)[y : y + 30, x : x + 44], x, y, y // 20 + 2) for x in range(20, 340, 75) for y in (50, 110)
+    ]
+    first, flow = film(cars, 0)
+    scene = semraft.estimate_scene(first, np.roll(film(cars, 1)[0], sway_px, axis=1), None)
+    assert scene.status == "standing"
+    assert scene.moving[flow.any(axis=2)].mean() > 0.7
+    assert scene.moving[~flow.any(axis=2)].mean() < 0.1
+
+
+def test_distant_hills_above_a_flowing_road_do_not_stop_the_camera():
+    first, second = (np.vstack([wall(9)[:78], image[78:]]) for image in street()[:2])
+    assert semraft.estimate_scene(first, second, None).status == "driving"
+
+
+def test_small_walkers_that_the_given_flow_misses_keep_their_flow():
+    people = [(wall(9)[:20, x : x + 12], x, 20 + x // 4, 2 if x % 80 else -2) for x in range(40, 360, 40)]
+    first, flow = film(people, 0)
+    found = semraft.refine_flow(first, film(people, 1)[0], np.zeros_like(flow))
+    assert np.abs(found - flow)[flow != 0].mean() < 0.7
+
+
+def test_a_section_of_a_tram_is_not_matched_with_the_next_one():
+    tram = [(np.tile(wall(9)[:70, :51], (1, 5, 1)), 30, 60, 5)]
+    first, flow = film(tram, 0)
+    found = semraft.refine_flow(first, film(tram, 1)[0], cv2.blur(flow, (9, 9)) * 0.9)
+    assert np.abs(found - flow)[flow != 0].mean() < 0.5
+
+
+def test_a_hood_that_the_given_flow_misses_does_not_get_the_flow_of_the_road():
+    scene = street()
+    hood = np.full((26, WIDTH, 3), 60, np.uint8)
+    hood[:10] = wall(9)[:10]
+    first, second = (np.vstack([image[:-26], hood]) for image in scene[:2])
+    assert np.linalg.norm(semraft.refine_flow(first, second, scene.flow)[-22:], axis=2).mean() < 2
+
+
+def test_a_truck_that_hides_most_of_the_view_does_not_start_a_stopped_camera():
+    frames = [film([(wall(9), 130 - WIDTH, 0, 12)], time)[0] for time in range(15)]
+    follower = CameraFollower()
+    steps = [follower.observe(*images, True, 0.1) for images in pairwise(frames)]
+    assert [step.travel.distance_m for step in steps[2:]] == [0] * 12
+
+
+@pytest.mark.parametrize(
+    ("rows", "is_masked"), [(np.s_[:24], False), (np.s_[-36:], False), (np.s_[70:95], True)]
+)
+def test_an_overlay_neither_hides_a_cut_nor_makes_one(rows, is_masked):
+    overlay = np.zeros((HEIGHT, WIDTH), bool)
+    overlay[rows] = True
+    first, second, other = (np.where(overlay[..., None], wall(8), one) for one in (*street()[:2], wall(9)))
+    mask = overlay if is_masked else None
+    assert CameraFollower(mask).observe(first, other).is_cut
+    assert not is_scene_change(first, second, mask)
+    assert not is_scene_change(first, first, mask)
