@@ -32,4 +32,6 @@ def equalize(
         if fewest < max(counts.values()):
             common |= {name: replace(common[name], num_updates=fewest) for name in counts}
             told.append(f"{option('num_updates', fewest)} for the architecture {arch}")
+    if told or not all(one.short_pass for one in common.values()):
+        common = {name: replace(one, short_pass=False) for name, one in common.items()}
     return common, ", ".join(told)

@@ -102,7 +102,7 @@ def write_submission(
     if num_updates is None and benchmark == "sintel" and not model.has_validation_updates:
         num_updates = SINTEL_UPDATES
     followed = _find_warm_starts(benchmark, model, wanted) if start == "previous" else {}
-    cold_start: NamedStart = "as-validated" if start == "previous" else start
+    cold_start: NamedStart = model.validation_start if start == "previous" else start
     finish = resolve_finish(finish, model.validation_finish, option("objects") if objects else "")
     settings = resolve_settings(model, num_updates, start=cold_start, finish=finish, max_side=max_side)
     source = None

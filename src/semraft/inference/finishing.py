@@ -6,6 +6,7 @@ from typing import Any, Literal
 
 import numpy as np
 
+from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import interpolate, reduced_size, resize, resize_flow, resize_mask, shrink
 from semraft.geometry.types import Hints, Scene
 from semraft.inference.classical import fuse_with_classical
@@ -18,6 +19,7 @@ from semraft.inference.network import (
     to_estimate,
 )
 from semraft.inference.scene.bars import find_picture
+from semraft.inference.scene.dense import dense_inverse_search
 from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.scene.pipeline import refine_scene
 from semraft.inference.segmentation import (
@@ -26,7 +28,14 @@ from semraft.inference.segmentation import (
     is_segmented_unchanged,
     segment_frame,
 )
-from semraft.inference.settings import Finish, Settings, TopPadding, working_size
+from semraft.inference.settings import (
+    SHORT_PASS_PIXELS,
+    SHORT_PASS_UPDATES,
+    Finish,
+    Settings,
+    TopPadding,
+    working_size,
+)
 from semraft.models.network import FlowNetwork, get_class_list
 from semraft.sample import Estimate, Flow, Image, Labels
 
@@ -72,6 +81,11 @@ def estimate_pair(
         if not scene.is_rejected:
             back = _refine_backward(first, second, None, small_hints) if backward else None
             found = with_scene(Estimate(flows=[scene.flow], backward_flow=back), scene)
+    elif settings.short_pass:
+        short = run_short_pass(network, first, second, settings, keep, backward, top_padding)
+        short = apply_finish(first, second, short, short.flows[-1], "rigid", ids, small_hints)
+        if short.scene is not None and not short.scene.is_rejected:
+            found = short
     if found is None:
         found = run_network(
             network, first, second, settings, keep, backward, top_padding, small_labels, outputs
@@ -106,6 +120,35 @@ def to_full_size(found: Estimate, size: tuple[int, ...], hints: Hints) -> Estima
     if found.scene is not None:
         found = with_scene(found, found.scene.resized(size[:2], hints.fixed, on_demand=True))
     return _resized(found, size[:2])
+
+
+def run_short_pass(
+    network: FlowNetwork,
+    image1: Image,
+    image2: Image,
+    settings: Settings,
+    keep: Keep = "last",
+    backward: bool = False,
+    top_padding: TopPadding = "half",
+) -> Estimate:
+    """Run a few iterations on small images, starting from a rough DIS.
+
+    The skipped iterations repeat the last flow, so that all pairs have the same number of flows.
+    """
+    short = replace(
+        settings,
+        num_updates=min(SHORT_PASS_UPDATES, settings.num_updates),
+        start=dense_inverse_search(to_gray(image1), to_gray(image2), is_rough=True),
+        network_pixels=SHORT_PASS_PIXELS,
+    )
+    found = run_network(network, image1, image2, short, keep, top_padding=top_padding)
+    if keep == "all":
+        skipped = [found.flows[-1].copy() for _ in range(short.num_updates, settings.num_updates)]
+        found = replace(found, flows=[*found.flows, *skipped])
+    if backward:
+        back = run_short_pass(network, image2, image1, settings, top_padding=top_padding)
+        found = replace(found, backward_flow=back.flows[-1])
+    return found
 
 
 def run_network(

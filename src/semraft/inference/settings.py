@@ -38,6 +38,9 @@ NETWORK_PIXELS = 150_000
 The refinement restores the detail that the included network loses at this size. Other weights may know more
 than the refinement, so they run at the full size.
 """
+SHORT_PASS_PIXELS = 75_000
+SHORT_PASS_UPDATES = 3
+"""From a rough DIS, these iterations at that size give the refinement of a rigid scene all that it needs."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -54,6 +57,8 @@ class Settings:
     """The longer side, in pixels, to which larger images are reduced. The flow is scaled back."""
     network_pixels: int | None = None
     """The number of pixels to which the images are reduced for the network alone."""
+    short_pass: bool = False
+    """Refine a short pass of the network. `num_updates` and `start` apply if the scene is not rigid."""
 
 
 def resolve_settings(
@@ -81,6 +86,8 @@ def resolve_settings(
         raise ValueError(f"{option('max_side')}: expected at least {MIN_SIZE_PX} pixels, got {max_side}")
     needs_geometry = needs_geometry or (option("fast") if fast else "")
     chosen = resolve_finish(finish, model.validation_finish, needs_geometry)
+    is_reduced = chosen == model.validation_finish == "rigid"
+    is_default = num_updates is None and isinstance(start, str) and start == "as-validated"
     return Settings(
         num_updates=model.validation_updates if num_updates is None else num_updates,
         precision=precision_of(model, precision),
@@ -88,7 +95,9 @@ def resolve_settings(
         finish=chosen,
         fast=fast,
         max_side=max_side,
-        network_pixels=NETWORK_PIXELS if chosen == model.validation_finish == "rigid" else None,
+        network_pixels=NETWORK_PIXELS if is_reduced else None,
+        # The refinement does not restore the detail of a head's output.
+        short_pass=is_reduced and is_default and not fast and not model.heads,
     )
 
 

@@ -111,7 +111,7 @@ class StreamOptions:
             network,
             self.num_updates,
             self.precision,
-            "as-validated" if self.start == "previous" else self.start,
+            network.validation_start if self.start == "previous" else self.start,
             self.finish,
             fast=self.fast,
             max_side=self.max_side,

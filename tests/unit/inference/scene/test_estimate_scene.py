@@ -190,6 +190,28 @@ def test_fast_runs_the_network_only_where_the_scene_is_not_rigid(network_sizes, 
     assert network_sizes == [(64, 96)]
 
 
+def test_the_default_runs_all_iterations_only_on_request_or_if_the_scene_is_not_rigid(monkeypatch, rng):
+    counts = []
+    run_model = finishing.run_model
+
+    def counted(model, image1, image2, num_updates, **options):
+        counts.append(num_updates)
+        return run_model(model, image1, image2, num_updates, **options)
+
+    monkeypatch.setattr(finishing, "run_model", counted)
+    model = semraft.load()
+    found = estimate(model, *street()[:2], backward=True)
+    assert (counts, len(found.flows)) == ([3, 3], 12)
+    assert street().errors(found.flows[-1]).mean() < 0.5
+    assert np.median(found.backward_flow[120:, 250:, 0]) < -3
+    noise = rng.integers(0, 256, (2, 64, 96, 3), np.uint8)
+    for options, expected in (({}, [3, 12]), ({"num_updates": 12}, [12]), ({"start": "coarse"}, [12])):
+        counts.clear()
+        with pytest.warns(SemraftWarning):
+            semraft.predict(model, *noise, **options)
+        assert counts == expected
+
+
 def test_a_known_road_keeps_the_accuracy_and_a_crossing_car():
     """The fast pipeline then searches less, on coarser grids and only near the ground."""
     scene = street(car_m=CROSSING)

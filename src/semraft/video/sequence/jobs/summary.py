@@ -43,10 +43,11 @@ class JobResult(NamedTuple):
 def describe_settings(settings: Settings, uses_sequence: bool, workers: int) -> str:
     """Name the post-processing and the other settings in one line."""
     network = f"{settings.num_updates} iterations in {settings.precision}"
-    source = f"from DIS, or from the network ({network}) if a pair is not rigid"
+    first = "DIS" if settings.fast else "a short pass of the network"
+    source = f"from {first}, or from the network ({network}) if a pair is not rigid"
     parts = [
         f"post-processing: {settings.finish}",
-        source if settings.fast else f"after {network}",
+        source if settings.fast or settings.short_pass else f"after {network}",
         *(["using the sequence"] if uses_sequence else []),
         *([f"at a longer side of at most {settings.max_side} px"] if settings.max_side else []),
     ]
