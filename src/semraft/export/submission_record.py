@@ -29,7 +29,7 @@ RECORD = ".semraft.json"
 
 
 def method_entries(model: FlowNetwork, settings: Settings, is_warm: bool) -> Request:
-    """Describe how the flow is predicted. A stated option equals the same value stored with the weights."""
+    """Describe how the flow is predicted."""
     return {
         "options": {
             "num_updates": settings.num_updates,
@@ -38,6 +38,7 @@ def method_entries(model: FlowNetwork, settings: Settings, is_warm: bool) -> Req
             "max_side": settings.max_side,
         },
         "settings of the weights": [model.validation_precision, settings.start, settings.network_pixels],
+        "number of iterations": "short pass" if settings.short_pass else "full",
         "version of the refinement": METHOD_REVISION if settings.finish == "rigid" else None,
     }
 

@@ -8,6 +8,8 @@ import pytest
 import semraft
 from semraft.cli.main import run
 from semraft.export.submission import write_submission
+from semraft.export.submission_record import method_entries
+from semraft.inference.settings import resolve_settings
 from semraft.models.custom import as_network
 from semraft.models.tensor_files import digest_of
 from tests.unit.export.test_submission import FILES, FRAMES, make_frames
@@ -97,3 +99,9 @@ def test_a_record_of_an_earlier_release_resumes(submit, tmp_path):
         submit(network, num_updates=1, finish="fused")
     assert submit(network, num_updates=1, finish="fused", max_side=100) == 4
     assert kept.read_bytes() == b"kept"
+
+
+def test_the_short_pass_of_the_included_weights_is_another_method_than_all_iterations():
+    model = semraft.load()
+    default, stated = (resolve_settings(model, updates) for updates in (None, model.validation_updates))
+    assert method_entries(model, default, is_warm=False) != method_entries(model, stated, is_warm=False)
