@@ -15,6 +15,8 @@ CELL_PX = 4
 """Side length of the square blocks. One flow proposal is chosen per block."""
 PLANES = 6
 """The largest number of planes that are proposed."""
+MAX_FLOW_PX = 1e6
+"""A longer flow or NaN comes from a diverged network. It is not fused, because it can crash OpenCV's DIS."""
 _GRID_PX = 8
 _PLANE_TOLERANCE_PX = 1.0
 _FEWEST_POINTS = 60
@@ -36,6 +38,8 @@ def fuse_with_classical(image1: Image, image2: Image, flow: Flow, early: Flow) -
     planes on which those two agree, such as the road. They are fused as in FusionFlow (Lempitsky et al., CVPR
     2008), with semi-global matching as the minimizer (Hirschmueller, TPAMI 2008), and then refined.
     """
+    if not all(np.abs(one).max() < MAX_FLOW_PX for one in (flow, early)):
+        return flow
     height, width = flow.shape[:2]
     dense = [flow, opencv_flow(image1, image2, start=early)]
     proposals = np.stack(dense + _plane_motions(early, dense[1]))

@@ -6,7 +6,6 @@ from typing import Any, Protocol, runtime_checkable
 
 import numpy as np
 import torch
-from numpy.typing import ArrayLike
 from torch import Tensor
 
 from semraft.data.files.pictures import encode, read_image
@@ -136,7 +135,7 @@ def to_tensor_like(flows: Sequence[Flow], image: Tensor) -> Tensor:
     return batch if image.ndim == 4 or len(batch) > 1 else batch[0]
 
 
-def to_matrix(intrinsics: ArrayLike | None) -> Matrix | None:
+def to_matrix(intrinsics: object) -> Matrix | None:
     """Convert a camera matrix, or the four numbers fx, fy, cx and cy."""
     if intrinsics is None:
         return None

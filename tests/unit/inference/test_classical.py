@@ -74,3 +74,10 @@ def test_frames_that_show_nothing_leave_the_flow_alone(size: tuple[int, int]) ->
     found = classical.fuse_with_classical(black, black, flow, flow)
     assert np.isfinite(found).all()
     np.testing.assert_allclose(found[:40, :40], flow[:40, :40], atol=1e-3)
+
+
+@pytest.mark.parametrize("value", [np.nan, np.inf, 1e30])
+def test_the_flow_of_a_diverged_network_is_not_fused(value: float, rng: np.random.Generator) -> None:
+    images = rng.integers(0, 256, (2, 64, 96, 3), dtype=np.uint8)
+    flow = np.full((64, 96, 2), value, np.float32)
+    np.testing.assert_array_equal(classical.fuse_with_classical(*images, flow, flow), flow)

@@ -29,7 +29,8 @@ def read_frames(
         index: The result of `index_video`.
         cut: The frames to return.
         seek: Start decoding at the last keyframe before `cut.first`. This is faster, but the numbers can be
-            off by a few frames if packets and frames do not correspond one to one.
+            off by a few frames if packets and frames do not correspond one to one, or if reordered frames
+            have no time stamps.
     """
     converter, matrix, is_flat = VideoReformatter(), None, False
     for number, frame, time_s in _timed_frames(index, cut.first if seek else 0):

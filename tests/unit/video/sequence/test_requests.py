@@ -183,3 +183,8 @@ def test_weights_without_the_refinement_get_one_notice(tmp_path, capsys, options
     command = f"predict {tmp_path}/public.pth {tmp_path} --out {tmp_path}/out --num-updates 1 --formats npy"
     assert run([*command.split(), *options.split()]) == 0
     assert capsys.readouterr().err.count("--finish rigid") == count
+
+
+def test_flow_that_is_not_finite_is_reported(frames, tmp_path):
+    with pytest.warns(semraft.SemraftWarning, match="2 of 2 pairs have NaN"):
+        semraft.predict_files(Shift(np.nan), frames, tmp_path / "out", formats=["npy"])

@@ -5,6 +5,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+import numpy as np
+
 from semraft.config.formats import FORMATS
 from semraft.data.frames.reading import MAX_NAMED_PAIRS
 from semraft.geometry.camera import Camera
@@ -110,6 +112,8 @@ class Publisher:
         if against_steps is not None and against is not None:
             against_steps.conclude(*against, None)
         outcomes = ["cut"] if task.step.is_cut else []
+        if found.scene is None and not np.isfinite(found.flows[-1]).all():
+            outcomes.append("not finite")
         rows: dict[str, bytes] = {}
         path = progress.path
         logbook = progress.logbook

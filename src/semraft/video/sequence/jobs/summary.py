@@ -74,6 +74,7 @@ def describe_outcomes(progress: Progress, formats: Collection[str]) -> list[str]
     """Return the notices about the pairs whose results lack something."""
     no_masks = ", and they have no _moving.png" if "moving" in formats else ""
     consequences = {
+        "not finite": ("have NaN or infinite flow", f"use other weights or another {option('precision')}"),
         "rejected": ("show no rigid scene", f"their flow is not refined by the geometry{no_masks}"),
         **{kind: (f"are marked as {kind} in the trajectory", about) for kind, about in GUESSES.items()},
     }
