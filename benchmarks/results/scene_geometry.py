@@ -36,13 +36,13 @@ import semraft
 from semraft import SceneOptions, runtime
 from semraft.inference import EARLY_UPDATES, estimate
 from semraft.inference.classical import fuse_with_classical
-from semraft.inference.finishing import run_network
+from semraft.inference.finishing import run_network, run_short_pass
 from semraft.inference.objects.sources import objects_of_sample
 from semraft.inference.scene.dense import opencv_flow
 from semraft.inference.settings import resolve_settings
 from semraft.sample import Estimate, FlowSample
 
-ROOT, RELEASE = Path(__file__).parents[2], "a4455f6"
+ROOT, RELEASE = Path(__file__).parents[2], "0bb8fdbc"
 FIRST_SCENE = 5000
 """No setting was chosen on the synthetic scenes from this number on."""
 TIMER = """
@@ -133,7 +133,8 @@ def network_flow(weights: str, sample: FlowSample) -> np.ndarray:
     model = semraft.load(weights)
     settings = resolve_settings(model, finish="rigid")
     padding = "none" if sample.dataset == "kitti" else "half"
-    return run_network(model, sample.image1, sample.image2, settings, top_padding=padding).flows[-1]
+    run_pass = run_short_pass if settings.short_pass else run_network
+    return run_pass(model, sample.image1, sample.image2, settings, top_padding=padding).flows[-1]
 
 
 def kitti(options: argparse.Namespace) -> None:

@@ -5,9 +5,10 @@
 FOLDER holds `kitti_raw`, `dashcams` and `cameras`. Every second pair of KITTI is scored. The unit is the CPU
 time of OpenCV's DIS (medium) on the same full frames. All methods take turns, pair by pair.
 
-    stream  `Stream(fast=True)` on one thread; with `--release`, beside release 0.4.0 from the git history
+    stream  `Stream(fast=True)` on one thread; with `--release`, beside release 0.9.0 from the git history
     job     a job with the flow, both tables and the overlay
-    live    frames per second and the slowest push at several working sizes, on an idle machine
+    live    frames per second and the slowest push at several working sizes, on an idle machine;
+            with `--release`, in turn with that release
     cores   a job on two cores against one, on an idle machine
     plot    time against Fl, as a picture; `--public` adds the authors' `raft-small.pth`
 
@@ -48,7 +49,7 @@ from semraft.data.datasets.kitti_raw import IMAGES, RawDrive
 from semraft.data.files.pictures import read_image
 from semraft.sample import FlowSample
 
-ROOT, RELEASE = Path(__file__).parents[2], "2f4e4668"
+ROOT, RELEASE = Path(__file__).parents[2], "0bb8fdbc"
 WARM_UP_FRAMES = 5
 COLORS = "#666", "#0072b2", "#009e73", "#d55e00"
 PRESETS = {
@@ -205,13 +206,13 @@ def cores(options: argparse.Namespace) -> None:
 
 def live(options: argparse.Namespace) -> None:
     clip = next(kitti_drives(options))
-    print_header(f"{clip.name}, `max_side`", "frames per second", "slowest push, ms", "EPE / Fl")
-    with versions(with_release=False, one_thread=False) as processes:
+    print_header(f"{clip.name}, `max_side`", "version", "frames per second", "slowest push, ms", "EPE / Fl")
+    with versions(options.release, one_thread=False) as processes:
         for side in (1242, 932, 621, 414, 310):
-            (cost,) = run_streams(processes, clip, max_side=side)
-            print_row(
-                side, f"{1 / np.mean(cost.wall_s):.1f}", f"{1000 * max(cost.wall_s):.0f}", cost.accuracy
-            )
+            costs = run_streams(processes, clip, max_side=side)
+            for version, cost in zip(("this", RELEASE), costs, strict=False):
+                rate = f"{1 / np.mean(cost.wall_s):.1f}"
+                print_row(side, version, rate, f"{1000 * max(cost.wall_s):.0f}", cost.accuracy)
 
 
 def plot(options: argparse.Namespace) -> None:

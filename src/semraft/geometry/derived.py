@@ -10,6 +10,7 @@ import numpy as np
 
 Arguments = ParamSpec("Arguments")
 Derivation = Callable[Concatenate[np.ndarray, Arguments], np.ndarray]
+PairDerivation = Callable[[np.ndarray, np.ndarray], np.ndarray]
 
 _derived: dict[int, dict[Hashable, np.ndarray]] = {}
 """The cached results for each shared image, by the image's `id`."""
@@ -38,8 +39,26 @@ def once_per_frame(function: Derivation[Arguments]) -> Derivation[Arguments]:
             return known[key]
         result = function(image, *arguments, **options)
         if known is not None and not np.may_share_memory(result, image):  # A view would keep its image alive.
-            share(known.setdefault(key, result))
+            result = known.setdefault(key, result)  # Another thread may have been faster.
+            share(result)
         return result
+
+    return derive
+
+
+def once_per_pair(function: PairDerivation) -> PairDerivation:
+    """Cache a function's result for a shared image and its latest partner. It must not be modified."""
+
+    @wraps(function)
+    def derive(image1: np.ndarray, image2: np.ndarray) -> np.ndarray:
+        known = cache_of(image1)
+        if known is None or cache_of(image2) is None:
+            return function(image1, image2)
+        partner, result = known.get(function, (None, None))
+        if partner is None or partner() is not image2:
+            result = function(image1, image2)
+            known[function] = weakref.ref(image2), result
+        return np.asarray(result)
 
     return derive
 

@@ -22,6 +22,7 @@ from semraft.inference.scene.bars import find_picture
 from semraft.inference.scene.dense import dense_inverse_search
 from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.scene.pipeline import refine_scene
+from semraft.inference.scene.two_view import CLOSE_CALL
 from semraft.inference.segmentation import (
     has_decoder,
     has_occlusion_head,
@@ -84,7 +85,7 @@ def estimate_pair(
     elif settings.short_pass:
         short = run_short_pass(network, first, second, settings, keep, backward, top_padding)
         short = apply_finish(first, second, short, short.flows[-1], "rigid", ids, small_hints)
-        if short.scene is not None and not short.scene.is_rejected:
+        if short.scene is not None and not short.scene.is_rejected and short.scene.reason != CLOSE_CALL:
             found = short
     if found is None:
         found = run_network(

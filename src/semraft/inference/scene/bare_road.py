@@ -24,6 +24,7 @@ from semraft.inference.scene.matching import (
 )
 from semraft.inference.scene.objects import object_masks
 from semraft.inference.scene.proposals import Proposals
+from semraft.ops.kernels.side_tasks import SideTask
 
 MIN_GAIN = 2.0
 """The gray levels by which a point's own flow must match better than the road's."""
@@ -81,10 +82,11 @@ def _find_drops(pair: ImagePair, targets: Positions, evidence: Region, ground: R
 
 def _contradicts(pair: ImagePair, targets: Positions, others: Positions) -> Region:
     """Return the points whose own texture matches at their targets, and clearly worse at the others."""
+    is_distinct = SideTask(can_distinguish, pair, targets, others)
     gray1 = np.ascontiguousarray(pair.sources[..., 3])
-    gray2 = np.ascontiguousarray(pair.features[1][..., 3])
+    gray2 = cv2.extractChannel(pair.features[1], 3)
     own, other = (_mismatch(sample(gray2, one) - gray1) for one in (targets, others))
-    return np.asarray(can_distinguish(pair, targets, others) & (other - own > MIN_GAIN))
+    return np.asarray(is_distinct.result() & (other - own > MIN_GAIN))
 
 
 def _mismatch(difference: Map) -> Map:

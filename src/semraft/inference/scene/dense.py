@@ -5,7 +5,7 @@ from typing import Any, Literal
 import cv2
 import numpy as np
 
-from semraft.geometry.derived import to_gray
+from semraft.geometry.derived import once_per_pair, to_gray
 from semraft.geometry.sizes import reduced_size, resize_flow, shrink
 from semraft.sample import Flow, Image
 
@@ -38,18 +38,24 @@ def dense_inverse_search(
     gray1: np.ndarray, gray2: np.ndarray, start: Flow | None = None, *, is_rough: bool = False
 ) -> Flow:
     """Compute the flow of two uint8 gray images with DIS. A rough flow takes no `start`."""
+    if is_rough:
+        return resize_flow(search_roughly(gray1, gray2), gray1.shape)
     # OpenCV's annotations do not allow None as the initial flow.
     first: Any = None if start is None else start.copy()
     search = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
-    if not is_rough:
-        return np.asarray(search.calc(gray1, gray2, first), np.float32)
+    return np.asarray(search.calc(gray1, gray2, first), np.float32)
+
+
+@once_per_pair
+def search_roughly(gray1: np.ndarray, gray2: np.ndarray) -> np.ndarray:
+    """Compute the flow of two reduced gray images with few iterations of DIS, and return it at that size."""
+    search: Any = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM)
     search.setFinestScale(0)
     search.setPatchStride(5)
     search.setGradientDescentIterations(12)
     search.setVariationalRefinementIterations(3)
     size = reduced_size(gray1.shape, np.clip(_ROUGH_PIXELS, gray1.size / 9, gray1.size / 4), 24)
-    flow = search.calc(shrink(gray1, size), shrink(gray2, size), first)
-    return resize_flow(np.asarray(flow, np.float32), gray1.shape)
+    return np.asarray(search.calc(shrink(gray1, size), shrink(gray2, size), None), np.float32)
 
 
 def refine_variationally(

@@ -10,7 +10,9 @@ from jaxtyping import Float32
 
 from semraft.inference.scene.affinities import Affinities
 from semraft.inference.scene.matching import Map, Region
+from semraft.ops.kernels.compiled import in_threads
 from semraft.ops.kernels.cpu import planes_numba, scene_numba
+from semraft.ops.kernels.side_tasks import map_side_by_side
 
 ALONG_PATH = 50.0
 """The weight of the prior that a plane runs along the path, per squared pixel of its matches' scatter.
@@ -41,12 +43,22 @@ def fit_local_planes(
     epipole_on_grid = epipole / np.array([2.0, 2.0, 1.0])
     along_path = ALONG_PATH * px_per_unit**2
     weights = known.astype(np.float32)
-    moments = np.empty((*parallax.shape, planes_numba.MOMENTS))
+    moments = np.empty((2, *parallax.shape, planes_numba.MOMENTS))
+    channels = (0,) * planes_numba.MOMENTS
     fit = np.empty_like(parallax)
     for _ in range(2):
-        planes_numba.weighted_moments(parallax, weights, moments)
-        scene_numba.spread_along_links(moments, *links, (0,) * planes_numba.MOMENTS)
-        planes_numba.planes_of_moments(moments, epipole_on_grid, along_path, ground, UPRIGHT, fit)
+        in_threads(planes_numba.weighted_moments, len(fit), parallax, weights, moments)
+        map_side_by_side(lambda group: scene_numba.spread_along_links(group, *links, channels), moments)
+        in_threads(
+            planes_numba.planes_of_moments,
+            len(fit),
+            moments,
+            epipole_on_grid,
+            along_path,
+            ground,
+            UPRIGHT,
+            fit,
+        )
         # Reflections, windows and gaps match behind their surface, so only such matches lose weight.
         behind_px = np.maximum(fit - parallax, 0) * px_per_unit
         weights = known / (1 + behind_px**2)

@@ -18,6 +18,7 @@ from semraft.inference.scene.matching import (
     length,
     to_half_grid,
 )
+from semraft.ops.kernels.side_tasks import SideTask
 
 ObjectIds = Int32[np.ndarray, "_ _"]
 """An instance map with 0 for the background and 1 to N for the objects."""
@@ -55,6 +56,7 @@ def find_matches(
     pair: ImagePair, given: Positions, dis: Positions, objects: ObjectIds, fixed: Region, min_texture: float
 ) -> Matches:
     """Take the better of two flows at each point. DIS cannot track a pixel that leaves the image."""
+    affinities = SideTask(_link_neighbors, pair, objects)
     targets = given
     cost = pair.local_cost(given)
     if dis is not given:
@@ -67,8 +69,12 @@ def find_matches(
     trusted = usable & ~dilate(~pair.contains(targets) | (cost > MAX_TRUSTED_COST), 3)
     textured = pair.texture > min_texture
     voters = trusted & textured & (objects == 0) & (cost < NEUTRAL_COST)
+    return Matches(targets, usable, trusted, textured, voters, objects, affinities.result())
+
+
+def _link_neighbors(pair: ImagePair, objects: ObjectIds) -> Affinities:
     colors = cv2.LUT(to_half_grid(cv2.GaussianBlur(pair.image1, (0, 0), 1.0)), _BRIGHTENED)
-    return Matches(targets, usable, trusted, textured, voters, objects, find_affinities(colors, objects))
+    return find_affinities(colors, objects)
 
 
 def can_distinguish(pair: ImagePair, targets: Positions, others: Positions, box: Box = EVERYWHERE) -> Region:

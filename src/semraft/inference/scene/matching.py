@@ -102,7 +102,7 @@ class ImagePair(NamedTuple):
 def prepare_pair(image1: Image, image2: Image, fixed: Region | None = None) -> ImagePair:
     """Compute the features of two RGB images, of which `fixed` marks the opaque parts of the vehicle."""
     grays = to_gray(image1), to_gray(image2)
-    features = contrast_features(grays[0], 0.8, 9), contrast_features(grays[1], 0.8, 9)
+    features = sharp_features(grays[0]), sharp_features(grays[1])
     sources = to_half_grid(features[0])
     gray = np.ascontiguousarray(sources[..., 3])
     texture = np.sqrt(np.abs(local_mean(gray * gray, 5) - local_mean(gray, 5) ** 2))
@@ -116,6 +116,11 @@ def to_half_grid(image: np.ndarray) -> np.ndarray:
     pixels = np.ascontiguousarray(image).reshape(*image.shape[:2], -1)
     half = pixels.view(f"V{pixels[0, 0].nbytes}")[HALF].copy().view(image.dtype)
     return half.reshape(*half.shape[:2], *image.shape[2:])
+
+
+def sharp_features(gray: Gray) -> Features:
+    """Compute the features by which an `ImagePair` compares pixels."""
+    return contrast_features(gray, 0.8, 9)
 
 
 @once_per_frame

@@ -5,16 +5,18 @@ from dataclasses import replace
 import cv2
 import numpy as np
 
+from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask, scaling
 from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.inference.scene.bare_road import find_bare_road
 from semraft.inference.scene.bars import crop, find_picture
-from semraft.inference.scene.dense import refine_variationally
+from semraft.inference.scene.dense import refine_variationally, search_roughly
 from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.matching import Box, ImagePair, Positions, Region
+from semraft.inference.scene.matching import Box, ImagePair, Positions, Region, sharp_features
 from semraft.inference.scene.moving import find_moving, static_parallax
 from semraft.inference.scene.proposals import Proposals, propose
 from semraft.inference.scene.selection import Selection, select
+from semraft.ops.kernels.side_tasks import SideTask
 from semraft.sample import Flow, Image, required
 
 OFF_ROAD_SMOOTHNESS = 15.0
@@ -35,8 +37,7 @@ def refine_scene(
     With `stays_reduced`, a scene that has less detail than the images keeps its smaller size.
     """
     size = image1.shape[:2]
-    box = find_picture(image1, image2)
-    first, second = (crop(image, *((part.start, part.stop) for part in box)) for image in (image1, image2))
+    box, first, second = _without_bars(image1, image2)
     flow, objects = (None if array is None else np.ascontiguousarray(array[box]) for array in (flow, objects))
     scene = _refine(first, second, flow, objects, options, hints.cropped(*box))
     if first.shape[:2] != size:
@@ -45,6 +46,22 @@ def refine_scene(
     return scene.resized(
         size, None if hints.fixed is None else resize_mask(hints.fixed, size), on_demand=True
     )
+
+
+def precompute(image1: Image, image2: Image, with_rough_flow: bool) -> None:
+    """Cache what `refine_scene` derives from two shared frames regardless of the hints."""
+    _, first, second = _without_bars(image1, image2)
+    small = reduced_size(first.shape, SceneOptions().max_pixels)
+    gray1, gray2 = (to_gray(resize(image, small)) for image in (first, second))
+    sharp_features(gray2)
+    if with_rough_flow:
+        search_roughly(gray1, gray2)
+
+
+def _without_bars(image1: Image, image2: Image) -> tuple[Box, np.ndarray, np.ndarray]:
+    box = find_picture(image1, image2)
+    first, second = (crop(image, *((part.start, part.stop) for part in box)) for image in (image1, image2))
+    return box, first, second
 
 
 def _refine(
@@ -99,6 +116,7 @@ def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objec
     """Give the road's flow to bare road, and to the pixels that show mainly reflections."""
     pair = proposals.pair
     size = flow.shape[:2]
+    road_flow = SideTask(_flow_to, proposals.candidates.road, pair, size)
     targets = pair.targets_of(resize_flow(flow, pair.size))
     bare = find_bare_road(proposals, required(proposals.geometry.road), targets)
     is_road = _from_half_grid(np.uint8(255) * bare, pair, size) > 50
@@ -106,8 +124,7 @@ def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objec
         is_road |= resize_mask(veiled, size)
     if objects is not None:
         is_road &= (objects == 0) | resize_mask(proposals.behind, size)
-    if is_road.any():
-        cv2.copyTo(_flow_to(proposals.candidates.road, pair, size), is_road.view(np.uint8), flow)
+    cv2.copyTo(road_flow.result(), is_road.view(np.uint8), flow)
 
 
 def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: ObjectIds | None) -> Scene:
@@ -116,6 +133,7 @@ def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: O
     geometry = proposals.geometry
     size = flow.shape[:2]
     targets = pair.targets_of(resize_flow(flow, pair.size))
+    confidence = SideTask(_from_half_grid, selection.confidence, pair, size)
     moving = np.zeros(pair.texture.shape, bool)
     if geometry.motion is not None:
         moving = find_moving(proposals, targets, selection.moving)
@@ -124,7 +142,7 @@ def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: O
     is_unlabeled = (proposals.objects == 0) | proposals.added
     scene = Scene(
         flow=flow,
-        confidence=_from_half_grid(selection.confidence, pair, size),
+        confidence=confidence.result(),
         moving=_from_half_grid(np.uint8(255) * (moving & is_unlabeled), pair, size) > 100,
         status=geometry.status,
         reason=geometry.reason,

@@ -9,6 +9,7 @@ from semraft.inference.scene.camera import ParallaxModel
 from semraft.inference.scene.matching import Features, ImagePair, Map, Region
 from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.cpu import sweep_numba
+from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side, split_rows
 
 NEAREST = 1.6
 """The upper end of the sweep, as a multiple of the 99th percentile of the known parallax."""
@@ -66,17 +67,28 @@ def sweep(
     Returns:
         The parallax of the best match, and where that match is reliable.
     """
+    packing = SideTask(_to_codes, pair.features[1])
     levels = _choose_levels(parallax[known], px_per_unit, is_road_known)
     spacing = levels[1] - levels[0]
-    costs = np.empty((*known.shape, len(levels)), np.uint8)
-    codes = _to_codes(pair.sources), _to_codes(pair.features[1])
+    codes1 = _to_codes(pair.sources)
+    codes2 = packing.result()
     outside = int(OUTSIDE_COST * _UNIT)
-    sweep_numba.sweep_costs(*codes, camera.at_infinity, camera.epipole, levels, outside, _UNIT, costs)
-    pull = known * np.float32(PULL_COST * _UNIT)
     below = np.float32(BELOW_ROAD_COST * _UNIT)
-    expected, floor = ((one - levels[0]) / spacing for one in (parallax, lowest))
-    surfaces_per_level = px_per_unit * (spacing / SURFACE_PX)
-    sweep_numba.average_and_add_priors(costs, surfaces_per_level, expected, pull, floor, below)
+
+    def rate_band(band: slice) -> np.ndarray:
+        rows = slice(max(band.start - 1, 0), band.stop + 1)  # The mean reads the neighboring rows.
+        costs = np.empty((*known[rows].shape, len(levels)), np.uint8)
+        sweep_numba.sweep_costs(
+            codes1[rows], codes2, *camera.at(rows, slice(None)), levels, outside, _UNIT, costs
+        )
+        pull = known[rows] * np.float32(PULL_COST * _UNIT)
+        expected, floor = ((one[rows] - levels[0]) / spacing for one in (parallax, lowest))
+        surfaces_per_level = px_per_unit[rows] * (spacing / SURFACE_PX)
+        sweep_numba.average_and_add_priors(costs, surfaces_per_level, expected, pull, floor, below)
+        return costs[band.start - rows.start : band.stop - rows.start]
+
+    bands = map_side_by_side(rate_band, split_rows(len(known)))
+    costs = bands[0] if len(bands) == 1 else np.concatenate(bands)
     best = np.empty_like(parallax)
     unoccluded = np.empty_like(parallax)
     jumps = (((STEP_COST + (JUMP_COST - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities)

@@ -26,6 +26,7 @@ from semraft.inference.scene.overrides import Weights, favor_agreement, favor_be
 from semraft.inference.scene.proposals import Candidates, Proposals
 from semraft.inference.scene.selector import CONFIDENCE, MOVING, load_selector
 from semraft.ops.kernels.cpu import scene_numba
+from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side, split_rows
 from semraft.sample import Flow
 
 ROAD_PRIOR = 0.0, 0.0, 0.5, 0.0, 0.5, 1.5
@@ -74,43 +75,49 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
     evidence, costs = collect_evidence(proposals)
     with torch.inference_mode(), torch.autocast("cpu", enabled=False):
         logits = load_selector()(torch.from_numpy(evidence)[None])[0].contiguous()
+        fits = SideTask(_rate_costs, costs)
         _add_priors(logits[:COUNT], proposals)
         cells = _to_lanes(list(logits[:COUNT].softmax(dim=0).numpy()))
         ratings = [
             _to_half_grid(logits[one].sigmoid().numpy(), pair.texture.shape) for one in (CONFIDENCE, MOVING)
         ]
-    weights = _weigh_points(proposals, cells, costs)
+    targets = SideTask(_interleave, proposals.candidates)
+    weights = _weigh_points(proposals, cells, fits.result(), costs)
 
     to_pair = scaling(given.shape, pair.size).astype(np.float32)
     x, y = (np.arange(side, dtype=np.float32) for side in given.shape[1::-1])
     columns = ((x * to_pair[0, 0] + to_pair[0, 2]) / 2).clip(0, weights.shape[1] - 1)
     rows = ((y * to_pair[1, 1] + to_pair[1, 2]) / 2).clip(0, weights.shape[0] - 1)
-    xs, ys = (_to_lanes([targets[axis] for targets in proposals.candidates]) for axis in (0, 1))
+    xs, ys = targets.result()
     flow = np.empty_like(given)
     given_share = np.empty(given.shape[:2], np.float32)
     ids = np.zeros((0, 0), np.int32) if objects is None else np.ascontiguousarray(objects)
-    scene_numba.blend_proposals(
-        given,
-        xs,
-        ys,
-        weights,
-        columns,
-        rows,
-        1 / to_pair.diagonal(),
-        ids,
-        proposals.objects,
-        flow,
-        given_share,
-    )
+    scale = 1 / to_pair.diagonal()
+
+    def blend(band: slice) -> None:
+        outputs = flow[band], given_share[band]
+        scene_numba.blend_proposals(
+            given[band], xs, ys, weights, columns, rows[band], scale, ids[band], proposals.objects, *outputs
+        )
+
+    map_side_by_side(blend, split_rows(len(rows)))
     return Selection(flow, given_share, *ratings)
 
 
-def _weigh_points(proposals: Proposals, cells: Weights, costs: list[Map]) -> Weights:
+def _rate_costs(costs: list[Map]) -> Weights:
+    distinct = {id(cost): cost for cost in costs}  # Several proposals may be the same.
+    fits = {key: np.exp(-COST_WEIGHT * local_mean(cost, 3)) for key, cost in distinct.items()}
+    return _to_lanes([fits[id(cost)] for cost in costs])
+
+
+def _interleave(candidates: Candidates) -> list[np.ndarray]:
+    return [_to_lanes([targets[axis] for targets in candidates]) for axis in (0, 1)]
+
+
+def _weigh_points(proposals: Proposals, cells: Weights, fits: Weights, costs: list[Map]) -> Weights:
     """Combine the cells' probabilities with the evidence of each point and of its neighbors of one color."""
-    fits = {id(cost): cost for cost in costs}  # Several proposals may be the same.
-    fits = {key: np.exp(-COST_WEIGHT * local_mean(cost, 3)) for key, cost in fits.items()}
-    weights = _to_lanes([fits[id(cost)] for cost in costs])
-    scene_numba.weigh_proposals(cells, weights, weights)
+    weights = fits  # The memory is reused.
+    scene_numba.weigh_proposals(cells, fits, weights)
     is_stationary = proposals.geometry.status == "standing"
     if is_stationary:
         favor_agreement(weights, proposals, costs)

@@ -12,6 +12,7 @@ from semraft.inference.scene.matching import ImagePair, Map, Positions, Region, 
 from semraft.inference.scene.plane_sweep import sweep
 from semraft.inference.scene.road import find_road, static_matches
 from semraft.inference.scene.two_view import TwoView
+from semraft.ops.kernels.side_tasks import SideTask
 
 BELOW_ROAD_FRAC = 0.05
 """How far a static point may lie below the road, as a fraction of the road's parallax. 1 px is added."""
@@ -49,8 +50,9 @@ def solve_static_scene(
     road = geometry.road
     background = matches.objects == 0
     affinities = matches.affinities
+    slopes = SideTask(_slope_along_lines, pair, camera)
     given, px_per_unit, on_line = static_matches(pair.pixels, camera, matches.targets)
-    slope = _slope_along_lines(pair, camera)
+    slope = slopes.result()
     lowest = np.full_like(given, -1e3)
     if road is not None:
         is_flat = background & (road > 0) & (slope < FLAT_SLOPE)

@@ -24,6 +24,7 @@ from semraft.inference.scene.camera import (
 from semraft.inference.scene.matching import ImagePair, Map, Positions, Region, length, transform
 from semraft.inference.scene.resting import is_background_at_rest
 from semraft.inference.scene.road import find_road, static_matches
+from semraft.sample import required
 
 MIN_POINTS = 60
 MAX_POINTS = 2000
@@ -33,6 +34,10 @@ RESTING_PX = 0.25
 """The same limit for a background that is known to rest. It keeps slow traffic out of the fit."""
 STATIONARY_FRAC = 0.85
 """The camera counts as stationary if a homography has this fraction of the fundamental matrix's inliers."""
+CLEAR_FRAC = 0.9
+"""Unless the homography has this fraction of all matches, a better flow may still show a drive."""
+CLOSE_CALL = "one homography fits the matches almost as well as a moving camera"
+"""The reason of such a pair."""
 MIN_DRIVE_FRAC = 0.35
 """Minimum fraction of the matches that must fit the camera's motion if a road confirms that motion."""
 ROCKING_PX = 4.0
@@ -73,7 +78,8 @@ def estimate_two_view(
         drive, inlier_frac = _fit_drive(pair, matches, flowing, intrinsics, known)
         return _with_known_road(pair, drive if inlier_frac > MIN_DRIVE_FRAC else None, known)
     found = _fit_majority(pair, matches, voters, flowing, intrinsics, options)
-    may_rest = found.status in ("driving", "not rigid") and resting.sum() > MIN_RESTING_VOTES * voters.sum()
+    is_open = found.status in ("driving", "not rigid") or found.reason == CLOSE_CALL
+    may_rest = is_open and resting.sum() > MIN_RESTING_VOTES * voters.sum()
     if may_rest and is_background_at_rest(pair, _find_street(pair, found, matches, flowing)):
         stationary, _ = _fit_stationary(pair, matches, resting, intrinsics)
         return stationary._replace(reason="the texture beside the moving things is motionless")
@@ -82,7 +88,7 @@ def estimate_two_view(
 
 def _find_street(pair: ImagePair, found: TwoView, matches: Positions, flowing: Region) -> Region | None:
     """Return the flowing matches that fit a drive. Return None if nothing suggests a drive along a road."""
-    if found.motion is None or (found.road is None and is_across(found.motion.translation)):
+    if found.status != "driving" or (found.road is None and is_across(required(found.motion).translation)):
         return None
     parallax, _, on_line = static_matches(pair.pixels, found.camera, matches)
     return np.asarray(flowing & on_line & (parallax > 0))
@@ -112,7 +118,9 @@ def _fit_majority(
     if inlier_frac < options.min_rigid_frac:
         return TwoView("not rigid", f"only {inlier_frac:.0%} of the matches fit one camera motion", still)
     stationary, plane_frac = _fit_stationary(pair, matches, voters, intrinsics, PLANE_PX)
-    return drive if plane_frac < STATIONARY_FRAC * inlier_frac else stationary
+    if plane_frac < STATIONARY_FRAC * inlier_frac:
+        return drive
+    return stationary if plane_frac > CLEAR_FRAC else stationary._replace(reason=CLOSE_CALL)
 
 
 def _fit_stationary(

@@ -32,6 +32,7 @@ from semraft.inference.scene.object_motion import MAX_SEARCH_PX, Affine, Points,
 from semraft.inference.scene.two_view import TwoView
 from semraft.ops.kernels.cpu import matching_numba
 from semraft.ops.kernels.cpu.fitting_numba import grow_group
+from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side, split_rows
 
 MIN_PATCH_CORRELATION = 0.7
 MIN_MATCHES = 6
@@ -79,6 +80,7 @@ def find_unlabeled_objects(
         The targets, the surroundings of the objects in which these are set, and the convex hulls of the
         objects' matches.
     """
+    halves = SideTask(lambda: [_halve(features) for features in pair.features])
     unexplained1 = pair.local_cost(explained) > NEUTRAL_COST + 1e-3
     x, y = (explained / 2).astype(np.int32)
     reached = np.zeros_like(free)
@@ -86,7 +88,7 @@ def find_unlabeled_objects(
     top = 0
     if is_road_known and geometry.road is not None:
         top = max(int((geometry.road > 0).any(axis=1).argmax() - ABOVE_HORIZON_FRAC * len(free)), 0)
-    starts, ends = _match_patches(pair, unexplained1 & free, dilate(~dilate(reached, 3), 3), top)
+    starts, ends = _match_patches(halves.result(), unexplained1 & free, dilate(~dilate(reached, 3), 3), top)
     x, y = (starts / 2).astype(np.intp)
     own = ends - explained[:, y, x]
     is_new = length(own) > AGREE_PX
@@ -96,21 +98,31 @@ def find_unlabeled_objects(
     targets = explained.copy()
     cost = np.full(free.shape, np.inf, np.float32)
     hulls = np.zeros_like(free)
-    for affine, points in _propose_motions(starts[:, is_new], ends[:, is_new]):
-        around = (points[..., None] + np.mgrid[-4:5:2, -4:5:2].reshape(2, 1, -1)).reshape(2, -1)
-        around = around.astype(np.float32)
-        box, hull = _surroundings(points / 2, free.shape)
-        motion = align(to_motion(affine, around), around, [pair.features])
-        proposed = motion.targets(pair.pixels[:, *box])
-        point_cost = pair.cost(proposed, box)
-        if _is_look_alike(pair, box, proposed, local_mean(point_cost, 5), dense[:, *box]):
-            continue
-        own_cost = local_mean(point_cost - np.float32(HULL_BONUS) * hull, 15)
+    groups = _propose_motions(starts[:, is_new], ends[:, is_new])
+    fitted = map_side_by_side(lambda group: _fit_object(pair, dense, *group), groups)
+    for box, hull, proposed, own_cost in filter(None, fitted):
         taken = (own_cost < cost[box]) & free[box]
         np.copyto(targets[:, *box], proposed, where=taken)
         np.copyto(cost[box], own_cost, where=taken)
         np.copyto(hulls[box], hull, where=taken)
     return targets, np.isfinite(cost), hulls
+
+
+def _fit_object(
+    pair: ImagePair, dense: Positions, affine: Affine, points: Points
+) -> tuple[Box, Region, Positions, Map] | None:
+    """Refine the motion of a group of matches. Return its box, and the hull, targets and cost in that box."""
+    around = (points[..., None] + np.mgrid[-4:5:2, -4:5:2].reshape(2, 1, -1)).reshape(2, -1)
+    around = around.astype(np.float32)
+    box, hull = _surroundings(points / 2, pair.texture.shape)
+    motion = align(to_motion(affine, around), around, [pair.features])
+    targets = motion.targets(pair.pixels[:, *box])
+    cost = pair.cost(targets, box)
+    x, y = (points / 2).astype(np.intp)
+    is_distant = np.median(length(motion.targets(points) - dense[:, y, x])) > _PATCH
+    if is_distant and _is_look_alike(pair, box, targets, local_mean(cost, 5), dense[:, *box]):
+        return None
+    return box, hull, targets, local_mean(cost - np.float32(HULL_BONUS) * hull, 15)
 
 
 def _is_look_alike(pair: ImagePair, box: Box, targets: Positions, cost: Map, dense: Positions) -> bool:
@@ -124,16 +136,17 @@ def _is_look_alike(pair: ImagePair, box: Box, targets: Positions, cost: Map, den
     return bool(2 * disputed.sum() > claimed.sum())
 
 
-def _match_patches(pair: ImagePair, region1: Region, region2: Region, top: int) -> tuple[Points, Points]:
+def _match_patches(images: list[Map], region1: Region, region2: Region, top: int) -> tuple[Points, Points]:
     """Match corners of image 1 with image 2 by mutual best correlation, in regions below the row `top`."""
-    share = (1 - top / len(region1)) * min(pair.texture.size / _FULL_POINTS, 1) ** 0.5
+    share = (1 - top / len(region1)) * min(region1.size / _FULL_POINTS, 1) ** 0.5
     region1 = region1[top:]
     region2 = region2[top:]
-    image1, image2 = (_halve(features)[top:] for features in pair.features)
+    image1, image2 = (image[top:] for image in images)
+    responses = SideTask(cv2.cornerMinEigenVal, image2, 3)
     corners = cv2.goodFeaturesToTrack(image1, round(share * _CORNERS), 1e-3, 2, mask=region1.astype(np.uint8))
     # All textured pixels of image 2 are candidates, because a corner detector does not select the same points
     # twice.
-    texture = (cv2.cornerMinEigenVal(image2, 3) * region2).ravel()
+    texture = (responses.result() * region2).ravel()
     places = np.flatnonzero(texture > 1e-4)
     if corners is None or len(places) == 0:
         return np.zeros((2, 0), np.float32), np.zeros((2, 0), np.float32)
@@ -148,10 +161,24 @@ def _match_patches(pair: ImagePair, region1: Region, region2: Region, top: int) 
     second = np.pad(second, ((0, 0), (0, -len(places) % matching_numba.BLOCK)), "edge")
     first = first.copy()
     second = second.copy()
-    rivals = np.zeros(second.shape[1], np.float32)
     patches1 = np.concatenate(_patches(image1, first).transpose(0, 2, 1))[: len(best)].copy()
     patches2 = _patches(image2, second)
-    matching_numba.best_correlations(patches1, patches2, first, second, *reach, best, best_scores, rivals)
+
+    def match_some(some: slice) -> np.ndarray:
+        rivals = np.zeros(second.shape[1], np.float32)
+        matching_numba.best_correlations(
+            patches1[some],
+            patches2,
+            first[:, some].copy(),
+            second,
+            *reach,
+            best[some],
+            best_scores[some],
+            rivals,
+        )
+        return rivals
+
+    rivals = np.max(map_side_by_side(match_some, split_rows(len(best))), axis=0)
     mutual = (best_scores > MIN_PATCH_CORRELATION) & (best_scores >= rivals[best])
     matched = np.stack([first[:, mutual], second[:, best[mutual]]]) + np.array([[0], [top]])
     starts, ends = 2 * matched.astype(np.float32)

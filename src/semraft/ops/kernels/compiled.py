@@ -100,14 +100,19 @@ def in_threads(kernel: Callable[..., None], count: int, *arguments: Any) -> None
         kernel(0, count, *arguments)
         return
     ends = [count * part // threads for part in range(threads + 1)]
-    parts = [_pool(threads).submit(kernel, start, stop, *arguments) for start, stop in pairwise(ends)]
+    parts = [thread_pool(threads).submit(kernel, start, stop, *arguments) for start, stop in pairwise(ends)]
     for part in parts:
         part.result()
 
 
 @cache
-def _pool(threads: int) -> ThreadPoolExecutor:
+def thread_pool(threads: int) -> ThreadPoolExecutor:
+    """Return this process's pool of this many threads."""
     return ThreadPoolExecutor(threads, thread_name_prefix="semraft")
+
+
+if hasattr(os, "register_at_fork"):  # A forked process does not have its parent's threads.
+    os.register_at_fork(after_in_child=thread_pool.cache_clear)
 
 
 def has_cpu_kernel(x: Tensor, dtypes: tuple[torch.dtype, ...] = (torch.float32, torch.bool)) -> bool:

@@ -184,6 +184,7 @@ class Stream:
         self._clock = Clock(frames_per_s)
         self._latest: _Frame | None = None
         self._was_rejected = False
+        self._had_road = False
 
     @property
     def class_names(self) -> tuple[str, ...]:
@@ -236,7 +237,9 @@ class Stream:
         duration_s, is_stamped = self._clock.measure(first.time_s, second.time_s)
         name, name2 = str(number), str(number + 1)
         pair = FramePair(name, first.image, second.image, name2, number, first.time_s, duration_s)
-        task = self._steps.prepare(pair, first.objects, is_stamped=is_stamped)
+        with self._steps.precomputing(pair, expects_road=self._had_road):
+            task = self._steps.prepare(pair, first.objects, is_stamped=is_stamped)
+        self._had_road = task.step.hints.road is not None
         if not (is_stamped or task.step.is_repeated) and self._steps.settings.finish == "rigid":
             self._clock.explain(first.time_s, second.time_s, duration_s)
         return task

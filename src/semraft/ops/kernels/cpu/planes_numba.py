@@ -4,8 +4,8 @@ import numpy as np
 
 from semraft.ops.kernels.compiled import expanded, kernel
 
-MOMENTS = 10
-"""The number of products of two of 1, x, y and the value."""
+MOMENTS = 5
+"""The ten products of two of 1, x, y and the value form two groups of this size, for two cores."""
 RIDGE = 0.1
 """Added to the variance of the positions, so that a single point or a line also gives a plane."""
 EPIPOLE_RADIUS = 10.0
@@ -13,20 +13,20 @@ EPIPOLE_RADIUS = 10.0
 
 
 @kernel
-def weighted_moments(values, weights, moments):
-    """Write the weighted products of 1, x, y and the value (`h w MOMENTS`)."""
-    for y in range(values.shape[0]):
+def weighted_moments(start, stop, values, weights, moments):
+    """Write the weighted products of 1, x, y and the value (`2 h w MOMENTS`), in a range of rows."""
+    for y in range(start, stop):
         for x in range(values.shape[1]):
             weight = np.float64(weights[y, x])
             value = values[y, x]
-            out = moments[y, x]
-            out[0], out[1], out[2], out[3] = weight, weight * x, weight * y, weight * value
-            out[4], out[5], out[6] = out[1] * x, out[1] * y, out[2] * y
-            out[7], out[8], out[9] = out[1] * value, out[2] * value, out[3] * value
+            low, high = moments[0, y, x], moments[1, y, x]
+            low[0], low[1], low[2], low[3] = weight, weight * x, weight * y, weight * value
+            high[0], high[1], high[2] = low[1] * x, low[1] * y, low[2] * y
+            high[3], high[4], low[4] = low[1] * value, low[2] * value, low[3] * value
 
 
 @kernel
-def planes_of_moments(moments, epipole, along_path, ground, upright, fit):
+def planes_of_moments(start, stop, moments, epipole, along_path, ground, upright, fit):
     """Solve for each pixel's least-squares plane from its moment sums, and write the plane's value there.
 
     Two priors act on the slope. The plane should be 0 at the homogeneous point `epipole`, with a weight of
@@ -34,16 +34,16 @@ def planes_of_moments(moments, epipole, along_path, ground, upright, fit):
     `ground`, it should also be constant along y, with the weight `upright`.
     """
     height, width = fit.shape
-    for y in range(height):
+    for y in range(start, stop):
         for x in range(width):
-            sums = moments[y, x]
-            scale = 1 / (sums[0] + 1e-300)
-            mean_x, mean_y, mean = sums[1] * scale, sums[2] * scale, sums[3] * scale
-            xx, yy = sums[4] * scale - mean_x**2 + RIDGE, sums[6] * scale - mean_y**2 + RIDGE
-            xy = sums[5] * scale - mean_x * mean_y
-            vx, vy = sums[7] * scale - mean * mean_x, sums[8] * scale - mean * mean_y
+            low, high = moments[0, y, x], moments[1, y, x]
+            scale = 1 / (low[0] + 1e-300)
+            mean_x, mean_y, mean = low[1] * scale, low[2] * scale, low[3] * scale
+            xx, yy = high[0] * scale - mean_x**2 + RIDGE, high[2] * scale - mean_y**2 + RIDGE
+            xy = high[1] * scale - mean_x * mean_y
+            vx, vy = high[3] * scale - mean * mean_x, high[4] * scale - mean * mean_y
             slope_x, slope_y = _solve_slopes(xx, xy, yy, vx, vy)
-            scatter = max(sums[9] * scale - mean**2 - slope_x * vx - slope_y * vy, 0.0)
+            scatter = max(low[4] * scale - mean**2 - slope_x * vx - slope_y * vy, 0.0)
 
             if mean > ground[min(np.uint32(mean_y), height - 1), min(np.uint32(mean_x), width - 1)]:
                 yy += upright

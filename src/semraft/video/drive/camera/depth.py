@@ -13,6 +13,7 @@ from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import interpolate, reduced_size, resize_flow, shrink
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.inference.scene.matching import Map, Positions, Region, length, local_mean, sample, transform
+from semraft.ops.kernels.side_tasks import SideTask
 from semraft.sample import Image, required
 from semraft.video.drive.robust import fit_robustly
 
@@ -73,6 +74,7 @@ def use_known_depth(
     tolerance_px = static_px + STATIC_FRAC * length(static - pixels)
     is_static = length(targets - static) < tolerance_px
 
+    pasted = None
     if known is not None and known.trust.shape == size:
         epipole = (camera.intrinsics @ camera.translation).astype(np.float32)
         along = epipole[:2, None, None] - static * epipole[2]
@@ -85,13 +87,14 @@ def use_known_depth(
             proposed = static + change * along / np.maximum(ratio + change * epipole[2], np.float32(0.2))
             rating = _rate_match(grays, proposed, is_fixed, 2 * MISMATCH, LEAVING)
             better = usable & (known.trust > MIN_TRUST) & (FADING * known.trust * rating > trust)
-            scene = _paste(scene, fixed, better, proposed - pixels, expected)
+            pasted = SideTask(_paste, scene, fixed, better, proposed - pixels, expected)
             trust = np.where(better, FADING * known.trust * np.minimum(rating, 1), trust)
             depth = np.where(better, expected, depth)
             static = np.where(better, proposed, static)
             is_static |= better
     trust = np.where(is_static, trust, NOT_STATIC * trust)
-    return scene, _carry_forward(depth / _depth_ratio(camera, pixels, depth), trust, static)
+    carried = _carry_forward(depth / _depth_ratio(camera, pixels, depth), trust, static)
+    return scene if pasted is None else pasted.result(), carried
 
 
 def _rate_match(

@@ -4,8 +4,9 @@
 may run for several pairs at once, so `prepare` may be several pairs ahead of `conclude`.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from concurrent.futures import Future
+from contextlib import contextmanager
 from dataclasses import replace
 from itertools import takewhile
 
@@ -23,10 +24,12 @@ from semraft.inference.objects import Instances, ObjectSource, Tracker, moving_r
 from semraft.inference.objects.sources import ModelSource
 from semraft.inference.objects.traffic import Outlook, follow_traffic
 from semraft.inference.scene.bars import find_picture
+from semraft.inference.scene.pipeline import precompute
 from semraft.inference.segmentation import has_decoder
 from semraft.inference.settings import Settings, working_size
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
+from semraft.ops.kernels.side_tasks import SideTask, count_spare_threads
 from semraft.sample import Estimate, Image, Mask, required
 from semraft.video.drive.calibration.frames import FrameShape, scale_camera
 from semraft.video.drive.camera.agreement import adopt_travel
@@ -135,6 +138,20 @@ class Steps:
     def forget_camera(self) -> None:
         """Forget what the pairs so far have shown about the camera."""
         self._drive_state = None
+
+    @contextmanager
+    def precomputing(self, pair: FramePair, expects_road: bool) -> Iterator[None]:
+        """Let a spare core begin the work of `solve` that does not depend on `prepare`."""
+        if self.settings.finish != "rigid" or not count_spare_threads():
+            yield
+            return
+        flat = self.pinhole_for(pair.image1).rectify_pair(pair)
+        working = working_size(flat.image1.shape, self.settings)
+        first, second = (shrink(image, working) for image in (flat.image1, flat.image2))
+        needs_rough_flow = self.settings.short_pass or (self.settings.fast and expects_road)
+        work = SideTask(precompute, first, second, needs_rough_flow)
+        yield
+        work.result()
 
     def prepare(
         self,

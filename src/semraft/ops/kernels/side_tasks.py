@@ -1,0 +1,58 @@
+"""Independent stages of one computation on spare cores, within torch's limit on threads.
+
+NumPy, OpenCV and the kernels release the GIL. A task that no thread has begun when its result is needed runs
+in the caller's thread. Tasks can therefore be nested, and a limit of one thread starts no thread.
+"""
+
+from collections.abc import Callable, Iterable
+from concurrent.futures import Future
+from contextlib import suppress
+from contextvars import copy_context
+from functools import partial
+from itertools import pairwise
+from typing import Generic, ParamSpec, TypeVar
+
+import torch
+
+from semraft.ops.kernels.compiled import thread_pool
+
+Arguments = ParamSpec("Arguments")
+Item = TypeVar("Item")
+Result = TypeVar("Result")
+
+MAX_THREADS = 4
+"""More threads would mostly wait for the GIL."""
+
+
+class SideTask(Generic[Result]):
+    """A call that may run beside the caller. Its arguments must not change until its result is read."""
+
+    def __init__(
+        self, function: Callable[Arguments, Result], *arguments: Arguments.args, **options: Arguments.kwargs
+    ) -> None:
+        self._call = partial(function, *arguments, **options)
+        self._future: Future[Result] = Future()
+        if spare := count_spare_threads():
+            with suppress(RuntimeError):  # A pool takes no work once the main thread has ended.
+                self._future = thread_pool(spare).submit(copy_context().run, self._call)
+
+    def result(self) -> Result:
+        """Return the call's result, or raise its error. Call this once."""
+        return self._call() if self._future.cancel() else self._future.result()
+
+
+def map_side_by_side(function: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
+    """Apply a function to all items. Spare threads begin at the front, and the caller at the back."""
+    tasks = [SideTask(function, item) for item in items]
+    return [task.result() for task in reversed(tasks)][::-1]
+
+
+def split_rows(height: int) -> list[slice]:
+    """Return one band of rows for each thread."""
+    count = min(1 + count_spare_threads(), height)
+    return [slice(*ends) for ends in pairwise(height * band // count for band in range(count + 1))]
+
+
+def count_spare_threads() -> int:
+    """Return the number of threads that may work beside the calling thread."""
+    return min(torch.get_num_threads(), MAX_THREADS) - 1

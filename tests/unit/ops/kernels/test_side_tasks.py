@@ -1,0 +1,53 @@
+"""Stages that run side by side, and a stream that uses them."""
+
+import threading
+from itertools import islice
+
+import numpy as np
+import pytest
+import torch
+
+import semraft
+from semraft.inference.scene import dense
+from semraft.ops.kernels import side_tasks
+from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side
+from tests.patience import PATIENCE_S
+from tests.unit.video.sequence.drives import drive_pairs
+
+
+@pytest.fixture(autouse=True)
+def two_threads(monkeypatch):
+    monkeypatch.setattr(torch, "get_num_threads", lambda: 2)
+
+
+def test_two_tasks_run_at_once_and_may_start_further_tasks():
+    meeting = threading.Barrier(2, timeout=PATIENCE_S)
+
+    def meet(number):
+        meeting.wait()
+        return map_side_by_side(str, [number, -number])
+
+    assert map_side_by_side(meet, [1, 2]) == [["1", "-1"], ["2", "-2"]]
+
+
+def test_an_error_reaches_the_caller():
+    with pytest.raises(ZeroDivisionError):
+        SideTask(divmod, 1, 0).result()
+
+
+def test_a_stream_respects_one_thread_and_gives_the_same_result_with_three(monkeypatch):
+    shrunk = []
+    shrink = dense.shrink
+    monkeypatch.setattr(dense, "shrink", lambda *given: shrunk.append(1) or shrink(*given))
+
+    def run(threads):
+        shrunk.clear()
+        monkeypatch.setattr(torch, "get_num_threads", lambda: threads)
+        stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0)
+        last = [stream.push(pair.sample.image1) for pair in islice(drive_pairs(), 6)][-1]
+        return last.flow, last.scene.moving, last.depth_m, last.speed_m_s, len(shrunk)
+
+    expected = run(3)
+    assert shrunk  # The count shows that the rough flow of a pair is computed once.
+    monkeypatch.delattr(side_tasks, "thread_pool")
+    np.testing.assert_equal(run(1), expected)
