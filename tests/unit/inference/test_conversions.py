@@ -67,6 +67,7 @@ def test_predict_detects_the_objects_of_each_first_image(monkeypatch):
     np.testing.assert_array_equal(used, batch(0, 5)[:, 0] > 200)
 
 
+@pytest.mark.extended
 def test_one_flow_for_a_batch_gives_a_result_for_each_pair():
     flow = torch.ones(2, 64, 96)
     refined = semraft.refine_flow(batch(0, 5), batch(1, 7), flow)

@@ -73,6 +73,7 @@ def hood():
         (with_hook, "px"),
     ],
 )
+@pytest.mark.extended
 def test_a_network_that_differs_in_more_than_its_weights_is_run_again(frames, tmp_path, build, name):
     file = tmp_path / "out/f1.npy"
     for px in (1, 2):
@@ -90,6 +91,7 @@ def test_a_network_that_logs_its_calls_stays_the_same(frames, tmp_path):
     assert len(network.calls) == 2
 
 
+@pytest.mark.extended
 def test_a_calibration_beside_the_frames_is_an_input(frames, tmp_path):
     frames = frames.rename(tmp_path / "image_0")
     table = tmp_path / "out/image_0_trajectory.txt"
@@ -150,6 +152,7 @@ def test_a_mask_may_be_a_tensor_or_a_pillow_image(hood, convert):
     np.testing.assert_array_equal(read_fixed_mask(convert(hood)), hood)
 
 
+@pytest.mark.extended
 def test_the_gaps_of_every_video_are_reported_and_each_has_its_own_overlay(tmp_path):
     (tmp_path / "in/a").mkdir(parents=True)
     images = [frame(number) for number in range(5)]
@@ -176,6 +179,7 @@ def test_a_rejected_pair_has_no_moving_fraction(tmp_path):
 
 
 @pytest.mark.parametrize(("options", "count"), [("", 1), ("--finish none", 0), ("--fast", 0)])
+@pytest.mark.extended
 def test_weights_without_the_refinement_get_one_notice(tmp_path, capsys, options, count):
     torch.save(semraft.raft_tiny().state_dict(), tmp_path / "public.pth")
     for name in "ab":
