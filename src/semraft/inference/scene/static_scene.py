@@ -18,12 +18,6 @@ BELOW_ROAD_FRAC = 0.05
 """How far a static point may lie below the road, as a fraction of the road's parallax. 1 px is added."""
 OBJECT_RELIEF_PX = 2.0
 """A match on an object that is farther than this from the local plane is treated as a reflection."""
-HALO_SIDE = 15
-"""The side of the window on the half grid within which an object's outline attracts background matches."""
-HALO_FRAC = 0.15
-"""A match whose parallax is within this fraction of the object's has been attracted."""
-ABOVE_ROAD_FRAC = 0.1
-"""A match that exceeds the road's parallax by less than this fraction is the ground under the object."""
 MIN_KNOWN_POINTS = 50
 FLAT_SLOPE = 0.4
 """The gradient along the epipolar lines, in gray levels per pixel, below which a region is flat. Compression
@@ -64,8 +58,6 @@ def solve_static_scene(
     is_road_known = road is not None and not search_road
     parallax, reliable = sweep(pair, camera, given, px_per_unit, known, lowest, affinities, is_road_known)
     known = reliable & matches.usable
-    if not background.all():
-        known &= ~_find_halos(parallax, known, background, road)
     targets = camera.targets(parallax)
     measured = known & background & (length(targets - pair.pixels) > 1)
     if search_road:
@@ -89,17 +81,6 @@ def solve_static_scene(
     filled = np.maximum(filled.clip(parallax.min(), parallax.max()), floor)
     known &= background | (np.abs(filled - parallax) * px_per_unit < OBJECT_RELIEF_PX)
     return camera.targets(cv2.medianBlur(np.where(known, parallax, filled), 5)), known, road
-
-
-def _find_halos(parallax: Map, known: Region, background: Region, road: Map | None) -> Region:
-    """Return the background that has matched at the depth of a labeled object beside it.
-
-    Such matches would carry the object's depth into all the background that it hides in image 2.
-    """
-    of_objects = np.where(known & ~background, parallax, 0)
-    nearest = cv2.dilate(of_objects, np.ones((HALO_SIDE, HALO_SIDE), np.uint8))
-    halos: Region = background & (np.abs(parallax - nearest) < HALO_FRAC * nearest)
-    return halos if road is None else halos & (parallax > (1 + ABOVE_ROAD_FRAC) * road)
 
 
 def _lower_ground(road: Map, parallax: Map, measured: Region, slope: Map, affinities: Affinities) -> Map:

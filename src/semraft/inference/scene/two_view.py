@@ -134,8 +134,9 @@ def _fit_stationary(
         found, on_plane = cv2.findHomography(*points, cv2.RANSAC, tolerance_px, maxIters=HYPOTHESES)
         if found is not None:
             plane_frac = float(on_plane.mean())
-            # A fit is wrong far from its texture, so it must explain more than no motion does.
-            if np.mean(length((points[1] - points[0]).T) < RESTING_PX) < STATIONARY_FRAC * plane_frac:
+            # A fit to the gaps in the traffic is wrong far from them, so it must explain more than no motion.
+            still_frac = np.mean(length((points[1] - points[0]).T) < tolerance_px)
+            if tolerance_px > RESTING_PX or still_frac < STATIONARY_FRAC * plane_frac:
                 homography = found
     rotation = nearest_rotation(np.linalg.solve(intrinsics, homography @ intrinsics))
     camera = ParallaxModel(transform(homography, pair.pixels), np.zeros(3, np.float32))

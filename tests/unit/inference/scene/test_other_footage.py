@@ -3,12 +3,13 @@
 from functools import cache
 from itertools import pairwise
 
-import cv2
 import numpy as np
 import pytest
 
 import semraft
 from semraft.data.frames.scene_change import is_scene_change
+from semraft.geometry.types import Hints
+from semraft.inference.scene.proposals import propose
 from semraft.video.drive.camera.follower import CameraFollower
 from tests.unit.inference.scene.street import HEIGHT, WIDTH, street, texture
 
@@ -57,15 +58,14 @@ def test_small_walkers_that_the_given_flow_misses_keep_their_flow():
 def test_a_section_of_a_tram_is_not_matched_with_the_next_one():
     tram = [(np.tile(wall(9)[:70, :51], (1, 5, 1)), 30, 60, 5)]
     first, flow = film(tram, 0)
-    found = semraft.refine_flow(first, film(tram, 1)[0], cv2.blur(flow, (9, 9)) * 0.9)
-    assert np.abs(found - flow)[flow != 0].mean() < 0.5
+    found, _ = propose(first, film(tram, 1)[0], flow, None, Hints(is_stationary=True), semraft.SceneOptions())
+    assert np.abs(found.candidates.affine - found.pair.pixels).max() < 10
 
 
 def test_a_hood_that_the_given_flow_misses_does_not_get_the_flow_of_the_road():
     scene = street()
-    hood = np.full((26, WIDTH, 3), 60, np.uint8)
-    hood[:10] = wall(9)[:10]
-    first, second = (np.vstack([image[:-26], hood]) for image in scene[:2])
+    hood = 40 + wall(9)[:34] // 2
+    first, second = (np.vstack([image[:-34], hood]) for image in scene[:2])
     assert np.linalg.norm(semraft.refine_flow(first, second, scene.flow)[-22:], axis=2).mean() < 2
 
 

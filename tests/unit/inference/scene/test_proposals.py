@@ -8,7 +8,6 @@ from semraft.inference.scene import CameraMotion, Hints, RoadMotion, SceneOption
 from semraft.inference.scene.matching import HALF, NEUTRAL_COST, dilate, length, prepare_pair
 from semraft.inference.scene.object_motion import search_affine
 from semraft.inference.scene.proposals import propose
-from semraft.inference.scene.static_scene import _find_halos
 from semraft.ops.kernels.cpu import scene_numba
 from tests.unit.inference.scene.street import CAMERA_HEIGHT_M, CROSSING, LENS, street
 
@@ -40,16 +39,6 @@ def test_the_side_of_a_near_car_needs_a_rigid_body():
     car = (scene.objects[HALF] == 1) & found.pair.contains(scene.targets)
     affine, near = (length(targets - scene.targets)[car].mean() for targets in found.candidates[-2:])
     assert near < 0.5 * affine
-
-
-def test_only_raised_background_at_the_depth_of_a_nearby_car_is_its_halo():
-    parallax = np.full((3, 30), 10, np.float32)
-    parallax[1, 10:] = 5
-    road = np.zeros_like(parallax)
-    road[2] = 9.5
-    background = np.indices(parallax.shape)[1] >= 10
-    halos = _find_halos(parallax, np.ones_like(background), background, road)
-    assert np.argwhere(halos).tolist() == [[0, column] for column in range(10, 17)]
 
 
 def test_a_parked_object_keeps_the_corners_that_a_smooth_body_lacks():
