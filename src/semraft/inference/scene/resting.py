@@ -26,11 +26,15 @@ SIDE_FRAC = 0.3
 """The width of each side of the image."""
 HOOD_FRAC = 1 / 3
 """The lower part of the image, which may show the vehicle."""
+TEXT_FRAC = 0.1
+"""The upper part, which may show a date or a logo."""
 SHAKE_PX = 2.0
 """The largest common shift of the corners that counts as no motion."""
 MIN_REGIONS = 8
 MIN_RESTING_FRAC = 0.6
 """The fraction of the sides' textured regions that must hold a motionless corner."""
+MIN_BESIDE_FRAC = 0.2
+"""The same limit for the regions that are level with a flow that looks like a drive."""
 
 
 def is_background_at_rest(pair: ImagePair, on_road: Region | None) -> bool:
@@ -44,8 +48,10 @@ def is_background_at_rest(pair: ImagePair, on_road: Region | None) -> bool:
     gray1, gray2 = (shrink(gray, size) for gray in pair.grays)
     fixed = np.zeros(size, bool) if pair.is_open is None else resize_mask(pair.is_open, size) == 0
     corners = find_corners(gray1, fixed, CLEAR_CORNER)
-    across, down = (corners / size[::-1]).T
-    corners = corners[(np.minimum(across, 1 - across) < SIDE_FRAC) & (down < 1 - HOOD_FRAC)]
+    across, down = ((corners + 0.5) / size[::-1]).T
+    corners = corners[
+        (np.minimum(across, 1 - across) < SIDE_FRAC) & (down > TEXT_FRAC) & (down < 1 - HOOD_FRAC)
+    ]
     if len(corners) < MIN_REGIONS:
         return False
     ends, is_found = follow_both_ways(gray1, gray2, corners)
@@ -59,7 +65,7 @@ def is_background_at_rest(pair: ImagePair, on_road: Region | None) -> bool:
     follows = resize_mask(on_road, size)
     x, y = corners.astype(int).T
     is_beside = y >= np.quantile(np.nonzero(follows)[0], 0.1)
-    rests_beside = 2 * len(set(regions[is_beside & rests])) >= MIN_RESTING_FRAC * len(set(regions[is_beside]))
+    rests_beside = len(set(regions[is_beside & rests])) >= MIN_BESIDE_FRAC * len(set(regions[is_beside]))
     return bool(rests_beside and rests.sum() > (~rests & follows[y, x]).sum())
 
 

@@ -13,8 +13,6 @@ import inspect
 import os
 import tempfile
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
-from functools import cache
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -29,6 +27,7 @@ from semraft.notices import inform, warn
 from semraft.ops.kernels.switch import needs_plain
 from semraft.storage.paths import user_path
 from semraft.system.files import own_temporary_folder
+from semraft.system.threads import thread_pool
 
 REORDERED_SUMS = {"reassoc", "contract", "nsz"}
 """Numba `fastmath` flags that allow vectorized sums without assuming that all values are finite."""
@@ -103,16 +102,6 @@ def in_threads(kernel: Callable[..., None], count: int, *arguments: Any) -> None
     parts = [thread_pool(threads).submit(kernel, start, stop, *arguments) for start, stop in pairwise(ends)]
     for part in parts:
         part.result()
-
-
-@cache
-def thread_pool(threads: int) -> ThreadPoolExecutor:
-    """Return this process's pool of this many threads."""
-    return ThreadPoolExecutor(threads, thread_name_prefix="semraft")
-
-
-if hasattr(os, "register_at_fork"):  # A forked process does not have its parent's threads.
-    os.register_at_fork(after_in_child=thread_pool.cache_clear)
 
 
 def has_cpu_kernel(x: Tensor, dtypes: tuple[torch.dtype, ...] = (torch.float32, torch.bool)) -> bool:

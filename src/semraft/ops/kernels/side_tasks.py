@@ -14,7 +14,7 @@ from typing import Generic, ParamSpec, TypeVar
 
 import torch
 
-from semraft.ops.kernels.compiled import thread_pool
+from semraft.system.threads import thread_pool
 
 Arguments = ParamSpec("Arguments")
 Item = TypeVar("Item")
