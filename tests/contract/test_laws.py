@@ -1,0 +1,161 @@
+"""Five laws that every command and its Python function obey. A new command needs an entry in entries.py."""
+
+import builtins
+import itertools
+import os
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from unittest import mock
+
+import psutil
+import pytest
+
+from semraft.cli import stop
+from semraft.cli.main import COMMANDS
+from tests.contract import workspace
+from tests.contract.calls import Call, as_tuple
+from tests.contract.entries import ENTRIES
+from tests.contract.home import open_home
+from tests.contract.workspace import snapshot
+
+pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
+
+LINES = [Call(command) for command in COMMANDS if command in ENTRIES]
+FUNCTIONS = [Call(call.command, in_python=True) for call in LINES if call.entry.function]
+CALLS = LINES + FUNCTIONS
+SYNCS_BEFORE_JOBS = 4
+
+
+@pytest.fixture(scope="module")
+def home(tmp_path_factory):
+    with open_home(tmp_path_factory.mktemp("contract")) as home:
+        yield home
+
+
+@pytest.fixture
+def expected(call, home):
+    """Return the result of the test's command in a fresh folder, and provide such a folder."""
+    reference = home.reference(call.command)
+    home.restore()
+    return reference.result
+
+
+def holds_for(calls):
+    cases = [pytest.param(call, id=str(call), marks=pytest.mark.extended) for call in calls]
+    return pytest.mark.parametrize("call", cases)
+
+
+def test_every_command_has_an_entry():
+    assert ENTRIES.keys() == COMMANDS.keys()
+
+
+@holds_for(CALLS)
+def test_a_refused_request_leaves_the_disk_unchanged(call, expected):
+    before = snapshot()
+    for mistake in call.entry.mistakes:
+        assert call.send(mistake).code in (1, 2), mistake
+        assert snapshot().items() ^ before.items() == set(), mistake
+    assert call.send() == expected
+
+
+def inputs_of(entry):
+    values = (item for value in entry.request.values() for item in as_tuple(value))
+    return [value for value in values if isinstance(value, Path) and value.exists()]
+
+
+@holds_for(call for call in CALLS if call.entry.files)
+def test_no_output_file_replaces_an_input_or_a_record(call, home):
+    home.restore()
+    before = snapshot()
+    protected = {*workspace.files_below(*inputs_of(call.entry)), *workspace.records()}
+    for name, path in itertools.product(call.entry.files, sorted(protected)):
+        assert call.send({name: path}).code == 2, (name, path)
+    assert snapshot() == before
+
+
+@holds_for(call for call in CALLS if call.entry.folder)
+def test_no_output_folder_replaces_an_input_or_a_record(call, home):
+    home.restore()
+    before = snapshot()
+    folders = {*workspace.OWNED_FOLDERS, *inputs_of(call.entry)}
+    if call.command == "study run":  # This would continue the study.
+        folders.remove(Path("st"))
+    for folder in sorted(folders):
+        call.send({call.entry.folder: folder})
+        after = snapshot()
+        assert before.items() - after.items() == set(), folder
+        if after != before:
+            home.restore()
+
+
+@holds_for(call for call in CALLS if call.entry.changes)
+def test_a_changed_input_gives_a_refusal_or_a_fresh_result(call, home, expected):
+    for change in call.entry.changes:
+        home.restore(call.command)
+        change()
+        repeated = call.send()
+        if repeated.code not in call.entry.exit_codes:
+            assert repeated.outcome == expected.outcome, change.__name__
+            continue
+        home.restore()
+        change()
+        assert repeated == call.send(), change.__name__
+
+
+@pytest.mark.parametrize("spelling", ["home", "detour"])
+@holds_for(CALLS)
+def test_equivalent_spellings_have_the_same_outcome(call, spelling, expected):
+    workspace.save_as_spreadsheet()
+    assert call.send(spelling=spelling) == expected
+    assert not Path("~").exists()
+
+
+@holds_for(FUNCTIONS)
+def test_a_function_works_in_any_thread(call, expected):
+    with ThreadPoolExecutor(1) as thread:
+        assert thread.submit(call.send).result() == expected
+
+
+class CtrlC:
+    """Sends the signal from a finalizer. Python discards an exception there, as in a compiler's callback."""
+
+    def __del__(self):
+        signal.raise_signal(signal.SIGINT)
+
+
+@contextmanager
+def interrupting(syncs):
+    """Press Ctrl-C halfway through a command's writes, or at the first line of a command without any."""
+    owner, name = (os, "fsync") if syncs else (builtins, "print")
+    function = getattr(owner, name)
+    numbers = itertools.count()
+
+    def interrupt(*arguments, **options):
+        if next(numbers) == syncs // 4 * 2:  # A write syncs its file and then its folder.
+            CtrlC()
+        return function(*arguments, **options)
+
+    handler = signal.signal(signal.SIGINT, stop)
+    try:
+        with mock.patch.object(owner, name, interrupt):
+            yield
+    finally:
+        signal.signal(signal.SIGINT, handler)
+
+
+@holds_for(LINES)
+def test_an_interrupted_command_leaves_no_process_lock_or_traceback(call, home, expected, capfd):
+    process = psutil.Process()
+    children = set(process.children(recursive=True))
+    capfd.readouterr()
+    with interrupting(SYNCS_BEFORE_JOBS if call.entry.runs_jobs else home.reference(call.command).syncs):
+        assert call.send().code == 1
+    errors = capfd.readouterr().err
+    assert "stopped" in errors
+    assert "Traceback" not in errors
+    assert set(process.children(recursive=True)) <= children
+    # A lock is an open file.
+    assert [file.path for file in process.open_files() if home.path in Path(file.path).parents] == []
+    assert call.send(request=call.entry.resumption) == expected
