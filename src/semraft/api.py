@@ -53,7 +53,7 @@ from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.studies.study import differing_fields, settings_of
 from semraft.training import loop
 from semraft.training.release import rules_of_run
-from semraft.training.resuming import Resumption, extend_run, plan_resumption
+from semraft.training.resuming import Resumption, check_initial_weights, extend_run, plan_resumption
 
 Method = nn.Module | PathName
 
@@ -123,6 +123,8 @@ def train(
             config = _recorded_config(run, config, given)
             if extend:
                 config = extend_run(run, config, extend, peak)
+            if source is None or not is_same_path(source, run):  # Otherwise, the call asks for this very run.
+                check_initial_weights(run, config)
             resumption = plan_resumption(run, config.optim.steps)
         elif extend:
             raise ValueError("extend needs resume=True and an existing run: for a new run, set optim.steps")

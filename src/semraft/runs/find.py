@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Collection
+from contextlib import suppress
 from pathlib import Path
 
 from semraft.notices import warn
@@ -102,3 +103,12 @@ def resolve_checkpoint(path: Path) -> Path:
             f"{path} is not a run and has no {hugging_face.FILES[0]}: pass a weights file"
         ) from error
     raise ValueError(f"{path} is a study or a folder of runs: pass one of its runs, such as {example}")
+
+
+def own_weights_file(weights: str) -> Path | None:
+    """Return the user's file that a value of `model.weights` names, if this process sees one."""
+    if weights not in ("", *shipped_names()) and not find_downloadable(weights):
+        with suppress(OSError, ValueError):  # A new run reports the cause.
+            if (file := resolve_checkpoint(Path(weights))).is_file():
+                return file
+    return None

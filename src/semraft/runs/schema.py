@@ -149,6 +149,8 @@ class Environment(TypedDict, total=False):
     extensions: list[ExtensionEntry]
     plugins: list[PluginRecord]
     label_terms: list[str]
+    weights_sha256: str
+    """The digest of the user's file of initial weights."""
     release: str
     """The release whose rules the run follows, if its study began with another one than the run."""
 

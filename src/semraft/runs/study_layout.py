@@ -1,9 +1,9 @@
 """The place of a run in the folder of its study."""
 
-import os
 from pathlib import Path
 from typing import TypedDict
 
+from semraft.storage.paths import absolute_path
 from semraft.storage.records import read_json
 
 STUDY, RUNS = "study.json", "runs"
@@ -27,7 +27,7 @@ class Membership(TypedDict, total=False):
 
 def study_of(run: Path) -> Path | None:
     """Return the folder of the study that a run belongs to, or None for any other run, such as a copy."""
-    run = Path(os.path.abspath(run))  # A run's folder may be a link to another disk.
+    run = absolute_path(run)  # A run's folder may be a link to another disk.
     folder = run.parent.parent
     if folder.name == INITIAL and not (folder / STUDY).is_file():
         folder = folder.parent

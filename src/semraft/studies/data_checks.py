@@ -1,6 +1,7 @@
 """Checks of a study against its data, before any run starts or resumes.
 
-Data that this process cannot open is left to the runs, because they may see other disks.
+Data that this process cannot open is left to the runs, because they may see other disks. Only a new study on
+this machine is refused if none of its data opens.
 """
 
 from collections.abc import Sequence
@@ -35,7 +36,7 @@ class _Data:
     validation: Validation
 
 
-def check_data(study: Study, folder: Path, unfinished: Sequence[Job]) -> None:
+def check_data(study: Study, folder: Path, unfinished: Sequence[Job], is_local: bool = False) -> None:
     """Check that the unfinished jobs can train, and warn if the deciding metric cannot be measured.
 
     Raises:
@@ -46,7 +47,7 @@ def check_data(study: Study, folder: Path, unfinished: Sequence[Job]) -> None:
     new = dict.fromkeys(job.variant for job in unfinished if not has_results(job.run))
     rules = rules_of_study(folder)
     with use_plugins(study.plugins):
-        opened = _open_variants(study, [*started, *unfinished], rules)
+        opened = _open_variants(study, [*started, *unfinished], rules, needs_one=is_local and not started)
         _require_unchanged(study, started, opened, has_new_runs=bool(new))
         for variant in new:
             config = study.variants[variant]
@@ -62,21 +63,26 @@ def check_data(study: Study, folder: Path, unfinished: Sequence[Job]) -> None:
         warn(f"the study's metric {reason}. The overall EPE will decide there")
 
 
-def _open_variants(study: Study, jobs: Sequence[Job], rules: ReleaseRules) -> dict[str, _Data]:
+def _open_variants(
+    study: Study, jobs: Sequence[Job], rules: ReleaseRules, needs_one: bool
+) -> dict[str, _Data]:
     """Open the data of the jobs' variants. Variants with the same settings share it."""
     # Settings cannot be hashed if the study's file gives a list in place of a tuple.
     keys = {job.variant: repr(study.variants[job.variant].data) for job in jobs}
     configs = {key: study.variants[variant].data for variant, key in keys.items()}
     opened = {key: _open(config, rules) for key, config in configs.items()}
-    return {variant: data for variant, key in keys.items() if (data := opened[key])}
+    errors = [error for error in opened.values() if isinstance(error, Exception)]
+    if needs_one and errors and len(errors) == len(opened):
+        raise errors[0]
+    return {variant: data for variant, key in keys.items() if isinstance(data := opened[key], _Data)}
 
 
-def _open(config: DataConfig, rules: ReleaseRules) -> _Data | None:
+def _open(config: DataConfig, rules: ReleaseRules) -> _Data | Exception:
     try:
         training, _ = run_data.training_data(config, rules.shares_frames, rules.compares_names)
         validation, _ = run_data.validation_data(config)
-    except (ValueError, OSError):
-        return None
+    except (ValueError, OSError) as error:
+        return error
     return _Data(
         training=[run_data.with_rules(one, rules) for one in training],
         validation={

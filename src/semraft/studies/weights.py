@@ -1,7 +1,6 @@
 """The files of initial weights that a study names, which must stay the same for all of its runs."""
 
 from collections.abc import Collection, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TypedDict
@@ -9,10 +8,8 @@ from typing import TypedDict
 from semraft.config import changed, load_config
 from semraft.notices import option, warn
 from semraft.runs.directory import has_results
-from semraft.runs.find import resolve_checkpoint
+from semraft.runs.find import own_weights_file
 from semraft.runs.study_layout import START, STUDY
-from semraft.shipped import shipped_names
-from semraft.shipped.public import find_downloadable
 from semraft.storage.hashes import file_sha256
 from semraft.storage.paths import is_same_path
 from semraft.storage.records import read_json
@@ -25,12 +22,7 @@ class _Record(TypedDict, total=False):
 
 
 def _file_of(weights: str) -> Path | None:
-    """Return the user's file that a value of `model.weights` names, if this process sees one."""
-    if weights not in ("", START, *shipped_names()) and not find_downloadable(weights):
-        with suppress(OSError, ValueError):  # A new run reports the cause.
-            if (file := resolve_checkpoint(Path(weights))).is_file():
-                return file
-    return None
+    return None if weights == START else own_weights_file(weights)
 
 
 def _current_checksums(study: Study) -> dict[str, str]:

@@ -29,9 +29,11 @@ from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.runs import directory
 from semraft.runs.checkpoints import LAST, checkpoint_name
+from semraft.runs.find import own_weights_file
 from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.schema import Environment, RunData
 from semraft.runs.study_layout import study_of
+from semraft.storage.hashes import file_sha256
 from semraft.storage.records import read_json
 from semraft.system.quoting import shell_command
 from semraft.training import run_data
@@ -176,6 +178,8 @@ def _prepare(
             record["release"] = rules.release
         record["loader_workers"] = workers
         record["fingerprints"] = fingerprints(config, _weights_without_heads(state), training, weights, seed)
+        if file := own_weights_file(config.model.weights):
+            record["weights_sha256"] = file_sha256(file)
         record |= run_data.data_record(training, validation, left_out)
         record["data"]["trained_scenes"] = scene_records(config.data, training)
         record["warnings"] += label_warnings(config, training)

@@ -1,6 +1,5 @@
 """The record of the files that stopped a run. The user may repair them before resuming it."""
 
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -9,6 +8,7 @@ from typing import TypedDict
 from semraft.runs.directory import CHECKPOINTS, ENVIRONMENT
 from semraft.storage.atomic import append_line
 from semraft.storage.hashes import file_sha256
+from semraft.storage.paths import absolute_path
 from semraft.storage.records import Count, DamagedFile, read_lines
 
 REFUSED = "refused.jsonl"
@@ -30,8 +30,8 @@ def record_refused_file(run: Path) -> Iterator[None]:
     except Exception as error:  # Any error may wrap a DamagedFile, and each is raised again.
         cause = error if isinstance(error, DamagedFile) else error.__cause__
         if isinstance(cause, DamagedFile) and (run / ENVIRONMENT).exists():
-            path = Path(os.path.abspath(cause.path))
-            if path.parent == Path(os.path.abspath(run / CHECKPOINTS)):  # It is not part of the data.
+            path = absolute_path(cause.path)
+            if path.parent == absolute_path(run / CHECKPOINTS):  # It is not part of the data.
                 raise
             with suppress(OSError, DamagedFile):  # The original error matters more.
                 entry = RefusedFile(path=str(path), size=path.stat().st_size, sha256=file_sha256(path))

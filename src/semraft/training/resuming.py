@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Literal
 
 from semraft.config import RunConfig
-from semraft.notices import inform
+from semraft.notices import inform, option, warn
 from semraft.runs.checkpoints import (
     BEST,
     CHECKPOINTS,
@@ -18,8 +18,10 @@ from semraft.runs.checkpoints import (
     numbered_checkpoints,
 )
 from semraft.runs.directory import ENVIRONMENT, METRICS, SAVING, has_results
+from semraft.runs.find import own_weights_file
 from semraft.runs.schema import Environment, MetricsLine
 from semraft.runs.study_layout import STUDY, Membership, outermost_study, study_of
+from semraft.storage.hashes import file_sha256
 from semraft.storage.records import read_json, read_lines
 from semraft.system.files import link_file, when_closed
 from semraft.system.quoting import copy_command, shell_command
@@ -61,6 +63,23 @@ def plan_resumption(run: Path, steps: int) -> Resumption:
     if has_finished(run, steps):
         return "finished"
     return "continue" if has_results(run) else "restart"
+
+
+def check_initial_weights(run: Path, config: RunConfig) -> None:
+    """Warn if the file of a run's initial weights has changed.
+
+    Raises:
+        ValueError: The run is finished, so it would pass for the result of the new weights.
+    """
+    file = own_weights_file(config.model.weights)
+    if file is None or not (run / ENVIRONMENT).exists() or not has_results(run):
+        return
+    if read_json(run / ENVIRONMENT, Environment).get("weights_sha256") in (None, file_sha256(file)):
+        return
+    change = f"{file} has changed since {run} started from it"
+    if has_finished(run, config.optim.steps):
+        raise ValueError(f"{change}: restore it, or choose another {option('output')}")
+    warn(f"{change}, and the run resumes from its own checkpoint")
 
 
 def find_latest_checkpoint(run: Path) -> Path:

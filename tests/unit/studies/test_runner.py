@@ -463,6 +463,7 @@ def test_a_start_that_no_selected_variant_uses_is_not_trained(tmp_path, monkeypa
 
     monkeypatch.setattr(runner, "run_jobs", record)
     options = ["--only", "base,v1", "--data.root", "viper", "--out", str(tmp_path)]
+    options += ["--launcher", shlex.join(FAKE)]  # Its runs may see data that this process does not.
     assert main.run(["study", "run", "viper-mini", *options]) == 0
     assert variants == {"base", "v1"}
     assert main.run(["study", "status", str(tmp_path)]) == 0

@@ -1,6 +1,5 @@
 """A set of text or JSON files of detections, and the decisions that need all of them."""
 
-import os
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -34,6 +33,7 @@ from semraft.inference.objects.text_files import (
 )
 from semraft.notices import option, warn
 from semraft.sample import DamagedFile, spread
+from semraft.storage.paths import absolute_path
 from semraft.storage.table_rows import report_unknown
 
 CLASS_LISTS = ("classes.txt", "obj.names", "labels.txt", "class_names.txt", "data.yaml", "dataset.yaml")
@@ -167,7 +167,7 @@ class DetectionFiles:
 
 def _read_classes(folder: Path, files: Sequence[Path]) -> dict[str, str]:
     """Return the name of each class number from a list beside the files, or from a YOLO dataset's YAML."""
-    whole = Path(os.path.abspath(folder))
+    whole = absolute_path(folder)
     lists = [place / name for place in (folder, files[0].parent, whole.parent) for name in CLASS_LISTS]
     lists += [whole.parent.parent / "data.yaml"] * ("labels" in whole.parts[-2:])  # As in train/labels.
     if (path := next((path for path in lists if path.is_file() and path not in files), None)) is None:

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from semraft.inference.objects.instances import Size
 from semraft.inference.objects.label_files import LabelFiles
 from semraft.notices import option, warn
+from semraft.storage.paths import absolute_path
 
 _DIGITS = re.compile(r"(\d+)")
 _EXPORT_MARKS = re.compile(r"_(jpe?g|png)\.rf\.\w+$|\.(jpe?g|png)$|(?<![^/])[0-9a-f]{8}-(?![0-9a-f]{8})")
@@ -170,7 +171,7 @@ def _group_by_frame(labels: LabelNames, paths: Sequence[str]) -> dict[str, list[
 def _sequences(frames: InputFrames) -> list[_Sequence]:
     """Split the frames into sequences by the last number that varies in their names."""
     if frames.video is not None:
-        folders = [*Path(os.path.abspath(frames.video)).parent.parts, frames.video.stem]
+        folders = [*absolute_path(frames.video).parent.parts, frames.video.stem]
         return [_Sequence(folders, frames.video.stem, dict(enumerate(frames.all)), set())]
     paths = [Path(str(frame)) for frame in frames.all]
     if len(paths) == 2 and paths[0].parent.is_dir():  # The neighbors of two images show their position.

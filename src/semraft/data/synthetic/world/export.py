@@ -33,7 +33,7 @@ from semraft.data.synthetic.world.driving_scene import scene, stage
 from semraft.data.synthetic.world.textures import Split
 from semraft.outputs.checks import require_empty_folder
 from semraft.sample import FlowSample, Image, Labels, Mask, required
-from semraft.storage.atomic import atomic_write, write_text
+from semraft.storage.atomic import atomic_write, trial_folder, write_text
 from semraft.system.files import replace_file
 
 Layout = Literal["viper", "virtual-kitti", "kitti"]
@@ -86,16 +86,17 @@ def synthesize(
     require_empty_folder(root)
     name = f"{root.name}.partial-{os.getpid()}"
     partial = root / name if is_there else root.with_name(name)
-    partial.mkdir(parents=True)
-    try:
-        answers = _write_all(partial, layout, train, val, size, seed, progress)
-        if is_there:
-            for path in partial.iterdir():
-                replace_file(path, root / path.name)
-        else:
-            replace_file(partial, root)
-    finally:
-        shutil.rmtree(partial, ignore_errors=True)
+    with trial_folder(partial.parent):
+        partial.mkdir()
+        try:
+            answers = _write_all(partial, layout, train, val, size, seed, progress)
+            if is_there:
+                for path in partial.iterdir():
+                    replace_file(path, root / path.name)
+            else:
+                replace_file(partial, root)
+        finally:
+            shutil.rmtree(partial, ignore_errors=True)
     return answers
 
 

@@ -1,12 +1,12 @@
 """Reading of the calibration files of KITTI raw and of KITTI's odometry benchmark."""
 
-import os
 import re
 from pathlib import Path
 
 import numpy as np
 
 from semraft.geometry.camera import STATED, Camera
+from semraft.storage.paths import absolute_path
 from semraft.storage.records import read_text
 
 HEIGHT_M = 1.65
@@ -15,7 +15,7 @@ HEIGHT_M = 1.65
 
 def find_kitti_camera(frame: Path) -> tuple[Camera, Path] | None:
     """Return the camera and the calibration file of a frame in KITTI's layout, or None."""
-    folder = Path(os.path.abspath(frame)).parent
+    folder = absolute_path(frame).parent
     if folder.name == "data" and (raw := re.fullmatch(r"image_(0[0-3])", folder.parent.name)):
         drive = folder.parent.parent
         if drive.name.endswith("_extract"):  # These frames are not rectified.
