@@ -82,7 +82,9 @@ def favor_better_matches(weights: Weights, proposals: Proposals, costs: list[Map
     pair = proposals.pair
     costs = [local_mean(cost, 5) for cost in costs]
     dense = np.minimum(costs[_GIVEN], costs[_DIS])
-    agree = length(proposals.candidates.given - proposals.candidates.dis) < AGREE_PX
+    given, dis, _, still, *_ = proposals.candidates
+    # Without a given flow, DIS has no second opinion, and only its small motions get the higher limit.
+    agree = length((still if given is dis else given) - dis) < AGREE_PX
     is_confirmed = dense < np.where(agree, MAX_COST, MAX_LONE_COST)
     # If the selector prefers the given flow or an object's motion, their outlines are sharper than DIS's.
     sharper = (

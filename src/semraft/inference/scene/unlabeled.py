@@ -45,6 +45,8 @@ MAX_STRAIN = 0.2
 NEIGHBOR_PX = 80
 ABOVE_HORIZON_FRAC = 0.15
 """Traffic has patches below this fraction of the image's height above the horizon."""
+HULL_BONUS = 0.15
+"""Where motions overlap, one is favored inside the convex hull of its matches."""
 
 _PATCH = 9
 """The side of a patch on the half grid."""
@@ -120,7 +122,7 @@ def _fit_object(
     is_distant = np.median(length(motion.targets(points) - dense[:, y, x])) > _PATCH
     if is_distant and _is_look_alike(pair, box, targets, local_mean(cost, 5), dense[:, *box]):
         return None
-    return box, hull, targets, local_mean(cost, 15)
+    return box, hull, targets, local_mean(cost - np.float32(HULL_BONUS) * hull, 15)
 
 
 def _is_look_alike(pair: ImagePair, box: Box, targets: Positions, cost: Map, dense: Positions) -> bool:
