@@ -88,7 +88,7 @@ ENTRIES = {
     ),
     "study run": Entry(
         {ARGUMENT: Path("mine.py"), "out": OUT, "only": "base", "data.root": Path("yard")},
-        mistakes=({"only": "bass"}, {"data.root": ABSENT}, {"weights": ABSENT}, {"jobs": 0}),
+        mistakes=({"only": "bass"}, {"data.root": ABSENT}, {"weights": ABSENT}, {"device": "gpu"}),
         results=("new/out/runs/*/per_sample.csv",),
         folder="out",
         changes=(workspace.edit_settings, workspace.edit_truth),
