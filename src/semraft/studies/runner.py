@@ -89,7 +89,8 @@ def _check_request(study: Study, folder: Path, variants: set[str], execution: Ex
         require_same_study(folder / START, study.start)
     for job in () if variants.isdisjoint(study.continuing) else unfinished:
         require_roots(job.variant, study.variants[job.variant].data)
-    check_data(study, folder, unfinished, is_local=not (execution.launcher or execution.ray))
+    is_local = not (execution.launcher or execution.ray)
+    check_data(study, folder, unfinished, is_local)
     return extensions
 
 
