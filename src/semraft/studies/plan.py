@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config import LossConfig, RunConfig, load_config, to_json
-from semraft.config.resumable import RESUMABLE_FIELDS, with_settings
+from semraft.config.resumable import RESUMABLE_FIELDS
 from semraft.notices import option, warn
 from semraft.plugins.records import describe_changes, recorded_plugins, require_parts
 from semraft.plugins.registry import active_plugins, use_plugins
@@ -132,8 +132,8 @@ def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
                 if is_idle:
                     clear_initial_scores(earlier.run)
     for job in found:
-        config = with_settings(study.job_config(job.variant, job.seed), dict(job.settings))
-        plain = replace(config, loss=LossConfig(), altered=(), when_worse="go-on")
+        config = study.job_config(job.variant, job.seed)
+        plain = replace(config, loss=LossConfig(), altered=(), tracker="tensorboard", when_worse="go-on")
         with if_idle(job) as is_idle:
             if is_idle and _is_outdated(job, plain, started):
                 clear_initial_scores(job.run)
