@@ -262,8 +262,9 @@ def parsed_only(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(train_command, "_profile", lambda *_: None)
     (tmp_path / "checkpoints").mkdir()
     (tmp_path / "checkpoints" / "last.pt").touch()
-    monkeypatch.setattr(train_command, "_run_folder", lambda run: tmp_path)
+    monkeypatch.setattr(train_command, "require_run", lambda run: tmp_path)
     monkeypatch.setattr(train_command, "load_config", lambda _: RECIPES["world-base"].config)
+    monkeypatch.setattr(train_command, "read_base", lambda _: (RECIPES["world-base"].config, tmp_path))
     monkeypatch.setattr(study_commands, "override", base_only)
     monkeypatch.setattr(study_commands, "_run", lambda *_: {})
 

@@ -14,7 +14,7 @@ SHORTER = {
     "batch_size=2, shuffle": "batch_size=1, shuffle",
     "/ 127.5 - 1)  #": "/ 127.5 - 1, 2)  #",
     'split="val")': 'split="val", size=(128, 128))',
-    "batch.image2.byte())": 'batch.image2.byte(), 1, finish="none")',
+    "batch.image1, batch.image2)": 'batch.image1, batch.image2, 1, finish="none")',
     "pairs=20": "pairs=1, num_updates=1",
     'optim={"steps": 200}': 'optim={"steps": 1, "batch": 1}, num_updates=1, validation_updates=1, data={'
     '"world": {"size": (64, 96)}, "crop": (64, 64), "validation_pairs": 1, "workers": 0}',

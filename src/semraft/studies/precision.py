@@ -8,6 +8,7 @@ from semraft.config import load_config
 from semraft.notices import option
 from semraft.runs.device_log import read_device_log
 from semraft.runs.directory import CONFIG, has_results
+from semraft.storage.records import DamagedFile
 from semraft.studies.job import Job, clear_empty_run, device_log_of, if_idle, is_running
 from semraft.studies.study import Study
 
@@ -35,7 +36,8 @@ def clear_other_precisions(study: Study, jobs: Sequence[Job]) -> None:
 
 
 def _recorded_precision(job: Job) -> str:
-    with suppress(FileNotFoundError):  # Another command may be starting the run again.
+    # Another command may be starting the run again. A corrupt file fails only its own run, which reports it.
+    with suppress(FileNotFoundError, DamagedFile):
         if (job.run / CONFIG).exists():
             return load_config(job.run / CONFIG).precision
     return ""
