@@ -237,7 +237,7 @@ def change_point(values: Values, at_least: int, rise: float) -> tuple[int, float
     At each position, all later values are compared with the same number of earlier values by Welch's t-test.
 
     Returns:
-        The most significant position, its p-value and the change, or None if no p-value is below FALSE_ALARM.
+        The position, the smallest p-value and the change, or None if no p-value is below FALSE_ALARM.
     """
     end = len(values)
     places = np.arange(at_least, end - at_least + 1)
@@ -252,8 +252,14 @@ def change_point(values: Values, at_least: int, rise: float) -> tuple[int, float
     variances = (squares[ends] - squares[firsts] - counts * means**2) / (counts - 1)
     change = means[1] - means[0]
     p = np.where(change >= rise, welch_p(change, variances, counts), 1.0)
-    place = int(p.argmin())
-    return (int(places[place]), float(p[place]), float(change[place])) if p[place] < FALSE_ALARM else None
+    best = int(p.argmin())
+    if not p[best] < FALSE_ALARM:
+        return None
+    # The most significant position lies too late if the values stop varying, as they do in a collapse.
+    # Among the positions with the same compared values, least squares date the rise better.
+    fits = change * np.sqrt(counts.prod(axis=0))
+    place = int(np.where(firsts[0] == firsts[0, best], fits, -np.inf)[: best + 1].argmax())
+    return int(places[place]), float(p[best]), float(change[place])
 
 
 def cumulative_sum_alarm(gains: Values, height: float) -> slice | None:

@@ -109,6 +109,15 @@ def test_a_part_of_a_study_is_compared_with_its_own_reference(tmp_path: Path) ->
     assert comparison(numbers, "v1")["difference"] == pytest.approx(-0.3)
 
 
+def test_a_variant_that_was_run_without_the_base_gets_its_scores(tmp_path: Path) -> None:
+    study = make_study(tmp_path, {"v1": (0.0,)})
+    described = json.loads((study / "study.json").read_text("utf-8"))
+    (study / "study.json").write_text(json.dumps(described | {"base": "base"}))
+    numbers = summarize_study(study)[1]
+    assert numbers["comparisons"] == []
+    assert "the overall EPE is" in numbers["verdict"]["headline"]
+
+
 def test_a_variant_may_be_compared_with_another_than_base(tmp_path: Path) -> None:
     effects = {"base": (0.0,) * 3, "other": (0.5, 0.4, 0.6), "other-v1": (0.2, 0.2, 0.2)}
     study = make_study(tmp_path, effects)

@@ -4,11 +4,13 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Literal
 
+import numpy as np
 import pytest
 
 from semraft.results.diagnosis import evidence
 from semraft.results.diagnosis.evidence import Fact
 from semraft.results.diagnosis.record import Record
+from semraft.results.diagnosis.symptoms import worsening
 from tests.unit.results.diagnosis.made_runs import CONFIG, ONSET, health, made, pulse, set_from
 
 TERM = "matching"
@@ -126,3 +128,17 @@ def test_evidence_about_a_term() -> None:
     for times, shorter in ((0.5, True), (0.95, False)):
         record = made(pulse({"length_px": times}))
         assert says(evidence.lengths(record, ONSET), ("from 90% to", shorter))
+
+
+def test_an_early_collapse_is_dated_to_its_start_and_has_no_recovery() -> None:
+    """Zero flow has a relative error of 1 in nearly every batch, so the later lines hardly vary."""
+    random = np.random.default_rng(0)
+    errors = np.concatenate([0.55 * random.lognormal(0, 0.65, 70), random.lognormal(0, 0.02, 530)])
+    errors[272::15] = 2.2  # These batches have almost no motion.
+    lines = [
+        {"step": step, "trusted_frac": 1.0, "true_length_px": 3.0, "epe_px": 3 * error}
+        for step, error in enumerate(errors, 1)
+    ]
+    (rise,) = worsening(made(lines))
+    assert rise.first_step == pytest.approx(71, abs=8)
+    assert says(evidence.recovery(made(lines), rise.first_step), ("has not recovered", False), ("", False))
