@@ -10,6 +10,9 @@ import torch
 from tests.releases.history import RELEASES
 
 SLOW = {
+    ("a4455f6", "training"),
+    ("2f4e4668", "training"),
+    ("9e34d34d", "prediction"),
     ("288a55ef", "training"),
     ("288a55ef", "prediction"),
     ("afe0309e", "classes"),
