@@ -32,7 +32,7 @@ QUICKER = shlex.split(
     "--data.validation-pairs 1 --saved-pairs 0 --device cpu --precision float32"
 )
 COMMANDS = commands_of(PAGE)
-FIRST_TOY = next(place for place, words in enumerate(COMMANDS) if words[:2] == ["data", "synthesize"])
+FIRST_TOY = next(place for place, words in enumerate(COMMANDS) if "toy/viper" in words)
 
 
 def archive_name(dataset, file):
