@@ -14,12 +14,17 @@ from typing import NamedTuple
 
 from semraft.inference.objects.instances import Size
 from semraft.inference.objects.label_files import LabelFiles
+from semraft.inference.objects.numbering import describe_doubt, label_numbers
 from semraft.notices import option, warn
 from semraft.storage.paths import absolute_path
 
 _DIGITS = re.compile(r"(\d+)")
-_EXPORT_MARKS = re.compile(r"_(jpe?g|png)\.rf\.\w+$|\.(jpe?g|png)$|(?<![^/])[0-9a-f]{8}-(?![0-9a-f]{8})")
-"""Matches the tags that Roboflow, Label Studio and other tools add to the name of a frame."""
+_EXPORT_MARKS = re.compile(
+    r"_(jpe?g|png)\.rf\.\w+$|\.(jpe?g|png)$|(?<![^/])(?!20\d\d[01]\d[0-3]\d)[0-9a-f]{8}-(?![0-9a-f]{8})"
+)
+"""Matches the tags that Roboflow, Label Studio and other tools add to a frame's name, but not a date."""
+_NAMING_FOLDERS = 3
+"""The name of a drive is expected among this many folders above its frames."""
 FrameKey = int | Path
 """The number of a frame in its video, or the path of its image."""
 
@@ -114,33 +119,54 @@ def match_frames(
         for name in groups:
             in_folder[os.path.dirname(name)].append(name)
         skipped = frozenset[FrameKey]()
+        is_numbered = False
         for sequence, home in zip(sequences, homes, strict=True):
             is_own = len(home) == 1 and min(home) and users[min(home)] == 1 and len(sequence.frames) > 2
             if is_own and (own := _match_numbers(sequence, in_folder[min(home)], labels, start, step)):
+                is_numbered = True
                 skipped |= own.skipped
                 found |= {frame: own.labels.get(frame, []) for frame in sequence.frames.values()}
         match = Match(found, "by name", skipped)
+        for setting, value in (("objects_start", start), ("objects_step", step)):
+            if value is not None and not is_numbered:
+                warn(
+                    f"{option(setting)} has no effect, because the labels are matched by name: number the "
+                    "frames, and give each sequence a folder of labels"
+                )
     chosen = {
         frame: [name for group in match.labels.get(frame, ()) for name in groups[group]] for frame in paths
     }
-    if frames.video is not None and (names := next(filter(None, chosen.values()), None)):
-        _warn_of_other_video(frames.video, names[0])
+    if names := next(filter(None, match.labels.values()), None):
+        _warn_of_other_drive(frames.video, sequences, names[0])
     return match._replace(labels={frame: names for frame, names in chosen.items() if names})
 
 
-def _warn_of_other_video(video: Path, label: str) -> None:
-    """Warn if a label is named after another video of the same folder. It may still be a copy of this one."""
+def _warn_of_other_drive(video: Path | None, sequences: list[_Sequence], label: str) -> None:
+    """Warn if a label is named after another drive. That may still be a copy of this one.
 
-    def is_named_after(stem: str) -> bool:
-        return re.search(rf"(?<![^/]){re.escape(stem)}[\W_]", label) is not None
+    Another drive is a video in the same folder, or has this drive's name with other numbers.
+    """
 
-    if is_named_after(video.stem):
-        return
-    others = (other for other in video.parent.glob(f"*{video.suffix}") if is_named_after(other.stem))
-    if other := min(others, default=None):
+    def find_name(pattern: str) -> re.Match[str] | None:
+        return re.search(rf"(?<![^/]){pattern}(?=[\W_])", label)
+
+    others = []
+    if video is not None:
+        if find_name(re.escape(video.stem)):
+            return
+        beside = sorted(video.parent.glob(f"*{video.suffix}"))
+        others = [(video.name, other.name) for other in beside if find_name(re.escape(other.stem))]
+    folders = sequences[0].folders if len(sequences) == 1 else []
+    for own in folders[-_NAMING_FOLDERS:]:
+        pattern = r"\d+".join(map(re.escape, _DIGITS.split(own)[::2]))
+        if own.isdigit():  # Frames and objects are numbered too, so only a folder of this width counts.
+            pattern = rf"\d{{{len(own)}}}(?=/)"
+        if (found := find_name(pattern)) and found[0] not in folders:
+            others.append((own, found[0]))
+    for own, name in others[:1]:
         warn(
-            f"{video.name} gets labels such as {label}, which are named after {other.name}: if they show "
-            "another drive, give this video labels of its own, or process it without labels"
+            f"{own} gets labels such as {label}, which are named after {name}: if they show "
+            "another drive, give this one labels of its own, or process it without labels"
         )
 
 
@@ -156,6 +182,11 @@ def _group_by_frame(labels: LabelNames, paths: Sequence[str]) -> dict[str, list[
     folders = {part for path in paths for part in path.split(os.sep)[:-1]}
     stems = set(map(os.path.basename, paths))
     is_marked = any(map(_EXPORT_MARKS.search, stems))
+
+    def remove_tag(tag: re.Match[str]) -> str:
+        """Remove a tag, unless it only looks like one and begins the name of a folder of frames."""
+        return tag[0] if tag.string[tag.start() :].partition("/")[0] in folders else ""
+
     groups = defaultdict(list)
     for name in labels.names:
         folder, stem = os.path.split(name)
@@ -164,7 +195,7 @@ def _group_by_frame(labels: LabelNames, paths: Sequence[str]) -> dict[str, list[
         if is_frame and last not in folders and not labels.are_rows:
             groups[folder].append(name)
         else:
-            groups[name if is_marked else _EXPORT_MARKS.sub("", name)].append(name)
+            groups[name if is_marked else _EXPORT_MARKS.sub(remove_tag, name)].append(name)
     return groups
 
 
@@ -240,14 +271,17 @@ def _match_numbers(
     frames = every = sorted(sequence.frames)
     # The rows of a table may count from 1 although the images count from 0.
     has_names = bool(sequence.digits) and not (labels.are_rows and frames[0] == 0)
-    if step and step > 1:
+    counts_present = labels.are_rows and max(by_number) <= len(every) <= every[-1] - every[0]
+    doubt = ""
+    if step and (step > 1 or counts_present):
         # Ultralytics keeps the last frame of each group, and other tools the first.
         is_last = first == 1 and not labels.are_rows and start is None
         frames = every[(step - 1) * is_last :: step] or every[:1]
-        numbers = _label_numbers(list(range(len(frames))), set(by_number), first, start, has_names=False)
+        numbers = label_numbers(list(range(len(frames))), set(by_number), first, start, has_names=False)
         how = f"number {numbers[0]} is frame {frames[0]}, with a step of {step}"
     else:
-        numbers = _label_numbers(frames, set(by_number), first, start, has_names)
+        numbers = label_numbers(frames, set(by_number), first, start, has_names)
+        doubt = describe_doubt(frames, numbers, set(by_number)) if labels.are_rows else ""
         how = "by name" if sequence.digits and numbers == frames else f"numbered from {numbers[0]}"
     found = {
         sequence.frames[frame]: by_number.get(number, [])
@@ -255,7 +289,9 @@ def _match_numbers(
     }
     count, reach = len(frames), sum(number <= max(by_number) for number in numbers)
     counts_frames = labels.are_rows or not sequence.digits
-    if max(by_number) > numbers[-1] and (not sequence.digits or frames != every):
+    if doubt:
+        warn(doubt)
+    elif max(by_number) > numbers[-1] and (not sequence.digits or frames != every):
         warn(
             f"the objects are numbered up to {max(by_number)}, but the input has only {count} frames"
             f"{' at this step' * (frames != every)}: check that they were made for it, at its frame rate"
@@ -274,36 +310,3 @@ def _rate_column(digits: Sequence[str], sequence: _Sequence) -> tuple[bool, bool
     is_named = 2 * len(distinct & sequence.digits) > len(distinct)
     is_in_range = 2 * sum(int(text) <= last for text in distinct) >= len(distinct)
     return is_named, len(distinct) > 1, is_in_range, min(map(len, distinct)), len(distinct)
-
-
-def _label_numbers(
-    frames: list[int], labels: set[int], first: int | None, start: int | None, has_names: bool
-) -> list[int]:
-    """Return the number that the labels give to each frame of a sequence.
-
-    Args:
-        frames: The numbers of the frames, in order.
-        labels: The numbers that the labels have.
-        first: The number that their format gives to the first frame.
-        start: The same, as the user has stated it.
-        has_names: Whether the labels may repeat the numbers in the names of the frames.
-    """
-    is_dense = frames[-1] - frames[0] < 2 * len(frames)
-    places = [frame - frames[0] for frame in frames] if is_dense else list(range(len(frames)))
-    if start is None:
-        fits = [at for at in (0, 1) if labels <= {place + at for place in places}]
-        if has_names and (first is None or frames[0] > 1) and (labels <= set(frames) or not fits):
-            return frames
-        usual = 0 if 0 in labels else 1 if first is None and not fits and 1 in labels else first
-        start = fits[0] if len(fits) == 1 else usual
-        if start is None:
-            raise ValueError(
-                f"the labels are numbered from {min(labels)} to {max(labels)}, which does not show "
-                f"whether the first of {len(frames)} frames is 0 or 1: pass that as {option('objects_start')}"
-            )
-        if has_names and first is None and start != frames[0]:
-            warn(
-                f"the labels are numbered from {start} and the frames from {frames[0]}, so they are matched "
-                f"in order. If equal numbers belong together, pass {option('objects_start')} {frames[0]}"
-            )
-    return [place + start for place in places]

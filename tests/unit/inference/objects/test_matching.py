@@ -125,3 +125,64 @@ def test_a_missing_file_is_a_frame_without_objects(tmp_path):
     with pytest.warns(SemraftWarning, match="1 of 4 frames, such as frame 2"):
         source = open_for_video(tmp_path, 5)
     assert [source.instances(frame, FRAME).count for frame in range(4)] == [2, 2, 0, 2]
+
+
+@pytest.mark.parametrize(
+    ("frames", "rows", "first", "expected"),
+    [
+        (range(0, 30, 5), range(30), None, range(0, 30, 5)),
+        (range(0, 30, 5), range(0, 30, 5), None, range(0, 30, 5)),
+        (range(0, 30, 5), range(1, 31), 1, range(1, 31, 5)),
+        (range(1, 31, 5), range(1, 31), 1, range(1, 31, 5)),
+        (range(0, 30, 5), range(1, 7), 1, range(1, 7)),
+    ],
+)
+def test_every_fifth_image_gets_its_own_rows(frames, rows, first, expected):
+    found = of_images(named("{:06d}", frames), named("gt/{}", rows), are_rows=True, first_number=first)
+    assert found == named("gt/{}", expected)
+
+
+@pytest.mark.parametrize("numbers", [(0, 1, 2, 5, 6, 7), range(0, 12, 2)])
+def test_rows_that_may_count_only_the_present_images_are_reported(numbers):
+    frames = InputFrames.of_images(map(Path, named("/data/{}.png", numbers)), None)
+    rows = LabelNames(named("gt/{}", range(1, 7)), are_rows=True, first_number=1)
+    with pytest.warns(SemraftWarning, match="objects_step=1"):
+        match_frames(frames, rows)
+    assert list(match_frames(frames, rows, step=1).labels.values()) == [[row] for row in rows.names]
+
+
+def test_rows_that_fit_neither_the_count_nor_the_names_of_images_are_reported():
+    with pytest.warns(SemraftWarning, match="up to 99.*filename"):
+        of_images(named("{}", range(0, 30, 5)), named("gt/{}", range(100)), are_rows=True)
+
+
+def test_a_start_that_is_the_first_name_joins_equal_numbers():
+    frames = InputFrames.of_images(map(Path, named("/data/{}.png", (10, 20, 30))), None)
+    found = match_frames(frames, LabelNames(named("{}", range(31))), start=10)
+    assert list(found.labels.values()) == [["10"], ["20"], ["30"]]
+
+
+@pytest.mark.parametrize(
+    "drives", [("20240501-120000", "20240502-130000"), ("3f2a9c1b-front", "77b2e1aa-front")]
+)
+def test_the_name_of_a_drive_is_not_the_tag_of_an_export(drives):
+    other, own = (named(f"{drive}/{{:04d}}", range(4)) for drive in drives)
+    assert of_images(own, [*other, *own]) == own
+    assert of_images([*other, *own], [*other, *own]) == [*other, *own]
+
+
+@pytest.mark.parametrize("pattern", ["seq{}", "{:04d}", "2024050{}-front"])
+def test_labels_of_a_drive_with_another_number_are_reported(pattern):
+    other, own = named(pattern, (1, 3))
+    labels = named(f"{other}/{{:06d}}", range(5))
+    with pytest.warns(SemraftWarning, match=f"named after {other}"):
+        of_images(named(f"{own}/img/{{:06d}}", range(5)), labels)
+    with pytest.warns(SemraftWarning, match=f"named after {other}"):
+        of_video(labels, f"{own}.mp4")
+
+
+def test_a_start_without_effect_is_reported():
+    names = [*named("a_{}", range(1, 4)), *named("b_{}", range(1, 4))]
+    frames = InputFrames.of_images(map(Path, named("/data/{}.png", names)), None)
+    with pytest.warns(SemraftWarning, match="objects_start has no effect"):
+        match_frames(frames, LabelNames(names), start=0)
