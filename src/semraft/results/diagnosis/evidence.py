@@ -10,7 +10,7 @@ import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.results.diagnosis.invariants import HALF_RANGE
-from semraft.results.diagnosis.record import Record, Series, with_truth
+from semraft.results.diagnosis.record import Record, Series, has_lengths, lines_with_truth, with_truth
 from semraft.results.diagnosis.symptoms import INACTIVE_PCT, LEARNT_FRAC, SPIKE_LINES, first, relative_error
 from semraft.results.diagnosis.validation_symptoms import MIN_VALIDATIONS, UNDONE_FRAC, refinement_errors
 from semraft.results.diagnosis.zero_flow import largest_update, update_limit, update_text, zero_flow_curves
@@ -103,7 +103,8 @@ def step_statistics(record: Record, onset: int | None) -> Iterator[Fact]:
         text = f"updates of the {module} module are {times} ({before:.2g} -> {after:.2g} of the weight norm)"
         yield Fact(text, after > MOVED_TIMES * before)
 
-    before, after = medians_around(record.pulse, "gradient_norm", onset) or (0.0, 0.0)
+    trained = record.pulse if record.lacks_ground_truth else lines_with_truth(record.pulse)
+    before, after = medians_around(trained, "gradient_norm", onset) or (0.0, 0.0)
     longer = after / before if before > 0 else np.nan
     if longer > GRADIENT_TIMES or longer < GRADIENT_TIMES / 2:
         text = f"the gradient norm is {longer:.2g} times as large as before ({before:.3g} -> {after:.3g})"
@@ -145,6 +146,8 @@ def recovery(record: Record, onset: int | None) -> Iterator[Fact]:
         yield Fact(f"the error has not recovered after {steps[-1] - steps[place]} steps", False)
     else:
         yield Fact(f"the error recovers at step {steps[place + 1 + back]}", True)
+    if not has_lengths(record.pulse):
+        return
     lengths = with_truth(record.pulse, "true_length_px", "epe_px")[1]  # The same lines as in `error`.
     times = float(lengths[place : place + 3].mean() / max(np.median(lengths[:place]), 1e-6))
     yield Fact(f"the motion in these batches is {times:.2g} times as large as usual", times > HARD_TIMES)
@@ -177,8 +180,9 @@ def numeric_precision(record: Record) -> Iterator[Fact]:
 
 
 def share(record: Record, term: str) -> Iterator[Fact]:
-    """Report the percentage of the gradient that comes from a term."""
-    found = record.health.known(f"share_pct_{term}")[1]
+    """Report the percentage of the gradient that comes from a term, in the batches with a flow loss."""
+    supervised = record.health.where(record.health.get("gradient_norm_flow") != 0)
+    found = supervised.known(f"share_pct_{term}")[1]
     if len(found):
         text = f"{term} has up to {found.max():.4g}% of the gradient, most recently {found[-1]:.4g}%"
         yield Fact(text, bool(found.max() > HEAVY_SHARE_PCT))
@@ -206,8 +210,9 @@ def agreement(record: Record, term: str) -> Iterator[Fact]:
 
 def lengths(record: Record, onset: int | None) -> Iterator[Fact]:
     """Report whether the predicted flow became shorter relative to the ground truth."""
-    found, true = (medians_around(record.pulse, name, onset) for name in ("length_px", "true_length_px"))
-    if found and true:
+    pulse = lines_with_truth(record.pulse)
+    found, true = (medians_around(pulse, name, onset) for name in ("length_px", "true_length_px"))
+    if found and true and has_lengths(pulse):
         before, after = (one / max(other, 1e-6) for one, other in zip(found, true, strict=True))
         text = f"the flow length changes from {before:.0%} to {after:.0%} of the ground-truth length"
         yield Fact(text, after < (1 - 2 * CHANGED_FRAC) * before)

@@ -109,9 +109,19 @@ MIN_TRUTH_FRAC = 0.001
 """Batches with a smaller fraction of ground-truth pixels are left out of the error curves."""
 
 
+def lines_with_truth(pulse: Series) -> Series:
+    """Select the lines with ground truth, or all lines if that was not recorded. The others hold zeros."""
+    return pulse.where(~(pulse.get("trusted_frac") < MIN_TRUTH_FRAC))
+
+
+def has_lengths(pulse: Series) -> bool:
+    """Return whether the flow's lengths were recorded. Without pulse.jsonl, they are placeholders of 1."""
+    return bool((pulse.get("length_px") != 1).any())
+
+
 def with_truth(pulse: Series, *names: str) -> tuple[np.ndarray, ...]:
-    """Apply `Series.finite` to the lines with ground truth, or to all lines if that was not recorded."""
-    return pulse.where(~(pulse.get("trusted_frac") < MIN_TRUTH_FRAC)).finite(*names)
+    """Apply `Series.finite` to the lines with ground truth."""
+    return lines_with_truth(pulse).finite(*names)
 
 
 class RecordReader:

@@ -196,13 +196,22 @@ def conflict(record: Record) -> Iterator[Finding]:
 
 
 def dead_term(record: Record) -> Iterator[Finding]:
-    """Detect a weighted term whose gradient is 0 in three consecutive measurements."""
+    """Detect a weighted term whose gradient has become 0 and has stayed so for longer than by chance."""
     for term in (chosen.name for chosen in record.config.loss.terms):
         if term == "occlusion" and "warp-occlusion" in record.config.model.heads:
             continue  # This head passes no gradient to the flow network, on which the norm is measured.
         steps, norm = record.health.known(f"gradient_norm_{term}")
-        if (place := again(norm < 1e-12, 3, of=3)) is not None:
-            evidence = f"the gradient of {term} is 0 in three consecutive measurements"
+        is_zero = norm < 1e-12
+        place = int(np.flatnonzero(~is_zero).max(initial=-1)) + 1
+        count = len(steps) - place
+        if count < AGAIN:
+            continue
+        # A batch without the term's classes or without ground truth gives no gradient either.
+        until = int(steps[place - 1]) if place else record.last_step
+        _, values = record.pulse.between(0, until).known(f"value_{term}")
+        empty_fracs = [empty.mean() for empty in (is_zero[:place], values == 0) if not empty.all()]
+        if max(empty_fracs, default=0) ** count < FALSE_ALARM:
+            evidence = f"the gradient of {term} is 0 in {count} consecutive measurements"
             yield Finding("dead-term", int(steps[place]), evidence, term)
 
 

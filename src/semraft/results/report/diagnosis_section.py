@@ -12,8 +12,9 @@ from semraft.results.analysis.metric_names import metric_label
 from semraft.results.diagnosis.causes import CAUSES
 from semraft.results.diagnosis.diagnose import Diagnosis
 from semraft.results.diagnosis.head_symptoms import describe_head_scores
-from semraft.results.diagnosis.record import Series, read_whole_lines
+from semraft.results.diagnosis.record import Series, has_lengths, lines_with_truth, read_whole_lines
 from semraft.results.diagnosis.run_diff import Comparison
+from semraft.results.diagnosis.symptoms import MIN_LINES
 from semraft.results.diagnosis.validation_symptoms import main_metric
 from semraft.results.diagnosis.zero_flow import zero_flow_curves
 from semraft.results.report.figures import (
@@ -118,6 +119,8 @@ def beside(against: Comparison) -> Iterator[str]:
             f"the errors diverge at step {against.parted.step} (p = {against.parted.p:.1g}), and this "
             f"run's error is {against.parted.rise_frac:.0%} higher afterward"
         )
+    elif against.shared_lines < MIN_LINES:
+        yield "there are too few common steps to test whether this run's error is higher"
     else:
         yield "this run's error is not significantly higher"
     differences = [
@@ -191,11 +194,11 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
     pulses = [found.pulse for found in records]
     likeliest = next(iter(diagnosis.likely), None)
     quantity = CAUSES[likeliest.name].quantities[0] if likeliest and likeliest.is_broken else ""
-    # Without pulse.jsonl, both lengths are placeholders with the value 1 and are not plotted.
-    known = [part if (part.get("length_px") != 1).any() else NOTHING for part in pulses]
+    supervised = [lines_with_truth(part) for part in pulses]
+    known = [part if has_lengths(part) else NOTHING for part in pulses]
     wanted = [
         (quantity.replace("_", " "), "", "", _by_run(names, pulses, quantity)),
-        ("training error", "epe", "", _by_run(names, pulses, "epe_px")),
+        ("training error", "epe", "", _by_run(names, supervised, "epe_px")),
         ("flow length / ground-truth length", "", "1 is ideal", _by_run(names, known, *LENGTHS)),
         ("error of the last / first iteration", "", "below 1 is better", _by_run(names, pulses, *ERRORS)),
         ("fraction of the gradient", "", "percent", _of_health(record.health, "share_pct_")),
