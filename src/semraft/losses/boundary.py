@@ -36,7 +36,7 @@ def boundary_weight(
     Args:
         flows: One flow (B, 2, H, W) in pixels, or a list or stack with one flow per iteration.
         flow_gt: The ground-truth flow (B, 2, H, W).
-        segments1: Class or instance ids of frame 1.
+        segments1: Class or instance ids of frame 1. The id 255 is ignored, and forms no boundary.
         valid: The pixels that have finite ground truth.
         gain: The additional weight at a boundary.
         falloff_px: The distance over which the additional weight falls to 1/e.
