@@ -128,9 +128,9 @@ def test_the_range_of_the_first_images_is_checked_on_any_accelerator():
     normalized = torch.linspace(-1, 1, 9)
     with patch.object(torch.Tensor, "device", PropertyMock(return_value=torch.device("mps"))):
         with pytest.raises(ValueError, match=r"-1\.\.1"):
-            model._check_range(normalized)
-        model._check_range(255 * normalized.abs())
-        model._check_range(normalized)  # Later calls do not wait for the device.
+            model._check_range(normalized, normalized)
+        model._check_range(255 * normalized.abs(), 255 * normalized.abs())
+        model._check_range(normalized, normalized)  # Later calls do not wait for the device.
 
 
 def test_a_plugins_network_can_recompute_its_features(frames):
