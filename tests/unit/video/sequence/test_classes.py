@@ -68,7 +68,7 @@ def test_the_average_halves_the_flicker_of_noisy_frames(max_pixels, rng, monkeyp
 
 def test_the_average_starts_again_at_a_cut_and_after_a_reset(monkeypatch):
     frames = drive_frames()
-    monkeypatch.setattr(steps, "is_scene_change", lambda _, second: np.array_equal(second, frames[2]))
+    monkeypatch.setattr(steps, "is_scene_change", lambda _, second, fixed: np.array_equal(second, frames[2]))
     model = color_network()
     alone = [semraft.segment(model, frame) for frame in frames]
     stream = semraft.Stream(model, finish="none")

@@ -72,8 +72,8 @@ def trace(pairs):
     ("function", "options", "others"),
     [
         (semraft.Stream, StreamOptions, {"objects", "finish"}),
-        (semraft.predict_files, JobOptions, {"compares", "device"}),
-        (predict, JobOptions, {"compares", "cut", "object_options", "device"}),
+        (semraft.predict_files, JobOptions, {"compares", "device", "mask_file"}),
+        (predict, JobOptions, {"compares", "cut", "object_options", "device", "mask_file"}),
     ],
 )
 def test_each_option_is_an_argument_with_the_same_default(function, options, others):
