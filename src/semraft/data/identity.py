@@ -38,6 +38,11 @@ class Identities:
             return frames
         return (*frames, pair.id) if frames else (dataset.name, dataset.split, pair.id)
 
+    def of_first_frame(self, dataset: FlowDataset, pair: Pair) -> PairIdentity:
+        """Identify the frame that has a pair's ground truth, or the pair if that frame has no file."""
+        identity = self.of_pair(dataset, pair)
+        return identity[:1] if has_frame_files(pair) else identity
+
     def of_datasets(self, datasets: Iterable[FlowDataset]) -> set[PairIdentity]:
         """Identify all pairs of some datasets."""
         return {self.of_pair(dataset, pair) for dataset in datasets for pair in dataset.pairs}

@@ -233,10 +233,10 @@ def training_draws(config: DataConfig, training: list[FlowDataset]) -> Validatio
 def data_record(training: list[FlowDataset], validation: Validation, left_out: list[str]) -> dict[str, Any]:
     """Describe the training and validation data of a run for environment.json.
 
-    `trained_on` is the number of validation pairs that are also training pairs.
+    `trained_on` is the number of validation pairs that begin with the same frame as a training pair.
     """
     identities = Identities()
-    trained = identities.of_datasets(training)
+    trained = {identities.of_first_frame(dataset, pair) for dataset in training for pair in dataset.pairs}
     every = (*training, *(dataset for dataset, _ in validation.values()))
     train = [
         {"name": one.name, "pairs": len(one), "problems": len(one.problems), "fingerprint": fingerprint(one)}
@@ -252,7 +252,7 @@ def data_record(training: list[FlowDataset], validation: Validation, left_out: l
     for split, (dataset, indices) in validation.items():
         pairs = [dataset.pairs[index] for index in indices]
         ids = [pair.id for pair in pairs]
-        count = sum(identities.of_pair(dataset, pair) in trained for pair in pairs)
+        count = sum(identities.of_first_frame(dataset, pair) in trained for pair in pairs)
         draws[split] = {"ids": ids, "fingerprint": fingerprint(dataset), "trained_on": count}
         overlaps += [f"{split}: {line}" for line in split_overlaps(training, dataset, indices)]
         if split.endswith(TRAIN_SUFFIX):

@@ -231,10 +231,9 @@ def test_a_start_on_viper_makes_one_stat_call_per_used_file(
 def test_linked_training_frames_are_recognized_in_the_validation_set(tmp_path: Path) -> None:
     for split in ("train", "val"):
         write_viper(tmp_path, split, "001", [10, 20])
-    for name in ("001_00010.jpg", "001_00011.jpg"):
-        link = tmp_path / "val" / "img" / "001" / name
-        link.unlink()
-        link.symlink_to(f"../../../train/img/001/{name}")
+    link = tmp_path / "val" / "img" / "001" / "001_00010.jpg"
+    link.unlink()
+    link.symlink_to("../../../train/img/001/001_00010.jpg")
     config = DataConfig(train="viper", validation=("viper",), root=str(tmp_path))
     record = run_data.data_record(run_data.training_data(config)[0], *run_data.validation_data(config))
     assert record["data"]["validation"]["viper-val"]["trained_on"] == 1
