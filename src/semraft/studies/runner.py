@@ -158,10 +158,9 @@ def _run_with_extensions(
 def report(folder: Path, study: Study, details: bool = True) -> str:
     """Write summary.json and report.html for the finished runs, and return the text to print."""
     references = {study.base, *study.against.values()}
-    jobs = jobs_of(study, folder)
-    awaited = [job for job in jobs if job.variant in references] or jobs
-    if not any(map(is_done, awaited)):
-        return f"no report yet: no run of the variant {awaited[0].variant} has finished"
+    done = {job.variant for job in jobs_of(study, folder) if is_done(job)}
+    if len(done) != 1 and not done & references:
+        return f"no report yet: no run of the base variant {study.base} has finished"
     page = folder.resolve() / "report.html"
     return (
         f"{write_report([folder], page, details=details)}\nsummary: {page.with_name(SUMMARY)}\nreport: {page}"

@@ -432,6 +432,13 @@ def test_nothing_is_compared_with_a_base_that_is_not_there(tmp_path: Path) -> No
     assert "no report yet" in runner.report(tmp_path, STUDY)
 
 
+def test_a_single_finished_variant_is_reported_without_the_base(tmp_path, monkeypatch):
+    variant = next(name for name in STUDY.variants if name != STUDY.base)
+    monkeypatch.setattr(runner, "is_done", lambda job: job.variant == variant)
+    monkeypatch.setattr(runner, "write_report", lambda *_, **__: "its scores")
+    assert runner.report(tmp_path, STUDY).startswith("its scores")
+
+
 def test_a_base_of_an_earlier_command_counts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runner, "write_report", lambda folders, page, details: "the page")
     own = [job for job in runner.prepare(STUDY, tmp_path) if job.variant == "base"]

@@ -90,7 +90,8 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Su
     the validations at that step are compared, and summary.json keeps the study's own result.
 
     Raises:
-        ValueError: There is no study.json or no finished run, or the runs have different protocols.
+        ValueError: There is no study.json or no finished run, several variants have no finished base, or
+            the runs have different protocols.
     """
     described = read_study(study)
     runs = finished_runs(study) if step is None else _runs_at(study, step)
@@ -99,8 +100,9 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Su
     protocol = protocol_of(described, runs)
     require_one_protocol(runs, protocol)
     done, against = variants(runs), described["against"]
-    # If only a part of the study was run, the base is that part's reference, or else its first variant.
-    base = next(name for name in (described["base"], *against.values(), *done) if name in done)
+    # If only a part of the study was run, its reference serves as the base. A single variant needs none.
+    candidates = done if len(done) == 1 else (described["base"], *against.values())
+    base = next((name for name in candidates if name in done), described["base"])
     metric = default_metric(runs) if described["metric"] == DEFAULT_METRIC else described["metric"]
     titles = SPLIT_TITLES.get(described["name"])
     numbers = compare(runs, protocol, base, against, metric, scored_starts(study), step, titles)

@@ -118,6 +118,14 @@ def test_a_variant_that_was_run_without_the_base_gets_its_scores(tmp_path: Path)
     assert "the overall EPE is" in numbers["verdict"]["headline"]
 
 
+def test_no_variant_takes_the_place_of_a_missing_base(tmp_path: Path) -> None:
+    study = make_study(tmp_path, {"v1": (0.0,), "v2": (0.1,)})
+    described = json.loads((study / "study.json").read_text("utf-8"))
+    (study / "study.json").write_text(json.dumps(described | {"base": "base"}))
+    with pytest.raises(ValueError, match="no run of 'base'"):
+        summarize_study(study)
+
+
 def test_a_variant_may_be_compared_with_another_than_base(tmp_path: Path) -> None:
     effects = {"base": (0.0,) * 3, "other": (0.5, 0.4, 0.6), "other-v1": (0.2, 0.2, 0.2)}
     study = make_study(tmp_path, effects)
