@@ -16,8 +16,8 @@ class EventFile:
 
     def __init__(self, run: Path, first_step: int) -> None:
         # These imports would slow down `semraft --help`.
-        from tensorboard.compat.proto.event_pb2 import Event, SessionLog  # type: ignore[import-untyped]
-        from tensorboard.summary.writer.record_writer import RecordWriter  # type: ignore[import-untyped]
+        from tensorboard.compat.proto.event_pb2 import Event, SessionLog
+        from tensorboard.summary.writer.record_writer import RecordWriter
 
         self._event = Event
         self._records = RecordWriter(_next_path(run).open("xb"))
