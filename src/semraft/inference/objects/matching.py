@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from semraft.inference.objects.instances import Size
 from semraft.inference.objects.label_files import LabelFiles
-from semraft.inference.objects.numbering import describe_doubt, label_numbers
+from semraft.inference.objects.numbering import describe_ambiguity, label_numbers
 from semraft.notices import option, warn
 from semraft.storage.paths import absolute_path
 
@@ -272,7 +272,7 @@ def _match_numbers(
     # The rows of a table may count from 1 although the images count from 0.
     has_names = bool(sequence.digits) and not (labels.are_rows and frames[0] == 0)
     counts_present = labels.are_rows and max(by_number) <= len(every) <= every[-1] - every[0]
-    doubt = ""
+    ambiguity = ""
     if step and (step > 1 or counts_present):
         # Ultralytics keeps the last frame of each group, and other tools the first.
         is_last = first == 1 and not labels.are_rows and start is None
@@ -281,7 +281,7 @@ def _match_numbers(
         how = f"number {numbers[0]} is frame {frames[0]}, with a step of {step}"
     else:
         numbers = label_numbers(frames, set(by_number), first, start, has_names)
-        doubt = describe_doubt(frames, numbers, set(by_number)) if labels.are_rows else ""
+        ambiguity = describe_ambiguity(frames, numbers, set(by_number)) if labels.are_rows else ""
         how = "by name" if sequence.digits and numbers == frames else f"numbered from {numbers[0]}"
     found = {
         sequence.frames[frame]: by_number.get(number, [])
@@ -289,8 +289,8 @@ def _match_numbers(
     }
     count, reach = len(frames), sum(number <= max(by_number) for number in numbers)
     counts_frames = labels.are_rows or not sequence.digits
-    if doubt:
-        warn(doubt)
+    if ambiguity:
+        warn(ambiguity)
     elif max(by_number) > numbers[-1] and (not sequence.digits or frames != every):
         warn(
             f"the objects are numbered up to {max(by_number)}, but the input has only {count} frames"

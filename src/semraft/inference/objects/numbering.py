@@ -40,7 +40,7 @@ def label_numbers(
 
 
 def _counts_absent_frames(frames: list[int], last_label: int) -> bool:
-    """Return whether labels also count the numbers that the names skip, as those of a whole video do."""
+    """Return whether labels also count the numbers that the names skip, as those of the full video do."""
     span = frames[-1] - frames[0]
     if span < 2 * len(frames):
         return True
@@ -48,7 +48,7 @@ def _counts_absent_frames(frames: list[int], last_label: int) -> bool:
     return last_label > len(frames) and abs(last_label - span) <= interval
 
 
-def describe_doubt(frames: list[int], numbers: list[int], rows: set[int]) -> str:
+def describe_ambiguity(frames: list[int], numbers: list[int], rows: set[int]) -> str:
     """Return a warning if a table may count images with gaps in their names in another way, or else ""."""
     count = len(frames)
     if frames[-1] - frames[0] < count or rows <= set(numbers):
