@@ -36,7 +36,7 @@ import av
 import cv2
 import numpy as np
 from benchmarks.results.camera import KITTI_HEIGHT_M, KITTI_RATE, kitti_drives, read_folder
-from benchmarks.results.scene_geometry import print_header, print_row
+from benchmarks.results.tables import print_header, print_row
 
 import semraft
 from semraft.data.datasets.kitti_raw import RawDrive

@@ -51,7 +51,7 @@ import cv2
 import numpy as np
 import torch
 from benchmarks.results.drives import compress, solve, to_pairs
-from benchmarks.results.scene_geometry import print_header, print_row
+from benchmarks.results.tables import print_header, print_row
 from benchmarks.tools.footage import Dashcam, DrivePair, Footage, Motion, drive
 
 import semraft

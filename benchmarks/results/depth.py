@@ -31,7 +31,7 @@ import torch
 from benchmarks.results.camera import KINDS, KITTI_HEIGHT_M, KITTI_RATE, kitti_drives, read_folder
 from benchmarks.results.drives import compress, decode
 from benchmarks.results.objects import read_rows
-from benchmarks.results.scene_geometry import print_header, print_row
+from benchmarks.results.tables import print_header, print_row
 from benchmarks.tools.footage import drive
 
 import semraft

@@ -22,7 +22,7 @@ import cv2
 import numpy as np
 import torch
 from benchmarks.results.real_pairs import ddad_pairs, highway_pairs
-from benchmarks.results.scene_geometry import print_header, print_row
+from benchmarks.results.tables import print_header, print_row
 
 import semraft
 from semraft import runtime

@@ -30,7 +30,7 @@ import cv2
 import numpy as np
 import torch
 from benchmarks.results import scene_geometry
-from benchmarks.results.scene_geometry import print_header, print_row
+from benchmarks.results.tables import print_header, print_row
 from benchmarks.timing.drive_cost import time_dis
 from benchmarks.tools.footage import draw_footage, drive
 

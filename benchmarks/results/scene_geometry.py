@@ -29,6 +29,7 @@ import cv2
 import numpy as np
 import torch
 from benchmarks.results.real_pairs import ddad_pairs, highway_pairs, real_pairs
+from benchmarks.results.tables import print_header, print_row
 from benchmarks.tools import selector_inputs
 from scipy import stats
 
@@ -55,16 +56,6 @@ for line in sys.stdin:
     semraft.predict(model, samples[index].image1, samples[index].image2, fast=bool(fast))
     print(time.process_time() - start, flush=True)
 """
-
-
-def print_row(*cells: object) -> None:
-    print(f"| {' | '.join(map(str, cells))} |", flush=True)
-
-
-def print_header(*cells: str) -> None:
-    print()
-    print_row(*cells)
-    print_row(*["---"] * len(cells))
 
 
 def scores(flows: Sequence[np.ndarray], samples: Sequence[FlowSample]) -> np.ndarray:

@@ -11,6 +11,8 @@ import json
 from pathlib import Path
 from typing import Any
 
+from benchmarks.results.tables import Table
+
 from semraft.results.analysis.records import Change, Summary
 
 SCORES = {
@@ -25,7 +27,10 @@ VARIANTS = {
     "objects-no-labels": "`class-weight`'s control",
 }
 COLUMNS = ("scored on", "network", "Fl, %", "against the base", "against its control")
-TABLES = (("real streets",), ("synthetic, all pixels", "synthetic, people and vehicles"))
+TABLES = {
+    "answer-real": ("real streets",),
+    "answer-synthetic": ("synthetic, all pixels", "synthetic, people and vehicles"),
+}
 Row = dict[str, Any]
 
 
@@ -71,22 +76,34 @@ def format_change(change: list[float] | None) -> str:
     return f"{mark}{difference:+.2f}{mark} ({low:+.2f} to {high:+.2f})"
 
 
-def format_table(results: dict[str, list[Row]], titles: tuple[str, ...]) -> str:
-    """Format some of the scores. A control has no row, because the last column compares with it."""
-    lines = [COLUMNS, ("---",) * len(COLUMNS)]
+def build_table(results: dict[str, list[Row]], titles: tuple[str, ...]) -> Table:
+    """Tabulate some of the scores. A control has no row, because the last column compares with it."""
+    lines = []
     for title in titles:
         rows = [row for row in results[title] if not row["network"].endswith("control")]
         for row in rows:
             cells = (
                 title if row is rows[0] else "",
                 row["network"],
-                f"{row['fl']:.2f}",
+                row["fl"],
                 format_change(row.get("base")),
                 format_change(row.get("control")),
             )
             lines.append(cells)
     first = 0 if len(titles) > 1 else 1
-    return "\n".join(f"| {' | '.join(cells[first:])} |".replace("  ", " ") for cells in lines)
+    return Table(dict.fromkeys(COLUMNS[first:], ".2f"), [cells[first:] for cells in lines])
+
+
+def build_tables(results: dict[str, list[Row]]) -> dict[str, Table]:
+    return {name: build_table(results, titles) for name, titles in TABLES.items()}
+
+
+def read_results(source: Path) -> dict[str, list[Row]]:
+    """Read the rows from the study's folder, or from a file that `--json` wrote."""
+    if not source.is_dir():
+        return json.loads(source.read_text("utf-8"))
+    summary = json.loads((source / "summary.json").read_text("utf-8"))
+    return {title: read_rows(summary, *score) for title, score in SCORES.items()}
 
 
 def main() -> None:
@@ -94,14 +111,10 @@ def main() -> None:
     parser.add_argument("source", type=Path, help="the study's folder, or a file that --json wrote")
     parser.add_argument("--json", type=Path)
     arguments = parser.parse_args()
-    if arguments.source.is_dir():
-        summary = json.loads((arguments.source / "summary.json").read_text("utf-8"))
-        results = {title: read_rows(summary, *score) for title, score in SCORES.items()}
-    else:
-        results = json.loads(arguments.source.read_text("utf-8"))
+    results = read_results(arguments.source)
     if arguments.json:
         arguments.json.write_text(json.dumps(results, indent=1) + "\n", "utf-8")
-    print("\n\n".join(format_table(results, titles) for titles in TABLES))
+    print("\n\n".join(table.to_markdown() for table in build_tables(results).values()))
 
 
 if __name__ == "__main__":

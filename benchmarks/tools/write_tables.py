@@ -1,0 +1,41 @@
+"""Write the tables of the README and the manual from the scores in docs/results.
+
+    python -m benchmarks.tools.write_tables [PAGE ...]
+
+A page marks the place of a table with the lines `<!-- table: NAME -->` and `<!-- end -->`.
+benchmarks/README.md lists the commands that measure the scores.
+"""
+
+import re
+import sys
+from pathlib import Path
+
+from benchmarks.results import streets
+from benchmarks.results.tables import Table, load_tables
+
+ROOT = Path(__file__).parents[2]
+PAGES = [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
+MARKED = re.compile(r"^(<!-- table: (?P<name>\S+) -->)\n(?:\|.*\n|\n)*(<!-- end -->)$", re.MULTILINE)
+
+
+def build_tables() -> dict[str, Table]:
+    """Return all tables of the pages, by name."""
+    return load_tables() | streets.build_tables(streets.read_results(ROOT / "docs/results/streets.json"))
+
+
+def fill_page(text: str, tables: dict[str, Table]) -> str:
+    """Replace the marked tables in the text of a page."""
+    return MARKED.sub(lambda mark: f"{mark[1]}\n\n{tables[mark['name']].to_markdown()}\n\n{mark[3]}", text)
+
+
+def main() -> None:
+    tables = build_tables()
+    for page in map(Path, sys.argv[1:] or PAGES):
+        text = page.read_text("utf-8")
+        if (filled := fill_page(text, tables)) != text:
+            page.write_text(filled, "utf-8")
+            print(f"wrote {page}")
+
+
+if __name__ == "__main__":
+    main()

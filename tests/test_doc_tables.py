@@ -1,0 +1,33 @@
+"""The tables of the flow's accuracy show the stored scores of the present method."""
+
+import numpy as np
+import pytest
+from benchmarks.results import tables
+from benchmarks.results.tables import Table, load_tables, report_table
+from benchmarks.tools.write_tables import PAGES, build_tables, fill_page
+
+from semraft.inference.revision import METHOD_REVISION
+
+WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")]
+
+
+@pytest.mark.parametrize("page", WITH_TABLES, ids=lambda page: page.name)
+def test_a_page_shows_the_stored_scores(page):
+    text = page.read_text("utf-8")
+    assert text == fill_page(text, build_tables()), "run `python -m benchmarks.tools.write_tables`"
+
+
+def test_the_scores_belong_to_the_present_method():
+    stale = {name for name, table in load_tables().items() if table.method_revision != METHOD_REVISION}
+    assert stale == set(), "measure them with the commands in benchmarks/README.md"
+
+
+def test_stored_scores_replace_only_the_marked_table(tmp_path, monkeypatch):
+    monkeypatch.setattr(tables, "STORED", tmp_path)
+    table = Table({"method": "", "Fl": ".1f"}, [["a", np.float32(4.26)], ["b", None]])
+    report_table("printed", table, store=False)
+    report_table("mine", table, store=True)
+    assert list(load_tables()) == ["mine"]
+    page = "| before |\n\n<!-- table: mine -->\n\n{}\n\n<!-- end -->\n\n| after |\n"
+    expected = "| method | Fl |\n| --- | --- |\n| a | 4.3 |\n| b | not measured |"
+    assert fill_page(page.format("| old |"), load_tables()) == page.format(expected)
