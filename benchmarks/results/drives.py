@@ -1,6 +1,6 @@
 """Score real drives as sequences and as independent pairs, for docs/drives.md.
 
-    python -m benchmarks.results.drives --data FOLDER [--fast] [--whole-clip]
+    python -m benchmarks.results.drives --data FOLDER [--fast] [--whole-clip] [--store]
 
 FOLDER holds `cameras`. The pairs go through the steps of `semraft predict`, with its warm-up. Without
 `--whole-clip`, only the second before the highway's ground truth is read.
@@ -22,7 +22,7 @@ import cv2
 import numpy as np
 import torch
 from benchmarks.results.real_pairs import ddad_pairs, highway_pairs
-from benchmarks.results.tables import print_header, print_row
+from benchmarks.results.tables import Table, add_store_option, report_table
 
 import semraft
 from semraft import runtime
@@ -96,7 +96,7 @@ def read_mask(path: Path, size: tuple[int, ...]) -> Mask:
     return resize_mask(read_image(path)[..., 0] > 0, size) if path.exists() else np.zeros(size, bool)
 
 
-def score_highway(clip: list[Image], truths: list[FlowSample], options: StreamOptions) -> dict[str, str]:
+def score_highway(clip: list[Image], truths: list[FlowSample], options: StreamOptions) -> dict[str, float]:
     first = int(truths[0].scene)
     frames = clip[first - ENOUGH_PAIRS : first + len(truths) + 1]
     covered, fixed = behind_a_windshield(frames)
@@ -104,19 +104,21 @@ def score_highway(clip: list[Image], truths: list[FlowSample], options: StreamOp
         list(solve(images, range(ENOUGH_PAIRS, len(frames)), options)) for images in (frames, covered)
     )
 
-    def road_error(scenes: list[Scene], visible: Mask | bool) -> str:
+    def road_error(scenes: list[Scene], visible: Mask | bool) -> float:
         pairs = zip(scenes, truths, strict=True)
         errors = [mean_length(scene.flow - one.flow, one.valid & visible) for scene, one in pairs]
-        return f"{np.mean(errors):.1f}"
+        return np.mean(errors)
 
     return {
         "highway, EPE on the road (px)": road_error(plain, True),
-        "the same behind a windshield (px)": road_error(veiled, ~fixed),
-        "flow on its opaque parts (px)": f"{np.mean([mean_length(one.flow, fixed) for one in veiled]):.2f}",
+        "the same behind a simulated windshield (px)": road_error(veiled, ~fixed),
+        "flow on that windshield's opaque parts, which should be zero (px)": np.mean(
+            [mean_length(one.flow, fixed) for one in veiled]
+        ),
     }
 
 
-def score_whole_clip(clip: list[Image], truth: FlowSample, options: StreamOptions) -> dict[str, str]:
+def score_whole_clip(clip: list[Image], truth: FlowSample, options: StreamOptions) -> dict[str, float]:
     """Compare every pair with one pair's ground truth, since the speed is nearly constant, and time them."""
     dis, errors, seconds = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM), [], np.zeros(2)
     grays = [cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (truth.image1, truth.image2)]
@@ -130,12 +132,12 @@ def score_whole_clip(clip: list[Image], truth: FlowSample, options: StreamOption
         )
         start = time.process_time()
     return {
-        "highway, pairs within 25 % of that road (%)": f"{100 * np.mean(np.array(errors) < 0.25):.0f}",
-        "CPU time per pair, in units of DIS": f"{seconds[0] / seconds[1]:.1f}",
+        "highway, pairs within 25 % of that road (%)": 100 * np.mean(np.array(errors) < 0.25),
+        "CPU time per pair, in units of DIS": seconds[0] / seconds[1],
     }
 
 
-def score_cameras(data: Path, options: StreamOptions) -> dict[str, str]:
+def score_cameras(data: Path, options: StreamOptions) -> dict[str, float]:
     folder = data / "cameras" / "bdd_day"
     frames = [read_image(path) for path in sorted(folder.glob("*.jpg"))]
     hood = read_mask(folder / "ego.png", frames[0].shape[:2])
@@ -150,10 +152,10 @@ def score_cameras(data: Path, options: StreamOptions) -> dict[str, str]:
             outliers.append(semraft.evaluate_flow(scene.flow, second.flow, second.valid)["fl"])
             marked.append(100 * scene.moving[~read_mask(folder / "ego.png", size)].mean())
     return {
-        "flow on the hood of BDD100K (px)": f"{on_hood:.1f}",
-        "six driving DDAD cameras, second pair, Fl (%)": f"{np.mean(outliers):.1f}",
-        "marked as moving in the worst of them (%)": f"{max(marked):.1f}",
-        "crossing cars marked, standing camera (%)": f"{found:.0f}",
+        "flow on the hood of BDD100K, which should be zero (px)": on_hood,
+        "six moving DDAD cameras, second pair, Fl (%)": np.mean(outliers),
+        "pixels marked as moving in the worst of them (%)": max(marked),
+        "points on crossing cars marked as moving, stationary DDAD camera (%)": found,
     }
 
 
@@ -164,7 +166,10 @@ def main() -> None:
     parser.add_argument(
         "--whole-clip", action="store_true", help="also score and time every pair of the highway"
     )
+    add_store_option(parser)
     arguments = parser.parse_args()
+    if arguments.store and not arguments.fast:
+        parser.error("the manual's table needs --fast")
     torch.set_num_threads(1), cv2.setNumThreads(1), runtime.keep_freed_memory()
     clip = decode(str(next(arguments.data.glob("cameras/udacity_highway/*.mp4"))))
     truths, columns = list(highway_pairs(arguments.data)), []
@@ -173,9 +178,9 @@ def main() -> None:
         columns.append(score_highway(clip, truths, options) | score_cameras(arguments.data, options))
         if arguments.whole_clip:
             columns[-1] |= score_whole_clip(clip, truths[1], options)
-    print_header("", "sequence", "independent pairs")
-    for name in columns[0]:
-        print_row(name, *(column[name] for column in columns))
+    rows = [[name, *(column[name] for column in columns)] for name in columns[0]]
+    table = Table({"measure": "", "sequence": ".1f", "independent pairs": ".1f"}, rows)
+    report_table("sequences", table, arguments.store)
 
 
 if __name__ == "__main__":

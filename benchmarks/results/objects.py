@@ -1,6 +1,6 @@
 """Score the labeled objects of real and synthetic drives, for docs/moving-objects.md.
 
-    python -m benchmarks.results.objects --data FOLDER [--parts traffic drives jam kitti synthetic]
+    python -m benchmarks.results.objects --data FOLDER [--parts traffic drives jam kitti synthetic] [--store]
 
 The script searches FOLDER for drives of KITTI raw with a file `tracking*.txt` of the tracking benchmark, for
 KITTI 2015, and for a folder with `frames` and `car_ahead.csv`. A `Stream` with `fast=True` gets the camera's
@@ -9,8 +9,9 @@ NAME_vehicles.csv (frame, left, top, right, bottom). Times are CPU times on one 
 
 In a KITTI traffic jam from Udacity's SFND_3D_Object_Tracking, the time to collision with the car ahead has a
 median error of 7 % and a maximum error of 25 %. The ground truth was computed from lidar by a program that is
-not included. On the two drives, labels lower the Fl of the static scene by 0.2 to 0.5 points.
-`--without-rigid-bodies` raises the Fl on moving vehicles with `detect` from 1.7 to 3.4 %.
+not included.
+
+In release 0.9.0, `--without-rigid-bodies` doubled the Fl on moving vehicles with `detect`.
 """
 
 import argparse
@@ -30,7 +31,7 @@ import cv2
 import numpy as np
 import torch
 from benchmarks.results import scene_geometry
-from benchmarks.results.tables import print_header, print_row
+from benchmarks.results.tables import Table, add_store_option, print_header, print_row, report_table
 from benchmarks.timing.drive_cost import time_dis
 from benchmarks.tools.footage import draw_footage, drive
 
@@ -125,10 +126,29 @@ def find_outliers(flow: np.ndarray, sample: FlowSample) -> np.ndarray:
     return (errors > 3) & (errors > 0.05 * np.linalg.norm(sample.flow[is_scored], axis=1))
 
 
+def summarize_objects(figures: dict[str, list]) -> dict[str, str | float | None]:
+    """Reduce the figures of a drive's frames to one column of the table."""
+
+    def count_true(key: str) -> str:
+        return f"{sum(figures[key])} of {len(figures[key])}"
+
+    def median_pct(key: str) -> float | None:
+        return 100 * np.median(figures[key]) if figures[key] else None
+
+    return {
+        "moving sightings marked": count_true("moving"),
+        "parked sightings wrongly marked": count_true("parked"),
+        "sightings found but unclassified": count_true("undecided"),
+        "median distance error, %": median_pct("distance"),
+        "median speed error, %": median_pct("speed"),
+        "median error of times to collision below 6 s, %": median_pct("time"),
+        "Fl on moving vehicles, %": 100 * np.mean(figures["vehicles"]) if figures["vehicles"] else None,
+    }
+
+
 def drives(options: argparse.Namespace) -> None:
     """Score the flow of every second pair, and all objects, without labels, with boxes and with masks."""
-    shares, errors = ("parked", "moving", "undecided"), ("distance", "speed", "time")
-    print_header("drive", "labels", "EPE / Fl", "Fl on vehicles", *shares, *errors, "cost")
+    columns = {}
     for file in sorted(options.data.rglob("*_sync/tracking*.txt")):
         folder, frames = file.parent, sorted((file.parent / IMAGES).iterdir())
         pairs, truths = semraft.open_dataset("kitti-raw", folder), true_objects(folder)
@@ -142,15 +162,12 @@ def drives(options: argparse.Namespace) -> None:
                     scores += list(scene_geometry.scores([result.flow], [samples[result.frame]]))
                     figures["vehicles"] += list(find_outliers(result.flow, vehicles[result.frame]))
                 score_objects(result.objects, truths[result.frame], figures)
-            print_row(
-                folder.name.split("_")[-2],
-                name,
-                "{:.2f} / {:.2f}".format(*np.mean(scores, axis=0)),
-                f"{100 * np.mean(figures['vehicles']):.2f}" if figures["vehicles"] else "",
-                *(f"{sum(figures[key])} of {len(figures[key])}" if figures[key] else "" for key in shares),
-                *(f"{np.median(figures[key]):.1%}" if figures[key] else "" for key in errors),
-                f"{ratios[0]:.1f}",
-            )
+            column = summarize_objects(figures)
+            column["Fl on the static scene, %"] = np.mean(scores, axis=0)[1]
+            column["CPU time"] = ratios[0]
+            columns[f"{folder.name.split('_')[-2]}: {name}"] = column
+    rows = [[measure, *(one[measure] for one in columns.values())] for measure in column]
+    report_table("moving-objects", Table(dict.fromkeys(["measure", *columns], ".1f"), rows), options.store)
 
 
 def read_rows(path: Path) -> tuple[list[dict[str, str]], np.ndarray]:
@@ -302,7 +319,10 @@ def main() -> None:
     parser.add_argument("--parts", nargs="+", choices=parts, default=list(parts))
     parser.add_argument("--drives", type=int, default=16, help="number of synthetic drives")
     parser.add_argument("--without-rigid-bodies", action="store_true", help="give near objects a polynomial")
+    add_store_option(parser)
     options = parser.parse_args()
+    if options.store and (options.without_rigid_bodies or options.labels != LABELS):
+        parser.error("the manual's table needs all labels and the rigid bodies")
     if options.without_rigid_bodies:
         mock.patch("semraft.inference.scene.objects.fit_rigid_body", keep_polynomial).start()
     warnings.simplefilter("ignore", semraft.SemraftWarning)

@@ -1,13 +1,11 @@
-"""Score real and synthetic pairs with and without the scene estimation, for docs/scene-geometry.md.
+"""Examine the stages of the scene estimation, for docs/scene-geometry.md.
 
-    python -m benchmarks.results.scene_geometry --data FOLDER [--public raft-small.pth] [--parts kitti ...]
+    python -m benchmarks.results.scene_geometry --data FOLDER [--parts ablation ...]
 
-The script searches FOLDER for KITTI 2015 with its `semantic` and `instance` folders, Middlebury, Sintel,
-FlyingChairs and the folders of `cameras`. Scores are "EPE in pixels / Fl in percent". KITTI's are over the
-pixels of all pairs, and the others are means over pairs.
+The script searches FOLDER for KITTI 2015 with its `semantic` and `instance` folders. Scores are "EPE in
+pixels / Fl in percent". benchmarks/results/accuracy.py measures the page's tables.
 
-The part `speed` needs the git history. `detected` and `headline`, which gives the times, run only on
-request, because they download two models.
+The part `speed` needs the git history. `detected` runs only on request, because it downloads two models.
 """
 
 import argparse
@@ -28,20 +26,17 @@ os.environ.setdefault("OMP_NUM_THREADS", "1")
 import cv2
 import numpy as np
 import torch
-from benchmarks.results.real_pairs import ddad_pairs, highway_pairs, real_pairs
 from benchmarks.results.tables import print_header, print_row
 from benchmarks.tools import selector_inputs
 from scipy import stats
 
 import semraft
 from semraft import SceneOptions, runtime
-from semraft.inference import EARLY_UPDATES, estimate
-from semraft.inference.classical import fuse_with_classical
 from semraft.inference.finishing import run_network, run_short_pass
 from semraft.inference.objects.sources import objects_of_sample
 from semraft.inference.scene.dense import opencv_flow
 from semraft.inference.settings import resolve_settings
-from semraft.sample import Estimate, FlowSample
+from semraft.sample import FlowSample
 
 ROOT, RELEASE = Path(__file__).parents[2], "0bb8fdbc"
 FIRST_SCENE = 5000
@@ -66,30 +61,19 @@ def scores(flows: Sequence[np.ndarray], samples: Sequence[FlowSample]) -> np.nda
     return np.array([(one["epe"], one["fl"]) for one in found])
 
 
+def pool_scores(of_pairs: np.ndarray, samples: Sequence[FlowSample]) -> np.ndarray:
+    """Average the pairs' scores. KITTI's pixels are pooled, as `semraft evaluate` pools them."""
+    weights = [one.valid.sum() if one.dataset.startswith("kitti") else 1 for one in samples]
+    return np.average(of_pairs, axis=0, weights=weights)
+
+
+def mean_scores(flows: Sequence[np.ndarray], samples: Sequence[FlowSample]) -> np.ndarray:
+    """Return the EPE and Fl of all pairs together."""
+    return pool_scores(scores(flows, samples), samples)
+
+
 def cell(flows: Sequence[np.ndarray], samples: Sequence[FlowSample]) -> str:
-    """Format the mean EPE and Fl. KITTI's pixels are pooled, as `semraft evaluate` pools them."""
-    weights = [one.valid.sum() if one.dataset == "kitti" else 1 for one in samples]
-    return "{:.2f} / {:.1f}".format(*np.average(scores(flows, samples), axis=0, weights=weights))
-
-
-def run(weights: str, samples: Sequence[FlowSample], **options: object) -> list[Estimate]:
-    """Predict the samples as `semraft evaluate` does."""
-    model = semraft.load(weights)
-    return [
-        estimate(
-            model,
-            one.image1,
-            one.image2,
-            None,
-            top_padding="none" if one.dataset == "kitti" else "half",
-            **options,
-        )
-        for one in samples
-    ]
-
-
-def last(estimates: Sequence[Estimate]) -> list[np.ndarray]:
-    return [one.flows[-1] for one in estimates]
+    return "{:.2f} / {:.1f}".format(*mean_scores(flows, samples))
 
 
 def refined(
@@ -129,28 +113,9 @@ def network_flow(weights: str, sample: FlowSample) -> np.ndarray:
 
 
 def kitti(options: argparse.Namespace) -> None:
-    """Score inputs of rising quality, the confidence, and the effect of a label in a corner."""
+    """Score the confidence, and the effect of a label in a corner."""
     samples = kitti_samples(options.data)
-    labels = [objects_of_sample(sample) for sample in samples]
-    print_header(f"{len(samples)} KITTI pairs, input", "as given", "refined", "with KITTI's labels")
-    dis, start = (
-        [opencv_flow(one.image1, one.image2) for one in samples],
-        reduced_flows(options.data, options.weights),
-    )
-    alone = last(run(options.weights, samples, finish="none"))
-    rows = {"DIS (`--fast`)": (dis, [None] * len(samples)), f"`{options.weights}`": (alone, start)}
-    if options.public:
-        public = last(run(options.public, samples))
-        for kept in (1, 0.5, 0.25, 0):
-            flows = [selector_inputs.scale_error(*both, kept) for both in zip(public, samples, strict=True)]
-            rows[f"`{Path(options.public).name}`, error x {kept}" if kept else "ground truth"] = flows, flows
-    for name, (given, flows) in rows.items():
-        print_row(
-            name,
-            cell(given, samples),
-            *(cell(refined(flows, samples, ids), samples) for ids in (None, labels)),
-        )
-
+    start = reduced_flows(options.data, options.weights)
     doubtful, outliers, changes = 0, 0, []
     for sample, flow in zip(samples, start, strict=True):
         scene = semraft.estimate_scene(sample.image1, sample.image2, flow)
@@ -190,54 +155,18 @@ def detected(options: argparse.Namespace) -> None:
     print_row(f"`{options.weights}`", *(cell(refined(start, samples, ids), samples) for ids in choices))
 
 
-def headline(options: argparse.Namespace) -> None:
-    """Score and time each way to predict."""
-    groups = [kitti_samples(options.data), list(ddad_pairs(options.data))]
-
-    def detect(sample: FlowSample) -> np.ndarray:
-        start = network_flow(options.weights, sample)
-        return refined([start], [sample], [semraft.label(sample.image1)])[0]
-
-    methods = {
-        "DIS": lambda sample: opencv_flow(sample.image1, sample.image2),
-        "`--finish none`": lambda sample: last(run(options.weights, [sample], finish="none"))[0],
-        "`--fast`": lambda sample: last(run(options.weights, [sample], fast=True))[0],
-        "default": lambda sample: last(run(options.weights, [sample], finish="rigid"))[0],
-        "`--objects detect`": detect,
-    }
-    print_header("method", "KITTI", "DDAD", "CPU time on KITTI, s")
-    for name, method in methods.items():
-        cells, seconds = [], []
-        for samples in groups[::-1]:  # KITTI is last, so its time excludes the loading.
-            started_s = time.process_time()
-            flows = [method(sample) for sample in samples]
-            seconds.append((time.process_time() - started_s) / len(samples))
-            cells.insert(0, cell(flows, samples))
-        print_row(name, *cells, f"{seconds[-1]:.2f}")
-
-
-def other_scenes(options: argparse.Namespace) -> None:
-    """Score other cameras, and scenes that are no drives."""
-    groups = {"DDAD": list(ddad_pairs(options.data)), "highway, the road": list(highway_pairs(options.data))}
-    groups |= {name: real_pairs(options.data, [name.lower()]) for name in ("Middlebury", "Chairs")}
-    folders = sorted(options.data.rglob("training/final"))
-    groups["Sintel"] = [
-        one for path in folders for one in semraft.open_dataset("sintel-final", path.parents[1], "train")
-    ]
-    print_header("pairs", "DIS", "network alone", "`fused`", "default", "`--fast`", "worst EPE / `fused`")
-    for name, samples in groups.items():
-        dis = [opencv_flow(one.image1, one.image2) for one in samples]
-        unfinished = run(options.weights, samples, finish="none")
-        fused = [
-            fuse_with_classical(one.image1, one.image2, found.flows[-1], found.flows[:EARLY_UPDATES][-1])
-            for one, found in zip(samples, unfinished, strict=True)
-        ]
-        default, fast = (
-            last(run(options.weights, samples, finish="rigid", fast=fast)) for fast in (False, True)
-        )
-        ratio = (scores(default, samples) / scores(fused, samples).clip(1e-9))[:, 0].max()
-        cells = (cell(flows, samples) for flows in (dis, last(unfinished), fused, default, fast))
-        print_row(f"{name} ({len(samples)})", *cells, f"{ratio:.2f}")
+def turned(options: argparse.Namespace) -> None:
+    """Score KITTI with images that are not upright."""
+    samples = kitti_samples(options.data)
+    model = semraft.load(options.weights)
+    print_header("quarter turns", "KITTI")
+    for turns in range(4):
+        flows = []
+        for one in samples:
+            flow = semraft.predict(model, np.rot90(one.image1, turns), np.rot90(one.image2, turns))
+            turn_back = np.linalg.matrix_power(np.float32([[0, 1], [-1, 0]]), turns)
+            flows.append(np.rot90(flow, -turns) @ turn_back)
+        print_row(turns, cell(flows, samples))
 
 
 def ablation(options: argparse.Namespace) -> None:
@@ -306,11 +235,10 @@ def speed(options: argparse.Namespace) -> None:
 
 PARTS = {
     "kitti": kitti,
-    "other": other_scenes,
+    "turned": turned,
     "ablation": ablation,
     "speed": speed,
     "detected": detected,
-    "headline": headline,
 }
 
 
@@ -318,8 +246,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--data", type=Path, required=True)
     parser.add_argument("--weights", default="small", help="The network to score.")
-    parser.add_argument("--public", default="", help="The RAFT authors' raft-small.pth.")
-    parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS)[:-2])
+    parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS)[:-1])
     parser.add_argument("--scenes", type=int, default=20, help="The number of synthetic scenes.")
     options = parser.parse_args()
     torch.set_num_threads(1)

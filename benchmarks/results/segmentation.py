@@ -1,9 +1,8 @@
-"""Score a decoder's classes in a video, and as objects for the scene geometry, for docs/head-results.md.
+"""Score a decoder's classes in a video, for docs/head-results.md.
 
     python -m benchmarks.results.segmentation --data FOLDER --weights FILE [--parts alone control none ...]
 
-FOLDER holds `camvid` and `kitti2015_pairs`, and FILE is a network with a decoder. The part `objects` runs
-`semraft.evaluate` on the KITTI pairs. The others segment CamVid's consecutive validation frames.
+FOLDER holds `camvid`, whose consecutive validation frames are segmented. FILE is a network with a decoder.
 
 Flicker is the fraction of pixels whose class differs from the class of their match in the preceding frame.
 The matches come from the network's backward flow, which the average does not use.
@@ -91,31 +90,15 @@ def score_video(model: FlowNetwork, data: Path, parts: Sequence[str]) -> None:
         print_row(VIDEO_PARTS[part], *scores)
 
 
-def score_objects(model: FlowNetwork, data: Path) -> None:
-    """Print the error of the refined flow without labels, with the decoder's, and with KITTI's."""
-    dataset = semraft.open_dataset("kitti", data / "kitti2015_pairs", "val")
-    print_header("objects", "flow", "EPE / Fl", "EPE of each pair")
-    for fast in (False, True):
-        for objects in ("", "decoder", "dataset"):
-            found = semraft.evaluate(model, dataset, finish="rigid", fast=fast, objects=objects)
-            scores = f"{found.metrics['epe']:.2f} / {found.metrics['fl']:.1f}"
-            each = " ".join(f"{row['epe']:.2f}" for row in found.per_sample)
-            print_row(objects or "none", "--fast" if fast else "network", scores, each)
-
-
 def main() -> None:
     """Run the parts that the command line names."""
-    parts = [*VIDEO_PARTS, "objects"]
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--data", type=Path, required=True)
     parser.add_argument("--weights", required=True)
-    parser.add_argument("--parts", nargs="+", choices=parts, default=parts)
+    parser.add_argument("--parts", nargs="+", choices=VIDEO_PARTS, default=list(VIDEO_PARTS))
     options = parser.parse_args()
     model = semraft.load(options.weights, device="auto")
-    if of_video := [part for part in options.parts if part in VIDEO_PARTS]:
-        score_video(model, options.data, of_video)
-    if "objects" in options.parts:
-        score_objects(model, options.data)
+    score_video(model, options.data, options.parts)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,225 @@
+"""Measure the manual's tables of the flow's accuracy on single real pairs.
+
+    python -m benchmarks.results.accuracy --data FOLDER [--parts static-streets traffic ...] [--store]
+
+benchmarks/README.md describes FOLDER. KITTI's pixels are pooled, as in `semraft evaluate`, and the other
+scores are means over pairs. Detection downloads two models.
+
+The part `adaptation` trains two networks in the folder `--runs`. The part `decoder-objects` reads two runs
+from that folder, which this command trains for the recipes `camvid` and `camvid-backbone`:
+
+    semraft train RECIPE --data.root FOLDER/camvid --weights FOLDER/weights/raft-small.pth --out runs/RECIPE
+"""
+
+import argparse
+import os
+import time
+import warnings
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+os.environ.setdefault("OMP_NUM_THREADS", "1")
+
+import cv2
+import numpy as np
+import torch
+from benchmarks.results.real_pairs import ddad_pairs, highway_pairs, real_pairs
+from benchmarks.results.scene_geometry import kitti_samples, mean_scores, pool_scores, refined, scores
+from benchmarks.results.tables import Table, add_store_option, report_table
+from benchmarks.tools.selector_inputs import scale_error
+from scipy import stats
+
+import semraft
+from semraft import runtime
+from semraft.data.frames import Cut
+from semraft.inference.objects.sources import objects_of_sample
+from semraft.inference.revision import METHOD_REVISION
+from semraft.inference.scene.dense import opencv_flow
+from semraft.sample import Flow, FlowSample
+
+PUBLIC = "weights/raft-small.pth"
+RIGID = {"finish": "rigid"}
+FAST = {"finish": "rigid", "fast": True}
+Method = Callable[[FlowSample], Flow]
+
+
+def dis(sample: FlowSample) -> Flow:
+    return opencv_flow(sample.image1, sample.image2)
+
+
+def detect(sample: FlowSample) -> object:
+    return semraft.label(sample.image1)
+
+
+def load_method(
+    weights: str | Path = "small",
+    find_objects: Callable[[FlowSample], object] | None = None,
+    **options: object,
+) -> Method:
+    """Return a function that predicts a sample as `semraft evaluate` does."""
+    model = semraft.load(weights)
+
+    def predict(sample: FlowSample) -> Flow:
+        padding = "none" if sample.dataset.startswith("kitti") else "half"
+        objects = find_objects(sample) if find_objects else None
+        found = semraft.estimate(
+            model, sample.image1, sample.image2, keep="last", top_padding=padding, objects=objects, **options
+        )
+        return found.flows[-1]
+
+    return predict
+
+
+def score_methods(methods: Sequence[Method], samples: Sequence[FlowSample]) -> list[float]:
+    """Return the EPE and the Fl of one method after the other."""
+    return [score for method in methods for score in mean_scores(list(map(method, samples)), samples)]
+
+
+def score_columns(*titles: str) -> dict[str, str]:
+    columns = {}
+    for title in titles:
+        columns |= {f"{title}: EPE": ".2f", f"{title}: Fl": ".1f"}
+    return columns
+
+
+def static_streets(options: argparse.Namespace) -> Table:
+    """Score and time each way to predict on KITTI 2012. The methods take turns, pair by pair."""
+    samples = list(semraft.open_dataset("kitti-2012", options.data / "kitti2012_rebuilt", "val"))
+    methods = {
+        "DIS": dis,
+        "`raft-small.pth`": load_method(options.data / PUBLIC),
+        "`--fast`": load_method(**FAST),
+        "the default": load_method(),
+        "`--objects detect`": load_method(find_objects=detect),
+    }
+    of_pairs = {name: np.zeros((len(samples), 2)) for name in methods}
+    times_s = {name: [] for name in methods}
+    for number, sample in enumerate(samples):
+        for name, method in methods.items():
+            started_s = time.process_time()
+            flow = method(sample)
+            times_s[name].append(time.process_time() - started_s)
+            of_pairs[name][number] = scores([flow], [sample])[0]
+    for name in ("`--fast`", "`--objects detect`"):
+        changes = (of_pairs[name] - of_pairs["the default"])[:, 1]
+        low, high = stats.ttest_1samp(changes, 0).confidence_interval()
+        print(f"{name} changes the mean Fl by {changes.mean():+.2f} points ({low:+.2f} to {high:+.2f}).")
+    rows = [[name, *pool_scores(of_pairs[name], samples), np.median(times_s[name])] for name in methods]
+    return Table({"method": "", "EPE": ".2f", "Fl": ".1f", "CPU seconds per pair": ".2f"}, rows)
+
+
+def traffic(options: argparse.Namespace) -> Table:
+    """Score inputs of rising quality on KITTI 2015, before and after the refinement."""
+    samples = kitti_samples(options.data)
+    from_dis = [dis, load_method(**FAST), load_method(find_objects=objects_of_sample, **FAST)]
+    from_network = [load_method(finish="none"), load_method(), load_method(find_objects=objects_of_sample)]
+    rows = [
+        ["DIS (`--fast`)", *score_methods(from_dis, samples)],
+        ["the included weights", *score_methods(from_network, samples)],
+    ]
+    labels = [objects_of_sample(sample) for sample in samples]
+    public = list(map(load_method(options.data / PUBLIC), samples))
+    for name, factor in {"`raft-small.pth`": 1, "a quarter of its error": 0.25, "ground truth": 0}.items():
+        given = [scale_error(flow, sample, factor) for flow, sample in zip(public, samples, strict=True)]
+        results = given, refined(given, samples), refined(given, samples, labels)
+        rows.append([name, *(score for flows in results for score in mean_scores(flows, samples))])
+    return Table({"input": ""} | score_columns("as given", "refined", "with labels"), rows)
+
+
+def other_cameras(options: argparse.Namespace) -> Table:
+    """Score other cameras, and scenes that are not drives."""
+    datasets = {
+        "DDAD": list(ddad_pairs(options.data)),
+        "highway, road only": list(highway_pairs(options.data)),
+        "Middlebury": real_pairs(options.data / "middlebury", ["middlebury"]),
+        "FlyingChairs": real_pairs(options.data / "flyingchairs", ["chairs"]),
+        "Sintel": list(semraft.open_dataset("sintel-final", options.data / "sintel_pairs", "train")),
+    }
+    methods = {
+        "DIS": dis,
+        "network only": load_method(finish="none"),
+        "`fused`": load_method(finish="fused"),
+        "default": load_method(),
+        "`--fast`": load_method(**FAST),
+    }
+    rows = [
+        [name, len(samples), *score_methods(list(methods.values()), samples)]
+        for name, samples in datasets.items()
+    ]
+    return Table({"dataset": "", "pairs": "d"} | score_columns(*methods), rows)
+
+
+def decoder_objects(options: argparse.Namespace) -> Table:
+    """Score the refinement on KITTI 2015 with objects from each source. All rows refine the same flows."""
+    dataset = semraft.open_dataset("kitti", options.data / "kitti2015_pairs", "val")
+    sources = {
+        "none": ("camvid", ""),
+        "the decoder of `camvid`": ("camvid", "decoder"),
+        "the decoder of `camvid-backbone`": ("camvid-backbone", "decoder"),
+        "`--objects detect`": ("camvid", "detect"),
+        "KITTI's labels": ("camvid", "dataset"),
+    }
+    rows = []
+    for name, (run, objects) in sources.items():
+        results = [
+            semraft.evaluate(options.runs / run, dataset, objects=objects, **way) for way in (RIGID, FAST)
+        ]
+        rows.append([name, *(result.metrics[metric] for result in results for metric in ("epe", "fl"))])
+    return Table({"objects": ""} | score_columns("`--finish rigid`", "`--fast`"), rows)
+
+
+def adaptation(options: argparse.Namespace) -> Table:
+    """Adapt the public weights to two drives, and score the networks on KITTI's own ground truth."""
+    public = options.data / PUBLIC
+    runs = options.runs / f"revision-{METHOD_REVISION}"
+    by_day = options.data / "kitti_raw/2011_09_26/2011_09_26_drive_0013_sync/image_02/data"
+    at_night = options.data / "dashcams/night.mp4"
+    networks = {
+        "nothing": public,
+        "KITTI's drive 0013, 144 frames": semraft.adapt(by_day, runs / "day", public).run,
+        "a dashcam at night, 100 pairs and 100 steps": semraft.adapt(
+            at_night, runs / "night", public, cut=Cut(0, 100), steps=100
+        ).run,
+    }
+    datasets = {
+        "KITTI 2015": kitti_samples(options.data),
+        "KITTI 2012": list(semraft.open_dataset("kitti-2012", options.data / "kitti2012", "val")),
+    }
+    rows = []
+    for name, weights in networks.items():
+        method = load_method(weights, num_updates=12)
+        outliers = []
+        for samples in datasets.values():
+            given = list(map(method, samples))
+            outliers += [mean_scores(flows, samples)[1] for flows in (given, refined(given, samples))]
+        rows.append([name, *outliers])
+    columns = {f"{name}: {score}": ".1f" for name in datasets for score in ("Fl", "refined Fl")}
+    return Table({"adapted to": ""} | columns, rows)
+
+
+PARTS = {
+    "static-streets": static_streets,
+    "traffic": traffic,
+    "other-cameras": other_cameras,
+    "decoder-objects": decoder_objects,
+    "adaptation": adaptation,
+}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--data", type=Path, required=True)
+    parser.add_argument("--runs", type=Path, default=Path("runs"), help="The folder of the trained networks.")
+    parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS))
+    add_store_option(parser)
+    options = parser.parse_args()
+    torch.set_num_threads(1)
+    cv2.setNumThreads(1)
+    runtime.keep_freed_memory()
+    warnings.simplefilter("ignore", semraft.SemraftWarning)
+    for name in options.parts:
+        report_table(name, PARTS[name](options), options.store)
+
+
+if __name__ == "__main__":
+    main()
