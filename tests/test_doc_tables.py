@@ -9,6 +9,8 @@ from benchmarks.tools.write_tables import PAGES, build_tables, fill_page
 from semraft.inference.revision import METHOD_REVISION
 
 WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")]
+OF_A_NAMED_RELEASE = {"held-out"}
+"""These pairs are kept out of development, so the pages name the release that was scored on them."""
 
 
 @pytest.mark.parametrize("page", WITH_TABLES, ids=lambda page: page.name)
@@ -19,7 +21,7 @@ def test_a_page_shows_the_stored_scores(page):
 
 def test_the_scores_belong_to_the_present_method():
     stale = {name for name, table in load_tables().items() if table.method_revision != METHOD_REVISION}
-    assert stale == set(), "measure them with the commands in benchmarks/README.md"
+    assert stale == OF_A_NAMED_RELEASE, "measure them with the commands in benchmarks/README.md"
 
 
 def test_stored_scores_replace_only_the_marked_table(tmp_path, monkeypatch):

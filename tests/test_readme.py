@@ -1,4 +1,4 @@
-"""The README's commands and its stream give the speed and the moving vehicles that the renderer knows."""
+"""The first examples of the README and the manual give the results that the renderer knows."""
 
 import csv
 import json
@@ -15,7 +15,7 @@ import av
 import numpy as np
 import pytest
 from benchmarks.tools.constraints import write_constraints
-from benchmarks.tools.wheel_check import ROOT, readme_block, readme_commands
+from benchmarks.tools.wheel_check import ROOT, find_block, find_commands
 from packaging.requirements import Requirement
 
 import semraft
@@ -34,9 +34,9 @@ MIN_HEIGHT_FRAC = 0.08
 
 @pytest.fixture(scope="module", params=SIZES)
 def example(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Run the commands below the README's picture, and return their folder."""
+    """Run the commands of the example drive, and return their folder."""
     folder = tmp_path_factory.mktemp("example")
-    synthesize, predict = readme_commands("data synthesize")
+    synthesize, predict = find_commands("docs/drives.md", "data synthesize")
     with chdir(folder):
         assert main.run(synthesize + request.param) == 0
         assert main.run(predict) == 0
@@ -51,7 +51,7 @@ def test_the_example_has_the_true_speed(example: Path) -> None:
     speeds = [float(row["speed_m_s"]) for row in read_table(example / "flow" / "drive_pairs.csv")]
     assert np.median(speeds) == pytest.approx(TRUE_SPEED_M_S, rel=0.05)
     assert speeds == pytest.approx([TRUE_SPEED_M_S] * len(speeds), rel=0.15)
-    assert f"{3.6 * TRUE_SPEED_M_S:.0f} km/h" in (ROOT / "README.md").read_text(encoding="utf-8")
+    assert f"{3.6 * TRUE_SPEED_M_S:.0f} km/h" in (ROOT / "docs/drives.md").read_text(encoding="utf-8")
 
 
 def test_the_example_tells_driving_vehicles_from_parked_ones(example: Path) -> None:
@@ -89,9 +89,12 @@ def repeat_every_fifth_frame(source: Path, target: Path) -> None:
 def test_the_stream_has_the_true_speed(example: Path, copy, tmp_path: Path) -> None:
     copy(example / "drive.mp4", tmp_path / "drive.mp4")
     shutil.copy(example / "drive.camera.yaml", tmp_path)
-    speeds = []
+    lines = []
     with chdir(tmp_path):
-        exec(readme_block("semraft.Stream"), {"print": lambda speed_m_s, *_: speeds.append(speed_m_s)})
+        exec(
+            find_block("docs/how-to/video.md", "semraft.Stream"), {"print": lambda *line: lines.append(line)}
+        )
+    speeds = [line[2] for line in lines if len(line) == 4]  # The longer lines describe objects.
     later_half = [speed for speed in speeds[len(speeds) // 2 :] if speed is not None]
     assert len(later_half) > len(speeds) / 3
     assert np.median(later_half) == pytest.approx(TRUE_SPEED_M_S, rel=0.07)
@@ -99,7 +102,7 @@ def test_the_stream_has_the_true_speed(example: Path, copy, tmp_path: Path) -> N
 
 @pytest.mark.extended
 def test_the_command_for_your_own_video_runs(tmp_path: Path) -> None:
-    (command,) = readme_commands("--objects detect")
+    (command,) = find_commands("docs/drives.md", "--objects detect")
     models = save_tiny_models(tmp_path / "models")
     tiny = ["--model", str(models / "detector"), "--mask-model", str(models / "sam")]
     video = ["mine.mp4", "--layout", "video", "--size", "96", "160", "--frames", "3"]
@@ -114,7 +117,7 @@ def test_the_command_for_your_own_video_runs(tmp_path: Path) -> None:
 def test_the_first_example_needs_no_file(tmp_path: Path) -> None:
     names = {}
     with chdir(tmp_path), warnings.catch_warnings(action="error"):
-        exec(readme_block("semraft.predict"), names)
+        exec(find_block("README.md", "semraft.predict"), names)
     pair = names["pair"]
     errors_px = np.linalg.norm(names["flow"] - pair.flow, axis=-1)[pair.valid]
     assert errors_px.mean() < 0.5 * np.linalg.norm(pair.flow, axis=-1)[pair.valid].mean()

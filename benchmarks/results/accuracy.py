@@ -32,6 +32,7 @@ from scipy import stats
 import semraft
 from semraft import runtime
 from semraft.data.frames import Cut
+from semraft.evaluation.validate import PADDED_BELOW
 from semraft.inference.objects.sources import objects_of_sample
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.scene.dense import opencv_flow
@@ -60,7 +61,7 @@ def load_method(
     model = semraft.load(weights)
 
     def predict(sample: FlowSample) -> Flow:
-        padding = "none" if sample.dataset.startswith("kitti") else "half"
+        padding = "none" if sample.dataset in PADDED_BELOW else "half"
         objects = find_objects(sample) if find_objects else None
         found = semraft.estimate(
             model, sample.image1, sample.image2, keep="last", top_padding=padding, objects=objects, **options

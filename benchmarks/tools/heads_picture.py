@@ -2,14 +2,7 @@
 
     python -m benchmarks.tools.heads_picture RUN
 
-These commands train RUN in about six CPU minutes:
-
-    semraft data synthesize viper --layout viper --train 150 --val 30 --size 160 320
-    semraft train viper-heads --data.root viper --data.validation viper --weights raft-small.pth \\
-        --data.crop 128 256 --optim.batch 2 --optim.steps 300 --num-updates 6 --validation-updates 12 \\
-        --model.recompute nothing
-
-The EPE falls from 1.81 to 1.11 px. The mIoU reaches 58.8 %, and the F1 of covered pixels 31.9 %.
+docs/head-results.md has the commands that train RUN. The scene has the median fraction of correct classes.
 """
 
 import sys
@@ -20,14 +13,20 @@ from benchmarks.tools.pictures import colors, save
 import semraft
 from semraft.ops.classes import CLASSES
 
+SCENES = 15
+
 
 def mark(image: np.ndarray, mask: np.ndarray) -> np.ndarray:
     return np.where(mask[..., None], np.array([255, 160, 0], np.uint8), image // 2)
 
 
-def draw(weights: str, index: int = 0) -> None:
-    sample = semraft.open_dataset("world", split="val", size=(160, 320))[index]
-    found = semraft.estimate(semraft.load(weights), sample.image1, sample.image2)
+def draw(weights: str) -> None:
+    model = semraft.load(weights)
+    dataset = semraft.open_dataset("world", split="val", size=(160, 320))
+    samples = [dataset[index] for index in range(SCENES)]
+    results = [(sample, semraft.estimate(model, sample.image1, sample.image2)) for sample in samples]
+    accuracies = [np.mean(found.labels1 == sample.labels1) for sample, found in results]
+    sample, found = results[np.argsort(accuracies)[SCENES // 2]]
     palette = np.zeros((256, 3), np.uint8)
     palette[: len(CLASSES)] = [entry.color for entry in CLASSES]
     tiles = {

@@ -18,17 +18,21 @@ import av
 import cv2
 import numpy as np
 from benchmarks.tools.footage import Footage, Motion, drive
-from benchmarks.tools.wheel_check import readme_commands
+from benchmarks.tools.wheel_check import find_commands
 
 import semraft
 from semraft.cli.main import run
 from semraft.inference.objects.sources import objects_of_sample
 from semraft.inference.scene import Hints, SceneOptions
+from semraft.inference.scene.dense import opencv_flow
 from semraft.inference.scene.proposals import propose
 from semraft.sample import FlowSample
 
 PICTURES = Path(__file__).parents[2] / "docs" / "pictures"
 TILE_PX = 440
+CROSSINGS = (5, 7, 10, 12, 22, 25, 29, 30, 34)
+"""The first streets of `render_street` in which a crossing vehicle is in plain view."""
+MAX_ERROR_PX = 10
 
 
 def save(name: str, tiles: dict[str, np.ndarray], columns: int, tile_px: int = TILE_PX) -> None:
@@ -49,9 +53,10 @@ def save(name: str, tiles: dict[str, np.ndarray], columns: int, tile_px: int = T
 
 
 def colors(flow: np.ndarray, sample: FlowSample) -> np.ndarray:
-    return semraft.flow_to_image(
-        np.ascontiguousarray(flow), None, float(np.percentile(np.abs(sample.flow), 97))
-    )
+    """Color a flow on the scale of the ground truth. Longer vectors are clipped to avoid dark bands."""
+    limit_px = float(np.percentile(np.abs(sample.flow), 97))
+    lengths_px = np.linalg.norm(flow, axis=2, keepdims=True)
+    return semraft.flow_to_image(np.ascontiguousarray(flow / np.maximum(lengths_px, limit_px)), None, 1.001)
 
 
 def scored(caption: str, flow: np.ndarray, sample: FlowSample) -> str:
@@ -62,10 +67,42 @@ def gray(values: np.ndarray) -> np.ndarray:
     return cv2.cvtColor(np.uint8(255 * values), cv2.COLOR_GRAY2RGB)
 
 
+def heat(values: np.ndarray) -> np.ndarray:
+    return cv2.applyColorMap(np.uint8(255 * values.clip(0, 1)), cv2.COLORMAP_MAGMA)[..., ::-1]
+
+
+def render_street(index: int) -> FlowSample:
+    footage = Footage(motion=Motion(speed=9.0), frames_per_s=10.0)
+    return next(drive(57, index, (256, 640), "val", footage=footage)).sample
+
+
+def outliers_pct(flow: np.ndarray, sample: FlowSample) -> float:
+    return semraft.evaluate_flow(flow, sample.flow, sample.valid)["fl"]
+
+
+def comparison() -> None:
+    """Draw DIS and the default on the first street, and print how typical its result is."""
+    model = semraft.load()
+    results = []
+    ratios = []
+    for sample in map(render_street, CROSSINGS):
+        dis = opencv_flow(sample.image1, sample.image2)
+        default = np.asarray(semraft.predict(model, sample.image1, sample.image2))
+        results.append((sample, {"DIS": dis, "semraft": default}))
+        ratios.append(outliers_pct(default, sample) / outliers_pct(dis, sample))
+    print("Outliers relative to DIS:", np.round(ratios, 2))
+    sample, flows = results[0]
+    tiles = {"ground truth": colors(sample.flow, sample), "image 1": sample.image1}
+    for name, flow in flows.items():
+        errors_px = np.linalg.norm(flow - sample.flow, axis=2) * sample.valid
+        tiles[f"{name}: {outliers_pct(flow, sample):.1f} % outliers"] = colors(flow, sample)
+        tiles[f"error of {name}, from 0 (black) to {MAX_ERROR_PX} px"] = heat(errors_px / MAX_ERROR_PX)
+    save("comparison.jpg", tiles, 2, 520)
+
+
 def stages(index: int) -> None:
     """Draw the proposals of one pair, and what is selected from them."""
-    footage = Footage(motion=Motion(speed=9.0), frames_per_s=10.0)
-    sample = next(drive(57, index, (256, 640), "val", footage=footage)).sample
+    sample = render_street(index)
     images, objects = (sample.image1, sample.image2), objects_of_sample(sample)
     given = np.asarray(semraft.predict(semraft.load(), *images, finish="none"))
     proposals, _ = propose(*images, given, objects, Hints(), SceneOptions())
@@ -111,20 +148,19 @@ def read_frame(video: str, number: int) -> np.ndarray:
 
 
 def overlay(frame: int) -> None:
-    """Run the README's commands, and draw one frame with its flow, its overlay and its depth."""
+    """Process the manual's example drive, and draw one frame with its flow, its overlay and its depth."""
     with tempfile.TemporaryDirectory() as folder, chdir(folder):
-        for command in readme_commands("data synthesize"):
+        for command in find_commands("docs/drives.md", "data synthesize"):
             assert run(command) == 0, command
         image = read_frame("drive.mp4", frame)
         drawn = read_frame("flow.mp4", frame)
         flow = np.load(f"flow/drive_{frame:06d}.npy")
         depth = np.load(f"flow/drive_{frame:06d}_depth.npy")
-    nearness = np.uint8(255 * np.nan_to_num(np.sqrt(3 / depth)).clip(0, 1))
     tiles = {
         "drive.mp4": image,
         "flow.mp4, given the true labels and camera": drawn,
         "flow": semraft.flow_to_image(flow, None, float(np.percentile(np.abs(flow), 97))),
-        "depth; black: not measured": cv2.applyColorMap(nearness, cv2.COLORMAP_MAGMA)[..., ::-1],
+        "depth; black: not measured": heat(np.nan_to_num(np.sqrt(3 / depth))),
     }
     save("overlay.jpg", tiles, 2, 720)
 
@@ -149,7 +185,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--report", type=Path)
     options = parser.parse_args()
-    stages(2)
+    comparison()
+    stages(7)
     failure(0)
     overlay(32)
     if options.report:

@@ -30,17 +30,17 @@ VERSIONS = textwrap.dedent("""
 """)
 
 
-def readme_block(words: str) -> str:
-    """Return the README's only code block that contains some words."""
-    text = (ROOT / "README.md").read_text(encoding="utf-8")
+def find_block(page: str, words: str) -> str:
+    """Return a page's only code block that contains some words."""
+    text = (ROOT / page).read_text(encoding="utf-8")
     blocks = re.findall(r"^```\w+\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
     (block,) = (block for block in blocks if words in block)
     return block
 
 
-def readme_commands(words: str) -> list[list[str]]:
-    """Return the arguments of the `semraft` commands in the README's block that contains some words."""
-    lines = readme_block(words).replace("\\\n", " ").splitlines()
+def find_commands(page: str, words: str) -> list[list[str]]:
+    """Return the arguments of the `semraft` commands in a page's block that contains some words."""
+    lines = find_block(page, words).replace("\\\n", " ").splitlines()
     return [shlex.split(line, comments=True)[1:] for line in lines if line.startswith("semraft ")]
 
 
@@ -65,7 +65,7 @@ def build(place: Path) -> Path:
 
 
 def check(python: str, url: str, wheel: Path) -> str:
-    """Install semraft from a URL, train, run the README's example drive, and return a table row.
+    """Install semraft from a URL, train, run the manual's example drive, and return a table row.
 
     The extras are only resolved, from the wheel.
     """
@@ -89,9 +89,9 @@ def check(python: str, url: str, wheel: Path) -> str:
         ]
         run(*install, "--no-compile", url)
         versions = run(str(programs / "python"), "-c", VERSIONS)
-        for arguments in [TRAIN.split(), *readme_commands("data synthesize")]:
+        for arguments in [TRAIN.split(), *find_commands("docs/drives.md", "data synthesize")]:
             run(str(programs / "semraft"), *arguments)
-        run(str(programs / "python"), "-c", readme_block("semraft.Stream"))
+        run(str(programs / "python"), "-c", find_block("docs/how-to/video.md", "semraft.Stream"))
         run(*install, "--dry-run", f"{wheel}[{EXTRAS}]")
         written = ", ".join(sorted({path.suffix for path in Path(place, "flow").glob("[!.]*")}))
         return f"| {versions} | {written} | {EXTRAS.replace(',', ', ')} |"

@@ -56,12 +56,12 @@ def test_an_extra_is_installed_into_the_running_environment(environment):
     assert split_command(install_command("ray")) == expected
 
 
-@pytest.mark.parametrize(("build", "page"), [("cu130", "README.md"), ("cpu", "docs/how-to/install.md")])
-def test_the_advice_on_torch_is_the_documented_command_under_uv(build, page, environment):
+@pytest.mark.parametrize("build", ["cu130", "cpu"])
+def test_the_advice_on_torch_is_the_documented_command_under_uv(build, environment):
     assert re.search(rf"pip install .* torch==[\w.]+\+{build}", extras.torch_advice(build))
     environment.with_name("uv.lock").touch()
     command = extras.torch_advice(build).split("`")[1]
-    assert command in (ROOT / page).read_text("utf-8").splitlines()
+    assert command in (ROOT / "docs/how-to/install.md").read_text("utf-8").splitlines()
     assert "--default-index=" in split_command(command)
 
 
