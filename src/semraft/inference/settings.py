@@ -9,6 +9,7 @@ from jaxtyping import Float32
 from semraft import runtime
 from semraft.config import Precision
 from semraft.geometry.sizes import reduced_size
+from semraft.inference.identity.networks import has_included_weights
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import option
@@ -40,7 +41,11 @@ than the refinement, so they run at the full size.
 """
 SHORT_PASS_PIXELS = 75_000
 SHORT_PASS_UPDATES = 3
-"""From a rough DIS, these iterations at that size give the refinement of a rigid scene all that it needs."""
+"""From a rough DIS, these iterations at that size give the refinement of a rigid scene all that it needs.
+
+This is known only for the included weights. Other weights, and a given `num_updates` or `start`, get the full
+pass. The other options do not choose the pass, so that `max_side`, for example, cannot make a pair slower.
+"""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -96,8 +101,7 @@ def resolve_settings(
         fast=fast,
         max_side=max_side,
         network_pixels=NETWORK_PIXELS if is_reduced else None,
-        # The refinement does not restore the detail of a head's output.
-        short_pass=is_reduced and is_default and not fast and not model.heads,
+        short_pass=is_reduced and is_default and not fast and has_included_weights(model),
     )
 
 

@@ -2,8 +2,11 @@
 
 import inspect
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import NamedTuple
+
+import torch
 
 from semraft.compat.members import in_stored_order
 from semraft.inference.identity.digests import digest
@@ -11,6 +14,7 @@ from semraft.inference.identity.user_parts import LIBRARIES, digest_user_parts
 from semraft.models.custom import unwrap_module
 from semraft.models.network import FlowNetwork
 from semraft.models.tensor_files import digest_of
+from semraft.models.weights import load_model
 from semraft.storage.hashes import digest_files
 
 
@@ -61,3 +65,14 @@ def fingerprint_of(network: FlowNetwork) -> str:
     """Compute a digest of a network's weights and of its plugin's code. It does not depend on the device."""
     plugin = getattr(network, "plugin", None)
     return digest_of(unwrap_module(network).state_dict()) + (f"-{plugin['sha256'][:16]}" if plugin else "")
+
+
+def has_included_weights(network: FlowNetwork) -> bool:
+    """Return whether a network has exactly the included weights, from whichever file they were read."""
+    return fingerprint_of(network) == _fingerprint_included_weights()
+
+
+@cache
+def _fingerprint_included_weights() -> str:
+    with torch.random.fork_rng(devices=[]), torch.device("cpu"):
+        return fingerprint_of(load_model("").float())

@@ -10,6 +10,7 @@ from semraft import SceneOptions, SemraftWarning
 from semraft.inference import estimate, finishing, settings
 from semraft.inference.scene import CameraMotion, Hints, RoadMotion
 from semraft.inference.scene.pipeline import refine_scene
+from semraft.inference.settings import resolve_settings
 from tests.unit.inference.scene.street import CAMERA_HEIGHT_M, CROSSING, HEIGHT, LENS, WIDTH, degraded, street
 
 
@@ -210,6 +211,13 @@ def test_the_default_runs_all_iterations_only_on_request_or_if_the_scene_is_not_
         with pytest.warns(SemraftWarning):
             semraft.predict(model, *noise, **options)
         assert counts == expected
+
+
+def test_only_the_unchanged_included_weights_get_the_short_pass():
+    model = semraft.load()
+    assert resolve_settings(model, precision="float32", finish="rigid", max_side=320).short_pass
+    next(model.parameters()).detach().mul_(1.01)
+    assert not resolve_settings(model).short_pass
 
 
 def test_a_known_road_keeps_the_accuracy_and_a_crossing_car():
