@@ -16,13 +16,14 @@ from semraft.inference.scene.matching import Box, ImagePair, Positions, Region, 
 from semraft.inference.scene.moving import find_moving, static_parallax
 from semraft.inference.scene.proposals import Proposals, propose
 from semraft.inference.scene.selection import Selection, select
-from semraft.ops.kernels.side_tasks import SideTask
+from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.sample import Flow, Image, required
 
 OFF_ROAD_SMOOTHNESS = 15.0
 """The smoothness of the subpixel refinement without a road. A street's value flattens small moving things."""
 
 
+@joining_side_tasks()
 def refine_scene(
     image1: Image,
     image2: Image,

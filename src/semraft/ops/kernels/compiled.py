@@ -13,7 +13,6 @@ import inspect
 import os
 import tempfile
 from collections.abc import Callable
-from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -24,10 +23,10 @@ from numba.core import event
 from torch import Tensor
 
 from semraft.notices import inform, warn
+from semraft.ops.kernels.side_tasks import map_side_by_side, split_rows
 from semraft.ops.kernels.switch import needs_plain
 from semraft.storage.paths import user_path
 from semraft.system.files import own_temporary_folder
-from semraft.system.threads import thread_pool
 
 REORDERED_SUMS = {"reassoc", "contract", "nsz"}
 """Numba `fastmath` flags that allow vectorized sums without assuming that all values are finite."""
@@ -94,14 +93,7 @@ def in_threads(kernel: Callable[..., None], count: int, *arguments: Any) -> None
     The kernel must release the GIL, and its parts must write to disjoint memory. Numba's parallel loops are
     not used because they abort a process that is forked after they ran, such as a data loader worker.
     """
-    threads = min(torch.get_num_threads(), count)
-    if threads < 2:
-        kernel(0, count, *arguments)
-        return
-    ends = [count * part // threads for part in range(threads + 1)]
-    parts = [thread_pool(threads).submit(kernel, start, stop, *arguments) for start, stop in pairwise(ends)]
-    for part in parts:
-        part.result()
+    map_side_by_side(lambda part: kernel(part.start, part.stop, *arguments), split_rows(count, count))
 
 
 def has_cpu_kernel(x: Tensor, dtypes: tuple[torch.dtype, ...] = (torch.float32, torch.bool)) -> bool:

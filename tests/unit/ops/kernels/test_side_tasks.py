@@ -10,7 +10,7 @@ import torch
 import semraft
 from semraft.inference.scene import dense
 from semraft.ops.kernels import side_tasks
-from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side
+from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks, map_side_by_side
 from tests.patience import PATIENCE_S
 from tests.unit.video.sequence.drives import drive_pairs
 
@@ -33,6 +33,30 @@ def test_two_tasks_run_at_once_and_may_start_further_tasks():
 def test_an_error_reaches_the_caller():
     with pytest.raises(ZeroDivisionError):
         SideTask(divmod, 1, 0).result()
+
+
+def test_an_error_awaits_the_running_task_and_drops_the_waiting_one(monkeypatch):
+    has_begun = threading.Event()
+    is_awaited = threading.Event()
+    finished = []
+    wait = side_tasks.wait
+    monkeypatch.setattr(side_tasks, "wait", lambda futures: is_awaited.set() or wait(futures))
+
+    def work(name):
+        has_begun.set()
+        is_awaited.wait(PATIENCE_S)
+        finished.append(name)
+
+    @joining_side_tasks()
+    def fail():
+        SideTask(work, "running")
+        SideTask(work, "waiting")
+        has_begun.wait(PATIENCE_S)
+        raise KeyError
+
+    with pytest.raises(KeyError):
+        fail()
+    assert finished == ["running"]
 
 
 def test_a_stream_respects_one_thread_and_gives_the_same_result_with_three(monkeypatch):

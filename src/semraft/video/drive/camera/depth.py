@@ -13,7 +13,7 @@ from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import interpolate, reduced_size, resize_flow, shrink
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.inference.scene.matching import Map, Positions, Region, length, local_mean, sample, transform
-from semraft.ops.kernels.side_tasks import SideTask
+from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.sample import Image, required
 from semraft.video.drive.robust import fit_robustly
 
@@ -50,6 +50,7 @@ class KnownDepth:
     trust: Map
 
 
+@joining_side_tasks()
 def use_known_depth(
     known: KnownDepth | None, scene: Scene, image1: Image, image2: Image, fixed: Region
 ) -> tuple[Scene, KnownDepth | None]:

@@ -29,7 +29,7 @@ from semraft.inference.segmentation import has_decoder
 from semraft.inference.settings import Settings, working_size
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
-from semraft.ops.kernels.side_tasks import SideTask, count_spare_threads
+from semraft.ops.kernels.side_tasks import SideTask, count_spare_threads, joining_side_tasks
 from semraft.sample import Estimate, Image, Mask, required
 from semraft.video.drive.calibration.frames import FrameShape, scale_camera
 from semraft.video.drive.camera.agreement import adopt_travel
@@ -149,9 +149,10 @@ class Steps:
         working = working_size(flat.image1.shape, self.settings)
         first, second = (shrink(image, working) for image in (flat.image1, flat.image2))
         needs_rough_flow = self.settings.short_pass or (self.settings.fast and expects_road)
-        work = SideTask(precompute, first, second, needs_rough_flow)
-        yield
-        work.result()
+        with joining_side_tasks():
+            work = SideTask(precompute, first, second, needs_rough_flow)
+            yield
+            work.result()
 
     def prepare(
         self,
