@@ -9,16 +9,20 @@ import numpy as np
 from jaxtyping import Bool
 
 from semraft.geometry.sizes import reduced_size, resize_mask, shrink
+from semraft.inference.scene.camera import is_across
 from semraft.inference.scene.corners import (
     MIN_SIDE_PX,
     STILL_PX,
     WORKING_PIXELS,
+    CornerTracks,
     Points,
+    Values,
     find_corners,
     follow_both_ways,
     to_regions,
+    track_corners,
 )
-from semraft.inference.scene.matching import ImagePair, Region
+from semraft.inference.scene.matching import Gray, ImagePair, Region
 
 CLEAR_CORNER = 2e-4
 """The minimum corner response. Clouds and frozen compression blocks are fainter."""
@@ -35,18 +39,58 @@ MIN_RESTING_FRAC = 0.6
 """The fraction of the sides' textured regions that must hold a motionless corner."""
 MIN_BESIDE_FRAC = 0.2
 """The same limit for the regions that are level with a flow that looks like a drive."""
+FAINT_STILL_PX = 0.45
+"""The noise of the track of a faint corner, as on a floor or in a dim or enlarged image."""
+MIN_SPREAD_FRAC = {"along": 0.85, "across": 0.65, "steep": 0.3}
+"""The fraction of the regions that must rest in each third of the image, by the rival drive's direction.
+
+The less that direction suits a vehicle, the less evidence is needed. Reflections in a windshield reach 0.75.
+"""
+STEEP_SINE = 0.4
+"""A vehicle's camera is tilted by less against its path. Traffic that is seen from above fits such a path."""
 
 
-def is_background_at_rest(pair: ImagePair, on_road: Region | None) -> bool:
-    """Return whether most regions at the sides of the image hold a motionless corner.
+def is_background_at_rest(pair: ImagePair, direction: Values | None, on_road: Region | None) -> bool:
+    """Return whether clear corners rest at the sides of the image, or corners of any strength all over it.
 
-    `on_road` marks the points whose flow fits a drive along a road, if there is such a fit.
+    Args:
+        direction: The unit translation of the drive that fits the flow, if there is one.
+        on_road: The points whose flow fits that drive, if it may lead along a road.
     """
     size = reduced_size(pair.size, WORKING_PIXELS)
     if min(size) < MIN_SIDE_PX:
         return False
     gray1, gray2 = (shrink(gray, size) for gray in pair.grays)
     fixed = np.zeros(size, bool) if pair.is_open is None else resize_mask(pair.is_open, size) == 0
+    if _rests_at_sides(gray1, gray2, fixed, on_road):
+        return True
+    return (
+        rate_resting(track_corners(gray1, gray2, fixed), size)
+        >= MIN_SPREAD_FRAC[_classify_direction(direction)]
+    )
+
+
+def _classify_direction(direction: Values | None) -> str:
+    if direction is None:  # A better flow may still show a usual drive.
+        return "along"
+    if abs(direction[1]) > STEEP_SINE:
+        return "steep"
+    return "across" if is_across(direction) else "along"
+
+
+def rate_resting(tracks: CornerTracks, size: tuple[int, ...]) -> float:
+    """Return the fraction of the regions that hold a motionless track, in the worst third of the rows.
+
+    The sky, the distance and the hood each fill only one third.
+    """
+    rests = _find_resting(tracks.ends - tracks.starts, np.ones(len(tracks.starts), bool), FAINT_STILL_PX)
+    regions = tracks.regions(size)
+    thirds = (3 * tracks.starts[:, 1] // size[0] == third for third in range(3))
+    return min(len(set(regions[one & rests])) / max(len(set(regions[one])), MIN_REGIONS) for one in thirds)
+
+
+def _rests_at_sides(gray1: Gray, gray2: Gray, fixed: Region, on_road: Region | None) -> bool:
+    size = fixed.shape
     corners = find_corners(gray1, fixed, CLEAR_CORNER)
     across, down = ((corners + 0.5) / size[::-1]).T
     corners = corners[
@@ -55,7 +99,7 @@ def is_background_at_rest(pair: ImagePair, on_road: Region | None) -> bool:
     if len(corners) < MIN_REGIONS:
         return False
     ends, is_found = follow_both_ways(gray1, gray2, corners)
-    rests = _find_resting(ends - corners, is_found)
+    rests = _find_resting(ends - corners, is_found, STILL_PX)
     regions = to_regions(corners, size)
     if len(set(regions[rests])) < max(MIN_REGIONS, MIN_RESTING_FRAC * len(set(regions))):
         return False
@@ -69,11 +113,13 @@ def is_background_at_rest(pair: ImagePair, on_road: Region | None) -> bool:
     return bool(rests_beside and rests.sum() > (~rests & follows[y, x]).sum())
 
 
-def _find_resting(flow: Points, is_found: Bool[np.ndarray, " N"]) -> Bool[np.ndarray, " N"]:
+def _find_resting(
+    flow: Points, is_found: Bool[np.ndarray, " N"], tolerance_px: float
+) -> Bool[np.ndarray, " N"]:
     """Mark the corners that share the most common small shift, because a camera on a pole sways."""
     small = flow[is_found & (np.linalg.norm(flow, axis=1) < SHAKE_PX)]
     if not len(small):
         return np.zeros_like(is_found)
-    agree = np.linalg.norm(small[:, None] - small, axis=2) < STILL_PX
+    agree = np.linalg.norm(small[:, None] - small, axis=2) < tolerance_px
     shift = np.median(small[agree[agree.sum(axis=1).argmax()]], axis=0)
-    return np.asarray(is_found & (np.linalg.norm(flow - shift, axis=1) < STILL_PX))
+    return np.asarray(is_found & (np.linalg.norm(flow - shift, axis=1) < tolerance_px))

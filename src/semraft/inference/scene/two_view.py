@@ -80,7 +80,8 @@ def estimate_two_view(
     found = _fit_majority(pair, matches, voters, flowing, intrinsics, options)
     is_open = found.status in ("driving", "not rigid") or found.reason == CLOSE_CALL
     may_rest = is_open and resting.sum() > MIN_RESTING_VOTES * voters.sum()
-    if may_rest and is_background_at_rest(pair, _find_street(pair, found, matches, flowing)):
+    direction = required(found.motion).translation if found.status == "driving" else None
+    if may_rest and is_background_at_rest(pair, direction, _find_street(pair, found, matches, flowing)):
         stationary, _ = _fit_stationary(pair, matches, resting, intrinsics)
         return stationary._replace(reason="the texture beside the moving things is motionless")
     return found

@@ -10,6 +10,7 @@ import semraft
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.geometry.types import Hints
 from semraft.inference.scene.proposals import propose
+from semraft.video.drive.camera import speed
 from semraft.video.drive.camera.follower import CameraFollower
 from tests.unit.inference.scene.street import HEIGHT, WIDTH, street, texture
 
@@ -41,6 +42,27 @@ def test_traffic_that_fits_one_translation_does_not_move_the_camera(sway_px):
     assert scene.status == "standing"
     assert scene.moving[flow.any(axis=2)].mean() > 0.7
     assert scene.moving[~flow.any(axis=2)].mean() < 0.1
+
+
+def film_crowd(time):
+    """Look down on people who walk over a floor with faint texture."""
+    image = 150 + wall(8) // 14
+    for left in range(10, WIDTH - 24, 96):
+        for row in (8, 64, 120):
+            top = row + left % 7 + (1 + row // 50 + left // 96 % 2) * time
+            image[top : top + 24, left : left + 16] = wall(9)[row : row + 24, left : left + 16]
+    return image
+
+
+def test_a_crowd_on_a_faint_floor_does_not_move_the_camera():
+    assert semraft.estimate_scene(film_crowd(0), film_crowd(1), None).status == "standing"
+
+
+def test_a_walking_pace_is_not_reported_while_the_floor_rests(monkeypatch):
+    walking = np.exp(-(((speed.SPEEDS - 1) / 0.1) ** 2))
+    monkeypatch.setattr(speed, "update", lambda *_: speed.Belief(walking[None] / walking.sum()))
+    assert CameraFollower().observe(film_crowd(0), film_crowd(1)).travel.distance_m is None
+    assert CameraFollower().observe(*street()[:2]).travel.distance_m > 0
 
 
 def test_distant_hills_above_a_flowing_road_do_not_stop_the_camera():

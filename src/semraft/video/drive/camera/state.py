@@ -7,8 +7,15 @@ import numpy as np
 
 from semraft.geometry.types import Hints, RoadMotion
 from semraft.inference.scene.corners import GrayPair
+from semraft.inference.scene.resting import rate_resting
 from semraft.video.drive.camera import speed
-from semraft.video.drive.camera.fixed_parts import Exposure, FixedParts, find_veiled_road, learn_fixed_parts
+from semraft.video.drive.camera.fixed_parts import (
+    MIN_FRAMES,
+    Exposure,
+    FixedParts,
+    find_veiled_road,
+    learn_fixed_parts,
+)
 from semraft.video.drive.camera.heading import Heading, observe_heading
 from semraft.video.drive.camera.measurements import Measurements, measure_pair, weigh_distances
 from semraft.video.drive.camera.mounting import Fault, Mounting, check_mounting
@@ -34,6 +41,8 @@ MAX_ROAD_STD_FRAC = 0.2
 """The same limit for a speed that still gives the road's flow."""
 STD_ALLOWANCE_M_S = 0.2
 """The constant that is added to both limits."""
+MAX_CREEPING_REST = 0.5
+"""The highest `rate_resting` of a vehicle that creeps."""
 
 
 class Step(NamedTuple):
@@ -99,9 +108,9 @@ def update_state(
     state, measured = update_speed(state, pair, step_s, height_m)
     state = replace(state, repeats=state.repeats.advance(change, step_s, state.belief.duration_s))
 
-    # A camera that is not upright and rigid gets no speed, and no road from it.
+    # A camera that is not upright and rigid, or that may be on a pole, gets no speed, and no road from it.
     state = _update_mounting(state, pair, measured, height_m)
-    if state.mounting.fault is not None and not state.is_stationary:
+    if not state.is_stationary and (state.mounting.fault is not None or _may_be_fixed(state, pair)):
         duration_s = None if duration_s is None else state.belief.duration_s * state.repeats.stretch
         return state, Step(Hints(), travel=Travel(duration_s=duration_s), fault=state.mounting.fault)
 
@@ -151,6 +160,14 @@ def find_road(
     level = known.speed_m_s * duration_s / height_m
     tilt = state.tilt.corrected(measured.road, level, duration_s)
     return replace(state, tilt=tilt), road_motion(measured.camera, tilt, level)
+
+
+def _may_be_fixed(state: DriveState, pair: GrayPair) -> bool:
+    """Return whether a slow camera that has never driven has a resting background. Walkers imitate a road."""
+    has_driven = state.exposure is not None and state.exposure.frames >= MIN_FRAMES
+    if has_driven or state.belief.below(SLOW_M_S) < 0.5:
+        return False
+    return rate_resting(pair.tracks, pair.ignored.shape) > MAX_CREEPING_REST
 
 
 def _update_mounting(
