@@ -28,6 +28,7 @@ from semraft.config.recipes import RECIPES
 from semraft.config.resumable import RESUMABLE_FIELDS, with_settings
 from semraft.config.run import flat
 from semraft.config.superseded import announce_successor
+from semraft.config.values import plain_value
 from semraft.data.checks.requirements import refuse_doubtful_table
 from semraft.data.torch_data import Transform, with_transform
 from semraft.evaluation import evaluate_command
@@ -177,7 +178,7 @@ def _apply_options(config: RunConfig, options: Mapping[str, Any]) -> RunConfig:
             return dataclasses.asdict(new)
         if name == "model.weights" and isinstance(new, os.PathLike):
             return spell_weights(new)
-        return os.fspath(new) if isinstance(new, os.PathLike) else new
+        return plain_value(new, old)
 
     try:
         return validate_schema(Path(), merge(dataclasses.asdict(config), options, ""), RunConfig)
@@ -352,6 +353,8 @@ def evaluate(
         )
     if not isinstance(dataset, str) and (size or photographs or split != "val"):
         raise ValueError("split, size and photographs apply only to a dataset that is given by name")
+    if not isinstance(dataset, str) and label_table not in (None, dataset.label_table):
+        warn("label_table has no effect on a dataset that is already open: pass it to open_dataset")
     files = ScoreFiles(expand_home(json), expand_home(per_sample))
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
     is_several = isinstance(model, list | tuple | Mapping)

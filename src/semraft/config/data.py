@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Literal, get_args
 
 from semraft import notices
+from semraft.config.values import store_plain_values
 from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
 
@@ -105,6 +106,7 @@ class AugmentConfig:
     temporal loss. It needs --model.freeze flow."""
 
     def __post_init__(self) -> None:
+        store_plain_values(self)
         often = [field.name for field in fields(self) if field.name.endswith("_probability")]
         require_range(self, "data.augment.", 0, 1, "hue_turns", *often)
         require_range(self, "data.augment.", 0, math.inf, "brightness", "contrast", "saturation")
@@ -136,6 +138,7 @@ class WorldConfig:
     blur, and lighting and exposure that change between the frames."""
 
     def __post_init__(self) -> None:
+        store_plain_values(self)
         require_range(self, "data.world.", 64, 16384, "size")
         clear = () if self.clear_interval_s is None else ("clear_interval_s",)
         require_range(self, "data.world.", 0, 1, "interval_s", *clear)
@@ -163,6 +166,7 @@ class ShapesConfig:
     """A folder of images (jpg, png, ppm) to use as textures. Default: procedural textures."""
 
     def __post_init__(self) -> None:
+        store_plain_values(self)
         require_range(self, "data.shapes.", 64, 16384, "size")
         require_range(self, "data.shapes.", 0, math.inf, "seed", "motion_px")
         require_range(self, "data.shapes.", 1, math.inf, "scenes")
@@ -264,6 +268,7 @@ class DataConfig:
         return next((table for table in ID_TABLES if table == chosen), None)
 
     def __post_init__(self) -> None:
+        store_plain_values(self)
         fits = all(side % 8 == 0 and side >= 64 for side in self.crop)
         require(fits, "data.crop", self.crop, "two multiples of 8, each at least 64")
         require_range(self, "data.", 0, 1, "truth_frac")

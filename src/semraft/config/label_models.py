@@ -1,12 +1,13 @@
 """The options of `--objects`. They are defined here so that `--help` need not import torch."""
 
 from dataclasses import dataclass, field
-from typing import Annotated, Literal
+from typing import Annotated, Literal, get_args
 
 from tyro.conf import arg
 
 from semraft.config.data import IdTable
-from semraft.notices import option
+from semraft.config.values import plain_value
+from semraft.notices import option, warn
 from semraft.storage.pickles import accepts_old_pickles
 
 DETECTOR = "facebook/detr-resnet-50"
@@ -42,6 +43,11 @@ MinScore = Annotated[
 ]
 
 
+def class_names(given: object) -> tuple[str, ...]:
+    """Convert one name of a class, or several names or numbers."""
+    return tuple(map(str, plain_value(given, like=()) or ()))
+
+
 @dataclass(frozen=True)
 class ObjectReading:
     """How the files of --objects are read, and which detections are kept."""
@@ -61,6 +67,13 @@ class ObjectReading:
     the objects along in between. Default: about twice per second, and mainly near the horizon."""
 
     def __post_init__(self) -> None:
+        classes = class_names(self.object_classes)
+        # Stored requests hold the text of a list of names, so such a list stays as it is.
+        if repr(self.object_classes) != repr(list(classes)):
+            object.__setattr__(self, "object_classes", classes)
+        formats = ("auto", *get_args(MaskFormat), *get_args(TextFormat))
+        if self.objects_format not in formats:
+            warn(f"{option('objects_format', self.objects_format)} is unknown: use {', '.join(formats)}")
         for name in ("detect_every", "objects_step"):
             if (value := getattr(self, name)) is not None and value < 1:
                 raise ValueError(f"{option(name)} is {value}: expected 1 or more")

@@ -16,6 +16,7 @@ from semraft.compat.configs import read_upgraded
 from semraft.config.architectures import FlowLoss
 from semraft.config.data import DataConfig, require, require_range
 from semraft.config.term import TermConfig, parse_term
+from semraft.config.values import store_plain_values
 from semraft.notices import option
 from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
@@ -108,6 +109,7 @@ class ModelConfig:
         return encoder in self.freeze or self.has_frozen_flow
 
     def __post_init__(self) -> None:
+        store_plain_values(self)
         if self.arch == "auto" and not self.weights:
             object.__setattr__(self, "arch", "large")
         for kind in (DECODERS, OCCLUSION_HEADS):
@@ -158,6 +160,10 @@ class LossConfig:
         return self.combine != "sum" or self.share_cap > 0
 
     def __post_init__(self) -> None:
+        store_plain_values(self)
+        terms: tuple[TermConfig | str, ...] = self.terms
+        parsed = tuple(parse_term(term) if isinstance(term, str) else term for term in terms)
+        object.__setattr__(self, "terms", parsed)
         require(0 < self.gamma <= 1, "loss.gamma", self.gamma, "above 0, at most 1")
         require(self.max_flow_px > 0, "loss.max-flow-px", self.max_flow_px, "above 0")
         require_range(self, "loss.", 0, math.inf, "share_cap")
@@ -208,6 +214,7 @@ class OptimConfig:
     """The optimizer of the heads' hidden layers. With Muon, a new head learns rare classes much sooner."""
 
     def __post_init__(self) -> None:
+        store_plain_values(self)
         require_range(self, "optim.", 1, math.inf, "steps", "batch")
         require_range(self, "optim.", 0, math.inf, "micro_batch", "head_lr")
         require_range(self, "optim.", 0, math.inf, "learning_rate", "weight_decay", "epsilon", "clip_norm")
@@ -322,6 +329,7 @@ class RunConfig:
     """Number of validation pairs whose images and flow the last validation saves for the report."""
 
     def __post_init__(self) -> None:
+        store_plain_values(self)
         every = ("log_every", "validate_every", "checkpoint_every")
         require_range(self, "", 1, math.inf, "num_updates", "validation_updates", *every)
         require_range(self, "", 0, math.inf, "health_every", "saved_pairs")

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from semraft.config.data import require, require_range
+from semraft.config.values import store_plain_values
 from semraft.storage.pickles import accepts_old_pickles
 
 LABEL_TERMS = (
@@ -70,6 +71,7 @@ class TermConfig:
     """The term-specific options that differ from their defaults, by name (see `losses.terms`)."""
 
     def __post_init__(self) -> None:
+        store_plain_values(self)
         option = f"loss.terms {self.name}"
         require(self.share is None or self.share > 0, f"{option} share", self.share, "above 0")
         for name, default in (("weight", 1), ("modulation", "none")):

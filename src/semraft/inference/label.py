@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import torch
 
 from semraft import runtime
-from semraft.config.label_models import DETECTOR, MASK_MODEL
+from semraft.config.label_models import DETECTOR, MASK_MODEL, class_names
 from semraft.inference.conversions import AnyImage, to_image_pairs
 from semraft.inference.objects import Instances
 from semraft.inference.objects.labeling.labeler import shared_labeler
@@ -45,6 +45,6 @@ def label(
     (array, _), *others = to_image_pairs(image, image)
     if others:
         raise ValueError("image: expected one image, got a batch")
-    classes = (object_classes,) if isinstance(object_classes, str) else tuple(object_classes)
+    classes = class_names(object_classes)
     labeler = shared_labeler(model, mask_model, runtime.choose_device(str(device)), min_score, classes)
     return labeler.run(array)[0]

@@ -5,7 +5,7 @@ An option is defined by its field here. `Stream`, `predict_files` and the comman
 
 import os
 from collections.abc import Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from typing import Literal, TypedDict
 
 import numpy as np
@@ -20,9 +20,10 @@ from semraft.inference.objects import ObjectOptions
 from semraft.inference.settings import Finish, NamedStart, Settings, resolve_settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
-from semraft.sample import Mask
+from semraft.sample import Mask, required
 from semraft.storage.paths import user_path
-from semraft.video.drive.calibration.camera_file import read_camera
+from semraft.video.drive.calibration.camera_entries import normalize_name
+from semraft.video.drive.calibration.camera_file import COEFFICIENTS, MODELS, read_camera
 
 Intrinsics = np.ndarray | Sequence[float] | Sequence[Sequence[float]]
 MAX_FIXED_FRAC = 0.6
@@ -158,14 +159,36 @@ def read_fixed_mask(mask: object) -> Mask | None:
 
 
 def to_camera(camera: object) -> Camera | None:
-    """Return a camera as it is, or read it from its file."""
-    if camera is None or isinstance(camera, Camera):
-        return camera
+    """Check a camera, or read it from its file."""
+    if camera is None:
+        return None
+    if isinstance(camera, Camera):
+        return _checked_camera(camera)
     if not isinstance(camera, str | os.PathLike):
         raise ValueError(
             "camera: expected a camera file or the result of calibrate. Pass a matrix as intrinsics"
         )
     return read_camera(user_path(camera))
+
+
+def _checked_camera(camera: Camera) -> Camera:
+    """Convert and check the values that a program has put into a camera, such as OpenCV's arrays."""
+    matrix = required(to_matrix(camera.intrinsics))
+    if (model := MODELS.get(normalize_name(camera.model))) is None:
+        warn(
+            f"camera: the unknown model {camera.model!r} is read as plumb_bob: use {', '.join(COEFFICIENTS)}"
+        )
+        model = "plumb_bob"
+    distortion = tuple(np.ravel(camera.distortion).tolist())
+    if model == "equidistant":
+        if any(distortion[4:]):
+            raise ValueError(f"camera: the model equidistant has 4 coefficients, but got {len(distortion)}")
+        distortion = (*distortion, 0.0, 0.0, 0.0, 0.0)[:4]
+    if not HEIGHT_RANGE_M[0] <= camera.height_m <= HEIGHT_RANGE_M[1]:
+        warn(f"camera: height_m is {camera.height_m:g}: check that it is in meters")
+    if getattr(camera.intrinsics, "shape", ()) == matrix.shape:  # Its data type is part of a job's key.
+        matrix = camera.intrinsics
+    return replace(camera, intrinsics=matrix, model=model, distortion=distortion)
 
 
 def require_positive(name: str, value: float | None) -> None:

@@ -1,0 +1,59 @@
+"""The values that a Python program writes mean the same as those of the command line."""
+
+from pathlib import Path
+
+import jaxtyping
+import numpy as np
+import pytest
+import torch
+
+from semraft import Camera, ObjectOptions, SemraftWarning, api
+from semraft.cli.options import run_config
+from semraft.config import RunConfig, changed, to_json
+from semraft.video.sequence.options import to_camera
+
+K = [[100.0, 0, 48], [0, 100, 32], [0, 0, 1]]
+
+
+@pytest.fixture(autouse=True)
+def without_type_checks(monkeypatch):
+    monkeypatch.setattr(jaxtyping.config, "jaxtyping_disable", True)
+
+
+@pytest.mark.parametrize(
+    ("options", "words"),
+    [
+        ({"data": {"root": Path("yard")}}, "--data.root yard"),
+        ({"data": {"crop": [64, np.int64(96)]}}, "--data.crop 64 96"),
+        ({"data": {"validation": "kitti"}}, "--data.validation kitti"),
+        ({"optim": {"learning_rate": np.float64(0.5)}}, "--optim.learning-rate 0.5"),
+        ({"loss": {"terms": ["census:2"]}}, "--loss.terms census:2"),
+        ({"device": torch.device("cpu"), "seed": np.int64(3)}, "--device cpu --seed 3"),
+    ],
+)
+def test_a_configuration_stores_plain_values(options, words):
+    expected = run_config(RunConfig(), words.split(), "test")
+    for config in (changed(RunConfig(), **options), api._apply_options(RunConfig(), options)):
+        assert config == expected
+        assert to_json(config) == to_json(expected)
+
+
+def test_an_entry_for_a_misspelled_dataset_gets_a_warning():
+    with pytest.warns(SemraftWarning, match="word"):
+        run_config(RunConfig(), ["--data.split", "word=0.2"], "test")
+
+
+def test_classes_may_be_one_name_or_numbers():
+    assert ObjectOptions(object_classes="car").object_classes == ("car",)
+    assert ObjectOptions(object_classes=[2, "bus"]).object_classes == ("2", "bus")
+    with pytest.warns(SemraftWarning, match="centers"):
+        ObjectOptions(objects_format="center")
+
+
+def test_a_camera_takes_the_values_of_opencv():
+    camera = to_camera(Camera(size=None, intrinsics=K, model="fisheye", distortion=np.full((4, 1), 0.1)))
+    assert (camera.model, camera.distortion) == ("equidistant", (0.1,) * 4)
+    assert camera.intrinsics.tolist() == K
+    assert to_camera(Camera(size=None, intrinsics=K, model="equidistant")).distortion == (0,) * 4
+    with pytest.raises(ValueError, match="intrinsics"):
+        to_camera(Camera(size=None, intrinsics=np.transpose(K)))
