@@ -120,6 +120,11 @@ def _most_cores(gpus: int, nodes: Sequence[Mapping[str, float]]) -> int:
     return max((int(node.get("CPU", 0) / (node["GPU"] if gpus else 1)) for node in usable), default=0)
 
 
+def require_cluster(address: str) -> None:
+    """Raise a ValueError unless Ray is installed and a cluster responds at an address."""
+    _connect(address).shutdown()
+
+
 def _connect(address: str) -> Any:
     """Connect to a cluster and return the `ray` module."""
     if reason := linux_needed("Ray"):

@@ -1,13 +1,14 @@
 """The choice of where the jobs of a study run, and how many at a time."""
 
 import re
+import shutil
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
 from semraft.config import RunConfig
 from semraft.engine.local import local_engine, share_cores, visible_gpus
-from semraft.engine.ray_cluster import ray_engine
+from semraft.engine.ray_cluster import ray_engine, require_cluster
 from semraft.engine.tasks import Engine
 from semraft.notices import option
 from semraft.studies.study import Study
@@ -65,7 +66,17 @@ def study_gpus(study: Study) -> list[str]:
     return [gpu for index, gpu in enumerate(visible_gpus()) if index in indices] if indices else []
 
 
-def require_devices(study: Study, ray: str) -> None:
+def require_hardware(study: Study, ray: str, launcher: Sequence[str]) -> None:
+    """Raise a ValueError if the launcher, the cluster or a device that a study names is not available."""
+    if not launcher:
+        _require_devices(study, ray)
+    elif shutil.which(launcher[0]) is None:
+        raise ValueError(f"{option('launcher')}: cannot start {launcher[0]}: name an executable program")
+    if ray:
+        require_cluster(ray)
+
+
+def _require_devices(study: Study, ray: str) -> None:
     """Raise a ValueError if a study names a device that its runs cannot get without a launcher."""
     for device in sorted({config.device for config in study.variants.values()} - {"auto", "cpu"}):
         index = gpu_index(device)

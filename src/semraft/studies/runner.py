@@ -17,7 +17,7 @@ from semraft.results.analysis.summary import SUMMARY
 from semraft.results.report.report import write_report
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
 from semraft.studies.folder import record_started_runs, require_same_study, started_variants
-from semraft.studies.hardware import engine, require_devices, study_gpus
+from semraft.studies.hardware import engine, require_hardware, study_gpus
 from semraft.studies.job import Job, is_done
 from semraft.studies.lock import lock_study
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial
@@ -81,8 +81,8 @@ def _check_request(study: Study, folder: Path, variants: set[str], execution: Ex
         if job.variant in variants and not is_done(replace(job, steps=job.steps + sum(extensions)))
     ]
     require_same_weights(study, folder, started_variants(folder), unfinished)
-    if unfinished and not execution.launcher:
-        require_devices(study, execution.ray)
+    if unfinished:
+        require_hardware(study, execution.ray, execution.launcher)
     from semraft.studies.data_checks import check_data, require_roots  # It imports torch.
 
     if study.start:
