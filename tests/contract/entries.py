@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import semraft
+from semraft.data.files.pictures import write_ids
 from tests.contract import workspace
 from tests.contract.workspace import RUN
 
@@ -30,6 +31,8 @@ class Entry:
     """Edits of the inputs."""
     function: Callable | None = None
     """The same request in Python."""
+    function_writes: bool = True
+    """False if semraft returns the result, and the test's function writes it."""
     resumption: dict | None = None
     """The request that continues after an interruption, if it is another one."""
     runs_jobs: bool = False
@@ -50,6 +53,14 @@ def evaluate(weights, plugin, **options):
 
 def predict(inputs, weights, plugin, **options):
     semraft.predict_files(semraft.load(weights, plugins=plugin), inputs, **options)
+
+
+def label(frames, out, **options):
+    found = {f"f{at}.png": semraft.label(f"{frames}/f{at}.png", **options) for at in range(3)}
+    folder = Path(out).expanduser() / "instances"
+    folder.mkdir(parents=True, exist_ok=True)
+    for name, objects in found.items():
+        write_ids(folder / name, objects.ids)
 
 
 NETWORK = {"weights": "difference", "plugin": Path("net.py")}
@@ -88,7 +99,13 @@ ENTRIES = {
     ),
     "study run": Entry(
         {ARGUMENT: Path("mine.py"), "out": OUT, "only": "base", "data.root": Path("yard")},
-        mistakes=({"only": "bass"}, {"data.root": ABSENT}, {"weights": ABSENT}, {"device": "gpu"}),
+        mistakes=(
+            {"only": "bass"},
+            {"data.root": ABSENT},
+            {"weights": ABSENT},
+            {"device": "gpu"},
+            {"launcher": "absent --fast"},
+        ),
         results=("new/out/runs/*/per_sample.csv",),
         folder="out",
         changes=(workspace.edit_settings, workspace.edit_truth),
@@ -139,10 +156,12 @@ ENTRIES = {
     ),
     "label": Entry(
         {ARGUMENT: Path("frames"), "out": OUT},
-        mistakes=({"every": 0}, {"device": "gpu"}, {ARGUMENT: ABSENT}),
-        results=("new/out/*/*.png",),
+        mistakes=({"device": "gpu"}, {ARGUMENT: ABSENT}, {ARGUMENT: Path("held.txt")}),
+        results=("new/out/instances/*.png",),
         folder="out",
         changes=(workspace.edit_frames,),
+        function=label,
+        function_writes=False,
     ),
     "convert": Entry(
         {"weights": Path("tiny.pth"), "out": Path("mixed.pth"), "mix_with": RUN},

@@ -12,10 +12,10 @@ from unittest import mock
 import numpy as np
 import pytest
 
-from semraft import SemraftWarning
+from semraft import Instances, SemraftWarning
 from semraft.cli import demo_command, demo_drive
 from semraft.config import changed
-from semraft.inference.objects.labeling.labeler import ImageLabels, Labeler
+from semraft.inference.objects.labeling.labeler import Labeler
 from semraft.results.report.viewer import Server
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.study import load_study
@@ -80,12 +80,13 @@ def shrink_commands(patch):
 def label_without_a_download(patch):
     def label_bright_pixels(labeler, image):
         is_bright = image[..., 0] > 128
-        return ImageLabels(10 * is_bright.astype(np.uint8), is_bright.astype(np.int32))
+        return Instances(ids=is_bright.astype(np.int32)), 10 * is_bright.astype(np.uint8)
 
     patch.setattr(
         Labeler, "__init__", lambda self, *_: vars(self).update(notice="", description="brightness")
     )
-    patch.setattr(Labeler, "__call__", label_bright_pixels)
+    patch.setattr(Labeler, "run", label_bright_pixels)
+    patch.setattr("semraft.inference.label.shared_labeler", Labeler)
 
 
 @contextmanager

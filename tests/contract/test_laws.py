@@ -75,7 +75,7 @@ def test_no_output_file_replaces_an_input_or_a_record(call, home):
     assert snapshot() == before
 
 
-@holds_for(call for call in CALLS if call.entry.folder)
+@holds_for(call for call in CALLS if call.entry.folder and (call.entry.function_writes or not call.in_python))
 def test_no_output_folder_replaces_an_input_or_a_record(call, home):
     home.restore()
     before = snapshot()

@@ -7,7 +7,15 @@ from tyro.conf import Positional
 from semraft.cli import fast_imports
 from semraft.cli.frame_options import Every, FrameRange, print_left_out, video_cut
 from semraft.cli.options import Device
-from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, MinScore, ObjectClasses
+from semraft.config.label_models import (
+    DETECTOR,
+    MASK_MODEL,
+    LabelModel,
+    MaskModel,
+    MinScore,
+    ObjectClasses,
+    ObjectOptions,
+)
 from semraft.outputs.checks import require_output_folder
 
 
@@ -38,12 +46,16 @@ def label(
         from semraft import runtime
         from semraft.data.frames import single_frames
         from semraft.inference.objects.labeling.files import write_labels
+        from semraft.inference.objects.labeling.label_folder import LabelFolder, describe_labeling
         from semraft.inference.objects.labeling.labeler import Labeler
 
     found = single_frames(inputs, video_cut(frames, every))
     require_output_folder(out)
     labeler = Labeler(model, mask_model, runtime.choose_device(device), min_score, object_classes)
-    written = write_labels(labeler, found, out)
+    options = ObjectOptions(
+        model=model, mask_model=mask_model, min_score=min_score, object_classes=object_classes
+    )
+    written = write_labels(labeler, found, LabelFolder(out, describe_labeling(inputs, options)))
     print_left_out(found.left_out, [*found.notices, labeler.notice])
     print(f"labels: {out} ({written} of {found.count} frames, model-labelled by {labeler.description})")
     return 1 if found.damaged or not written else 0

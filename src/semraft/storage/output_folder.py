@@ -1,7 +1,7 @@
 """An output folder in which semraft overwrites only the files that it wrote itself."""
 
 from pathlib import Path
-from typing import TypedDict
+from typing import TypedDict, TypeVar
 
 from semraft.notices import option
 from semraft.storage.atomic import append_to, open_shared
@@ -18,11 +18,18 @@ class WrittenFile(TypedDict):
     file: str
 
 
+Line = TypeVar("Line")
+
+
 def written_before(out: Path) -> set[str]:
     """Return the names of the files that semraft has written to a folder."""
+    return {line["file"] for line in read_record(out, WrittenFile)}
+
+
+def read_record(out: Path, shape: type[Line]) -> list[Line]:
+    """Return the lines of a folder's `RECORD`."""
     # Windows refuses to read the record while another process has locked it.
-    lines = when_closed(lambda: read_lines(out / RECORD, WrittenFile), out / RECORD)
-    return {line["file"] for line in lines.records}
+    return when_closed(lambda: read_lines(out / RECORD, shape), out / RECORD).records
 
 
 class OutputFolder:

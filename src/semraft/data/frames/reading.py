@@ -89,6 +89,7 @@ def _open_frames(inputs: Sequence[Path], cut: Cut) -> Frames:
     if _is_video(inputs, cut):
         index = index_video(inputs[0])
         found.count, found.frames_per_s = _count_selected(index, cut, 1), index.frames_per_s / cut.every
+        found.names = list(name_selected(index.name, cut, found.count))
 
         def video_frames() -> Iterator[Frame]:
             count = 0
@@ -109,6 +110,7 @@ def _open_frames(inputs: Sequence[Path], cut: Cut) -> Frames:
     else:
         raise _unknown_inputs("images", inputs)
     found.count = len(named)
+    found.names = [name for _, name in named]
     reader = ImageReader(found)
     found.frames = (Frame(name, image) for path, name in named for image in reader.read(path) or ())
     return found
@@ -172,6 +174,15 @@ def _unknown_inputs(images: str, inputs: Sequence[Path]) -> ValueError:
     return ValueError(f"expected {images}, one folder of images, or one video that FFmpeg reads; got {given}")
 
 
+def name_selected(video: str, cut: Cut, count: int) -> Iterator[str]:
+    """Yield the names of the first frames or pairs that a cut selects from a video of this name."""
+    return (_frame_name(video, cut.first + at * cut.every) for at in range(count))
+
+
+def _frame_name(video: str, number: int) -> str:
+    return f"{video}_{number:06d}"
+
+
 def _count_selected(index: VideoIndex, cut: Cut, needed: int) -> int:
     """Return the number of frames in `cut`, and raise a ValueError if `cut` selects fewer than needed."""
     end = index.frames if cut.last is None else min(index.frames, cut.last + 1)
@@ -194,7 +205,7 @@ def _read_video(
         if image is None:
             found.damaged += 1
             first_lost = number if first_lost is None else first_lost
-        yield None if image is None else Frame(f"{index.name}_{number:06d}", image), time_s
+        yield None if image is None else Frame(_frame_name(index.name, number), image), time_s
     if found.damaged:
         found.left_out.append(
             f"{path}: {found.damaged} of {count} frames can't be decoded, from number {first_lost} on"

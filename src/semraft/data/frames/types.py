@@ -55,6 +55,8 @@ class Frames:
     """Rate of the selected frames of a video; None for images."""
     notices: list[str] = field(default_factory=list)
     """Messages for the user that are not errors."""
+    names: list[str] = field(default_factory=list)
+    """The names of the expected frames, which are known before any is read."""
 
 
 @accepts_old_pickles

@@ -13,10 +13,10 @@ import numpy as np
 
 from semraft.config.formats import FORMATS
 from semraft.data.file_names import in_order
-from semraft.data.frames import VIDEOS, WHOLE, Cut, FramePair, files_below
+from semraft.data.frames import VIDEOS, WHOLE, FramePair, files_below
 from semraft.data.frames.chapters import group_chapters
 from semraft.data.frames.clip_names import parse_clip_name
-from semraft.data.frames.reading import is_video, open_pairs, pairs_at
+from semraft.data.frames.reading import is_video, name_selected, open_pairs, pairs_at
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.times import describe_unusual_rate
 from semraft.geometry.sizes import reduced_size, resize
@@ -143,7 +143,7 @@ class Clip:
         """Yield the names of the files that the selected pairs get in these formats."""
         pairs = sorted(self._names)
         if self.found.video is not None:
-            pairs = list(name_pairs(self.name, self.cut, self.found.count))
+            pairs = list(name_selected(self.name, self.cut, self.found.count))
         for kind in (FORMATS[name] for name in formats if name != "colmap"):  # Its endings vary.
             yield from (f"{name}{kind.ending}" for name in ([self.name] if kind.is_table else pairs))
 
@@ -171,11 +171,6 @@ class Clip:
                 flow = opencv_flow(resize(pair.image1, small), resize(pair.image2, small))
                 flows.append(flow * np.float32(pair.image1.shape[1] / small[1]))
         return choose_scale(flows)
-
-
-def name_pairs(video: str, cut: Cut, count: int) -> Iterator[str]:
-    """Yield the names of the first pairs that a cut selects from a video of this name."""
-    return (f"{video}_{cut.first + at * cut.every:06d}" for at in range(count))
 
 
 def videos_below(folder: Path) -> list[Path]:

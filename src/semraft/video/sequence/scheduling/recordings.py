@@ -15,7 +15,7 @@ from semraft.config.formats import formats_that_need
 from semraft.data.frames import Cut, FramePairs
 from semraft.data.frames.image_files import name_files
 from semraft.data.frames.lengths import read_length
-from semraft.data.frames.reading import pairs_at
+from semraft.data.frames.reading import name_selected, pairs_at
 from semraft.engine.worker import WorkerLost
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.settings import Settings
@@ -24,7 +24,7 @@ from semraft.notices import inform, option
 from semraft.outputs.checks import require_writable
 from semraft.runtime import is_device_failure
 from semraft.video.sequence.jobs.against import Against
-from semraft.video.sequence.jobs.clips import Clip, find_recordings, name_pairs
+from semraft.video.sequence.jobs.clips import Clip, find_recordings
 from semraft.video.sequence.jobs.job import Job
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.photographs import find_photographs, segment_photographs, segment_unpaired
@@ -107,7 +107,7 @@ def _read_extent(paths: Sequence[Path], options: JobOptions, exact: bool = False
 
 def extent_of(recording: Recording, cut: Cut) -> Extent:
     """Return how much of a video is to be predicted."""
-    names = name_pairs(recording.name, cut, recording.pairs)
+    names = name_selected(recording.name, cut, recording.pairs)
     return Extent(recording.name, recording.pairs, recording.pixels, names, recording.overlay)
 
 
