@@ -12,6 +12,7 @@ from torch.nn import functional as F
 from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.cpu import warp_numba
+from semraft.ops.kernels.switch import fixed_shape
 
 
 def warp(
@@ -99,7 +100,7 @@ def _blend(
     if has_cpu_kernel(image) and has_cpu_kernel(x):
         blended: Tensor = warp_numba.blend(image, x, y)
         return blended
-    height, width = image.shape[-2:]
+    height, width = fixed_shape(image)[-2:]
     rows, columns = (1 << size.bit_length() for size in (height, width))
     grid = torch.stack([(2 * x + 1) / columns - 1, (2 * y + 1) / rows - 1], dim=-1)
     padded = F.pad(image, (0, columns - width, 0, rows - height))

@@ -38,3 +38,10 @@ def test_a_flow_is_resized_as_predictions_are(size, rng):
     np.testing.assert_allclose(semraft.resize_flow(flow, size), sizes.resize_flow(flow, size), atol=1e-4)
     with pytest.raises(ValueError, match="size"):
         semraft.resize_flow(flow, flow.shape)
+
+
+@pytest.mark.filterwarnings("ignore")
+def test_a_traced_warp_follows_its_inputs():
+    image, flow = torch.rand(2, 3, 5, 7), torch.rand(2, 2, 5, 7)
+    traced = torch.jit.trace(semraft.warp, (image, flow))
+    torch.testing.assert_close(traced(2 * image, -flow), semraft.warp(2 * image, -flow))
