@@ -290,6 +290,7 @@ def test_a_frame_is_the_middle_of_a_larger_one() -> None:
 @pytest.mark.usefixtures("as_command")
 def test_pictures_of_a_folder_are_textures_in_their_own_colours(tmp_path: Path) -> None:
     shapes = dataclasses.replace(CLEAN, textures=str(tmp_path))
+    (tmp_path / "._photo.jpg").write_bytes(b"the metadata of macOS")
     with pytest.raises(ValueError, match=r"--data\.shapes\.textures"):
         open_dataset("shapes", None, "train", WorldConfig(), shapes)
     picture = np.zeros((300, 400, 3), np.uint8) + np.array([200, 60, 20], np.uint8)

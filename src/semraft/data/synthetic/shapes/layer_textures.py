@@ -38,7 +38,9 @@ class TextureBank:
     def __init__(self, seed: tuple[int, ...], folder: str) -> None:
         self.seed = seed
         files = user_path(folder).rglob("*") if folder else ()
-        self.pictures = tuple(sorted(path for path in files if path.suffix.lower() in _PICTURE_SUFFIXES))
+        pictures = sorted(path for path in files if path.suffix.lower() in _PICTURE_SUFFIXES)
+        # On other systems' disks, macOS stores the metadata of each image in a file `._NAME`.
+        self.pictures = tuple(path for path in pictures if not path.name.startswith("._"))
         if folder and not self.pictures:
             stated = option("data.shapes.textures", folder)
             raise ValueError(f"{stated}: no images found; expected a folder of jpg, png or ppm files")
