@@ -14,7 +14,7 @@ from semraft.cli.options import DatasetName, Json, LabelTable
 from semraft.config import WorldConfig
 from semraft.config.data import FlowEncoding, IdTable, Split, require
 from semraft.notices import warn
-from semraft.outputs.checks import require_output_folder, require_writable
+from semraft.outputs.checks import require_output_folder, require_writable_text
 from semraft.storage.atomic import trial_folder, write_text
 
 LIST_OF_IDS = rb"(?![{\[])[^\0]*\Z"
@@ -109,7 +109,7 @@ def check(
     where = Path(root) if root else None
     found = open_dataset(dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True)
     if list_bad:
-        require_writable(Path(list_bad), root, *files_of(found), own_start=LIST_OF_IDS)
+        require_writable_text(Path(list_bad), root, *files_of(found), own_start=LIST_OF_IDS)
     report = check_dataset(found, alignment_pairs=pairs, read_pairs=read, progress=partial(tqdm, unit="pair"))
     if kind_of(dataset) == "files" and where is not None:
         report = check_splits(report, found, where, label_table, read)

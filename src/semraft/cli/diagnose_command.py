@@ -9,7 +9,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.cli.options import Json
-from semraft.outputs.checks import require_writable
+from semraft.outputs.checks import require_writable_text
 
 if TYPE_CHECKING:
     from semraft.results.diagnosis.diagnose import Diagnosis
@@ -35,7 +35,7 @@ def diagnose(
     from semraft.runs.find import find_runs
 
     if out is not None:
-        require_writable(out)
+        require_writable_text(out)
     runs = find_runs(run)
     if runs != [run]:
         if out is not None:
@@ -55,7 +55,7 @@ def _diagnose_one(run: Path, against: Path | None, out: Path | None = None) -> t
     from semraft.results.report.diagnosis_section import write_page
 
     found, page = diagnose.diagnose(run, against), out or run / "diagnosis.html"
-    require_writable(page)
+    require_writable_text(page)
     write_page(found, page)
     return found, page
 

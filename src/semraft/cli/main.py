@@ -35,7 +35,7 @@ from semraft.cli.streams import accept_any_text, is_output_closed
 from semraft.cli.train_command import train
 from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig
-from semraft.outputs.checks import require_writable
+from semraft.outputs.checks import require_writable_text
 from semraft.system.signals import TERMINATING_SIGNALS, listen_for_stop
 
 OUT_OF_TIME = 75
@@ -64,7 +64,7 @@ def report(
     """
     from semraft.results.report.report import write_report
 
-    require_writable(out)
+    require_writable_text(out)
     print(write_report(list(runs), out, without_pictures, metric or None, step))
     print(f"report: {out.resolve()}")
 

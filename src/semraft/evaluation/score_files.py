@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from semraft.evaluation.evaluate import Evaluation, write_per_sample
-from semraft.outputs.checks import require_distinct, require_writable
+from semraft.outputs.checks import require_distinct, require_writable_text
 from semraft.storage.atomic import write_text
 
 STANDARD_OUTPUT = "-"
@@ -27,7 +27,7 @@ class ScoreFiles(NamedTuple):
             del paths["json"]
         require_distinct(paths)
         for name, path in paths.items():
-            require_writable(path, *inputs, own_start=STARTS[name])
+            require_writable_text(path, *inputs, own_start=STARTS[name])
 
     def write(self, evaluations: dict[str, Evaluation]) -> None:
         """Write the files."""

@@ -2,6 +2,7 @@
 
 import os
 import re
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Iterable, Mapping
 from itertools import combinations
 from pathlib import Path
@@ -47,6 +48,15 @@ def require_writable(path: Path, *read: object, own_start: bytes = b"", creates_
     for place in _places(path):
         if what := describe_protected(place):
             raise ValueError(f"{path} is {what}: choose another output name")
+
+
+def require_writable_text(path: Path, *read: object, own_start: bytes = b"") -> None:
+    """Apply `require_writable` to a page or a table, which must not replace weights, images or arrays."""
+    require_writable(path, *read, own_start=own_start)
+    start = b"" if is_device(path) else read_start(path)
+    # A crash can leave only zeros in a file.
+    if b"\0" in start.strip(b"\0") and not start.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+        raise ValueError(f"{path} holds binary data, which text would replace: choose another output name")
 
 
 def _places(path: Path) -> set[Path]:

@@ -107,3 +107,12 @@ def test_a_stream_that_is_redirected_to_a_file_is_written_in_place(tmp_path):
     with open(tmp_path / "log", "wb") as log:
         assert run([*command.split(), f"/dev/fd/{log.fileno()}"]) == 0
     assert '"pairs": 1' in (tmp_path / "log").read_text("utf-8")
+
+
+@pytest.mark.parametrize("command", COMMANDS, ids=" ".join)
+def test_text_never_replaces_weights(command, tmp_path, capsys):
+    out = tmp_path / "first.pth"
+    out.write_bytes(b"PK\3\4\0\0weights")
+    assert run([str(out) if word == "OUT" else word for word in command]) == 2
+    assert str(out) in capsys.readouterr().err
+    assert out.read_bytes().endswith(b"weights")
