@@ -9,6 +9,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from semraft.inference.objects import to_instances
+from semraft.inference.objects.text_files import read_text_file
+from semraft.sample import DamagedFile
 from tests.property import test_table_laws
 from tests.unit.inference.objects.drawn import FRAME, HEIGHT, SIZE, WIDTH, open_for_video
 
@@ -205,3 +207,12 @@ def test_every_form_of_a_table_gives_the_same_boxes(tmp_path_factory, titles, fo
         source = open_for_video(path, FRAMES + 1)
     for frame in range(FRAMES):
         assert_same(source.instances(frame, FRAME), [row for row in objects if row[0] == frame], "cst")
+
+
+def test_thousands_separators_are_rejected_without_a_header_too(tmp_path):
+    path = tmp_path / "boxes.txt"
+    path.write_text('1,7,"1,041",20,30,24,0.9,-1,-1,-1\n', "utf-8")
+    with pytest.raises(DamagedFile, match="line 1"):
+        read_text_file(path)
+    path.write_text("1;7;1,041;20,5;30;24;0,9;-1;-1;-1\n", "utf-8")
+    assert read_text_file(path).frames[1][0].box[0] == 1.041

@@ -93,23 +93,31 @@ def read_named_rows(path: Path, rows: Iterable[NamedRow], kind: str) -> Detectio
 
 
 def _named_rows(path: Path, lines: Sequence[str], header: Header) -> Iterator[NamedRow]:
-    """Yield the rows of a table. Raise a ValueError if a comma or a point may separate thousands."""
+    """Yield the rows of a table."""
     titles = [keyword(title) if keyword(title) in _NESTED else title for title in header.cells]
     places = {title: titles.index(title) for title in titles}
     numeric = [at for name, at in find_columns(titles).items() if name != "score"]
+    for number, cells in unambiguous_rows(cells_below(path, lines, header), numeric, header.delimiter):
+        yield f"line {number}", {title: cells[at] for title, at in places.items()}
+
+
+def unambiguous_rows(
+    rows: Iterable[tuple[int, list[str]]], columns: Sequence[int], delimiter: str
+) -> Iterator[tuple[int, list[str]]]:
+    """Yield numbered rows. Raise a ValueError if a comma or a point in `columns` may separate thousands."""
     ambiguous: dict[str, str] = {}
     decimal_marks = set()
-    for number, cells in cells_below(path, lines, header):
-        for cell in (cells[at] for at in numeric if not cells[at].isdigit()):
+    for number, cells in rows:
+        for cell in (cells[at] for at in columns if at < len(cells) and not cells[at].isdigit()):
             mark = "," if "," in cell else "."
             if mark in decimal_marks or mark not in cell or not NUMBER.fullmatch(cell):
                 continue
             # No frame is ten thousand pixels wide.
-            if len(cell) == len("1,280") and (either := readings_of(cell, header.delimiter)):
+            if len(cell) == len("1,280") and (either := readings_of(cell, delimiter)):
                 ambiguous.setdefault(mark, f"line {number}: {cell!r} is ambiguous: write {either}")
             else:
                 decimal_marks.add(mark)
-        yield f"line {number}", {title: cells[at] for title, at in places.items()}
+        yield number, cells
     if doubtful := ambiguous.keys() - decimal_marks:
         raise ValueError(ambiguous[min(doubtful)])
 

@@ -18,13 +18,13 @@ from semraft.inference.objects.box_rows import (
     parse_row,
     with_point,
 )
-from semraft.inference.objects.box_tables import find_box_header, read_box_table
+from semraft.inference.objects.box_tables import find_box_header, read_box_table, unambiguous_rows
 from semraft.inference.objects.detections import DetectionFile, FrameDetections
 from semraft.inference.objects.yolo_rows import YoloLayout, infer_layout
 from semraft.sample import spread
 from semraft.storage.records import DamagedFile
 from semraft.storage.spreadsheet import decode_text
-from semraft.storage.table_rows import MAX_TITLE_LINES, SPACES, Header, split_cells, split_lines
+from semraft.storage.table_rows import MAX_TITLE_LINES, SPACES, Header, as_damaged, split_cells, split_lines
 
 MAX_FILE_BYTES = 2**29
 """Maximum size of a file of detections, which is held in memory. It is enough for ten million boxes."""
@@ -33,6 +33,7 @@ SAMPLED_FILES, SAMPLED_ROWS = 50, 1000
 NOT_XML = "semraft reads no XML or ZIP files: export from CVAT as COCO, YOLO or MOT, and unpack the archive"
 
 _MOT_WIDTH = 10
+_MOT_BOX = range(2, 6)
 _MOT_ENDING = ["-1"] * 3
 _YOLO_COLUMNS = ("x", "y", "width", "height"), ("center_x", "center_y", "width", "height")
 
@@ -70,19 +71,26 @@ def read_text_file(path: Path, stated: str = "auto", yolo: YoloLayout | None = N
     if not rows:
         return DetectionFile("", {None: []})
     delimiter = next((_delimiter(line) for _, line in rows if _is_row(line)), SPACES)
-    number = rows[0][0]
     found: FrameDetections = defaultdict(list)
-    try:
-        _require_known_titles(titles, len(_cells(rows[0][1], delimiter)))
-        kind, parse, first_number = _choose_parser(_sample_rows(rows, SAMPLED_ROWS), stated, yolo)
-        for number, line in rows:  # noqa: B007
-            frame, detection = parse(_cells(line, delimiter))
+    with as_damaged(path):
+        try:
+            _require_known_titles(titles, len(_cells(rows[0][1], delimiter)))
+            kind, parse, first_number = _choose_parser(_sample_rows(rows, SAMPLED_ROWS), stated, yolo)
+        except (IndexError, ValueError) as error:
+            raise _row_error(rows[0][0], error) from error
+        split = ((number, _split(line, delimiter)) for number, line in rows)
+        for number, cells in unambiguous_rows(split, _MOT_BOX if "MOT" in kind else (), delimiter):
+            try:
+                frame, detection = parse(list(map(with_point, cells)))
+            except (IndexError, ValueError) as error:
+                raise _row_error(number, error) from error
             found[frame].append(detection)
-    except IndexError as error:
-        raise DamagedFile(path, f"line {number}: has too few values") from error
-    except ValueError as error:
-        raise DamagedFile(path, f"line {number}: {explain(error)}") from error
     return DetectionFile(kind, dict(found), first_number)
+
+
+def _row_error(number: int, error: Exception) -> ValueError:
+    reason = "has too few values" if isinstance(error, IndexError) else explain(error)
+    return ValueError(f"line {number}: {reason}")
 
 
 def find_yolo_layout(files: Sequence[Path], stated: str) -> YoloLayout | None:
@@ -197,7 +205,11 @@ def _delimiter(line: str) -> str:
 
 
 def _cells(line: str, delimiter: str) -> list[str]:
-    return list(map(with_point, split_cells(line.strip().rstrip(delimiter + " "), delimiter)))
+    return list(map(with_point, _split(line, delimiter)))
+
+
+def _split(line: str, delimiter: str) -> list[str]:
+    return split_cells(line.strip().rstrip(delimiter + " "), delimiter)
 
 
 def _require_known_titles(titles: Sequence[str], width: int) -> None:
