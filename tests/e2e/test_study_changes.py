@@ -171,10 +171,11 @@ def test_a_refused_setting_is_not_stored(removed):
     assert run_study("--only", "base") == 0
 
 
-def test_a_study_file_may_have_lists_in_place_of_tuples():
-    study = load_study(Path(edit_study("tuned.py", 'weights=""', 'weights="tiny.pt"')))
-    for config in study.variants.values():  # The constructor checks types, but only in tests.
-        object.__setattr__(config.data, "validation", ["files"])
+def test_a_study_file_may_have_lists_in_place_of_tuples(monkeypatch):
+    monkeypatch.setattr("jaxtyping.config.jaxtyping_disable", True)
+    text = STUDY.replace('weights=""', 'weights="tiny.pt"').replace("(64, 64)", "[64, 64]")
+    Path("tuned.py").write_text(text, "utf-8")
+    study = load_study(Path("tuned.py"))
     jobs = jobs_of(study, Path("st"))
     check_data(study, Path("st"), jobs)
     assert len(prepare_initial(study, jobs)) == 1
@@ -223,3 +224,10 @@ def test_a_finished_study_is_not_passed_off_as_the_result_of_changed_data(capsys
     np.save("yard/5.npy", -np.load("yard/5.npy"))
     assert run_study("--only", "base") == 2
     assert "5.npy" in capsys.readouterr().err
+
+
+def test_a_started_study_records_no_extension_with_a_mistyped_root():
+    assert run_study("--only", "base") == 0
+    before = Path("st/study.json").read_bytes()
+    assert run_study("--extend", "1", "--data.root", "absent") == 2
+    assert Path("st/study.json").read_bytes() == before

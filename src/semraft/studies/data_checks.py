@@ -1,7 +1,7 @@
 """Checks of a study against its data, before any run starts or resumes.
 
-Data that this process cannot open is left to the runs, because they may see other disks. Only a new study on
-this machine is refused if none of its data opens.
+Data that this process cannot open is left to the runs, because they may see other disks. Only a study that
+has to train on this machine is refused if none of its data opens.
 """
 
 from collections.abc import Sequence
@@ -47,7 +47,9 @@ def check_data(study: Study, folder: Path, unfinished: Sequence[Job], is_local: 
     new = dict.fromkeys(job.variant for job in unfinished if not has_results(job.run))
     rules = rules_of_study(folder)
     with use_plugins(study.plugins):
-        opened = _open_variants(study, [*started, *unfinished], rules, needs_one=is_local and not started)
+        opened = _open_variants(
+            study, [*started, *unfinished], rules, needs_one=is_local and bool(unfinished)
+        )
         _require_unchanged(study, started, opened, has_new_runs=bool(new))
         for variant in new:
             config = study.variants[variant]
@@ -67,10 +69,8 @@ def _open_variants(
     study: Study, jobs: Sequence[Job], rules: ReleaseRules, needs_one: bool
 ) -> dict[str, _Data]:
     """Open the data of the jobs' variants. Variants with the same settings share it."""
-    # Settings cannot be hashed if the study's file gives a list in place of a tuple.
-    keys = {job.variant: repr(study.variants[job.variant].data) for job in jobs}
-    configs = {key: study.variants[variant].data for variant, key in keys.items()}
-    opened = {key: _open(config, rules) for key, config in configs.items()}
+    keys = {job.variant: study.variants[job.variant].data for job in jobs}
+    opened = {config: _open(config, rules) for config in dict.fromkeys(keys.values())}
     errors = [error for error in opened.values() if isinstance(error, Exception)]
     if needs_one and errors and len(errors) == len(opened):
         raise errors[0]
