@@ -45,8 +45,9 @@ def label(
     with fast_imports():
         from semraft import runtime
         from semraft.data.frames import single_frames
+        from semraft.inference.identity.requests import describe_labeling
         from semraft.inference.objects.labeling.files import write_labels
-        from semraft.inference.objects.labeling.label_folder import LabelFolder, describe_labeling
+        from semraft.inference.objects.labeling.label_folder import LabelFolder
         from semraft.inference.objects.labeling.labeler import Labeler
 
     found = single_frames(inputs, video_cut(frames, every))

@@ -55,7 +55,7 @@ class Frames:
     """Rate of the selected frames of a video; None for images."""
     notices: list[str] = field(default_factory=list)
     """Messages for the user that are not errors."""
-    names: list[str] = field(default_factory=list)
+    names: list[str] = field(default_factory=list, kw_only=True)
     """The names of the expected frames, which are known before any is read."""
 
 

@@ -6,7 +6,7 @@ missing entry means that an earlier release did not record it.
 
 import json
 import os
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +14,7 @@ from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.objects import ObjectOptions, ObjectSource
 from semraft.inference.objects.file_source import FileSource
+from semraft.inference.objects.labeling.label_folder import LabelRequest
 from semraft.notices import option
 from semraft.storage.checksums import file_checksum
 from semraft.storage.hashes import digest_files
@@ -79,3 +80,11 @@ def require_same(folder: Path, recorded: Request, wanted: Request) -> None:
 def other_request(folder: Path, what: str) -> ValueError:
     """Return the error for a folder that holds the results of another request."""
     return ValueError(f"{folder} was started with {what}: delete it, or choose another {option('out')}")
+
+
+def describe_labeling(inputs: Collection[Path], options: ObjectOptions) -> LabelRequest:
+    """Describe a request of `semraft label`. It does not include the selection of frames."""
+    return LabelRequest(
+        input=digest(sorted(path.resolve() for path in inputs)),
+        settings=digest(object_entries("detect", options, None), digest_frames(filter(Path.is_file, inputs))),
+    )

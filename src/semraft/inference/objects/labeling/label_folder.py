@@ -4,9 +4,6 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple, NotRequired
 
-from semraft.inference.identity.digests import digest
-from semraft.inference.identity.requests import digest_frames, object_entries
-from semraft.inference.objects import ObjectOptions
 from semraft.inference.objects.file_source import INSTANCES_FOLDER
 from semraft.notices import option, warn
 from semraft.storage.atomic import append_to, open_shared
@@ -23,14 +20,6 @@ class LabelRequest(NamedTuple):
 class _LabelFile(WrittenFile):
     labeled: NotRequired[tuple[str, str]]
     """The `LabelRequest`. Releases before 0.10.0 did not record it."""
-
-
-def describe_labeling(inputs: Collection[Path], options: ObjectOptions) -> LabelRequest:
-    """Describe a request. It does not include the selection of frames."""
-    return LabelRequest(
-        input=digest(sorted(path.resolve() for path in inputs)),
-        settings=digest(object_entries("detect", options, None), digest_frames(filter(Path.is_file, inputs))),
-    )
 
 
 class LabelFolder(OutputFolder):
