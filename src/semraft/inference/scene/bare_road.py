@@ -18,7 +18,6 @@ from semraft.inference.scene.matching import (
     Positions,
     Region,
     dilate,
-    length,
     local_mean,
     sample,
 )
@@ -34,14 +33,6 @@ MAX_GAP_HEIGHTS = 1.0
 """The largest flat part of a vehicle, such as a door, as a multiple of the camera's height."""
 MIN_OBJECT_FRAC = 0.25
 """A flat point belongs to an object if this fraction of its similar neighbors does."""
-STILL_PX = 1.5
-"""Drops on the windshield have less flow than this."""
-DROP_GAP = 9
-"""The largest distance between the drops of a wet windshield, in steps of the half grid."""
-MIN_WET_AREA_FRAC = 0.5
-"""Still texture is on the windshield if it covers this fraction of the visible road."""
-MIN_WET_WIDTH_FRAC = 0.85
-"""It must also span this fraction of the road's columns, which a truck ahead does not."""
 
 
 def find_bare_road(proposals: Proposals, road: Map, targets: Positions) -> Region:
@@ -52,7 +43,6 @@ def find_bare_road(proposals: Proposals, road: Map, targets: Positions) -> Regio
         return np.zeros_like(suspect)
     evidence = suspect & _contradicts(proposals.pair, targets, proposals.candidates.road)
     evidence &= local_mean(evidence.astype(np.float32), 5) > MIN_DENSITY
-    evidence &= ~_find_drops(proposals.pair, targets, evidence, road > 0)
     _, parts = cv2.connectedComponents(suspect.view(np.uint8))
     has_evidence = np.bincount(parts[evidence], minlength=parts.max() + 1) > 0
     per_row = float(road[-1].mean() - road[-2].mean())
@@ -68,16 +58,6 @@ def find_bare_road(proposals: Proposals, road: Map, targets: Positions) -> Regio
         share = spread(inner[None].astype(np.float32), np.ones_like(inner), proposals.affinities)[0]
         on_object |= share > MIN_OBJECT_FRAC
     return np.asarray(suspect & (road > 0) & ~on_object)
-
-
-def _find_drops(pair: ImagePair, targets: Positions, evidence: Region, ground: Region) -> Region:
-    """Return the evidence with zero flow, if it covers most of the road."""
-    still = evidence & (length(targets - pair.pixels) < STILL_PX)
-    visible = ground & pair.contains(pair.pixels)
-    covered = dilate(still, DROP_GAP) & visible
-    is_large = covered.sum() > MIN_WET_AREA_FRAC * visible.sum()
-    is_wide = covered.any(axis=0).sum() > MIN_WET_WIDTH_FRAC * visible.any(axis=0).sum()
-    return np.asarray(still & is_large & is_wide)
 
 
 def _contradicts(pair: ImagePair, targets: Positions, others: Positions) -> Region:

@@ -32,12 +32,3 @@ def test_flat_road_does_not_take_the_flow_of_a_car_that_keeps_its_distance():
     assert not found.moving[away].any()
     assert (scene.errors(found.flow)[car] > 1).mean() < 0.1
     assert scene.errors(found.flow)[door].max() < 1
-
-
-def test_drops_all_over_the_windshield_are_not_traffic():
-    scene = street()
-    drops = cv2.GaussianBlur(np.random.default_rng(0).normal(0, 200, scene.road.shape), (0, 0), 1.5)
-    images = [(0.1 * image + 110 + drops[..., None]).clip(0, 255).astype(np.uint8) for image in scene[:2]]
-    found = refine_scene(*images, np.zeros_like(scene.flow), hints=Hints(road=ROAD))
-    assert found.moving[scene.road].mean() < 0.02
-    assert (scene.errors(found.flow)[scene.road] > 2).mean() < 0.05

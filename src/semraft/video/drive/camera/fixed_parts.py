@@ -64,8 +64,6 @@ OPAQUE_LEVEL = 200
 """Elsewhere, text on the road that is darker than this is a watermark, which counts as a reflection."""
 TEXT_GRADIENT = 8.0
 """Text has at least this gradient in two directions."""
-TEXT_CONTRAST = 60
-"""Text has at least this range of gray levels."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,8 +179,7 @@ def find_fixed_parts(exposure: Exposure, camera: CameraMotion, before: FixedPart
     reflection = np.zeros_like(kept)
     if exposure.frames >= MIN_FRAMES:
         is_clear = _may_hold_text(exposure.gray, camera) & ~is_ahead & ~dilate(fixed, 5)
-        contrast = cv2.morphologyEx(exposure.gray, cv2.MORPH_GRADIENT, np.ones((5, 5), np.uint8))
-        fixed |= _find_text(x, y, (persistence > 0.75) & is_clear & (contrast > TEXT_CONTRAST))
+        fixed |= _find_text(x, y, (persistence > 0.75) & is_clear)
         lasting = across & (persistence > 2 * needed) & ~dilate(fixed, 9)
         reflection = cv2.blur(kept * lasting, (WINDOW_PX, WINDOW_PX))
     # A hood's outline vanishes for a while if the paint mirrors something of the road's brightness.
@@ -263,12 +260,11 @@ def _find_hood(edges: Map, road_above: Map, road_below: Map, seen_road: Region) 
     edges, road_above, road_below = (values[top:, ::2].copy() for values in (edges, road_above, road_below))
     edges[-4:] = 0  # Encoders leave lines along the border.
     through = road_above * road_below
-    penalty = 2 * np.maximum(cv2.blur(through, (7, 3)) - 0.1, 0)
     rows, columns = np.arange(len(edges))[:, None], np.arange(edges.shape[1])
     floor = np.full(len(columns), len(edges))
     lowest_road = np.where(seen_road[top:, ::2], rows, 0).max(axis=0)
     for _ in range(3):  # The strongest edge may be a bar's, the dashboard's or a reflection's.
-        gains = np.where(rows >= floor - 1, np.float32(0), 0.6 * edges - 0.3 - penalty)
+        gains = np.where(rows >= floor - 1, np.float32(0), 0.6 * edges - 0.3)
         path = np.empty_like(columns)
         trace_path(gains.astype(np.float32), np.array([0, 0.3, 0.9], np.float32), path)
         on_edge = dilate(edges > 0.5, 3)[path, columns]

@@ -11,14 +11,7 @@ from semraft.inference.scene.matching import Map
 from semraft.video.drive.camera.fixed_parts import Exposure
 from semraft.video.drive.camera.odometry import UNKNOWN_STD, Odometry, Prior, fit_odometry, fit_rotation
 from semraft.video.drive.camera.road import LEVELS, MIN_FORWARD_COSINE, RoadMatches, Tilt, match_road
-from semraft.video.drive.camera.speed import (
-    CREEP_M,
-    DRAG_M_S,
-    MAX_EVIDENCE,
-    ROAD_CHANCE,
-    TRAFFIC,
-    TRAFFIC_M_S,
-)
+from semraft.video.drive.camera.speed import CREEP_M, DRAG_M_S, MAX_EVIDENCE, ROAD_CHANCE
 from semraft.video.drive.camera.stationary import count_still_landmarks
 
 MIN_LANDMARKS = 6
@@ -106,12 +99,10 @@ def weigh_distances(measured: Measurements, height_m: float, step_s: float, was_
 
 
 def _weigh_road(matches: RoadMatches, speeds_m_s: Values, lowest: float, may_be_drag: bool) -> Values:
-    """Favor the distances at which the road's patches match better than chance and traffic explain."""
+    """Favor the distances at which the road's patches match better than chance explains."""
     matched = matches.log_likelihood()
     usual = np.median(matched[lowest / 2 <= LEVELS])
-    chance = usual + ROAD_CHANCE + TRAFFIC * np.exp(-speeds_m_s / TRAFFIC_M_S)
-    is_fast_enough = np.clip(2 * LEVELS / (lowest + 1e-9) - 1, 0, 1)
-    evidence = np.maximum(matched - chance, 0) * is_fast_enough
+    evidence = np.maximum(matched - usual - ROAD_CHANCE, 0)
     if may_be_drag:
         evidence *= np.clip(2 * speeds_m_s / DRAG_M_S - 2, 0, 1)
     return np.asarray(evidence * MAX_EVIDENCE / max(evidence.max(), MAX_EVIDENCE))

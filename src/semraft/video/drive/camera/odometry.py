@@ -121,8 +121,7 @@ def fit_odometry(pair: GrayPair, prior: Prior) -> Odometry | None:
     parallax_px = focal_px * inverse_depth * np.linalg.norm(along, axis=1)
     tolerance_px = np.minimum(2 * LINE_PX + 0.03 * np.abs(parallax_px), LINE_PX / 2 + np.abs(parallax_px) / 4)
     on_line = np.abs(residuals_px) < tolerance_px
-    # Overtaking traffic looks like driving backward, but it is seldom above the horizon.
-    votes = (np.sign(parallax_px) * np.where(first[:, 1] < translation[1] * translation[2], 3, 1))[on_line]
+    votes = np.sign(parallax_px[on_line])
     needed = MIN_REVERSE_VOTES if prior.heading_std < UNKNOWN_STD else 0
     is_reversed = prior.may_reverse and -votes.sum() > needed * np.abs(votes).sum()
     sign = -1 if is_reversed else 1

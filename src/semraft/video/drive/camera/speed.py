@@ -12,13 +12,12 @@ parallax therefore needs at least a distance d0, and much shorter distances are 
 
     -MAX_EVIDENCE * max(1 - 2 d / d0, 0)
 
-Road: R(d) is the evidence of the road's patches, and its median R0 above d0 / 2 is the level of chance. A low
-speed needs more evidence, because traffic can then imitate the road's motion:
+Road: R(d) is the evidence of the road's patches, and its median R0 above d0 / 2 is the level of chance:
 
-    max(R(d) - R0 - ROAD_CHANCE - TRAFFIC * exp(-v / TRAFFIC_M_S), 0)
+    max(R(d) - R0 - ROAD_CHANCE, 0)
 
-This term is scaled to at most `MAX_EVIDENCE`, and fades out as d falls from d0 to d0 / 2. If the corners show
-no ego-motion, it counts only above `DRAG_M_S`, unless the camera was already slower and sees landmarks.
+This term is scaled to at most `MAX_EVIDENCE`. If the corners show no ego-motion, it counts only above
+`DRAG_M_S`, unless the camera was already slower and sees landmarks.
 
 Landmarks: if the corners show no ego-motion and n regions have motionless landmarks, the distances that would
 have moved them are penalized:
@@ -54,8 +53,6 @@ WRONG_RATIO = 0.003  # The likelihood of a ratio that fits no duration, relative
 # The measurements of the distance, which `update` takes from `measurements.weigh_distances`.
 MAX_EVIDENCE = 5.0  # nats/pair: the limit for the road and for the corners, whose errors are shared.
 ROAD_CHANCE = 1.0  # nats: the part of the road's evidence that chance explains.
-TRAFFIC = 6.0  # nats: the part that traffic explains in addition, at a speed of 0.
-TRAFFIC_M_S = 4.0  # m/s: the speed over which that part falls to 1/e.
 DRAG_M_S = 8.0  # m/s: running raindrops and compression artifacts imitate a road up to this speed.
 CREEP_M = 0.012  # m: the distance that moves landmarks by as much as the noise of their tracks.
 BIAS = 0.02  # The relative error that remains after many pairs, because the road is not a plane.
