@@ -15,7 +15,6 @@ import cv2
 import numpy as np
 import torch
 from jaxtyping import Float32
-from torch import Tensor
 
 from semraft.geometry.sizes import scaling
 from semraft.inference.scene.affinities import tie_objects
@@ -74,13 +73,11 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
     pair = proposals.pair
     evidence, costs = collect_evidence(proposals)
     with torch.inference_mode(), torch.autocast("cpu", enabled=False):
-        logits = load_selector()(torch.from_numpy(evidence)[None])[0].contiguous()
-        fits = SideTask(_rate_costs, costs)
-        _add_priors(logits[:COUNT], proposals)
-        cells = _to_lanes(list(logits[:COUNT].softmax(dim=0).numpy()))
-        ratings = [
-            _to_half_grid(logits[one].sigmoid().numpy(), pair.texture.shape) for one in (CONFIDENCE, MOVING)
-        ]
+        logits = load_selector()(torch.from_numpy(evidence)[None])[0].contiguous().numpy()
+    fits = SideTask(_rate_costs, costs)
+    _add_priors(logits[:COUNT], proposals)
+    cells = _to_lanes(list(_softmax(logits[:COUNT])))
+    ratings = [_to_half_grid(_sigmoid(logits[one]), pair.texture.shape) for one in (CONFIDENCE, MOVING)]
     targets = SideTask(_interleave, proposals.candidates)
     weights = _weigh_points(proposals, cells, fits.result(), costs)
 
@@ -102,6 +99,16 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
 
     map_side_by_side(blend, split_rows(len(rows)))
     return Selection(flow, given_share, *ratings)
+
+
+def _softmax(logits: Float32[np.ndarray, "proposals h w"]) -> Float32[np.ndarray, "proposals h w"]:
+    """Convert logits to probabilities. Torch's rounding would depend on the number of threads."""
+    odds = np.exp(logits - logits.max(axis=0))
+    return np.asarray(odds / odds.sum(axis=0))
+
+
+def _sigmoid(logits: Map) -> Map:
+    return np.asarray((1 + np.tanh(logits / 2)) / 2)
 
 
 def _rate_costs(costs: list[Map]) -> Weights:
@@ -130,20 +137,20 @@ def _weigh_points(proposals: Proposals, cells: Weights, fits: Weights, costs: li
     return weights
 
 
-def _add_priors(logits: Float32[Tensor, "proposals h w"], proposals: Proposals) -> None:
+def _add_priors(logits: Float32[np.ndarray, "proposals h w"], proposals: Proposals) -> None:
     """Add to the selector's logits what synthetic scenes do not show, in place."""
     geometry = proposals.geometry
     if geometry.road is None:
         return
-    logits += logits.new_tensor(ROAD_PRIOR)[:, None, None]
+    logits += np.array(ROAD_PRIOR, np.float32)[:, None, None]
     for_road = -RAISED_PRIOR * _rate_raised_ground(proposals, geometry.road)
     if proposals.is_road_known:  # Above the horizon, this proposal is only a guess of infinite depth.
         for_road += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0)
-    logits[Candidates._fields.index("road")] += torch.from_numpy(for_road)
+    logits[Candidates._fields.index("road")] += for_road
     given = Candidates._fields.index("given")
-    rating = _rate_given_flow(proposals, logits.softmax(dim=0)[given].numpy())
+    rating = _rate_given_flow(proposals, _softmax(logits)[given])
     # A flow that beats the static scene may still miss a labeled object, so it gains nothing there.
-    logits[given] += GIVEN_PRIOR * torch.from_numpy(np.minimum(rating, to_cells(proposals.objects == 0)))
+    logits[given] += GIVEN_PRIOR * np.minimum(rating, to_cells(proposals.objects == 0))
 
 
 def _rate_raised_ground(proposals: Proposals, road: Map) -> Map:

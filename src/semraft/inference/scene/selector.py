@@ -49,8 +49,9 @@ class Selector(nn.Module):
         features = levels.pop() + self.overall(means)[..., None, None]
         for block, skip in zip(self.up, levels[::-1], strict=True):
             features = block(F.interpolate(features, skip.shape[2:], mode="bilinear") + skip)
-        logits: Tensor = self.head(features)
-        return logits
+        # The rounding of this convolution would depend on the number of threads.
+        logits = F.linear(features.movedim(1, -1), self.head.weight.flatten(1), self.head.bias)
+        return logits.movedim(-1, 1)
 
 
 @cache

@@ -2,7 +2,6 @@
 
 import numpy as np
 import pytest
-import torch
 
 from semraft.inference.scene.evidence import COUNT, to_cells
 from semraft.inference.scene.matching import HALF, dilate
@@ -13,11 +12,11 @@ from tests.unit.inference.scene.test_proposals import proposals_of
 
 
 def priors_of(proposals, given_logit=0.0):
-    before = torch.zeros(COUNT, HEIGHT // 4, WIDTH // 4)
+    before = np.zeros((COUNT, HEIGHT // 4, WIDTH // 4), np.float32)
     before[Candidates._fields.index("given")] = given_logit
-    after = before.clone()
+    after = before.copy()
     _add_priors(after, proposals)
-    return dict(zip(Candidates._fields, (after - before).numpy(), strict=True))
+    return dict(zip(Candidates._fields, after - before, strict=True))
 
 
 def cells_in(mask):
