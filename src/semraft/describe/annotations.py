@@ -1,6 +1,5 @@
 """Labels that are stored as polygons or run lengths, in the JSON files of COCO and Labelme."""
 
-import os
 import re
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
@@ -11,14 +10,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.config.formats import IMAGES
-from semraft.data.file_names import words
-from semraft.data.files.locate import fold_name
 from semraft.data.files.orientation import upright_size
 from semraft.data.files.pictures import read_grid
-from semraft.data.frames.folders import LABEL_WORDS
+from semraft.describe.annotated_images import AnnotatedImages
 from semraft.describe.class_rows import number_classes
-from semraft.describe.kinds import PICTURES_OF
 from semraft.describe.label_set import TWO_LABELS, LabelSet, describe_second, note_on, with_progress
 from semraft.describe.labelme import draw_shapes, extract_image
 from semraft.describe.splits import split_of_file, split_of_folder
@@ -65,6 +60,8 @@ class Annotations:
     """The reason why each of the remaining annotation files gives no labels."""
     corrupt: list[Path] = field(default_factory=list)
     """The unusable files that cannot be parsed."""
+    replaced: list[str] = field(default_factory=list)
+    """The images that are taken for copies of excluded ones."""
 
     @property
     def embedded(self) -> dict[Path, Path]:
@@ -85,8 +82,9 @@ def read_annotations(
     """
     found = Annotations()
     documents = [path for path in files if path.suffix.lower() == ".json"]
-    images = _ImageIndex(files if documents else ())
-    left_out = _ImageIndex(excluded if documents else ())
+    if not documents:
+        return found
+    images = AnnotatedImages(folder, files, excluded)
     for path in with_progress(documents, "reading annotations"):
         try:
             content = read_json_file(folder / path, as_drawn=True)
@@ -101,14 +99,15 @@ def read_annotations(
         else:
             if content.format == "labelme":
                 image = images.find_labeled(content, path)
-                is_embedded = bool(content.embedded) and not (image or left_out.find_labeled(content, path))
+                is_embedded = bool(content.embedded) and not (image or images.is_left_out(content, path))
                 if is_embedded:
                     image = extract_image(folder, out, path, content.embedded)
                 _add_file(found, path, content, {content.images[0]: image}, is_embedded)
             elif content.images:
-                _add_file(found, path, content, images.find_listed(content, path, left_out))
+                _add_file(found, path, content, images.find_listed(content, path))
             elif is_stated and not describe_unread([folder / path]):
                 found.unusable[path] = "names no image files: expected COCO's list `images`"
+    found.replaced = images.replaced
     _drop_files_without_shapes(found)
     return found
 
@@ -151,6 +150,7 @@ def annotated_labels(folder: Path, found: Annotations, frames: set[Path]) -> Lab
     ]
     notes += note_on(TWO_LABELS, seconds)
     notes += note_on("annotated images that are missing or ambiguous", found.unmatched)
+    notes += note_on("images that get the shapes of an excluded image of the same name", found.replaced)
     notes += note_on("shapes with too few points, which are left out", found.unfinished)
     notes += note_on("boxes without an outline, whose pixels are ignored", boxes)
     notes += note_on(
@@ -170,74 +170,6 @@ def annotated_labels(folder: Path, found: Annotations, frames: set[Path]) -> Lab
         embedded={image for image, entry in chosen.items() if entry.is_embedded},
         notes=notes,
     )
-
-
-class _ImageIndex:
-    """Finds an image by the path in an annotation file, which may stem from another machine."""
-
-    def __init__(self, files: Collection[Path]) -> None:
-        images = [path for path in files if path.suffix.lower() in IMAGES]
-        self.documents = {path for path in files if path.suffix.lower() == ".json"}
-        self.paths = {str(image): image for image in images}
-        self.by_ending: dict[tuple[str, ...], list[Path]] = defaultdict(list)
-        for image in images:
-            for ending in _endings(image.as_posix()):
-                self.by_ending[ending].append(image)
-
-    def find_labeled(self, content: DetectionFile, file: Path) -> Path | None:
-        """Return the image that a file of Labelme belongs to."""
-        # Users rename an image together with Labelme's file, which then holds the old name.
-        image = self.find(file.as_posix(), file) or self.find(content.images[0], file)
-        # An image of the same name in another folder, which has its own file, is not the embedded one.
-        own_file = image.with_suffix(".json") if image else file
-        return None if content.embedded and own_file != file and own_file in self.documents else image
-
-    def find_listed(
-        self, content: DetectionFile, file: Path, left_out: "_ImageIndex"
-    ) -> dict[str, Path | None]:
-        """Return the image of each name in a COCO file.
-
-        A name whose own image is missing or left out does not get its namesake in another folder.
-        """
-        found = {text: self.find(text, file) for text in content.images}
-        fits = {text: _shared_parts(text, image) for text, image in found.items()}
-        best = {found[text]: fits[text] for text in sorted(fits, key=fits.__getitem__)}
-        for text, image in found.items():
-            if fits[text] < max(best[image], _shared_parts(text, left_out.find(text, file))):
-                found[text] = None
-        return found
-
-    def find(self, text: str, file: Path) -> Path | None:
-        """Return the image whose path ends most like `text` and lies closest to `file`, if it is unique."""
-        if beside := self.paths.get(os.path.normpath(file.parent / text.replace("\\", "/"))):
-            return beside
-        candidates = next(filter(None, map(self.by_ending.get, _endings(text))), [])
-        if len(candidates) < 2:
-            return candidates[0] if candidates else None
-        scores = {
-            image: (
-                not (LABEL_WORDS.search(image.parent.name) or PICTURES_OF.search(image.parent.name)),
-                len(set(image.parents) & set(file.parents)),
-                split_of_folder(image.parent) == split_of_file(file),
-                (words(image) & words(file)).total(),
-                text.endswith(image.name),
-            )
-            for image in candidates
-        }
-        second, first = sorted(scores, key=scores.__getitem__)[-2:]
-        return first if scores[first] > scores[second] else None
-
-
-def _shared_parts(text: str, image: Path | None) -> int:
-    """Count the last components that a name shares with the path of an image."""
-    shared = set(_endings(text)) & set(_endings(image.as_posix())) if image else set()
-    return max(map(len, shared), default=0)
-
-
-def _endings(text: str) -> list[tuple[str, ...]]:
-    """Return the last components of a path, the longest first, and then the same without the suffix."""
-    paths = (tuple(one.split("/")) for one in (fold_name(text), os.path.splitext(fold_name(text))[0]))
-    return [parts[start:] for parts in paths for start in range(len(parts))]
 
 
 def _add_file(

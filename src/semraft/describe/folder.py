@@ -70,7 +70,8 @@ def describe(folder: Path, stated: Stated | None = None, out: Path | None = None
     ground_truth = {
         path: kind for path, kind in kinds.items() if kind.name not in ("frames", "other", "unusable")
     }
-    families, orphans = families_of(ground_truth, frames)
+    excluded = [path for path, kind in kinds.items() if kind.name == "other"]
+    families, orphans = families_of(ground_truth, frames, excluded)
     deep_frames = [frame for frame in frames if kinds[frame].has_16_bits]
     largest = max((int(image.max()) for image in sample_frames(folder, deep_frames)), default=0)
     bits = (stated.bits or used_bits(largest)) if deep_frames else None

@@ -8,6 +8,7 @@ import math
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+import cv2
 import numpy as np
 from PIL import Image, ImageDraw
 
@@ -19,6 +20,8 @@ from semraft.storage.atomic import errors_with_path
 
 LINE_WIDTH_PX = 10
 POINT_RADIUS_PX = 5
+MAX_COPY_DIFFERENCE = 3.0
+"""The thumbnails of an image and its compressed copy differ by at most this many gray levels on average."""
 _SUFFIXES = {png.SIGNATURE: ".png", b"BM": ".bmp", b"RIFF": ".webp"}
 """The suffix of an image file that starts with these bytes. Any other embedded image is taken for JPEG."""
 
@@ -65,6 +68,26 @@ def embedded_folder(folder: Path, out: Path) -> Path:
     return place if ".." in relative.parts else relative
 
 
+def shows_other_image(embedded: str, image: Path) -> bool:
+    """Return whether an embedded image differs from a file. If one cannot be read, the result is False."""
+    try:
+        difference = _thumbnail(_decode(embedded)) - _thumbnail(image.read_bytes())
+    except (OSError, ValueError, cv2.error):
+        return False
+    return bool(np.abs(difference).mean() > MAX_COPY_DIFFERENCE)
+
+
+def _thumbnail(content: bytes) -> np.ndarray:
+    gray = cv2.imdecode(np.frombuffer(content, np.uint8), cv2.IMREAD_GRAYSCALE)  # It is turned upright.
+    if gray is None:
+        raise ValueError("not an image")
+    return cv2.resize(gray, (16, 16), interpolation=cv2.INTER_AREA).astype(float)
+
+
+def _decode(embedded: str) -> bytes:
+    return base64.b64decode(embedded.rpartition(",")[2])  # Some tools write a data URL.
+
+
 def extract_image(folder: Path, out: Path, file: Path, embedded: str) -> Path | None:
     """Write the image that a file embeds beside the converted labels in `out`.
 
@@ -72,7 +95,7 @@ def extract_image(folder: Path, out: Path, file: Path, embedded: str) -> Path | 
         The image's path below `embedded_folder`, or None if the text is not base64.
     """
     try:
-        content = base64.b64decode(embedded.rpartition(",")[2])  # Some tools write a data URL.
+        content = _decode(embedded)
     except ValueError:
         return None
     suffix = next((suffix for start, suffix in _SUFFIXES.items() if content.startswith(start)), ".jpg")

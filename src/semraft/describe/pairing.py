@@ -25,6 +25,7 @@ from semraft.data.files.flow_units import RELATIVE_ENCODINGS, FlowUnits
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_full_depth, to_8_bits
 from semraft.data.frames import consecutive
+from semraft.describe.excluded_scenes import ExcludedScenes
 from semraft.describe.kinds import Kind
 from semraft.notices import join_some
 from semraft.ops.bounds import in_frame
@@ -109,11 +110,14 @@ def frames_of(pairs: Iterable[Candidate]) -> set[Path]:
     return {frame for pair in pairs for frame in (pair.image1, pair.image2)}
 
 
-def families_of(kinds: dict[Path, Kind], frames: Sequence[Path]) -> tuple[list[Family], list[Path]]:
+def families_of(
+    kinds: dict[Path, Kind], frames: Sequence[Path], excluded: Sequence[Path] = ()
+) -> tuple[list[Family], list[Path]]:
     """Group ground-truth files by kind and naming scheme. Also return the files that match no frame."""
     names, found, alone = FrameNames(frames), dict[object, Family](), []
+    scenes = ExcludedScenes(kinds, frames, excluded)
     for path, kind in kinds.items():
-        owners = names.of(path)
+        owners = [frame for frame in names.of(path) if not scenes.claims(path, frame)]
         if not owners:
             alone.append(path)
             continue

@@ -411,3 +411,15 @@ def test_a_video_with_unnamed_masks_can_train_a_decoder(tmp_path, capsys):
         "files-segmentation",
         "files-unsupervised",
     ]
+
+
+@pytest.mark.parametrize("layout", ["{kind}/{scene}", "{scene}/{kind}", "{kind}_{scene}"])
+def test_the_masks_of_an_excluded_scene_do_not_label_another(tmp_path, layout):
+    for scene, labeled in (("day", 4), ("night", 3)):
+        images, masks = (layout.format(kind=kind, scene=scene) for kind in ("images", "masks"))
+        for k in range(4):
+            save(tmp_path / images / f"{k}.jpg", frame(0, k))
+        for k in range(labeled):
+            save(tmp_path / masks / f"{k}.png", MASK)
+    rows = describe(tmp_path, "--frames", f"{images}/*")
+    assert [row["labels1"] for row in rows] == [f"{masks}/{k}.png" for k in range(3)]

@@ -25,6 +25,69 @@ def test_an_image_does_not_get_the_shapes_of_its_namesake(listed, ignored, tmp_p
     assert names == list(listed.removesuffix("b"))
 
 
+def annotate(root, layout, scene, count):
+    """Label the first images of a scene with the scene's name."""
+    names = [f"{k}.png" for k in range(count)]
+    if "{k}" in layout:
+        shapes = [{"label": scene, "points": [[0, 0], [9, 0], [9, 9]]}]
+        contents = [{"shapes": shapes, "imagePath": name} for name in names]
+    else:
+        shape = {"category_id": scene, "segmentation": [[0, 0, 9, 0, 9, 9]]}
+        images = [{"id": name, "file_name": name} for name in names]
+        contents = [{"images": images, "annotations": [shape | {"image_id": name} for name in names]}]
+    for k, content in enumerate(contents):
+        file = root / layout.format(scene=scene, k=k)
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(json.dumps(content), "utf-8")
+
+
+def read_labels(root, images, ignored=()):
+    """Return the name of the first shape in each file of each image."""
+    files = [*(path.relative_to(root) for path in sorted(root.rglob("*.json"))), *map(Path, images)]
+    found = read_annotations(root, root, files, [*map(Path, ignored)], False)
+    return {image.as_posix(): [one.shapes[0].name for one in some] for image, some in found.entries.items()}
+
+
+DAY, NIGHT = ([f"{scene}/{k}.png" for k in range(3)] for scene in ("day", "night"))
+LAYOUTS = "{scene}/{k}.json", "json/{scene}/{k}.json", "{scene}/coco.json", "json/{scene}.json"
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+@pytest.mark.parametrize(("kept", "ignored"), [(DAY[:2], []), (DAY[:2], DAY[2:]), ([], DAY)])
+def test_shapes_stay_in_their_scene_when_its_images_are_gone(layout, kept, ignored, tmp_path):
+    annotate(tmp_path, layout, "day", 3)
+    annotate(tmp_path, layout, "night", 1)
+    expected = {image: ["day"] for image in kept} | {NIGHT[0]: ["night"]}
+    assert read_labels(tmp_path, [*kept, *NIGHT], ignored) == expected
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_shapes_follow_moved_images_and_selected_copies(layout, tmp_path):
+    annotate(tmp_path, layout, "day", 3)
+    moved = [*DAY[:2], "val/2.png"]
+    assert list(read_labels(tmp_path, moved)) == moved
+    copies = [image.replace("day", "small") for image in DAY]
+    assert list(read_labels(tmp_path, copies, DAY)) == copies
+
+
+def test_the_stated_image_is_preferred_to_a_mask_beside_the_file(tmp_path):
+    annotate(tmp_path, "drawn/{k}.json", "car", 1)
+    file = tmp_path / "drawn/0.json"
+    file.write_text(file.read_text("utf-8").replace("0.png", "../images/0.jpg"), "utf-8")
+    assert list(read_labels(tmp_path, ["drawn/0.png", "images/0.jpg"])) == ["images/0.jpg"]
+
+
+@pytest.mark.parametrize("is_same", [True, False])
+def test_an_embedded_image_is_not_replaced_by_another_of_its_name(is_same, tmp_path):
+    annotate(tmp_path, "day/{k}.json", "day", 1)
+    file = tmp_path / "day/0.json"
+    embedded = {"imageData": base64.b64encode(encode(".jpg", FRAME)).decode()}
+    file.write_text(json.dumps(json.loads(file.read_text("utf-8")) | embedded), "utf-8")
+    (tmp_path / "0.png").write_bytes(encode(".png", FRAME if is_same else FRAME // 4 + 190))
+    (image,) = read_labels(tmp_path, ["0.png"])
+    assert (image == "0.png") == is_same
+
+
 def test_a_refused_description_leaves_no_extracted_image(tmp_path):
     shape = {"label": "car", "points": [[0, 0], [9, 0], [9, 9]]}
     content = {"shapes": [shape], "imageData": base64.b64encode(encode(".png", FRAME)).decode()}

@@ -1,0 +1,58 @@
+"""Recognition of the ground truth of scenes whose frames the options leave out."""
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from semraft.data.file_names import words
+from semraft.describe.kinds import Kind
+
+
+class ExcludedScenes:
+    """Keeps the ground truth of an excluded scene from the frames of another scene with the same numbers.
+
+    If `images/day` is excluded, `masks/day` does not belong to `images/night` when `masks/night` exists.
+    Without that folder, the selected frames may be copies of the excluded ones.
+    """
+
+    def __init__(self, kinds: Mapping[Path, Kind], frames: Sequence[Path], excluded: Sequence[Path]) -> None:
+        self._kinds = kinds
+        self._frames = _names_by_folder(frames)
+        self._excluded = _names_by_folder(excluded)
+        folders = {(path.parent, path.suffix, kind.stated) for path, kind in kinds.items()}
+        self._ground_truth = {(frozenset(_words_of(folder).items()), *form) for folder, *form in folders}
+        self._claimed: dict[object, bool] = {}
+
+    def claims(self, path: Path, frame: Path) -> bool:
+        """Return whether a ground-truth file belongs to an excluded scene rather than to a frame's scene."""
+        key = path.parent, path.suffix, self._kinds[path].stated, frame.parent
+        if key not in self._claimed:
+            self._claimed[key] = any(
+                self._has_counterpart(path, folder, frame.parent)
+                for folder, names in self._excluded.items()
+                if not names.isdisjoint(self._frames[frame.parent])
+            )
+        return self._claimed[key]
+
+    def _has_counterpart(self, path: Path, excluded: Path, selected: Path) -> bool:
+        """Return whether a folder is named after `selected` as the file's folder is after `excluded`."""
+        if excluded == path.parent and path.name in self._frames[selected]:
+            return False  # The excluded files are ground truth themselves.
+        own = _words_of(path.parent)
+        removed = _words_of(excluded) - _words_of(selected)
+        added = _words_of(selected) - _words_of(excluded)
+        if not removed or not added or not removed <= own:
+            return False
+        counterpart = frozenset((own - removed + added).items())
+        return (counterpart, path.suffix, self._kinds[path].stated) in self._ground_truth
+
+
+def _names_by_folder(paths: Sequence[Path]) -> dict[Path, set[str]]:
+    names = defaultdict(set)
+    for path in paths:
+        names[path.parent].add(path.name)
+    return names
+
+
+def _words_of(folder: Path) -> Counter[str]:
+    return words(folder / "_")
