@@ -7,7 +7,7 @@ from functools import lru_cache
 import numpy as np
 from jaxtyping import UInt8
 
-from semraft.ops.classes import CLASSES, RIGID
+from semraft.ops.classes import CLASSES, RIGID, THINGS
 from semraft.sample import IGNORE_LABEL
 
 SYNONYMS = {
@@ -41,6 +41,11 @@ _QUALIFIER = re.compile(
     r"[ \d]|(brick|concrete|panel|stone|tile|wood|other|merged|stuff|plain|zebra|general)\b"
 )
 """Matches what COCO and Mapillary append to the name of an area after a hyphen."""
+_PLACE = re.compile(
+    r"(area|bay|bridge|cross(ing|walk)|lane|light|line|lot|marking|park(ing)?|path|platform|rack|rail|road|route"
+    r"|shelter|sign(al)?|stand|station|stop|track|(walk)?way|wash|zone)s?\b"
+)
+"""Matches the second word of a place that is named after its users, such as `bus-stop`."""
 _NO_OBJECTS = ("dontcare", "ignore", "ignored", "background", "void", "unlabeled")
 
 
@@ -56,6 +61,8 @@ def common_class(name: str) -> int:
         return _KNOWN[whole]
     head, _, tail = first.partition("-")
     common = _KNOWN.get(head.strip(), IGNORE_LABEL)
+    if common in THINGS and _PLACE.match(tail.strip()):
+        return IGNORE_LABEL
     # A `road-user` is not a road, and a `mountain-bike` is not a mountain.
     return common if common in RIGID or _QUALIFIER.match(tail) else IGNORE_LABEL
 
