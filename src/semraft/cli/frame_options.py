@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 from tyro.conf import arg
 
 from semraft.config.data import IdTable
-from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions, ObjectReading
+from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions, ObjectReading, stated_reading
 from semraft.notices import limit_lines
 
 if TYPE_CHECKING:
@@ -49,9 +49,8 @@ def object_options(
             "--model and --mask-model name the models of --objects detect, not the weights of the flow "
             "network: add --objects detect, or omit them"
         )
-    for name, default in vars(ObjectReading()).items():
-        if not objects and getattr(reading, name) != default:
-            raise ValueError(f"--{name.replace('_', '-')} has no effect without --objects")
+    if not objects and (stated := stated_reading(reading)):
+        raise ValueError(f"--{stated[0].replace('_', '-')} has no effect without --objects")
     return ObjectOptions(**vars(reading), label_table=label_table, model=model, mask_model=mask_model)
 
 

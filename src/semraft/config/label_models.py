@@ -1,6 +1,6 @@
 """The options of `--objects`. They are defined here so that `--help` need not import torch."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from typing import Annotated, Literal, get_args
 
 from tyro.conf import arg
@@ -77,6 +77,18 @@ class ObjectReading:
         for name in ("detect_every", "objects_step"):
             if (value := getattr(self, name)) is not None and value < 1:
                 raise ValueError(f"{option(name)} is {value}: expected 1 or more")
+
+
+def stated_reading(reading: ObjectReading) -> list[str]:
+    """Return the names of the fields of `ObjectReading` that differ from their defaults."""
+    return [one.name for one in fields(ObjectReading) if getattr(reading, one.name) not in (one.default, [])]
+
+
+def warn_of_unused(reading: ObjectReading, objects: str, used: tuple[str, ...] = ()) -> None:
+    """Warn of each stated option that a source of objects does not read."""
+    for name in stated_reading(reading):
+        if name not in used:
+            warn(f"{option(name)} has no effect with {option('objects', objects)}")
 
 
 @accepts_old_pickles

@@ -9,6 +9,7 @@ from typing import NamedTuple
 import numpy as np
 import torch
 
+from semraft.config.label_models import warn_of_unused
 from semraft.evaluation.evaluate import Evaluation, Predict
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.finishing import apply_finish
@@ -46,6 +47,12 @@ def open_sample_objects(
             raise ValueError(
                 f"{option('objects', 'dataset')}: {dataset.name} has no labels; pass a folder or `detect`"
             )
+        if options.object_classes:
+            raise ValueError(
+                f"{option('object_classes')} does not apply to {option('objects', 'dataset')}, which uses "
+                "all people and vehicles: omit it, or pass the folder of the labels"
+            )
+        warn_of_unused(options, objects)
         return SampleObjects(objects_of_sample, f"the labels of {dataset.name}")
     paths = {
         pair.id: unpacked_name(pair.files.get("image1", Path(f"{pair.id}.png"))) for pair in dataset.pairs

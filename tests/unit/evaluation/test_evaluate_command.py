@@ -21,6 +21,7 @@ from semraft.data.held_out import part_of_split
 from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.evaluate import Evaluation, evaluate
 from semraft.evaluation.evaluate_command import score, table, write_json
+from semraft.evaluation.geometry import open_sample_objects
 from semraft.evaluation.validate import network_predictor
 from semraft.inference.objects.sources import objects_of_sample
 from semraft.sample import DamagedFile
@@ -247,6 +248,15 @@ def test_max_side_is_recorded() -> None:
 def test_objects_of_a_decoder_need_a_decoder(method: str) -> None:
     with pytest.raises(ValueError, match=r"needs a segmentation decoder|have no decoder"):
         semraft.evaluate(method, "world", pairs=1, objects="decoder")
+
+
+def test_the_labels_of_a_dataset_ignore_no_option_in_silence():
+    dataset = semraft.open_dataset("world")
+    device = torch.device("cpu")
+    with pytest.raises(ValueError, match=r"object.classes"):
+        open_sample_objects("dataset", dataset, device, semraft.ObjectOptions(object_classes=("car",)))
+    with pytest.warns(semraft.SemraftWarning, match=r"min.score"):
+        open_sample_objects("dataset", dataset, device, semraft.ObjectOptions(min_score=0.5))
 
 
 @pytest.mark.extended
