@@ -142,7 +142,7 @@ def read_fixed_mask(mask: object) -> Mask | None:
     if not isinstance(mask, str | os.PathLike):
         values = np.asarray(mask)
     elif user_path(mask).is_file():
-        values = read_full_depth(user_path(mask))
+        values = read_full_depth(user_path(mask), upright=True)
     else:
         raise ValueError(f"{option('mask')} {mask}: no such file")
     if values.ndim not in (2, 3) or not values.size:

@@ -152,6 +152,14 @@ def test_a_mask_may_be_a_tensor_or_a_pillow_image(hood, convert):
     np.testing.assert_array_equal(read_fixed_mask(convert(hood)), hood)
 
 
+def test_a_mask_is_turned_upright_like_the_frame_that_it_was_painted_on(tmp_path):
+    hood = np.tri(8, 12, dtype=bool)
+    exif = Image.Exif()
+    exif[274] = 3
+    Image.fromarray(np.uint8(255 * hood[::-1, ::-1])).save(tmp_path / "hood.jpg", exif=exif)
+    np.testing.assert_array_equal(read_fixed_mask(tmp_path / "hood.jpg"), hood)
+
+
 @pytest.mark.extended
 def test_the_gaps_of_every_video_are_reported_and_each_has_its_own_overlay(tmp_path):
     (tmp_path / "in/a").mkdir(parents=True)
