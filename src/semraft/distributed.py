@@ -6,6 +6,7 @@ only one process. If a process is killed, the next collective operation fails (`
 torchrun terminates the other processes. A machine that falls silent is detected by TCP keepalive.
 """
 
+import itertools
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
@@ -33,6 +34,7 @@ PATIENCE = timedelta(hours=1)
 """Timeout while the processes validate or wait for rank 0 to write files. A process that has exited is
 detected immediately."""
 LAUNCH = "srun --ntasks-per-node=1 torchrun ..., as shown in docs/how-to/slurm.md"
+_joins = itertools.count()
 
 
 @accepts_old_pickles
@@ -81,11 +83,22 @@ def join_processes(device: torch.device) -> Processes:
     # NCCL may leave data unread for a long time, which would count as silence.
     with probing_new_connections() if backend == "gloo" else nullcontext():
         torch.distributed.init_process_group(
-            backend, timeout=STEP_WAIT, device_id=None if device.type == "cpu" else device
+            backend, timeout=STEP_WAIT, device_id=None if device.type == "cpu" else device, **_unused_store()
         )
     with probing_new_connections():
         patient = torch.distributed.new_group(backend="gloo", timeout=PATIENCE)
     return Processes(int(os.environ["RANK"]), int(os.environ["WORLD_SIZE"]), patient)
+
+
+def _unused_store() -> dict[str, Any]:
+    """Return the arguments that give a later run of this process its own keys in torchrun's store.
+
+    The store outlives a process group, and still holds the addresses of its closed connections.
+    """
+    if not (number := next(_joins)) or os.environ.get("TORCHELASTIC_USE_AGENT_STORE") != "True":
+        return {}
+    store, rank, count = next(torch.distributed.rendezvous("env://", timeout=STEP_WAIT))
+    return {"store": torch.distributed.PrefixStore(f"run-{number}", store), "rank": rank, "world_size": count}
 
 
 def leave_processes(processes: Processes) -> None:

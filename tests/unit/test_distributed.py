@@ -2,6 +2,7 @@
 
 import os
 import socket
+import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
@@ -23,6 +24,7 @@ from semraft.distributed import (
 from semraft.system.connections import SILENCE_S
 from semraft.training import step
 from semraft.training.step import agreed_ending
+from tests.patience import PATIENCE_S
 from tests.systems import native
 
 FINITE, NOT_FINITE = torch.tensor(True), torch.tensor(False)
@@ -123,3 +125,24 @@ def test_a_lost_process_gives_a_one_line_error() -> None:
         raise RuntimeError("shapes do not fit")
     with pytest.raises(RuntimeError, match="gloo"), lost_processes_named(Processes(), run):
         raise RuntimeError(GLOO)
+
+
+JOINS_THREE_TIMES = """
+import os, time, torch
+from semraft.distributed import joined_processes, mean_over_processes
+
+for _ in range(3):
+    time.sleep(0.3 * int(os.environ["RANK"]))  # The first process then finds the other's old address.
+    with joined_processes(torch.device("cpu"), "run") as processes:
+        print(float(mean_over_processes(torch.tensor(float(processes.rank)))))
+"""
+
+
+@pytest.mark.slow
+def test_one_script_under_torchrun_joins_for_several_runs(tmp_path):
+    script = tmp_path / "seeds.py"
+    script.write_text(JOINS_THREE_TIMES, "utf-8")
+    options = ["--nproc-per-node=2", "--rdzv-backend=c10d", "--rdzv-endpoint=127.0.0.1:0"]
+    command = [sys.executable, "-m", "torch.distributed.run", *options, "--local-addr=127.0.0.1", script]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert done.stdout.count("0.5") == 6, done.stderr
