@@ -173,6 +173,17 @@ class CustomNetwork(NetworkWithHeads):
         module = unwrap_module(self.module)
         return module.load_state_dict(with_names_of(module, state_dict), strict, assign)
 
+    def _load_from_state_dict(self, state_dict: Any, prefix: str, *arguments: Any, **options: Any) -> None:
+        """Undo the renaming of `state_dict` for a parent module, which does not call `load_state_dict`."""
+        inner = unwrap_module(self.module)
+        path = next(name for name, module in self.named_modules() if module is inner)
+        names = [name for name in self.state_dict() if prefix + name in state_dict]
+        saved = {name: state_dict.pop(prefix + name) for name in names}
+        for name, value in saved.items():
+            owner = "occlusion_head" if name.startswith(HEAD_PREFIX) else path
+            state_dict[f"{prefix}{owner}.{name.removeprefix(HEAD_PREFIX)}"] = value
+        super()._load_from_state_dict(state_dict, prefix, *arguments, **options)
+
 
 def _cropped(prediction: Prediction, height: int, width: int) -> Prediction:
     """Remove the padding on the right and below from every output, whatever its resolution."""
