@@ -38,8 +38,9 @@ def has_occlusion_head(network: FlowNetwork) -> bool:
 def require_decoder(network: FlowNetwork, purpose: str) -> None:
     """Raise a ValueError that starts with `purpose` if a network has no decoder."""
     if not has_decoder(network):
+        source = f" ({network.source})" if network.source else ""
         raise ValueError(
-            f"{purpose} needs a segmentation decoder, which {network.source or 'the network'} does not have: "
+            f"{purpose} needs a segmentation decoder, which the network{source} does not have: "
             f"train one with {option('model.heads', 'segmentation')}, or use `semraft label` instead"
         )
 
