@@ -5,7 +5,8 @@
 FOLDER holds `kitti_raw`, `dashcams` and `cameras`. Every second pair of KITTI is scored. The unit is the CPU
 time of OpenCV's DIS (medium) on the same full frames. All methods take turns, pair by pair.
 
-    stream  `Stream(fast=True)` on one thread; with `--release`, beside release 0.9.0 from the git history
+    stream  `Stream(fast=True)` on one thread; with `--release`, beside release 0.9.0 from the git history;
+            `--store` replaces the manual's table
     job     a job with the flow, both tables and the overlay
     live    frames per second and the slowest push at several working sizes, on an idle machine;
             with `--release`, in turn with that release
@@ -14,13 +15,6 @@ time of OpenCV's DIS (medium) on the same full frames. All methods take turns, p
 
 Once the road plane is known, traffic is searched for only near the ground. `--fast` then runs DIS at a third
 to a half of the size. Without labels, it also selects at half the size and skips the subpixel refinement.
-
-On two cores of an AMD EPYC, the part `live` gives:
-
-| `max_side` | 1242 | 932 | 621 | 414 | 310 |
-| --- | --- | --- | --- | --- | --- |
-| frames per second | 4.7 | 6.7 | 11.6 | 18.3 | 19.3 |
-| slowest push, ms | 426 | 197 | 116 | 82 | 69 |
 """
 
 import argparse
@@ -40,7 +34,7 @@ import av
 import cv2
 import numpy as np
 from benchmarks.results import camera
-from benchmarks.results.scene_geometry import print_header, print_row
+from benchmarks.results.tables import Cell, Table, add_store_option, print_header, print_row, report_table
 from benchmarks.timing import video_job
 
 import semraft
@@ -178,16 +172,18 @@ def run_streams(
 
 
 def stream(options: argparse.Namespace) -> None:
-    print_header(
-        "clip", "`max_side`", "time", "EPE / Fl", *[f"{RELEASE}: time", "EPE / Fl"] * options.release
-    )
+    columns = {"`Stream(fast=True)`": "", "time": ".1f", "EPE, px": ".2f", "Fl, %": ".1f"}
     with versions(options.release) as processes:
+        rows: list[list[list[Cell]]] = [[] for _ in processes]
         for clip in [*kitti_drives(options), dashcam(options)]:
             for side in (None, 621) if clip.references else (None,):
-                costs = run_streams(processes, clip, max_side=side)
-                print_row(
-                    clip.name, side or "", *(x for one in costs for x in (f"{one.in_dis:.2f}", one.accuracy))
-                )
+                name = clip.name if side is None else f"{clip.name}, `max_side={side}`"
+                for own, cost in zip(rows, run_streams(processes, clip, max_side=side), strict=True):
+                    scores = np.mean(cost.scores, axis=0) if cost.scores else (None, None)
+                    own.append([name, cost.in_dis, *scores])
+    report_table("streams", Table(columns, rows[0]), options.store)
+    if options.release:
+        print(f"\nRelease {RELEASE}:\n\n{Table(columns, rows[1]).to_markdown()}")
 
 
 def highway(options: argparse.Namespace) -> Path:
@@ -287,9 +283,10 @@ def main() -> None:
     parser.add_argument("--pairs", type=int, default=220, help="The most pairs to take from a clip.")
     parser.add_argument("--public", default="", help="The public weights of RAFT small.")
     parser.add_argument("--picture", type=Path, default=ROOT / "docs/pictures/time_and_accuracy.svg")
+    add_store_option(parser)
     options = parser.parse_args()
     cv2.setNumThreads(1)
-    runtime.keep_freed_memory()  # As in the streams. Without it, DIS would be slower.
+    runtime.keep_freed_memory()  # Without it, DIS would be slower.
     for part in options.parts:
         PARTS[part](options)
 

@@ -26,9 +26,10 @@ from tqdm import tqdm
 import semraft
 from semraft import runtime
 from semraft.geometry.types import SceneOptions
-from semraft.inference.scene.evidence import CHANNELS, COUNT, PER_PROPOSAL, collect_evidence, to_cells
+from semraft.inference.scene.evidence import CHANNELS, COUNT, PER_PROPOSAL, collect_evidence
 from semraft.inference.scene.matching import HALF, length
 from semraft.inference.scene.proposals import propose
+from semraft.inference.scene.ratings import to_cells
 from semraft.inference.scene.selector import CONFIDENCE, MOVING, WEIGHTS, Selector
 
 BATCH, CROP = 4, (56, 136)

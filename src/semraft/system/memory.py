@@ -4,6 +4,7 @@ import ctypes
 import math
 import platform
 import shutil
+from functools import cache
 from pathlib import Path
 
 from semraft import system
@@ -26,6 +27,15 @@ def keep_freed_memory() -> None:
         library.mallopt(_M_MMAP_THRESHOLD, _LARGEST_THRESHOLD)
         library.mallopt(_M_TRIM_THRESHOLD, -1)
         library.mallopt(_M_TOP_PAD, 2 * _LARGEST_THRESHOLD)  # Only this keeps the heaps of other threads.
+
+
+@cache
+def raise_trim_threshold() -> None:
+    """Let glibc reuse the arrays of one pair for the next, without changing a setting of the process.
+
+    glibc keeps up to twice the largest block that has been freed (mallopt(3)). This block is never touched.
+    """
+    bytes(_LARGEST_THRESHOLD - (1 << 20))
 
 
 def free_shared_bytes() -> float:

@@ -23,7 +23,7 @@ from semraft.inference.scene.matching import (
 )
 from semraft.inference.scene.objects import object_masks
 from semraft.inference.scene.proposals import Proposals
-from semraft.ops.kernels.side_tasks import SideTask
+from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side
 
 MIN_GAIN = 2.0
 """The gray levels by which a point's own flow must match better than the road's."""
@@ -65,7 +65,7 @@ def _contradicts(pair: ImagePair, targets: Positions, others: Positions) -> Regi
     is_distinct = SideTask(can_distinguish, pair, targets, others)
     gray1 = np.ascontiguousarray(pair.sources[..., 3])
     gray2 = cv2.extractChannel(pair.features[1], 3)
-    own, other = (_mismatch(sample(gray2, one) - gray1) for one in (targets, others))
+    own, other = map_side_by_side(lambda one: _mismatch(sample(gray2, one) - gray1), (targets, others))
     return np.asarray(is_distinct.result() & (other - own > MIN_GAIN))
 
 

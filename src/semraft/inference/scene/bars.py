@@ -4,7 +4,7 @@ from functools import reduce
 
 import numpy as np
 
-from semraft.geometry.derived import once_per_frame
+from semraft.geometry.derived import once_per_frame, once_per_pair
 from semraft.inference.scene.matching import Box
 from semraft.sample import Image
 
@@ -19,8 +19,15 @@ def find_picture(image1: Image, image2: Image) -> Box:
 
     Flow into a bar leaves the image, but without cropping it would look like a bad match.
     """
+    top, bottom, left, right = _find_edges(image1, image2).tolist()
+    return slice(top, bottom), slice(left, right)
+
+
+@once_per_pair
+def _find_edges(image1: Image, image2: Image) -> np.ndarray:
     rows = _between_bars(_brightest(image1[:, ::16], image2[:, ::16]))
-    return rows, _between_bars(_brightest(image1[rows][::16], image2[rows][::16]).T)
+    columns = _between_bars(_brightest(image1[rows][::16], image2[rows][::16]).T)
+    return np.array([rows.start, rows.stop, columns.start, columns.stop])
 
 
 @once_per_frame

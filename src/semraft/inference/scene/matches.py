@@ -6,6 +6,7 @@ import cv2
 import numpy as np
 from jaxtyping import Int32
 
+from semraft.geometry.derived import once_per_frame
 from semraft.inference.scene.affinities import Affinities, find_affinities
 from semraft.inference.scene.matching import (
     EVERYWHERE,
@@ -56,7 +57,7 @@ def find_matches(
     pair: ImagePair, given: Positions, dis: Positions, objects: ObjectIds, fixed: Region, min_texture: float
 ) -> Matches:
     """Take the better of two flows at each point. DIS cannot track a pixel that leaves the image."""
-    affinities = SideTask(_link_neighbors, pair, objects)
+    affinities = SideTask(lambda: find_affinities(smooth_colors(pair.image1), objects))
     targets = given
     cost = pair.local_cost(given)
     if dis is not given:
@@ -72,9 +73,10 @@ def find_matches(
     return Matches(targets, usable, trusted, textured, voters, objects, affinities.result())
 
 
-def _link_neighbors(pair: ImagePair, objects: ObjectIds) -> Affinities:
-    colors = cv2.LUT(to_half_grid(cv2.GaussianBlur(pair.image1, (0, 0), 1.0)), _BRIGHTENED)
-    return find_affinities(colors, objects)
+@once_per_frame
+def smooth_colors(image: np.ndarray) -> np.ndarray:
+    """Return the colors on the half grid whose edges separate surfaces."""
+    return cv2.LUT(to_half_grid(cv2.GaussianBlur(image, (0, 0), 1.0)), _BRIGHTENED)
 
 
 def can_distinguish(pair: ImagePair, targets: Positions, others: Positions, box: Box = EVERYWHERE) -> Region:

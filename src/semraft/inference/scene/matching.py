@@ -159,6 +159,10 @@ def sample(image: Float32[np.ndarray, "..."], at: Positions) -> np.ndarray:
 
 def length(vectors: Float[np.ndarray, "2 ..."]) -> np.ndarray:
     """Return the length of each vector."""
+    if vectors.dtype == np.float32 and vectors.flags.carray:
+        lengths = np.empty(vectors.shape[1:], np.float32)
+        matching_numba.vector_lengths(vectors.reshape(2, lengths.size), lengths.reshape(-1))
+        return lengths
     return np.asarray(np.sqrt(vectors[0] * vectors[0] + vectors[1] * vectors[1]))
 
 

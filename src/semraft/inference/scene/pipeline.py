@@ -11,13 +11,15 @@ from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.inference.scene.bare_road import find_bare_road
 from semraft.inference.scene.bars import crop, find_picture
 from semraft.inference.scene.dense import refine_variationally, search_roughly
-from semraft.inference.scene.matches import ObjectIds
+from semraft.inference.scene.matches import ObjectIds, smooth_colors
 from semraft.inference.scene.matching import Box, ImagePair, Positions, Region, sharp_features
 from semraft.inference.scene.moving import find_moving, static_parallax
 from semraft.inference.scene.proposals import Proposals, propose
 from semraft.inference.scene.selection import Selection, select
+from semraft.inference.scene.unlabeled import halve_brightness
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.sample import Flow, Image, required
+from semraft.system.memory import raise_trim_threshold
 
 OFF_ROAD_SMOOTHNESS = 15.0
 """The smoothness of the subpixel refinement without a road. A street's value flattens small moving things."""
@@ -37,6 +39,7 @@ def refine_scene(
 
     With `stays_reduced`, a scene that has less detail than the images keeps its smaller size.
     """
+    raise_trim_threshold()
     size = image1.shape[:2]
     box, first, second = _without_bars(image1, image2)
     flow, objects = (None if array is None else np.ascontiguousarray(array[box]) for array in (flow, objects))
@@ -54,7 +57,8 @@ def precompute(image1: Image, image2: Image, with_rough_flow: bool) -> None:
     _, first, second = _without_bars(image1, image2)
     small = reduced_size(first.shape, SceneOptions().max_pixels)
     gray1, gray2 = (to_gray(resize(image, small)) for image in (first, second))
-    sharp_features(gray2)
+    smooth_colors(resize(first, small))
+    halve_brightness(sharp_features(gray2))
     if with_rough_flow:
         search_roughly(gray1, gray2)
 
@@ -139,6 +143,7 @@ def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: O
     if geometry.motion is not None:
         moving = find_moving(proposals, targets, selection.moving)
     parallax = static_parallax(proposals, targets, moving)
+    inverse_depth = SideTask(_from_half_grid, parallax, pair, size) if geometry.status == "driving" else None
     static_flow = _flow_to(geometry.camera.targets(parallax), pair, size) if geometry.motion else flow.copy()
     is_unlabeled = (proposals.objects == 0) | proposals.added
     scene = Scene(
@@ -149,7 +154,7 @@ def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: O
         reason=geometry.reason,
         has_road=geometry.road is not None,
         camera=geometry.motion and geometry.motion.warped(scaling(pair.size, size)),
-        inverse_depth=_from_half_grid(parallax, pair, size) if geometry.status == "driving" else None,
+        inverse_depth=None if inverse_depth is None else inverse_depth.result(),
         static_flow=static_flow,
     )
     if objects is not None:  # A labeled object keeps its exact outline.

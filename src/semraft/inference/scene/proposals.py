@@ -18,9 +18,11 @@ from semraft.inference.scene.dense import dense_inverse_search, opencv_flow
 from semraft.inference.scene.matches import Matches, ObjectIds, find_matches
 from semraft.inference.scene.matching import HALF, ImagePair, Map, Positions, Region, local_mean, prepare_pair
 from semraft.inference.scene.objects import move_objects
+from semraft.inference.scene.ratings import Rating, find_cells, rate_proposal
 from semraft.inference.scene.static_scene import solve_static_scene
 from semraft.inference.scene.two_view import TwoView, estimate_two_view
 from semraft.inference.scene.unlabeled import find_unlabeled_objects
+from semraft.ops.kernels.side_tasks import SideTask
 from semraft.sample import Flow, Image
 
 
@@ -58,6 +60,8 @@ class Proposals(NamedTuple):
     """The background inside the labels that are boxes, which is not part of `objects`."""
     added: Region
     """The points of `objects` that their labels have missed."""
+    rated: tuple[tuple[Positions, Rating], ...] = ()
+    """The candidates of the background with their ratings, which are computed beside the objects."""
 
 
 def propose(
@@ -84,7 +88,8 @@ def propose(
         hints.veiled is not None and options.road
     ):  # Like a fixed part, a reflection is excluded from the fits.
         fixed = fixed | (hints.veiled[HALF] & (ids == 0))
-    ids[(4 * np.bincount(ids.ravel()) < options.min_object_pixels)[ids]] = 0
+    if objects is not None:
+        ids[(4 * np.bincount(ids.ravel()) < options.min_object_pixels)[ids]] = 0
 
     # The static scene continues behind the outline of a box, but the box is excluded from the fits.
     boxed, prior = rate_boxes(ids)
@@ -107,11 +112,18 @@ def propose(
         behind=nowhere,
         added=nowhere,
     )
+    rated = SideTask(_rate_background, found)
     if options.object_motion and ids.any():
         found = _add_labeled_objects(found, matches._replace(objects=ids), boxed, prior, hints, options)
     if options.object_motion and options.unlabeled_objects and geometry.motion is not None:
         found = _add_unlabeled_objects(found, matches.targets, fixed)
-    return found, flow
+    return found._replace(rated=rated.result()), flow
+
+
+def _rate_background(found: Proposals) -> tuple[tuple[Positions, Rating], ...]:
+    cells = find_cells(found.pair, found.geometry)
+    distinct = {id(dense): dense for dense in found.candidates}
+    return tuple((dense, rate_proposal(found.pair, cells, dense)) for dense in distinct.values())
 
 
 def _propose_background(

@@ -18,11 +18,12 @@ from jaxtyping import Float32
 
 from semraft.geometry.sizes import scaling
 from semraft.inference.scene.affinities import tie_objects
-from semraft.inference.scene.evidence import COUNT, collect_evidence, to_cells
+from semraft.inference.scene.evidence import COUNT, collect_evidence
 from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.scene.matching import Map, length, local_mean
 from semraft.inference.scene.overrides import Weights, favor_agreement, favor_better_matches, favor_hood
 from semraft.inference.scene.proposals import Candidates, Proposals
+from semraft.inference.scene.ratings import to_cells
 from semraft.inference.scene.selector import CONFIDENCE, MOVING, load_selector
 from semraft.ops.kernels.cpu import scene_numba
 from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side, split_rows
@@ -71,6 +72,7 @@ class Selection(NamedTuple):
 def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Selection:
     """Choose a proposal for each pixel of the given flow, which may be larger than the pair."""
     pair = proposals.pair
+    targets = SideTask(_interleave, proposals.candidates)
     evidence, costs = collect_evidence(proposals)
     with torch.inference_mode(), torch.autocast("cpu", enabled=False):
         logits = load_selector()(torch.from_numpy(evidence)[None])[0].contiguous().numpy()
@@ -78,7 +80,6 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
     _add_priors(logits[:COUNT], proposals)
     cells = _to_lanes(list(_softmax(logits[:COUNT])))
     ratings = [_to_half_grid(_sigmoid(logits[one]), pair.texture.shape) for one in (CONFIDENCE, MOVING)]
-    targets = SideTask(_interleave, proposals.candidates)
     weights = _weigh_points(proposals, cells, fits.result(), costs)
 
     to_pair = scaling(given.shape, pair.size).astype(np.float32)

@@ -80,7 +80,7 @@ def find_unlabeled_objects(
         The targets, the surroundings of the objects in which these are set, and the convex hulls of the
         objects' matches.
     """
-    halves = SideTask(lambda: [_halve(features) for features in pair.features])
+    halves = [halve_brightness(features) for features in pair.features]
     unexplained1 = pair.local_cost(explained) > NEUTRAL_COST + 1e-3
     x, y = (explained / 2).astype(np.int32)
     reached = np.zeros_like(free)
@@ -88,7 +88,7 @@ def find_unlabeled_objects(
     top = 0
     if is_road_known and geometry.road is not None:
         top = max(int((geometry.road > 0).any(axis=1).argmax() - ABOVE_HORIZON_FRAC * len(free)), 0)
-    starts, ends = _match_patches(halves.result(), unexplained1 & free, dilate(~dilate(reached, 3), 3), top)
+    starts, ends = _match_patches(halves, unexplained1 & free, dilate(~dilate(reached, 3), 3), top)
     x, y = (starts / 2).astype(np.intp)
     own = ends - explained[:, y, x]
     is_new = length(own) > AGREE_PX
@@ -186,7 +186,7 @@ def _match_patches(images: list[Map], region1: Region, region2: Region, top: int
 
 
 @once_per_frame
-def _halve(features: Features) -> Map:
+def halve_brightness(features: Features) -> Map:
     """Return the normalized brightness on the half grid."""
     return normalize_contrast(cv2.GaussianBlur(features[::2, ::2, 3].copy(), (0, 0), 0.45), 15)
 

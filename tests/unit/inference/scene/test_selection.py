@@ -3,9 +3,10 @@
 import numpy as np
 import pytest
 
-from semraft.inference.scene.evidence import COUNT, to_cells
+from semraft.inference.scene.evidence import COUNT
 from semraft.inference.scene.matching import HALF, dilate
 from semraft.inference.scene.proposals import Candidates
+from semraft.inference.scene.ratings import to_cells
 from semraft.inference.scene.selection import _add_priors
 from tests.unit.inference.scene.street import HEIGHT, WIDTH, street
 from tests.unit.inference.scene.test_proposals import proposals_of

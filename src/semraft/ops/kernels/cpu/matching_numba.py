@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from semraft.ops.kernels.compiled import kernel
+from semraft.ops.kernels.compiled import exact_kernel, kernel
 from semraft.ops.kernels.cpu.vectors import lane_max, lane_sum, load, store, where
 
 BLOCK = 32
@@ -71,6 +71,14 @@ def match_costs(sources, features, is_open, targets, neutral, costs, cells):
                 at = 5 * ((y >> 1) * cells.shape[1] + (x >> 1))
                 store(cells, at, load(cells, at, 4) + apart)
                 cells[y >> 1, x >> 1, 4] += np.float32(is_inside)
+
+
+@exact_kernel
+def vector_lengths(vectors, lengths):
+    """Write the length of each vector (`2 N`)."""
+    x, y = vectors[0], vectors[1]
+    for at in range(len(lengths)):
+        lengths[at] = np.sqrt(x[at] * x[at] + y[at] * y[at])
 
 
 @kernel

@@ -7,6 +7,7 @@ import numpy as np
 
 from semraft.ops.kernels.compiled import expanded, kernel
 from semraft.ops.kernels.cpu.vectors import convert, lane_min, load, store, view, where
+from semraft.ops.kernels.side_tasks import count_spare_threads, map_side_by_side
 
 LANES = 16
 _LARGE = 16000
@@ -83,7 +84,6 @@ def average_and_add_priors(costs, slope, expected, pull, lowest, below_cost):
                 store(costs, y * size + x * count + k, convert(cost, np.uint8))
 
 
-@kernel
 def semi_global_levels(costs, row_jumps, column_jumps, row_steps, column_steps, best):
     """Write the best level under semi-global matching (Hirschmueller, TPAMI 2008) in four directions.
 
@@ -92,46 +92,84 @@ def semi_global_levels(costs, row_jumps, column_jumps, row_steps, column_steps, 
     `column_jumps` of that pixel, which are below 256. A parabola refines the level.
     """
     height, width, count = costs.shape
+    # The forward and the backward pass meet at this row. Beyond it, each finds the sums of the other.
+    middle = height // 2 if count_spare_threads() else height
+    sums = np.empty((middle, width, count), np.uint8), np.empty((height - middle, width, count), np.int16)
     # Each column and the current row hold the last two pixels of their path, between large values.
+    paths = np.full((2, (2 * width + 3) * (count + LANES)), _LARGE, np.int16)
+    least = np.zeros((2, width), np.int16)
+    penalties = row_jumps, column_jumps, row_steps, column_steps
+
+    def follow(part):
+        back, start, stop = part
+        _follow_paths(back, start, stop, costs, *penalties, paths[back], least[back], *sums, best)
+
+    map_side_by_side(follow, [(0, 0, middle), (1, 0, height - middle)])
+    map_side_by_side(follow, [(0, middle, height), (1, height - middle, height)])
+
+
+@kernel
+def _follow_paths(
+    back,
+    start,
+    stop,
+    costs,
+    row_jumps,
+    column_jumps,
+    row_steps,
+    column_steps,
+    paths,
+    least,
+    forward,
+    backward,
+    best,
+):
+    """Continue the paths down and to the right over some rows, or with `back` from the opposite corner."""
+    height, width, count = costs.shape
     pitch = count + LANES
-    paths, least = np.full((2 * width + 3) * pitch, _LARGE, np.int16), np.zeros(width, np.int16)
-    forward, totals = np.empty_like(costs), np.empty(count, np.int16)
+    totals = np.empty(count, np.int16)
     levels = np.arange(count).astype(np.int16)
-    for back in range(2):
-        for row in range(height):
-            y, row_least = height - 1 - row if back else row, np.int16(0)
-            column_step = column_steps[back, y - 1 + back], column_steps[1 - back, y - 1 + back]
-            for column in range(width):
-                x = width - 1 - column if back else column
-                at, jump = (y * width + x) * count, column_jumps[y - 1 + back, x] if row else 0
-                row_jump = row_jumps[y, x - 1 + back] if column else 0
-                row_step = row_steps[back, x - 1 + back], row_steps[1 - back, x - 1 + back]
-                above, below = LANES + (2 * x + (row & 1)) * pitch, LANES + (2 * x + 1 - (row & 1)) * pitch
-                before = LANES + (2 * width + (column & 1)) * pitch
-                after, column_least = LANES + (2 * width + 1 - (column & 1)) * pitch, least[x] * (row > 0)
-                lowest = lowest_in_row = lowest_total = (load(levels, 0, LANES) & 0) + _LARGE
-                for k in range(0, count, LANES):
-                    cost = convert(load(costs, at + k, LANES), np.int16)
-                    down = _passed_on(paths, above + k, column_least, column_step, jump)
-                    across = _passed_on(paths, before + k, row_least, row_step, row_jump)
-                    store(paths, below + k, down + cost)
-                    store(paths, after + k, across + cost)
-                    lowest, lowest_in_row = min(lowest, down + cost), min(lowest_in_row, across + cost)
+    for row in range(start, stop):
+        y, row_least = height - 1 - row if back else row, np.int16(0)
+        decides = y < len(forward) if back else y >= len(forward)
+        column_step = column_steps[back, y - 1 + back], column_steps[1 - back, y - 1 + back]
+        for column in range(width):
+            x = width - 1 - column if back else column
+            at, jump = (y * width + x) * count, column_jumps[y - 1 + back, x] if row else 0
+            row_jump = row_jumps[y, x - 1 + back] if column else 0
+            row_step = row_steps[back, x - 1 + back], row_steps[1 - back, x - 1 + back]
+            above, below = LANES + (2 * x + (row & 1)) * pitch, LANES + (2 * x + 1 - (row & 1)) * pitch
+            before = LANES + (2 * width + (column & 1)) * pitch
+            after, column_least = LANES + (2 * width + 1 - (column & 1)) * pitch, least[x] * (row > 0)
+            lowest = lowest_in_row = lowest_total = (load(levels, 0, LANES) & 0) + _LARGE
+            for k in range(0, count, LANES):
+                cost = convert(load(costs, at + k, LANES), np.int16)
+                down = _passed_on(paths, above + k, column_least, column_step, jump)
+                across = _passed_on(paths, before + k, row_least, row_step, row_jump)
+                store(paths, below + k, down + cost)
+                store(paths, after + k, across + cost)
+                lowest, lowest_in_row = min(lowest, down + cost), min(lowest_in_row, across + cost)
+                both = down + across
+                if decides:
                     if back:
-                        total = 4 * cost + down + across + 2 * convert(load(forward, at + k, LANES), np.int16)
-                        store(totals, k, total)
-                        lowest_total = min(lowest_total, total)
-                    else:  # The mean of both paths fits into 8 bits, which halves the memory.
-                        store(forward, at + k, convert(down + across >> 1, np.uint8))
-                least[x], row_least = lane_min(lowest), lane_min(lowest_in_row)
-                if back:
-                    winning, winners = lane_min(lowest_total), (lowest & 0) + count
-                    for k in range(0, count, LANES):
-                        is_best = winning >= load(totals, k, LANES)
-                        winners = min(winners, where(is_best, load(levels, k, LANES), count))
-                    k = min(max(lane_min(winners), 1), count - 2)
-                    slope, bend = totals[k - 1] - totals[k + 1], totals[k - 1] + totals[k + 1] - 2 * totals[k]
-                    best[y, x] = k + min(max(slope / max(2.0 * bend, 1e-6), -1.0), 1.0)
+                        total = 4 * cost + both + 2 * convert(load(forward, at + k, LANES), np.int16)
+                    else:
+                        total = 4 * cost + 2 * (both >> 1) + load(backward, at + k - forward.size, LANES)
+                    store(totals, k, total)
+                    lowest_total = min(lowest_total, total)
+                elif back:
+                    store(backward, at + k - forward.size, both)
+                else:  # The mean of both paths fits into 8 bits, which halves the memory.
+                    store(forward, at + k, convert(both >> 1, np.uint8))
+            least[x], row_least = lane_min(lowest), lane_min(lowest_in_row)
+            if decides:
+                winning, winners = lane_min(lowest_total), (lowest & 0) + count
+                for k in range(0, count, LANES):
+                    is_best = winning >= load(totals, k, LANES)
+                    winners = min(winners, where(is_best, load(levels, k, LANES), count))
+                k = min(max(lane_min(winners), 1), count - 2)
+                slope, bend = totals[k - 1] - totals[k + 1], totals[k - 1] + totals[k + 1] - 2 * totals[k]
+                best[y, x] = k + min(max(slope / max(2.0 * bend, 1e-6), -1.0), 1.0)
 
 
 @expanded

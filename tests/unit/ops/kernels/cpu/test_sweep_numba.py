@@ -1,6 +1,7 @@
 """The kernels of the plane sweep, against slow NumPy references."""
 
 import numpy as np
+import pytest
 from scipy import ndimage
 
 from semraft.ops.kernels.cpu import sweep_numba
@@ -35,7 +36,9 @@ def test_average_and_priors(rng):
     assert np.abs(out - reference).max() <= 1.1  # Two roundings, and a division in fixed point.
 
 
-def test_semi_global_costs_and_their_minimum(rng):
+@pytest.mark.parametrize("spare_threads", [0, 1])
+def test_semi_global_costs_and_their_minimum(rng, monkeypatch, spare_threads):
+    monkeypatch.setattr(sweep_numba, "count_spare_threads", lambda: spare_threads)
     costs = rng.integers(0, 100, (HEIGHT, WIDTH, LEVELS), np.uint8)
     jumps = [rng.integers(20, 200, shape, np.int16) for shape in ((HEIGHT, WIDTH - 1), (HEIGHT - 1, WIDTH))]
     best, reference = np.empty((HEIGHT, WIDTH), np.float32), np.zeros(costs.shape, int)
