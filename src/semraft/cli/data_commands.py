@@ -20,6 +20,10 @@ from semraft.storage.atomic import trial_folder, write_text
 LIST_OF_IDS = rb"(?![{\[])[^\0]*\Z"
 """Matches text that is not JSON."""
 
+TRAIN_PAIRS = 100
+VAL_PAIRS = 20
+VIDEO_FRAMES = 50
+
 Patterns = Annotated[tuple[str, ...], tyro.conf.arg(metavar="PATTERN ...")]
 
 
@@ -27,11 +31,11 @@ def synthesize(
     root: Positional[Path],
     /,
     layout: Literal["viper", "virtual-kitti", "kitti", "video"],
-    train: int = 100,
-    val: int = 20,
+    train: int = TRAIN_PAIRS,
+    val: int = VAL_PAIRS,
     size: Annotated[tuple[int, int], tyro.conf.arg(metavar="HEIGHT WIDTH")] = (288, 960),
     seed: int = 0,
-    frames: int = 50,
+    frames: int = VIDEO_FRAMES,
 ) -> None:
     """Generate synthetic driving data with exact ground truth, in the layout of a public dataset, or a video.
 
@@ -46,10 +50,15 @@ def synthesize(
         frames: Number of frames of a video.
     """
     if layout == "video":
+        for flag, value, default in (("--train", train, TRAIN_PAIRS), ("--val", val, VAL_PAIRS)):
+            if value != default:
+                warn(f"{flag} has no effect on a video: --frames sets its length")
         _synthesize_drive(root, frames, size, seed)
         return
     from semraft.data.synthetic.world.export import synthesize as write
 
+    if frames != VIDEO_FRAMES:
+        warn(f"--frames has no effect with --layout {layout}: --train and --val set the number of pairs")
     write(root, layout, train=train, val=val, size=size, seed=seed)
     print(f"data: {root}")
 

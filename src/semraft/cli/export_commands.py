@@ -12,6 +12,8 @@ from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskMo
 from semraft.notices import inform, warn
 from semraft.outputs.checks import require_writable
 
+MIX_FRAC = 0.7
+
 
 def convert(
     source: Positional[Annotated[str, arg(metavar="WEIGHTS")]],
@@ -19,7 +21,7 @@ def convert(
     /,
     layout: Literal["semraft", "princeton", "torchvision"] = "semraft",
     mix_with: Annotated[str, arg(metavar="WEIGHTS")] = "",
-    mix_frac: float = 0.7,
+    mix_frac: float = MIX_FRAC,
     drop_heads: FlagCreatePairsOff[bool] = False,
 ) -> None:
     """Convert weights to another layout or file format, and verify that the flow does not change.
@@ -38,6 +40,8 @@ def convert(
         drop_heads: Remove the decoder and the occlusion head, also from the --mix-with weights.
     """
     require_writable(out, source, mix_with)
+    if mix_frac != MIX_FRAC and not mix_with:
+        warn("--mix-frac has no effect without --mix-with")
     from semraft.export.conversion import convert_weights, mix_weights, remove_heads
     from semraft.inference.loading import load
 

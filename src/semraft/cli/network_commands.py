@@ -1,5 +1,6 @@
 """The commands `semraft evaluate` and `semraft weights`."""
 
+import sys
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -72,7 +73,7 @@ def evaluate(
         start: The initial flow. coarse starts from the flow of the frames at half their size. Default: the
             value stored with the weights.
         json: Write all metrics to this file, or to standard output with `-`.
-        per_sample: Write one row per pair to this CSV file.
+        per_sample: Write one row per pair to this CSV file, or to standard output with `-`.
         damaged: What to do with a corrupt pair: `refuse` exits with an error, `skip` lists and drops it.
         missing: What to do with a missing file: `skip` drops the pair, `refuse` exits with an error.
         held_out: Score the pairs that a training run held out. Pass the value of its --data.split.
@@ -128,7 +129,9 @@ def evaluate(
             classes=classes,
             files=files,
         )
-    if json != STANDARD_OUTPUT:
+    if per_sample == STANDARD_OUTPUT:  # The rows do not hold the table's warnings.
+        print(evaluate_command.table(evaluations), file=sys.stderr)
+    elif json != STANDARD_OUTPUT:
         print(evaluate_command.table(evaluations))
     files.write(evaluations)
 

@@ -1,5 +1,6 @@
 """The options of `--objects`. They are defined here so that `--help` need not import torch."""
 
+from collections.abc import Collection
 from dataclasses import dataclass, field, fields
 from typing import Annotated, Literal, get_args
 
@@ -81,14 +82,11 @@ class ObjectReading:
 
 def stated_reading(reading: ObjectReading) -> list[str]:
     """Return the names of the fields of `ObjectReading` that differ from their defaults."""
-    return [one.name for one in fields(ObjectReading) if getattr(reading, one.name) not in (one.default, [])]
+    return _stated_fields(reading, ObjectReading)
 
 
-def warn_of_unused(reading: ObjectReading, objects: str, used: tuple[str, ...] = ()) -> None:
-    """Warn of each stated option that a source of objects does not read."""
-    for name in stated_reading(reading):
-        if name not in used:
-            warn(f"{option(name)} has no effect with {option('objects', objects)}")
+def _stated_fields(reading: ObjectReading, kind: type[ObjectReading]) -> list[str]:
+    return [one.name for one in fields(kind) if getattr(reading, one.name) not in (one.default, [])]
 
 
 @accepts_old_pickles
@@ -104,3 +102,35 @@ class ObjectOptions(ObjectReading):
     label_table: IdTable | None = None
     model: str = DETECTOR
     mask_model: str | None = MASK_MODEL
+
+
+_OF_SELECTION = ("object_classes", "min_score")
+_OF_FILES = ("objects_format", "objects_start", "objects_step", "label_table", *_OF_SELECTION)
+_OF_SOURCES = {"": (), "dataset": (), "detect": ("model", "mask_model", "detect_every", *_OF_SELECTION)}
+"""The options that each value of `--objects` reads. Any other value names files."""
+
+
+def warn_of_unused(options: ObjectOptions, *sources: str, is_tracked: bool = False) -> None:
+    """Warn of each stated option that none of the values of `--objects` reads.
+
+    `is_tracked` states that the objects are carried from frame to frame.
+    """
+    if "decoder" in sources:  # It refuses the options that it does not read.
+        return
+    used = {name for source in sources for name in _OF_SOURCES.get(source, _OF_FILES)}
+    given = " ".join(map(str, sources))
+    case = f"with {option('objects', given)}" if given else f"without {option('objects')}"
+    for name in _stated_fields(options, ObjectOptions):
+        if name not in used:
+            warn(f"{option(name)} has no effect {case}")
+        elif name == "detect_every" and not is_tracked:
+            warn(f"{option(name)} has no effect, because each frame that is used is labeled by itself")
+
+
+def warn_of_untracked(skipped: Collection[object], used: Collection[object]) -> None:
+    """Warn if labels skip some of the used frames, and no tracker carries the objects to them."""
+    if count := sum(frame in skipped for frame in used):
+        warn(
+            f"{count} of {len(used)} frames get no objects, because the labels skip them and each pair is "
+            "solved independently: pass labels for every frame"
+        )

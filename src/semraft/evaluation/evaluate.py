@@ -144,7 +144,12 @@ def pair_rows(evaluations: Mapping[str, Evaluation]) -> list[dict[str, Any]]:
 
 
 def write_per_sample(path: Path, evaluations: Mapping[str, Evaluation]) -> None:
-    """Write per_sample.csv atomically, with one row per pair. The column `split` holds the evaluation's key.
+    """Write the table of `format_per_sample` atomically."""
+    write_text(path, format_per_sample(evaluations, line_end="\r\n"))
+
+
+def format_per_sample(evaluations: Mapping[str, Evaluation], line_end: str) -> str:
+    """Format per_sample.csv, with one row per pair. The column `split` holds the evaluation's key.
 
     The columns are split, id, scene, the metrics over all pixels, the metrics of each stratum, and the pixel
     counts behind the scores of heads. A cell is empty if the pair has no pixel in that stratum.
@@ -165,7 +170,7 @@ def write_per_sample(path: Path, evaluations: Mapping[str, Evaluation]) -> None:
     )
     columns.sort(key=lambda name: (name in of_native, name in of_objects, name.endswith(COVERED)))
     cells = ([row.get(name, "") for name in columns] for row in rows)
-    write_text(path, format_csv([columns, *cells], line_end="\r\n"))
+    return format_csv([columns, *cells], line_end=line_end)
 
 
 def _flow_metrics(strata: Iterable[str]) -> set[str]:

@@ -25,7 +25,7 @@ from semraft.evaluation.geometry import (
     score_other_method,
     score_with_finish,
 )
-from semraft.evaluation.pair_choice import holds_out_of_both_splits, select_pairs
+from semraft.evaluation.pair_choice import held_out_rule, holds_out_of_both_splits, select_pairs
 from semraft.evaluation.score_files import NO_FILES, ScoreFiles
 from semraft.evaluation.score_table import table as table
 from semraft.evaluation.training_overlap import training_overlap
@@ -87,8 +87,13 @@ def score(
         raise ValueError(f"pass weights, a baseline ({', '.join(BASELINES)}), or {option('flow', 'FOLDER')}")
     names = [method for method in methods.values() if isinstance(method, str)]
     sources = [*names, *(method.source for method in methods.values() if isinstance(method, FlowNetwork))]
+    held_out = held_out_rule(held_out, dataset_name if isinstance(dataset_name, str) else dataset_name.name)
     files.require_writable([*sources, root, flow, objects, expand_home(held_out)])
     if isinstance(dataset_name, str):
+        if root is not None and dataset_name in MADE:
+            warn(f"{option('root')} has no effect on {dataset_name}, which reads no files")
+        if held_out and split == "test":
+            warn(f"{option('split')} has no effect with {option('held_out')}, which selects the pairs")
         dataset = open_dataset(dataset_name, root, "train" if held_out else split, world, shapes, label_table)
         if held_out and holds_out_of_both_splits(sources):
             dataset = merge_splits(
@@ -132,6 +137,10 @@ def score(
         own[name] = resolve_settings(
             network, *options, fast=fast, needs_geometry=needs_geometry, max_side=max_side
         )
+    if not networks:
+        _warn_of_network_options(num_updates, precision, start, fast, max_side)
+    if arch and not any(name == arch or Path(name).is_file() for name in names):
+        warn(f"{option('arch')} has no effect without a file of weights: to score {arch}, pass it as weights")
     settings, common = equalize(networks, own)
     source = None
     decoders = {}
@@ -176,6 +185,21 @@ def score(
         name = f"{flow}/" if str(flow) in evaluations else str(flow)
         evaluations[name] = score_other_method(scored, of_files, finish, source)
     return evaluations
+
+
+def _warn_of_network_options(
+    num_updates: int | None, precision: str, start: str, fast: bool, max_side: int | None
+) -> None:
+    """Warn of each stated option that only a network reads."""
+    stated = {
+        "num_updates": num_updates is not None,
+        "precision": precision != "as-validated",
+        "start": start != "as-validated",
+        "fast": fast,
+        "max_side": max_side is not None,
+    }
+    for name in filter(stated.get, stated):
+        warn(f"{option(name)} has no effect on baselines and flow files: it applies only to weights")
 
 
 def synthetic_configs(

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import numpy as np
 import torch
 
-from semraft.config.label_models import warn_of_unused
+from semraft.config.label_models import warn_of_untracked, warn_of_unused
 from semraft.evaluation.evaluate import Evaluation, Predict
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.finishing import apply_finish
@@ -40,6 +40,12 @@ def open_sample_objects(
     Raises:
         ValueError: The dataset has no labels, or the source cannot be opened.
     """
+    if objects == "dataset" and options.object_classes:
+        raise ValueError(
+            f"{option('object_classes')} does not apply to {option('objects', 'dataset')}, which uses "
+            "all people and vehicles: omit it, or pass the folder of the labels"
+        )
+    warn_of_unused(replace(options, label_table=None), objects)  # The dataset reads the table too.
     if not objects:
         return None
     if objects == "dataset":
@@ -47,12 +53,6 @@ def open_sample_objects(
             raise ValueError(
                 f"{option('objects', 'dataset')}: {dataset.name} has no labels; pass a folder or `detect`"
             )
-        if options.object_classes:
-            raise ValueError(
-                f"{option('object_classes')} does not apply to {option('objects', 'dataset')}, which uses "
-                "all people and vehicles: omit it, or pass the folder of the labels"
-            )
-        warn_of_unused(options, objects)
         return SampleObjects(objects_of_sample, f"the labels of {dataset.name}")
     paths = {
         pair.id: unpacked_name(pair.files.get("image1", Path(f"{pair.id}.png"))) for pair in dataset.pairs
@@ -65,6 +65,7 @@ def open_sample_objects(
     source = open_objects(
         objects, InputFrames.of_images(sorted(every), size, paths.values()), options, device
     )
+    warn_of_untracked(source.skipped, paths.values())
     # A model takes seconds for each frame, and several checkpoints are scored on the same frames.
     compressed: dict[str, bytes] = {}
 

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config import DataConfig
+from semraft.config.data import by_name
 from semraft.data.held_out import part_of_split
 from semraft.data.sample_cache import WORLD_MEMORY_MB, keep_in_memory
 from semraft.data.subsets import validation_draw
@@ -13,6 +14,14 @@ from semraft.runs.directory import CONFIG
 from semraft.runs.find import run_of
 from semraft.sample import FlowDataset
 from semraft.storage.records import read_json
+
+
+def held_out_rule(split: str, dataset_name: str) -> str:
+    """Return a dataset's fraction or file in a value of `data.split`, which may be NAME=VALUE,..."""
+    rule = by_name(split, [dataset_name], "held_out").get(dataset_name, "")
+    if split and not rule:
+        raise ValueError(f"{option('held_out', split)} has no entry for {dataset_name}: add one, or omit it")
+    return rule
 
 
 def select_pairs(

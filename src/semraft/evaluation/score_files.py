@@ -5,7 +5,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.evaluation.evaluate import Evaluation, write_per_sample
+from semraft.evaluation.evaluate import Evaluation, format_per_sample, write_per_sample
 from semraft.outputs.checks import require_distinct, require_writable_text
 from semraft.storage.atomic import write_text
 
@@ -23,17 +23,18 @@ class ScoreFiles(NamedTuple):
     def require_writable(self, inputs: Collection[object]) -> None:
         """Raise a ValueError if a file cannot be written, or would replace an input or the other file."""
         paths = {name: Path(text) for name, text in self._asdict().items() if text}
-        if self.json == STANDARD_OUTPUT:
-            del paths["json"]
         require_distinct(paths)
         for name, path in paths.items():
-            require_writable_text(path, *inputs, own_start=STARTS[name])
+            if getattr(self, name) != STANDARD_OUTPUT:
+                require_writable_text(path, *inputs, own_start=STARTS[name])
 
     def write(self, evaluations: dict[str, Evaluation]) -> None:
         """Write the files."""
         if self.json:
             write_json(self.json, evaluations)
-        if self.per_sample:
+        if self.per_sample == STANDARD_OUTPUT:
+            print(format_per_sample(evaluations, line_end="\n"), end="")
+        elif self.per_sample:
             write_per_sample(Path(self.per_sample), evaluations)
 
 

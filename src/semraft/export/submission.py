@@ -9,6 +9,7 @@ from typing import Literal
 import numpy as np
 from tqdm import tqdm
 
+from semraft.config.label_models import warn_of_untracked, warn_of_unused
 from semraft.data.files.formats import read_flow, write_flow
 from semraft.data.files.pictures import read_image
 from semraft.export.benchmark_files import (
@@ -93,6 +94,7 @@ def write_submission(
             `previous` is requested for single pairs, or the flow is not finite.
         DamagedFile: If a frame, or the flow file from which a submission resumes, can't be read.
     """
+    warn_of_unused(object_options, objects)
     root = user_path(root)
     out = user_path(out)
     benchmark = identify_benchmark(benchmark, root)
@@ -111,6 +113,7 @@ def write_submission(
         frames = InputFrames.of_images(every, None, dict.fromkeys(pair.image1 for pair in wanted))
         source = open_network_objects(model, settings, objects, frames, object_options)
         inform(f"objects: {source.description}")
+        warn_of_untracked(source.skipped, frames.used)
     request = {
         "benchmark": benchmark,
         "test set": str(root.resolve()),

@@ -27,7 +27,8 @@ def store_run(name, **data):
 
 
 def evaluate(weights, **options):
-    return semraft.evaluate(weights, "files", root="yard", num_updates=1, **options)
+    num_updates = None if weights in ("zero", None) else 1
+    return semraft.evaluate(weights, "files", root="yard", num_updates=num_updates, **options)
 
 
 def held_out(dataset, seed):
@@ -41,6 +42,13 @@ def test_the_held_out_pairs_follow_the_seed_of_the_run(name):
     seed = next(seed for seed in range(20) if held_out(dataset, seed) != usual)
     rows = evaluate(name(store_run("run", draw_seed=seed)), held_out="0.5").per_sample
     assert {row["id"] for row in rows} == held_out(dataset, seed)
+
+
+def test_the_split_of_a_run_may_name_its_datasets():
+    rows = evaluate("zero", held_out="kitti=0.1,files=0.5").per_sample
+    assert rows == evaluate("zero", held_out="0.5").per_sample
+    with pytest.raises(ValueError, match="no entry for files"):
+        evaluate("zero", held_out="kitti=0.1")
 
 
 def test_a_run_on_both_splits_holds_out_pairs_of_both():

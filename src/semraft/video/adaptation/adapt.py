@@ -13,7 +13,7 @@ import torch
 
 from semraft import api, runtime, shipped
 from semraft.config import RunConfig, changed, with_terms
-from semraft.config.label_models import ObjectOptions
+from semraft.config.label_models import ObjectOptions, warn_of_unused
 from semraft.config.recipes import ADAPT_LABELS, RECIPES, retaining_start
 from semraft.data.frames import WHOLE, Cut
 from semraft.geometry.camera import Camera
@@ -173,6 +173,7 @@ def _open_clips(drives: list[str], objects: list[str], options: JobOptions) -> l
     """Open each video or folder of frames, and return it with the source of its objects."""
     if len(objects) not in (0, 1, len(drives)):
         raise ValueError(f"{option('objects')} has {len(objects)} entries: give one, or one for each drive")
+    warn_of_unused(options.object_options, *objects, is_tracked=True)
     clips = []
     for drive, source in zip(drives, (objects or [""]) * len(drives), strict=False):
         clips += [(Clip([path], options), source) for path in _list_inputs(Path(drive), options.home)]

@@ -153,6 +153,8 @@ def predict_files(
     """
     if object_options is None:
         object_options = ObjectOptions(label_table=label_table, model=label_model, mask_model=mask_model)
+    elif (label_table, label_model, mask_model) != (None, DETECTOR, MASK_MODEL):
+        warn("label_table, label_model and mask_model have no effect with object_options: set them there")
     options = JobOptions(
         num_updates=num_updates,
         precision=precision,

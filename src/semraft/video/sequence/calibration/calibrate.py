@@ -9,7 +9,7 @@ import numpy as np
 import torch
 
 from semraft import runtime
-from semraft.config.label_models import ObjectOptions
+from semraft.config.label_models import ObjectOptions, warn_of_unused
 from semraft.data.frames import WHOLE, Cut
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import open_objects
@@ -112,6 +112,7 @@ def calibrate(
         objects=expand_home(objects or ""),
         out=Path(),
     )
+    warn_of_unused(options.object_options, options.objects)
     paths = user_paths(inputs)
     device = runtime.choose_device(str(device)) if options.objects == "detect" else "cpu"
     if out is not None:

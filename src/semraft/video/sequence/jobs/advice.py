@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from semraft.config.formats import IMAGE_FORMATS
+from semraft.config.label_models import warn_of_unused
 from semraft.inference.settings import Settings
 from semraft.notices import inform, option, warn
 from semraft.video.sequence.jobs.job_options import JobOptions
@@ -29,6 +30,7 @@ def advise(recordings: Sequence[Recording], options: JobOptions, settings: Setti
         inform(f"without labels, traffic that drives along the road is mostly missed: add {remedy}")
     if options.formats and options.out is None:
         warn(f"{option('formats')} writes no files without {option('out')}")
+    warn_of_unused(options.object_options, options.objects, is_tracked=not options.independent)
     report_shared_labels(options.objects, len(recordings))
 
 

@@ -9,6 +9,7 @@ from itertools import chain, islice
 from pathlib import Path
 
 from semraft.config.formats import formats_that_need
+from semraft.config.label_models import warn_of_untracked
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.inference.decoder_objects import open_network_objects
@@ -90,6 +91,8 @@ class Job:
             )
             if clip.found.count > 1:
                 inform(f"objects of {clip.name}: {self.source.description}")
+            if options.independent:
+                warn_of_untracked(self.source.skipped, frames.used)
         against = None if self.against is None else self.against.entries
         key, self._description = describe_job(
             self.network, self.identity, clip, options, self.settings, self.source, against
