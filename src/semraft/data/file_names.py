@@ -3,6 +3,7 @@
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from difflib import SequenceMatcher
 from functools import lru_cache, reduce
 from operator import and_
 from pathlib import Path
@@ -66,10 +67,40 @@ def group_name(paths: Sequence[Path]) -> str:
 @lru_cache(maxsize=1 << 16)
 def words(path: Path) -> Counter[str]:
     """Count the numbers and the lowercase words in a path, without its suffix."""
-    text = _SPLIT_PREFIX.sub(r"\1 ", path.with_suffix("").as_posix().lower())
-    return Counter(re.findall(r"\d+|[^\W\d_]+", text))
+    return Counter(_split_words(path.with_suffix("")))
 
 
+@lru_cache(maxsize=1 << 16)
+def name_marks(path: Path) -> Counter[str]:
+    """Count the words of a path and the whole names of its folders, which tell `city` from `city_night`."""
+    return _placed_words(path) + Counter(f"{name.lower()}/" for name in path.parent.parts)
+
+
+@lru_cache(maxsize=1 << 16)
+def _placed_words(path: Path) -> Counter[str]:
+    """Count the words of a path, and mark the numbers of its name, so that frame 2 does not match `seq2`."""
+    digits = re.findall(r"\d+", path.stem)
+    return words(path) - Counter(digits) + Counter(f"#{text}" for text in digits)
+
+
+def spelled_folders(one: Path, other: Path) -> int:
+    """Count the folders of either path that the other has in its name, as `seq2_7` has those of `seq2/7`."""
+    nested, flat = sorted((one, other), key=lambda path: len(numbers(path.stem)))
+    rest = flat.stem
+    count = 0
+    if numbers(rest) != numbers(nested.stem):
+        own = series_name(flat.parent).split("/")  # The name of `3/2_7` does not stand for the folder `2`.
+        for name in (name for name in nested.parent.parts if mask_numbers(name) not in own):
+            rest, found = re.subn(rf"(?<![^\W_]){re.escape(name)}(?=[\W_])", "", rest, count=1)
+            count += found
+    return count if numbers(rest) == numbers(nested.stem) else 0
+
+
+def _split_words(path: Path) -> list[str]:
+    return re.findall(r"\d+|[^\W\d_]+", _SPLIT_PREFIX.sub(r"\1 ", path.as_posix().lower()))
+
+
+@lru_cache(maxsize=1 << 16)
 def numbers(text: str) -> tuple[int, ...]:
     """Return the numbers in a text, in order."""
     return tuple(int(digits) for digits in re.findall(r"\d+", text))
@@ -87,7 +118,7 @@ class FrameNames:
     numbers. If there is none, the numbers of either name may be a run of the numbers of the other. A file
     without a number in its name is matched by its name, or to the frames beside it, or by the numbers of its
     folders. Among several frames, the best matches share the most words and numbers with the file's path, not
-    counting the words that all frames have.
+    counting the words that all frames have. On a tie, whole folder names and the order of their words decide.
     """
 
     def __init__(self, frames: Sequence[Path]) -> None:
@@ -131,12 +162,16 @@ class FrameNames:
         name = _name_parts(path)
         return next((self.by_name[part] for part in (name, *_parts(name)) if part in self.by_name), [])
 
+    def _count_shared(self, path: Path, frame: Path) -> int:
+        """Count the words that a file shares with a frame, except those that all frames have."""
+        words_of = _placed_words if numbers(path.stem) == numbers(frame.stem) else words
+        return (words_of(path) & (words_of(frame) - self.common)).total()
+
     def of(self, path: Path) -> list[Path]:
         """Return the frames that a file may belong to.
 
         If several frames of one series match equally well, only the first of them is returned.
         """
-        mine = words(path)
         named = []
         if numbers(path.stem):
             # A name that is only a number recurs in every sequence, so the folders must decide.
@@ -144,7 +179,8 @@ class FrameNames:
             named = [one for one in named if added_to_name(path, one) is not None]
         scores = {
             frame: (
-                (mine & (words(frame) - self.common)).total(),
+                spelled_folders(path, frame),
+                self._count_shared(path, frame),
                 _mirrors(path, frame),
                 frame.stem == path.stem,
                 frame.stem in path.stem,
@@ -153,8 +189,12 @@ class FrameNames:
         }
         top = max(scores.values(), default=None)
         best = [frame for frame, score in scores.items() if score == top]
+        if len(best) > 1:
+            likeness = {frame: _compare_folders(path.parent, frame.parent) for frame in best}
+            most = max(likeness.values())
+            best = [frame for frame in best if likeness[frame] == most]
         first: dict[tuple[Path, str], Path] = {}
-        for frame in sorted(best):
+        for frame in sorted(best, key=lambda one: (one.parent, in_order(one))):
             first.setdefault((frame.parent, series_name(Path(frame.name))), frame)
         return list(first.values())
 
@@ -178,6 +218,13 @@ def _mirrors(path: Path, frame: Path) -> bool:
     """Return whether a file's folders end with the frame's folders, as in a tree that mirrors the frames."""
     folders = frame.parts[:-1]
     return bool(folders) and path.parts[:-1][-len(folders) :] == folders
+
+
+@lru_cache(maxsize=1 << 12)
+def _compare_folders(one: Path, other: Path) -> tuple[int, int]:
+    """Count the folder names that two paths share, and the words that they have in the same order."""
+    blocks = SequenceMatcher(None, _split_words(one), _split_words(other)).get_matching_blocks()
+    return len({*one.parts} & {*other.parts}), sum(block.size for block in blocks)
 
 
 def _parts(values: tuple[Item, ...]) -> Iterator[tuple[Item, ...]]:

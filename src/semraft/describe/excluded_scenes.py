@@ -1,11 +1,11 @@
 """Recognition of the ground truth of scenes whose frames the options leave out."""
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from semraft.data.file_names import words
-from semraft.describe.kinds import Kind
+from semraft.data.file_names import name_marks, words
+from semraft.describe.kinds import PICTURES_OF, Kind, is_named_as_mask
 
 
 class ExcludedScenes:
@@ -47,11 +47,32 @@ class ExcludedScenes:
         return (counterpart, path.suffix, self._kinds[path].stated) in self._ground_truth
 
 
+def find_borrowed(files: Mapping[Path, Path], excluded: Sequence[Path]) -> Iterator[str]:
+    """Describe one frame of each folder whose file is named after an excluded frame rather than after it."""
+    namesakes = defaultdict(list)
+    for path in excluded:
+        namesakes[path.name].append(path)
+    examples = {
+        (frame.parent, path.parent): frame for frame, path in files.items() if frame.name in namesakes
+    }
+    for frame in examples.values():
+        marks = name_marks(files[frame])
+        lacking = marks - name_marks(frame)
+        better = (other for other in namesakes[frame.name] if marks - name_marks(other) < lacking)
+        if other := next(filter(_may_be_frame, better), None):
+            yield f"{frame} gets {files[frame]}, which is named after the excluded {other}"
+
+
 def _names_by_folder(paths: Sequence[Path]) -> dict[Path, set[str]]:
     names = defaultdict(set)
     for path in paths:
         names[path.parent].add(path.name)
     return names
+
+
+def _may_be_frame(path: Path) -> bool:
+    """Return whether the name of a file suggests neither ground truth nor a preview of it."""
+    return not (is_named_as_mask(path) or PICTURES_OF.search(path.as_posix()))
 
 
 def _words_of(folder: Path) -> Counter[str]:

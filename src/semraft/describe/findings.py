@@ -8,6 +8,7 @@ from semraft.data.file_names import group_name
 from semraft.data.labels.converted import CONVERTED, EMBEDDED
 from semraft.data.labels.label_images import Sure
 from semraft.describe.description import Guess
+from semraft.describe.excluded_scenes import find_borrowed
 from semraft.describe.held_out import LEFT_OUT
 from semraft.describe.label_set import LabelSet, note_on
 from semraft.describe.pairing import (
@@ -113,6 +114,23 @@ def guesses_of_roles(roles: Roles) -> Iterator[Guess]:
         if role == "instances" and roles.instance_channels:
             found += f", in the channels {' '.join(roles.instance_channels)}"
         yield Guess(role, found, sure, why)
+
+
+def guesses_of_matches(
+    pairs: Pairs, labels: LabelSet | None, roles: Roles, excluded: Sequence[Path]
+) -> Iterator[Guess]:
+    """Describe the ground truth that may not belong to its frames."""
+    flows = {pair.image1: flow for pair, flow in pairs if flow}
+    if repeated := [(pair.image1, flow) for pair, flow in pairs if flow != flows.get(pair.image1)]:
+        frame, flow = repeated[0]
+        found = f"{frame} has several flow files, such as {flow} and {flows[frame]}"
+        yield Guess("flow", found, "guess", "a pair can have only one: select the forward flow with --flow")
+    # Annotations have a note of their own.
+    masks = {image: path for image, path in labels.files.items() if path.suffix != ".json"} if labels else {}
+    chosen = flows, masks, *(choice.family.of_frame() for choice in roles.chosen.values())
+    if borrowed := next((text for files in chosen for text in find_borrowed(files, excluded)), None):
+        why = "this is right only for a copy of that frame; otherwise leave such files out with --ignore"
+        yield Guess("names", borrowed, "guess", why)
 
 
 def describe_unusable(series: Series) -> list[str]:

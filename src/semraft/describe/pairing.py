@@ -27,6 +27,7 @@ from semraft.data.files.pictures import read_full_depth, to_8_bits
 from semraft.data.frames import consecutive
 from semraft.describe.excluded_scenes import ExcludedScenes
 from semraft.describe.kinds import Kind
+from semraft.describe.other_scenes import role_words, within_scenes
 from semraft.notices import join_some
 from semraft.ops.bounds import in_frame
 from semraft.ops.warp import match_positions
@@ -116,13 +117,13 @@ def families_of(
     """Group ground-truth files by kind and naming scheme. Also return the files that match no frame."""
     names, found, alone = FrameNames(frames), dict[object, Family](), []
     scenes = ExcludedScenes(kinds, frames, excluded)
-    for path, kind in kinds.items():
-        owners = [frame for frame in names.of(path) if not scenes.claims(path, frame)]
+    matches = {path: [frame for frame in names.of(path) if not scenes.claims(path, frame)] for path in kinds}
+    for path, owners in within_scenes(matches, kinds, frames).items():
         if not owners:
             alone.append(path)
             continue
-        own_words = words(path) - words(owners[0])
-        role = frozenset(word for word in own_words if not word.isdigit())
+        kind = kinds[path]
+        role = role_words(path, owners[0])
         key = kind.stated or (kind.name, kind.encoding, path.suffix.lower(), role)
         found.setdefault(key, Family(kind, words=role)).files[path] = owners
     return list(found.values()), alone
