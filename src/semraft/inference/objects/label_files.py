@@ -1,10 +1,11 @@
 """Matching of label files to frames by name, for datasets of many sequences."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from semraft.data.file_names import FrameNames, numbers, words
+from semraft.data.frames.sequences import mask_numbers
 
 
 class LabelFiles:
@@ -15,13 +16,16 @@ class LabelFiles:
     Args:
         files: The paths of the label images, relative to their folder.
         same_names: Whether the label images are known to have exactly the names of their frames.
+        frames: The paths of all frames without their extensions. If a series of label images has the exact
+            names of one sequence, it serves no other.
     """
 
-    def __init__(self, files: Sequence[Path], same_names: bool) -> None:
+    def __init__(self, files: Sequence[Path], same_names: bool, frames: Iterable[str] = ()) -> None:
         self.by_name = {file.with_suffix("").parts: file for file in files}
         numbered = [] if same_names else [file for file in files if numbers(file.as_posix())]
         self.by_numbers = FrameNames(numbered)
         self.frame_of: dict[Path, str] = {}
+        self._named_series = {_series_of(file) for frame in frames for file in self._with_same_name(frame)}
 
     def of(self, frame: str) -> Path | None:
         """Return the label image of a frame, which is given by its path without the extension, or None.
@@ -29,10 +33,8 @@ class LabelFiles:
         Raises:
             ValueError: Several label images fit the frame, or the one that fits serves another frame.
         """
-        parts = Path(frame).parts
-        tails = [parts[-count:] for count in range(1, len(parts) + 1)]
-        exact = [self.by_name[tail] for tail in tails if tail in self.by_name]
-        found = exact[-1:] or self._with_same_numbers([Path(*tail[:-1], f"{tail[-1]}.png") for tail in tails])
+        exact = self._with_same_name(frame)
+        found = exact or self._with_same_numbers([Path(*tail) for tail in _tails(f"{frame}.png")])
         if not found:
             return None
         if len(found) > 1:
@@ -49,6 +51,10 @@ class LabelFiles:
             )
         return found[0]
 
+    def _with_same_name(self, frame: str) -> list[Path]:
+        """Return the file whose whole path is the longest end of the frame's, if there is one."""
+        return [self.by_name[tail] for tail in _tails(frame) if tail in self.by_name][-1:]
+
     def _with_same_numbers(self, tails: Sequence[Path]) -> list[Path]:
         """Return the files that have the frame's numbers and name no other sequence or camera.
 
@@ -56,7 +62,10 @@ class LabelFiles:
             tails: The frame's file name, and then the same with more and more of its folders.
         """
         marks = {}
+        own_series = set(map(_series_of, tails))
         for file in self.by_numbers.candidates(tails[-1]):
+            if (series := _series_of(file)) in self._named_series and series not in own_series:
+                continue
             marks[file] = words(file) - self.by_numbers.common
             if numbers(file.stem) == numbers(tails[0].stem):  # They may differ in their leading zeros.
                 in_name = words(Path(file.name))
@@ -65,3 +74,12 @@ class LabelFiles:
             if fitting := {file: own.total() for file, own in marks.items() if own <= words(tail)}:
                 return [file for file, count in fitting.items() if count == max(fitting.values())]
         return []
+
+
+def _tails(path: str) -> list[tuple[str, ...]]:
+    parts = Path(path).parts
+    return [parts[-count:] for count in range(1, len(parts) + 1)]
+
+
+def _series_of(path: Path) -> tuple[str, ...]:
+    return *path.parts[:-1], mask_numbers(path.stem)

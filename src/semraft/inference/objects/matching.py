@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
+from semraft.data.frames.folders import LABEL_WORDS
 from semraft.inference.objects.instances import Size
 from semraft.inference.objects.label_files import LabelFiles
 from semraft.inference.objects.numbering import describe_ambiguity, label_numbers
@@ -19,6 +20,7 @@ from semraft.notices import option, warn
 from semraft.storage.paths import absolute_path
 
 _DIGITS = re.compile(r"(\d+)")
+_STARTS_WITH_NUMBER = re.compile(r"(?<![^/])[-_. ]*\d[^/]*$")
 _EXPORT_MARKS = re.compile(
     r"_(jpe?g|png)\.rf\.\w+$|\.(jpe?g|png)$|(?<![^/])(?!20\d\d[01]\d[0-3]\d)[0-9a-f]{8}-(?![0-9a-f]{8})"
 )
@@ -107,7 +109,7 @@ def match_frames(
     if len(sequences) == 1 and (frames.video or len(sequences[0].frames) >= len(frames.all)):
         match = _match_numbers(sequences[0], list(groups), labels, start, step)
     if match is None:
-        files = LabelFiles([Path(f"{name}.png") for name in groups], labels.are_exact)
+        files = LabelFiles([Path(f"{name}.png") for name in groups], labels.are_exact, paths.values())
         by_name = {frame: files.of(path) for frame, path in paths.items()}
         found = {frame: [file.as_posix()[:-4]] for frame, file in by_name.items() if file}
         # A sequence that has a folder of labels to itself may be numbered differently there.
@@ -144,7 +146,7 @@ def match_frames(
 def _warn_of_other_drive(video: Path | None, sequences: list[_Sequence], label: str) -> None:
     """Warn if a label is named after another drive. That may still be a copy of this one.
 
-    Another drive is a video in the same folder, or has this drive's name with other numbers.
+    Another drive is a video or a folder of frames beside this one, or has its name with other numbers.
     """
 
     def find_name(pattern: str) -> re.Match[str] | None:
@@ -152,10 +154,15 @@ def _warn_of_other_drive(video: Path | None, sequences: list[_Sequence], label: 
 
     others = []
     if video is not None:
-        if find_name(re.escape(video.stem)):
-            return
         beside = sorted(video.parent.glob(f"*{video.suffix}"))
         others = [(video.name, other.name) for other in beside if find_name(re.escape(other.stem))]
+        if find_name(re.escape(video.stem)):
+            # `city_night_7` also begins with `city`, but `city_7` is a frame of it.
+            longer = re.compile(rf"{re.escape(video.stem)}[\W_]+[^\W\d_].*\.")
+            if not (others := [(own, name) for own, name in others if longer.match(name)]):
+                return
+    elif len(sequences) == 1:
+        others = _find_neighbors(sequences[0], label)
     folders = sequences[0].folders if len(sequences) == 1 else []
     for own in folders[-_NAMING_FOLDERS:]:
         pattern = r"\d+".join(map(re.escape, _DIGITS.split(own)[::2]))
@@ -168,6 +175,20 @@ def _warn_of_other_drive(video: Path | None, sequences: list[_Sequence], label: 
             f"{own} gets labels such as {label}, which are named after {name}: if they show "
             "another drive, give this one labels of its own, or process it without labels"
         )
+
+
+def _find_neighbors(sequence: _Sequence, label: str) -> list[tuple[str, str]]:
+    """Return each folder of a sequence with the folder of a label, if that also has frames of these names."""
+    frame = absolute_path(Path(str(sequence.frames[min(sequence.frames)])))
+    names = label.split("/")[:-1]
+    return [
+        (own.name, name)
+        for own in frame.parents[:_NAMING_FOLDERS]
+        for name in names
+        if own.name not in names
+        and not LABEL_WORDS.search(name)
+        and os.path.exists(own.parent / name / frame.relative_to(own))
+    ]
 
 
 def _path_of(frames: InputFrames, frame: FrameKey) -> str:
@@ -248,6 +269,8 @@ def _match_numbers(
         return None
     length = min(lengths) if rests else lengths.most_common(1)[0][0]
     pieces = {name: parts for name, parts in pieces.items() if len(parts) == length}
+    if rests:  # Beside `city_7`, the label `city_night_7` belongs to another sequence.
+        pieces = {name: pieces[name] for name in pieces if _STARTS_WITH_NUMBER.search(rests[name])} or pieces
     at = length - 2
     if not labels.are_rows:
         columns = list(zip(*pieces.values(), strict=True))

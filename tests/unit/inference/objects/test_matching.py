@@ -186,3 +186,28 @@ def test_a_start_without_effect_is_reported():
     frames = InputFrames.of_images(map(Path, named("/data/{}.png", names)), None)
     with pytest.warns(SemraftWarning, match="objects_start has no effect"):
         match_frames(frames, LabelNames(names), start=0)
+
+
+@pytest.mark.parametrize(
+    ("labeled", "other"),
+    [("day/", "night/"), ("seq1/", "seq2/"), ("city/", "city_night/"), ("day_", "night_")],
+)
+def test_a_sequence_without_labels_does_not_get_those_of_another(labeled, other):
+    own, others = (named(f"{name}{{:04d}}", range(4)) for name in (labeled, other))
+    assert of_images([*others, *own], own) == [None] * 4 + own
+
+
+def test_labels_of_the_folder_beside_the_frames_are_reported(tmp_path):
+    (tmp_path / "day").mkdir()
+    (tmp_path / "day/0.png").touch()
+    frames = InputFrames.of_images([tmp_path / f"night/{k}.png" for k in range(3)], None)
+    with pytest.warns(SemraftWarning, match="named after day"):
+        match_frames(frames, LabelNames(named("day/{}", range(3))))
+
+
+def test_a_video_whose_name_begins_that_of_another(tmp_path):
+    own, others = (named(f"{name}_{{}}", range(1, 6)) for name in ("city", "city_night"))
+    (tmp_path / "city_night.mp4").touch()
+    assert of_video([*others, *own], tmp_path / "city.mp4") == own[:4]
+    with pytest.warns(SemraftWarning, match="named after city_night"):
+        of_video(others, tmp_path / "city.mp4")
