@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from benchmarks.results import tables
 from benchmarks.results.tables import Table, load_tables, report_table
-from benchmarks.tools.write_tables import PAGES, build_tables, fill_page
+from benchmarks.tools.write_tables import MARKED, PAGES, build_tables, fill_page
 
 from semraft.inference.revision import METHOD_REVISION
 
@@ -17,6 +17,11 @@ OF_A_NAMED_RELEASE = {"held-out"}
 def test_a_page_shows_the_stored_scores(page):
     text = page.read_text("utf-8")
     assert text == fill_page(text, build_tables()), "run `python -m benchmarks.tools.write_tables`"
+
+
+def test_every_table_is_marked_on_one_page():
+    marked = [mark["name"] for page in WITH_TABLES for mark in MARKED.finditer(page.read_text("utf-8"))]
+    assert sorted(marked) == sorted(build_tables())
 
 
 def test_the_scores_belong_to_the_present_method():
