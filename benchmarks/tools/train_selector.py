@@ -26,7 +26,14 @@ from tqdm import tqdm
 import semraft
 from semraft import runtime
 from semraft.geometry.types import SceneOptions
-from semraft.inference.scene.evidence import CHANNELS, COUNT, PER_PROPOSAL, collect_evidence
+from semraft.inference.scene.evidence import (
+    CHANNELS,
+    COUNT,
+    PER_PROPOSAL,
+    collect_evidence,
+    describe_pair,
+    rate_candidates,
+)
 from semraft.inference.scene.matching import HALF, length
 from semraft.inference.scene.proposals import propose
 from semraft.inference.scene.ratings import to_cells
@@ -70,7 +77,8 @@ def make_example(given: selector_inputs.Input, rng: np.random.Generator) -> Exam
         sample.moving1[HALF][None],
         (weight * valid * (1 + sample.moving1[HALF]))[None],
     )
-    arrays = [collect_evidence(proposals)[0], *(np.stack([to_cells(plane) for plane in one]) for one in maps)]
+    evidence = collect_evidence(rate_candidates(proposals), describe_pair(proposals))
+    arrays = [evidence, *(np.stack([to_cells(plane) for plane in one]) for one in maps)]
     return Example(*(torch.from_numpy(array).half() for array in arrays))
 
 

@@ -12,8 +12,8 @@ from jaxtyping import Float32
 
 from semraft.inference.scene.matching import Map, length, sample
 from semraft.inference.scene.proposals import Candidates, Proposals
-from semraft.inference.scene.ratings import Cells, compress, find_cells, rate_proposal, to_cells
-from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side
+from semraft.inference.scene.ratings import Rating, compress, find_cells, rate_proposal, to_cells
+from semraft.ops.kernels.side_tasks import map_side_by_side
 
 PER_PROPOSAL = 9
 """The number of channels that describe one proposal."""
@@ -23,18 +23,20 @@ COUNT = len(Candidates._fields)
 CHANNELS = COUNT * PER_PROPOSAL + COUNT * (COUNT - 1) // 2 + _SHARED
 
 
-def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"], list[Map]]:
-    """Return `CHANNELS` maps of about unit range, and the matching cost of each proposal on the half grid."""
+def rate_candidates(proposals: Proposals) -> list[Rating]:
+    """Return the rating of each candidate. Candidates that are the same array share one rating."""
     cells = find_cells(proposals.pair, proposals.geometry)
-    shared = SideTask(_describe_pair, proposals, cells)
-
-    # Several proposals may be the same array, whose evidence is computed once.
-    keys = [id(dense) for dense in proposals.candidates]
-    found = {id(dense): rating for dense, rating in proposals.rated if id(dense) in keys}
+    found = {id(dense): rating for dense, rating in proposals.rated}
     missing = {id(dense): dense for dense in proposals.candidates if id(dense) not in found}
     ratings = map_side_by_side(lambda dense: rate_proposal(proposals.pair, cells, dense), missing.values())
     found.update(zip(missing, ratings, strict=True))
+    return [found[id(dense)] for dense in proposals.candidates]
 
+
+def collect_evidence(ratings: list[Rating], shared: list[Map]) -> Float32[np.ndarray, "C h w"]:
+    """Return `CHANNELS` maps of about unit range, from `rate_candidates` and `describe_pair`."""
+    keys = [id(rating) for rating in ratings]
+    found = dict(zip(keys, ratings, strict=True))
     # A point is occluded if another point matches its target better, under any proposal.
     best_arrivals = np.min([one.best_arrivals for one in found.values()], axis=0)
     occlusion = {
@@ -46,14 +48,16 @@ def collect_evidence(proposals: Proposals) -> tuple[Float32[np.ndarray, "C h w"]
         for first, second in combinations(found, 2)
     }
     channels = [channel for key in keys for channel in (*found[key].channels, occlusion[key])]
-    same = np.zeros_like(cells.road)
+    same = np.zeros_like(best_arrivals)
     channels += [apart.get(frozenset(two), same) for two in combinations(keys, 2)]
-    return np.stack(channels + shared.result()), [found[key].point_cost for key in keys]
+    return np.stack(channels + shared)
 
 
-def _describe_pair(proposals: Proposals, cells: Cells) -> list[Map]:
+def describe_pair(proposals: Proposals) -> list[Map]:
+    """Return the channels that all proposals share."""
     pair = proposals.pair
     geometry = proposals.geometry
+    cells = find_cells(pair, geometry)
     pixels = cells.pixels
     road = cells.road
     gray = to_cells(pair.sources[..., 3])

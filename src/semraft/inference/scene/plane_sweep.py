@@ -91,8 +91,11 @@ def sweep(
     costs = bands[0] if len(bands) == 1 else np.concatenate(bands)
     best = np.empty_like(parallax)
     unoccluded = np.empty_like(parallax)
-    jumps = (((STEP_COST + (JUMP_COST - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities)
-    sweep_numba.semi_global_levels(costs, *jumps, *_step_costs(pair, camera.epipole), best)
+    row_jumps, column_jumps = (
+        ((STEP_COST + (JUMP_COST - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities
+    )
+    row_steps, column_steps = _step_costs(pair, camera.epipole)
+    sweep_numba.semi_global_levels(costs, row_jumps, column_jumps, row_steps, column_steps, best)
 
     found = levels[0] + spacing * best
     targets = camera.targets(found)

@@ -18,7 +18,7 @@ from jaxtyping import Float32
 
 from semraft.geometry.sizes import scaling
 from semraft.inference.scene.affinities import tie_objects
-from semraft.inference.scene.evidence import COUNT, collect_evidence
+from semraft.inference.scene.evidence import COUNT, collect_evidence, describe_pair, rate_candidates
 from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.scene.matching import Map, length, local_mean
 from semraft.inference.scene.overrides import Weights, favor_agreement, favor_better_matches, favor_hood
@@ -72,11 +72,14 @@ class Selection(NamedTuple):
 def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Selection:
     """Choose a proposal for each pixel of the given flow, which may be larger than the pair."""
     pair = proposals.pair
+    shared = SideTask(describe_pair, proposals)
     targets = SideTask(_interleave, proposals.candidates)
-    evidence, costs = collect_evidence(proposals)
+    rated = rate_candidates(proposals)
+    costs = [one.point_cost for one in rated]
+    fits = SideTask(_rate_costs, costs)
+    evidence = collect_evidence(rated, shared.result())
     with torch.inference_mode(), torch.autocast("cpu", enabled=False):
         logits = load_selector()(torch.from_numpy(evidence)[None])[0].contiguous().numpy()
-    fits = SideTask(_rate_costs, costs)
     _add_priors(logits[:COUNT], proposals)
     cells = _to_lanes(list(_softmax(logits[:COUNT])))
     ratings = [_to_half_grid(_sigmoid(logits[one]), pair.texture.shape) for one in (CONFIDENCE, MOVING)]

@@ -24,6 +24,7 @@ from semraft.inference.scene.camera import (
 from semraft.inference.scene.matching import ImagePair, Map, Positions, Region, length, transform
 from semraft.inference.scene.resting import is_background_at_rest
 from semraft.inference.scene.road import find_road, static_matches
+from semraft.ops.kernels.side_tasks import SideTask
 from semraft.sample import required
 
 MIN_POINTS = 60
@@ -75,8 +76,9 @@ def estimate_two_view(
         return stationary._replace(reason="the sequence shows that the camera is stationary")
     flowing = voters & (flow_px > STILL_PX)
     if known:
+        hinted = SideTask(_from_known_road, pair, known)
         drive, inlier_frac = _fit_drive(pair, matches, flowing, intrinsics, known)
-        return _with_known_road(pair, drive if inlier_frac > MIN_DRIVE_FRAC else None, known)
+        return _with_known_road(pair, drive if inlier_frac > MIN_DRIVE_FRAC else None, hinted.result())
     found = _fit_majority(pair, matches, voters, flowing, intrinsics, options)
     is_open = found.status in ("driving", "not rigid") or found.reason == CLOSE_CALL
     may_rest = is_open and resting.sum() > MIN_RESTING_VOTES * voters.sum()
@@ -182,14 +184,19 @@ def _fit_drive(
     return found, inlier_frac
 
 
-def _with_known_road(pair: ImagePair, drive: TwoView | None, known: RoadMotion) -> TwoView:
-    """Add a road from the hints to the pair's own camera if the two agree, or else take the hint's camera."""
+def _from_known_road(pair: ImagePair, known: RoadMotion) -> TwoView:
     motion = known.camera
     camera = to_parallax_model(motion.intrinsics, motion.rotation, motion.translation, pair.pixels)
     plane = transform(np.linalg.solve(motion.intrinsics.T, known.plane)[None], pair.pixels)[0]
+    return TwoView("driving", "the camera's motion is known from the sequence", camera, motion, plane)
+
+
+def _with_known_road(pair: ImagePair, drive: TwoView | None, hinted: TwoView) -> TwoView:
+    """Add a road from the hints to the pair's own camera if the two agree, or else take the hint's camera."""
+    plane = required(hinted.road)
     some = np.s_[::4, ::4]
     if drive is not None and (is_road := plane[some] > 0).any():
-        targets = camera.targets(plane)
+        targets = hinted.camera.targets(plane)
         parallax, _ = drive.camera.parallax(targets)
         targets = targets[:, *some]
         pixels = pair.pixels[:, *some]
@@ -197,4 +204,4 @@ def _with_known_road(pair: ImagePair, drive: TwoView | None, known: RoadMotion) 
         apart = apart_px / (1 + 0.05 * length(targets - pixels))
         if np.percentile(apart[is_road], 80) < 1 and np.median(parallax[some][is_road]) > 0:
             return drive._replace(road=np.where(plane > 0, parallax, plane))
-    return TwoView("driving", "the camera's motion is known from the sequence", camera, motion, plane)
+    return hinted

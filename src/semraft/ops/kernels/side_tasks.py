@@ -4,7 +4,7 @@ NumPy, OpenCV and the kernels release the GIL. A task that no thread has begun w
 in the caller's thread. Tasks can therefore be nested, and a limit of one thread starts no thread.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sized
 from concurrent.futures import Future, wait
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar, copy_context
@@ -62,7 +62,7 @@ def joining_side_tasks() -> Iterator[None]:
 
 def map_side_by_side(function: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
     """Apply a function to all items. Spare threads begin at the front, and the caller at the back."""
-    if not count_spare_threads():
+    if not count_spare_threads() or (isinstance(items, Sized) and len(items) < 2):
         return [function(item) for item in items]
     with joining_side_tasks():
         tasks = [SideTask(function, item) for item in items]

@@ -84,7 +84,14 @@ def average_and_add_priors(costs, slope, expected, pull, lowest, below_cost):
                 store(costs, y * size + x * count + k, convert(cost, np.uint8))
 
 
-def semi_global_levels(costs, row_jumps, column_jumps, row_steps, column_steps, best):
+def semi_global_levels(
+    costs: np.ndarray,
+    row_jumps: np.ndarray,
+    column_jumps: np.ndarray,
+    row_steps: np.ndarray,
+    column_steps: np.ndarray,
+    best: np.ndarray,
+) -> None:
     """Write the best level under semi-global matching (Hirschmueller, TPAMI 2008) in four directions.
 
     From a pixel to the next one in its row, a rise and a fall by one level cost `row_steps` (`2 w`). To the
@@ -100,7 +107,7 @@ def semi_global_levels(costs, row_jumps, column_jumps, row_steps, column_steps, 
     least = np.zeros((2, width), np.int16)
     penalties = row_jumps, column_jumps, row_steps, column_steps
 
-    def follow(part):
+    def follow(part: tuple[int, int, int]) -> None:
         back, start, stop = part
         _follow_paths(back, start, stop, costs, *penalties, paths[back], least[back], *sums, best)
 
