@@ -32,7 +32,13 @@ def static_matches(pixels: Positions, camera: ParallaxModel, matches: Positions)
     return parallax, px_per_unit, on_line
 
 
-def find_road(pair: ImagePair, camera: ParallaxModel, matches: Positions, voters: Region) -> Map | None:
+def find_road(
+    pair: ImagePair,
+    camera: ParallaxModel,
+    matches: Positions,
+    voters: Region,
+    max_below_frac: float = MAX_BELOW_FRAC,
+) -> Map | None:
     """Return the parallax of the road's plane at every point, or None if there is no road.
 
     The road is the level plane with its horizon in the image that explains most of the lower part of the
@@ -64,7 +70,7 @@ def find_road(pair: ImagePair, camera: ParallaxModel, matches: Positions, voters
         return None
     road: Map = transform(plane[None], pair.pixels)[0]
     is_road = np.median((values * scale)[on_plane]) > MIN_ROAD_PX
-    return road if is_road and _below_frac(pair, camera, matches, voters, road) < MAX_BELOW_FRAC else None
+    return road if is_road and _below_frac(pair, camera, matches, voters, road) < max_below_frac else None
 
 
 def _below_frac(

@@ -16,6 +16,8 @@ from semraft.ops.kernels.side_tasks import SideTask
 
 BELOW_ROAD_FRAC = 0.05
 """How far a static point may lie below the road, as a fraction of the road's parallax. 1 px is added."""
+MAX_SWEPT_BELOW_FRAC = 1 / 3
+"""The sweep has few false matches, so a plane with more of them below it is a bank beside the road."""
 OBJECT_RELIEF_PX = 2.0
 """A match on an object that is farther than this from the local plane is treated as a reflection."""
 MIN_KNOWN_POINTS = 50
@@ -61,7 +63,7 @@ def solve_static_scene(
     targets = camera.targets(parallax)
     measured = known & background & (length(targets - pair.pixels) > 1)
     if search_road:
-        better = find_road(pair, camera, targets, measured & matches.textured)
+        better = find_road(pair, camera, targets, measured & matches.textured, MAX_SWEPT_BELOW_FRAC)
         if better is not None:
             road = better
         marked = find_marked_road(pair, camera, road, background & matches.usable & (slope > MARK_SLOPE))
