@@ -38,11 +38,13 @@ MIN_OBJECT_FRAC = 0.25
 def find_bare_road(proposals: Proposals, road: Map, targets: Positions) -> Region:
     """Find the unlabeled points below the horizon that have non-static flow but belong to no object."""
     gray2 = SideTask(cv2.extractChannel, proposals.pair.features[1], 3)
+    is_distinct = SideTask(can_distinguish, proposals.pair, targets, proposals.candidates.road)
     unlabeled = proposals.objects == 0
     suspect = is_not_static(proposals.pair, proposals.geometry, targets) & unlabeled
     if not (suspect & (road > 0)).any():
         return np.zeros_like(suspect)
     evidence = suspect & _contradicts(proposals.pair, gray2.result(), targets, proposals.candidates.road)
+    evidence &= is_distinct.result()
     evidence &= local_mean(evidence.astype(np.float32), 5) > MIN_DENSITY
     _, parts = cv2.connectedComponents(suspect.view(np.uint8))
     has_evidence = np.bincount(parts[evidence], minlength=parts.max() + 1) > 0
@@ -62,11 +64,10 @@ def find_bare_road(proposals: Proposals, road: Map, targets: Positions) -> Regio
 
 
 def _contradicts(pair: ImagePair, gray2: Map, targets: Positions, others: Positions) -> Region:
-    """Return the points whose own texture matches at their targets, and clearly worse at the others."""
-    is_distinct = SideTask(can_distinguish, pair, targets, others)
+    """Return the points that match at their targets, and clearly worse at the others."""
     gray1 = np.ascontiguousarray(pair.sources[..., 3])
     own, other = map_side_by_side(lambda one: _mismatch(sample(gray2, one) - gray1), (targets, others))
-    return np.asarray(is_distinct.result() & (other - own > MIN_GAIN))
+    return np.asarray(other - own > MIN_GAIN)
 
 
 def _mismatch(difference: Map) -> Map:

@@ -46,7 +46,11 @@ def fit_local_planes(
     moments = np.empty((2, *parallax.shape, planes_numba.MOMENTS))
     channels = (0,) * planes_numba.MOMENTS
     fit = np.empty_like(parallax)
-    for _ in range(2):
+    for is_repeated in (False, True):
+        if is_repeated:
+            # Reflections, windows and gaps match behind their surface, so only such matches lose weight.
+            behind_px = np.maximum(fit - parallax, 0) * px_per_unit
+            weights = known / (1 + behind_px**2)
         in_threads(planes_numba.weighted_moments, len(fit), parallax, weights, moments)
         map_side_by_side(lambda group: scene_numba.spread_along_links(group, *links, channels), moments)
         in_threads(
@@ -59,7 +63,4 @@ def fit_local_planes(
             UPRIGHT,
             fit,
         )
-        # Reflections, windows and gaps match behind their surface, so only such matches lose weight.
-        behind_px = np.maximum(fit - parallax, 0) * px_per_unit
-        weights = known / (1 + behind_px**2)
     return fit

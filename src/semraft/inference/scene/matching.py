@@ -10,6 +10,7 @@ from semraft.geometry.derived import once_per_frame, to_gray
 from semraft.geometry.types import Region as Region
 from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.cpu import matching_numba
+from semraft.ops.kernels.side_tasks import map_side_by_side, split_rows
 from semraft.sample import Image
 
 Positions = Float32[np.ndarray, "2 _ _"]
@@ -79,9 +80,17 @@ class ImagePair(NamedTuple):
         targets = np.ascontiguousarray(targets, np.float32).reshape(2, *sources.shape[:2])
         cost = np.empty(sources.shape[:2], np.float32)
         is_open = np.zeros((0, 0), np.uint8) if self.is_open is None else self.is_open
-        matching_numba.match_costs(
-            sources, self.features[1], is_open, targets, np.float32(NEUTRAL_COST), cost, cells
-        )
+        neutral = np.float32(NEUTRAL_COST)
+
+        def match_rows(rows: slice) -> None:
+            some = np.ascontiguousarray(targets[:, rows])
+            matching_numba.match_costs(
+                sources[rows], self.features[1], is_open, some, neutral, cost[rows], cells
+            )
+
+        # A box is too small to split, and a cell spans two rows.
+        is_split = box is EVERYWHERE and not cells.size
+        map_side_by_side(match_rows, split_rows(len(cost)) if is_split else [slice(None)])
         return cost
 
     def local_cost(self, targets: Positions, side: int = 5, box: Box = EVERYWHERE) -> Map:
@@ -168,7 +177,10 @@ def length(vectors: Float[np.ndarray, "2 ..."]) -> np.ndarray:
 
 def transform(matrix: Float[np.ndarray, "rows 3"], points: Float32[np.ndarray, "2 ..."]) -> np.ndarray:
     """Multiply each point (x, y, 1) by a matrix. The result has one plane for each row of the matrix."""
-    return np.stack([a * points[0] + b * points[1] + c for a, b, c in matrix.astype(np.float32)])
+    planes = np.empty((len(matrix), points[0].size), np.float32)
+    flat = np.ascontiguousarray(points).reshape(2, points[0].size)
+    matching_numba.transform_points(np.ascontiguousarray(matrix, np.float32), flat, planes)
+    return planes.reshape(len(matrix), *points.shape[1:])
 
 
 def dilate(region: Region, height: int, width: int | None = None) -> Region:

@@ -82,7 +82,7 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
         logits = load_selector()(torch.from_numpy(evidence)[None])[0].contiguous().numpy()
     _add_priors(logits[:COUNT], proposals)
     cells = _to_lanes(list(_softmax(logits[:COUNT])))
-    ratings = [_to_half_grid(_sigmoid(logits[one]), pair.texture.shape) for one in (CONFIDENCE, MOVING)]
+    ratings = [SideTask(_to_probability, logits[one], pair.texture.shape) for one in (CONFIDENCE, MOVING)]
     weights = _weigh_points(proposals, cells, fits.result(), costs)
 
     to_pair = scaling(given.shape, pair.size).astype(np.float32)
@@ -102,17 +102,13 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
         )
 
     map_side_by_side(blend, split_rows(len(rows)))
-    return Selection(flow, given_share, *ratings)
+    return Selection(flow, given_share, *(one.result() for one in ratings))
 
 
 def _softmax(logits: Float32[np.ndarray, "proposals h w"]) -> Float32[np.ndarray, "proposals h w"]:
     """Convert logits to probabilities. Torch's rounding would depend on the number of threads."""
     odds = np.exp(logits - logits.max(axis=0))
     return np.asarray(odds / odds.sum(axis=0))
-
-
-def _sigmoid(logits: Map) -> Map:
-    return np.asarray((1 + np.tanh(logits / 2)) / 2)
 
 
 def _rate_costs(costs: list[Map]) -> Weights:
@@ -183,6 +179,7 @@ def _to_lanes(maps: list[Map]) -> Float32[np.ndarray, "_ _ lanes"]:
     return np.asarray(cv2.merge(maps + [np.zeros_like(maps[0])] * (scene_numba.LANES - len(maps))))
 
 
-def _to_half_grid(cells: Map, size: tuple[int, ...]) -> Map:
-    values = cv2.resize(cells, None, fx=2, fy=2)
+def _to_probability(logits: Map, size: tuple[int, ...]) -> Map:
+    """Apply the sigmoid to the cells, and interpolate them on the half grid."""
+    values = cv2.resize((1 + np.tanh(logits / 2)) / 2, None, fx=2, fy=2)
     return np.asarray(cv2.copyMakeBorder(values, 0, size[0] % 2, 0, size[1] % 2, cv2.BORDER_REPLICATE))

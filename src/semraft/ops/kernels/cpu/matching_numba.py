@@ -81,6 +81,17 @@ def vector_lengths(vectors, lengths):
         lengths[at] = np.sqrt(x[at] * x[at] + y[at] * y[at])
 
 
+@exact_kernel
+def transform_points(matrix, points, planes):
+    """Write the product of a matrix (`rows 3`) with each point (`2 N`), whose third coordinate is 1."""
+    x, y = points[0], points[1]
+    for row in range(len(matrix)):
+        a, b, c = matrix[row, 0], matrix[row, 1], matrix[row, 2]
+        plane = planes[row]
+        for at in range(len(plane)):
+            plane[at] = a * x[at] + b * y[at] + c
+
+
 @kernel
 def unit_patches(padded, points, side, patches):
     """Write the patch at each point, with a mean of 0 and a norm of 1, as `N/BLOCK side*side BLOCK`."""

@@ -62,6 +62,9 @@ def use_known_depth(
         return scene, known if scene.status != "not rigid" else None
     full = image1.shape[:2]
     size = reduced_size(full, np.clip(full[0] * full[1] / 9, MIN_GRID_PIXELS, GRID_PIXELS))
+    shrinking = SideTask(
+        lambda: [shrink(to_gray(image), size).astype(np.float32) for image in (image1, image2)]
+    )
     now = scene.resized(size)
     static_px = STATIC_PX * size[1] / full[1]
     camera = required(now.camera)
@@ -70,7 +73,7 @@ def use_known_depth(
     static, targets = (pixels + flow.transpose(2, 0, 1) for flow in (now.static_flow, now.flow))
     is_fixed = interpolate((~fixed).astype(np.float32), size) == 0
     usable = ~now.moving & ~is_fixed
-    grays = [shrink(to_gray(image), size).astype(np.float32) for image in (image1, image2)]
+    grays = shrinking.result()
     trust = now.confidence * usable * _rate_match(grays, targets, is_fixed, MISMATCH, UNSEEN)
     tolerance_px = static_px + STATIC_FRAC * length(static - pixels)
     is_static = length(targets - static) < tolerance_px

@@ -374,10 +374,12 @@ class Steps:
         )
         return motions
 
+    @joining_side_tasks()
     def _describe_discovered(
         self, task: Task, scene: Scene, facts: CameraFacts, regions: Instances, tracks: ObjectTracks
     ) -> tuple[list[ObjectMotion], ObjectTracks]:
         pinhole, pair, _, _ = task.rectified
+        resizing = SideTask(getattr, scene, "static_flow") if regions.count else None  # It is deferred.
         earlier = self.state.handover.scene
         earlier_flow = None if earlier is None else pinhole.restore_flow(earlier.flow, scene.flow.shape)
         regions = self._discovered.update(task.pair.image1, regions, earlier_flow)
@@ -386,6 +388,8 @@ class Steps:
         readings, tracks = follow_objects(
             tracks, pinhole.rectify_objects(regions), images, facts, flow, is_labeled=False
         )
+        if resizing is not None:
+            resizing.result()
         return describe_objects(regions, readings, scene, facts, is_labeled=False), tracks
 
 
