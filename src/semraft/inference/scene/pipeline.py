@@ -17,15 +17,16 @@ from semraft.inference.scene.moving import find_moving, static_parallax
 from semraft.inference.scene.proposals import Proposals, propose
 from semraft.inference.scene.selection import Selection, select
 from semraft.inference.scene.unlabeled import halve_brightness
-from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
+from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks, without_spare_threads
 from semraft.sample import Flow, Image, required
 from semraft.system.memory import raise_trim_threshold
 
+MIN_THREADED_PIXELS = 60_000
+"""On smaller images, waking a thread takes longer than the stage that it would run."""
 OFF_ROAD_SMOOTHNESS = 15.0
 """The smoothness of the subpixel refinement without a road. A street's value flattens small moving things."""
 
 
-@joining_side_tasks()
 def refine_scene(
     image1: Image,
     image2: Image,
@@ -43,7 +44,8 @@ def refine_scene(
     size = image1.shape[:2]
     box, first, second = _without_bars(image1, image2)
     flow, objects = (None if array is None else np.ascontiguousarray(array[box]) for array in (flow, objects))
-    scene = _refine(first, second, flow, objects, options, hints.cropped(*box))
+    with joining_side_tasks() if size[0] * size[1] >= MIN_THREADED_PIXELS else without_spare_threads():
+        scene = _refine(first, second, flow, objects, options, hints.cropped(*box))
     if first.shape[:2] != size:
         scene = _with_bars(scene.resized(first.shape[:2]), box, size)
     size = scene.moving.shape if stays_reduced else size

@@ -24,6 +24,7 @@ MAX_BANDS = 4
 """More threads would mostly wait for the GIL, unless they run only a kernel."""
 _unread: ContextVar[set[Future[Any]]] = ContextVar("unread")
 """The tasks of the innermost `joining_side_tasks` whose results have not been read."""
+_is_serial = ContextVar("is_serial", default=False)
 
 
 class SideTask(Generic[Result]):
@@ -60,6 +61,16 @@ def joining_side_tasks() -> Iterator[None]:
             unread -= futures
 
 
+@contextmanager
+def without_spare_threads() -> Iterator[None]:
+    """Run the tasks of a block in the calling thread."""
+    token = _is_serial.set(True)
+    try:
+        yield
+    finally:
+        _is_serial.reset(token)
+
+
 def map_side_by_side(function: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
     """Apply a function to all items. Spare threads begin at the front, and the caller at the back."""
     if not count_spare_threads() or (isinstance(items, Sized) and len(items) < 2):
@@ -77,4 +88,4 @@ def split_rows(height: int, max_bands: int = MAX_BANDS) -> list[slice]:
 
 def count_spare_threads() -> int:
     """Return the number of threads that may work beside the calling thread."""
-    return torch.get_num_threads() - 1
+    return 0 if _is_serial.get() else torch.get_num_threads() - 1

@@ -8,7 +8,7 @@ import pytest
 import torch
 
 import semraft
-from semraft.inference.scene import dense
+from semraft.inference.scene import dense, pipeline
 from semraft.ops.kernels import side_tasks
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks, map_side_by_side
 from tests.patience import PATIENCE_S
@@ -28,6 +28,12 @@ def test_two_tasks_run_at_once_and_may_start_further_tasks():
         return map_side_by_side(str, [number, -number])
 
     assert map_side_by_side(meet, [1, 2]) == [["1", "-1"], ["2", "-2"]]
+
+
+def test_a_block_can_do_without_spare_threads():
+    with side_tasks.without_spare_threads():
+        assert side_tasks.split_rows(10) == [slice(0, 10)]
+    assert side_tasks.split_rows(10) == [slice(0, 5), slice(5, 10)]
 
 
 def test_an_error_reaches_the_caller():
@@ -60,6 +66,7 @@ def test_an_error_awaits_the_running_task_and_drops_the_waiting_one(monkeypatch)
 
 
 def test_a_stream_respects_one_thread_and_gives_the_same_result_with_three(monkeypatch):
+    monkeypatch.setattr(pipeline, "MIN_THREADED_PIXELS", 0)
     shrunk = []
     shrink = dense.shrink
     monkeypatch.setattr(dense, "shrink", lambda *given: shrunk.append(1) or shrink(*given))
