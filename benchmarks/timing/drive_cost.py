@@ -34,7 +34,15 @@ import av
 import cv2
 import numpy as np
 from benchmarks.results import camera
-from benchmarks.results.tables import Cell, Table, add_store_option, print_header, print_row, report_table
+from benchmarks.results.tables import (
+    Cell,
+    Table,
+    add_store_option,
+    load_tables,
+    print_header,
+    print_row,
+    report_table,
+)
 from benchmarks.timing import video_job
 
 import semraft
@@ -171,16 +179,26 @@ def run_streams(
     return [cost._replace(dis_s=dis_s) for cost in costs]
 
 
+def name_row(clip: Clip, max_side: int | None) -> str:
+    return clip.name if max_side is None else f"{clip.name}, `max_side={max_side}`"
+
+
+def load_cost(row: str) -> Cost:
+    """Read a row of the stored table, so that the plot agrees with it."""
+    table = load_tables()["streams"]
+    in_dis, epe, fl = (table.get_cell(row, column) for column in list(table.columns)[1:])
+    return Cost([in_dis], [], [1.0], [(epe, fl)])
+
+
 def stream(options: argparse.Namespace) -> None:
     columns = {"`Stream(fast=True)`": "", "time": ".1f", "EPE, px": ".2f", "Fl, %": ".1f"}
     with versions(options.release) as processes:
         rows: list[list[list[Cell]]] = [[] for _ in processes]
         for clip in [*kitti_drives(options), dashcam(options)]:
             for side in (None, 621) if clip.references else (None,):
-                name = clip.name if side is None else f"{clip.name}, `max_side={side}`"
                 for own, cost in zip(rows, run_streams(processes, clip, max_side=side), strict=True):
                     scores = np.mean(cost.scores, axis=0) if cost.scores else (None, None)
-                    own.append([name, cost.in_dis, *scores])
+                    own.append([name_row(clip, side), cost.in_dis, *scores])
     report_table("streams", Table(columns, rows[0]), options.store)
     if options.release:
         print(f"\nRelease {RELEASE}:\n\n{Table(columns, rows[1]).to_markdown()}")
@@ -227,7 +245,12 @@ def plot(options: argparse.Namespace) -> None:
             cost.score(flow, clip.references[number])
     others = {name: cost._replace(dis_s=others["medium"].cpu_s) for name, cost in others.items()}
     with versions(with_release=False) as processes:
-        sizes = {str(side): run_streams(processes, clip, max_side=side)[0] for side in (414, 621, 932, 1242)}
+        sizes = {
+            "414": run_streams(processes, clip, max_side=414)[0],
+            "621": load_cost(name_row(clip, 621)),
+            "932": run_streams(processes, clip, max_side=932)[0],
+            "1242": load_cost(name_row(clip, None)),
+        }
         default = run_streams(processes, clip, fast=False)[0]
     curves = {
         "OpenCV's DIS": {name: others[name] for name in PRESETS},
