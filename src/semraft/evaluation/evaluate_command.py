@@ -219,9 +219,11 @@ def unlike_validation(model: FlowNetwork, num_updates: int, precision: str, star
     own = model.validation_updates, model.validation_precision
     if (num_updates, precision, start, finish) == (*own, model.validation_start, model.validation_finish):
         return ""
-    first = "" if start == model.validation_start else f" and {option('start', start)}"
-    last = "" if finish == model.validation_finish else f" and {option('finish', finish)}"
+    choices = {"start": (start, model.validation_start), "finish": (finish, model.validation_finish)}
+    differing = {name: values for name, values in choices.items() if values[0] != values[1]}
+    used = "".join(f" and {option(name, value)}" for name, (value, _) in differing.items())
+    usual = "".join(f" and {option(name, value)}" for name, (_, value) in differing.items())
     return (
-        f"scored with {num_updates} iterations{first}{last} in {precision}; its weights default to "
-        f"{model.validation_updates} in {model.validation_precision}, which gives different numbers"
+        f"scored with {num_updates} iterations{used} in {precision}; its weights default to "
+        f"{model.validation_updates} in {model.validation_precision}{usual}, which gives different numbers"
     )
