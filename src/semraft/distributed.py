@@ -97,8 +97,9 @@ def _unused_store() -> dict[str, Any]:
     """
     if not (number := next(_joins)) or os.environ.get("TORCHELASTIC_USE_AGENT_STORE") != "True":
         return {}
-    store, rank, count = next(torch.distributed.rendezvous("env://", timeout=STEP_WAIT))
-    return {"store": torch.distributed.PrefixStore(f"run-{number}", store), "rank": rank, "world_size": count}
+    store, rank, count = next(torch.distributed.rendezvous("env://", timeout=STEP_WAIT))  # type: ignore[attr-defined]
+    own = torch.distributed.PrefixStore(f"run-{number}", store)  # type: ignore[attr-defined]
+    return {"store": own, "rank": rank, "world_size": count}
 
 
 def leave_processes(processes: Processes) -> None:
