@@ -20,8 +20,9 @@ VALIDATIONS_APART = ((2, 5.0), (4, 3.0))
 """Pairs (count, factor): `count` consecutive validations must all exceed the best level by `factor` times
 the usual difference between validations."""
 MAX_AVERAGED, MAX_LUCK = 8, 3.0
-CLEAR_RISE_FRAC = 0.1
-"""A lasting rise keeps the latest two validations this far above the best level."""
+CLEAR_RISE_FRAC = 0.15
+"""A lasting rise keeps the latest two validations this far above the best level. That is three times the
+scatter of a healthy run's validations."""
 WORSE_THAN_START_FRAC = 0.1
 UNDONE_FRAC = 0.15
 MIN_RISE_PX = 0.1

@@ -27,7 +27,7 @@ def validated(*curves):
     ("curves", "back_to"),
     [
         pytest.param([HEALTHY], None, id="falling"),
-        pytest.param([(*HEALTHY, 1.08, 1.08, 1.08, 1.08)], None, id="small"),
+        pytest.param([(*HEALTHY, 1.14, 1.14, 1.14, 1.14)], None, id="small"),
         pytest.param([(*HEALTHY, 1.9)], None, id="once"),
         pytest.param([(*HEALTHY, 1.9, 1.3)], None, id="recovering"),
         pytest.param([(*HEALTHY, 1.5, 1.5, 1.0)], None, id="recovered"),
