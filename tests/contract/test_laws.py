@@ -4,6 +4,7 @@ import builtins
 import itertools
 import os
 import signal
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -131,9 +132,13 @@ def interrupting(syncs):
     owner, name = (os, "fsync") if syncs else (builtins, "print")
     function = getattr(owner, name)
     numbers = itertools.count()
+    pressed = threading.Event()
 
     def interrupt(*arguments, **options):
-        if next(numbers) == syncs // 4 * 2:  # A write syncs its file and then its folder.
+        is_due = next(numbers) >= syncs // 4 * 2  # A write syncs its file and then its folder.
+        # A worker's signal would reach the main thread at a line that depends on the timing.
+        if is_due and threading.current_thread() is threading.main_thread() and not pressed.is_set():
+            pressed.set()
             CtrlC()
         return function(*arguments, **options)
 
