@@ -18,7 +18,7 @@ car never stops (model-labelled). The clips allow these checks:
 Stop detection is tested on three cameras of KITTI and DDAD that are stationary beside moving traffic. The
 stop is detected in 17 of their 18 pairs, which get the status `standing`.
 
-On eight drives, `steps` gave these scores with release 0.9.0:
+On eight drives, `steps` gave these scores with release 0.9.0 or earlier:
 
 | turned off | speed error (%) | no speed (%) | EPE / Fl | static pixels marked as moving (%) |
 | --- | --- | --- | --- | --- |

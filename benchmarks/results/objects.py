@@ -11,7 +11,7 @@ In a KITTI traffic jam from Udacity's SFND_3D_Object_Tracking, the time to colli
 median error of 7 % and a maximum error of 25 %. The ground truth was computed from lidar by a program that is
 not included.
 
-In release 0.9.0, `--without-rigid-bodies` doubled the Fl on moving vehicles with `detect`.
+In release 0.9.0 or earlier, `--without-rigid-bodies` doubled the Fl on moving vehicles with `detect`.
 """
 
 import argparse
