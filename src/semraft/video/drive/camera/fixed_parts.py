@@ -260,11 +260,12 @@ def _find_hood(edges: Map, road_above: Map, road_below: Map, seen_road: Region) 
     edges, road_above, road_below = (values[top:, ::2].copy() for values in (edges, road_above, road_below))
     edges[-4:] = 0  # Encoders leave lines along the border.
     through = road_above * road_below
+    penalty = 2 * np.maximum(cv2.blur(through, (7, 3)) - 0.1, 0)
     rows, columns = np.arange(len(edges))[:, None], np.arange(edges.shape[1])
     floor = np.full(len(columns), len(edges))
     lowest_road = np.where(seen_road[top:, ::2], rows, 0).max(axis=0)
     for _ in range(3):  # The strongest edge may be a bar's, the dashboard's or a reflection's.
-        gains = np.where(rows >= floor - 1, np.float32(0), 0.6 * edges - 0.3)
+        gains = np.where(rows >= floor - 1, np.float32(0), 0.6 * edges - 0.3 - penalty)
         path = np.empty_like(columns)
         trace_path(gains.astype(np.float32), np.array([0, 0.3, 0.9], np.float32), path)
         on_edge = dilate(edges > 0.5, 3)[path, columns]
