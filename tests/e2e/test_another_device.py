@@ -186,6 +186,7 @@ def test_a_step_and_a_prediction_on_fake_cuda_tensors() -> None:
     assert found["prediction"]["correlate_kernel"] == 2
 
 
+@pytest.mark.slow
 def test_flow_by_the_kernels_of_a_gpu(told: Told, tmp_path: Path) -> None:
     """The Triton kernels run in Triton's interpreter, so no GPU is needed."""
     checkpoint, rng = tmp_path / "tiny.pt", np.random.default_rng(0)

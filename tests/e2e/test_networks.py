@@ -42,6 +42,7 @@ def write_frames():
         write_image(Path(name), image)
 
 
+@pytest.mark.slow
 def test_the_example_network_trains_resumes_freezes_and_exports_with_both_heads(call):
     assert EXAMPLE in (EXAMPLES.parent / "docs/reference/plugins.md").read_text("utf-8")
     Path("net.py").write_text(EXAMPLE)
@@ -163,6 +164,7 @@ def test_the_other_commands_work_with_sea_raft(call):
     call("evaluate run --dataset world --pairs 1 --size 64 96")
 
 
+@pytest.mark.slow
 def test_sea_raft_resumes_exactly_and_is_exported(call):
     train = f"{TRAIN} --model.arch sea-raft-s --optim.learning-rate 1e-5 --optim.steps 2 --optim.ema 0.5"
     call(f"{train} --out run")

@@ -11,7 +11,9 @@ from tests.releases.history import RELEASES
 
 SLOW = {
     ("a4455f6", "training"),
+    ("91fde0ab", "training"),
     ("2f4e4668", "training"),
+    ("04810795", "training"),
     ("9e34d34d", "prediction"),
     ("288a55ef", "training"),
     ("288a55ef", "prediction"),

@@ -132,6 +132,7 @@ def test_a_stopped_comparison_and_the_uncertainty_are_written_again_with_the_sam
     np.testing.assert_allclose(new, old, atol=1e-3)
 
 
+@pytest.mark.slow
 def test_an_exported_graph_keeps_its_outputs_and_classes():
     run(f"export with-decoder.pt again.pt2 {EXPORT}")
     frames = torch.from_numpy(np.resize(made_up_images(), (2, 128, 128, 3))).split(1)

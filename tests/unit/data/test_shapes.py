@@ -249,6 +249,7 @@ def test_truth_equals_a_slow_renderer(index: int, direction: str) -> None:
     assert wrong <= 2
 
 
+@pytest.mark.slow
 def test_pictures_equal_a_slow_renderer() -> None:
     """The reference averages 6x6 points per pixel, which is exact only in scene 3, without mipmaps."""
     inside: dict[int, list[float]] = {}

@@ -150,7 +150,7 @@ for model in semraft.raft_tiny().eval(), semraft.sea_raft_s().eval():
 """
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_built_in_networks_compile_to_one_graph_on_a_cpu():
     """It runs in its own process, because torch cannot compile the tests' checks of types."""
     subprocess.run([sys.executable, "-c", COMPILE], check=True, timeout=PATIENCE_S)

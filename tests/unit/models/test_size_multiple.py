@@ -90,7 +90,7 @@ def test_an_invalid_multiple_is_named(frames):
         semraft.predict(model, *frames[:2])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(("build", "step"), [(WithBatchNorm, 8), (IterativeOf32, 32)])
 def test_an_export_takes_all_multiples_from_the_smallest_size(build, step, tmp_path, rng, monkeypatch):
     monkeypatch.setattr(jaxtyping.config, "jaxtyping_disable", True)  # The checks would fix the sizes.
