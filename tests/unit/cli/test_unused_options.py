@@ -11,6 +11,8 @@ from semraft.config.label_models import ObjectOptions, warn_of_unused
 from semraft.data.files.pictures import write_image
 from semraft.video.sequence.jobs.job import Job
 
+pytestmark = pytest.mark.extended
+
 EVALUATE = "evaluate zero --dataset shapes --size 64 64 --pairs 1"
 PREDICT = "predict frames --out out"
 

@@ -33,6 +33,8 @@ TRAIN = (sys.executable, str(Path(__file__).with_name("pretended_gpus.py")))
 WITH_LARGE = replace(STUDY, variants={"large": STUDY.variants["other"], "base": BASE}, seeds=(0,))
 RUN = ("study", "run", STUDY.name, "--out", ".")
 
+pytestmark = pytest.mark.extended
+
 
 def pretend(patch):
     patch.setitem(STUDIES, STUDY.name, WITH_LARGE)
@@ -186,7 +188,6 @@ def processes_in(folder):
     return [p for p in psutil.process_iter(["cmdline"]) if str(folder) in " ".join(p.info["cmdline"] or ())]
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 12))])
 def test_commands_that_start_and_stop_at_random_keep_their_gpus_busy_and_train_each_run_once(seed, tmp_path):
     rng = random.Random(seed)
