@@ -97,6 +97,7 @@ def _unused_store() -> dict[str, Any]:
     """
     if not (number := next(_joins)) or os.environ.get("TORCHELASTIC_USE_AGENT_STORE") != "True":
         return {}
+    # torch.distributed offers these two names, but does not export them to type checkers.
     store, rank, count = next(torch.distributed.rendezvous("env://", timeout=STEP_WAIT))  # type: ignore[attr-defined]
     own = torch.distributed.PrefixStore(f"run-{number}", store)  # type: ignore[attr-defined]
     return {"store": own, "rank": rank, "world_size": count}

@@ -84,7 +84,7 @@ def _placed_words(path: Path) -> Counter[str]:
 
 
 def spelled_folders(one: Path, other: Path) -> int:
-    """Count the folders of either path that the other has in its name, as `seq2_7` has those of `seq2/7`."""
+    """Count the folders of either path that occur in the other's name, such as `seq2` in `seq2_7`."""
     nested, flat = sorted((one, other), key=lambda path: len(numbers(path.stem)))
     rest = flat.stem
     count = 0

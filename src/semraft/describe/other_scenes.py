@@ -39,7 +39,7 @@ def within_scenes(owners: Owners, kinds: Mapping[Path, Kind], frames: Sequence[P
 
 
 def role_words(path: Path, frame: Path) -> frozenset[str]:
-    """Return the words that occur in the path of a file but not in that of its frame."""
+    """Return the words that occur in a file's path but not in its frame's path."""
     return frozenset(word for word in words(path) - words(frame) if not word.isdigit())
 
 

@@ -1,4 +1,4 @@
-"""The values that a Python program writes mean the same as those of the command line."""
+"""A value means the same in a Python program and on the command line."""
 
 from pathlib import Path
 

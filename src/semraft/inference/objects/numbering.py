@@ -40,7 +40,7 @@ def label_numbers(
 
 
 def _counts_absent_frames(frames: list[int], last_label: int) -> bool:
-    """Return whether labels also count the numbers that the names skip, as those of the full video do."""
+    """Return whether labels also count the numbers that the names skip, as a full video's labels do."""
     span = frames[-1] - frames[0]
     if span < 2 * len(frames):
         return True

@@ -137,7 +137,8 @@ def _follow_paths(
     totals = np.empty(count, np.int16)
     levels = np.arange(count).astype(np.int16)
     for row in range(start, stop):
-        y, row_least = height - 1 - row if back else row, np.int16(0)
+        y = height - 1 - row if back else row
+        row_least = np.int16(0)
         decides = y < len(forward) if back else y >= len(forward)
         column_step = column_steps[back, y - 1 + back], column_steps[1 - back, y - 1 + back]
         for column in range(width):
@@ -155,7 +156,8 @@ def _follow_paths(
                 across = _passed_on(paths, before + k, row_least, row_step, row_jump)
                 store(paths, below + k, down + cost)
                 store(paths, after + k, across + cost)
-                lowest, lowest_in_row = min(lowest, down + cost), min(lowest_in_row, across + cost)
+                lowest = min(lowest, down + cost)
+                lowest_in_row = min(lowest_in_row, across + cost)
                 both = down + across
                 if decides:
                     if back:
@@ -170,12 +172,14 @@ def _follow_paths(
                     store(forward, at + k, convert(both >> 1, np.uint8))
             least[x], row_least = lane_min(lowest), lane_min(lowest_in_row)
             if decides:
-                winning, winners = lane_min(lowest_total), (lowest & 0) + count
+                winning = lane_min(lowest_total)
+                winners = (lowest & 0) + count
                 for k in range(0, count, LANES):
                     is_best = winning >= load(totals, k, LANES)
                     winners = min(winners, where(is_best, load(levels, k, LANES), count))
                 k = min(max(lane_min(winners), 1), count - 2)
-                slope, bend = totals[k - 1] - totals[k + 1], totals[k - 1] + totals[k + 1] - 2 * totals[k]
+                slope = totals[k - 1] - totals[k + 1]
+                bend = totals[k - 1] + totals[k + 1] - 2 * totals[k]
                 best[y, x] = k + min(max(slope / max(2.0 * bend, 1e-6), -1.0), 1.0)
 
 
