@@ -54,7 +54,7 @@ INNER_ORDER = [
 ]
 """The parts of the larger packages, from bottom to top."""
 UPWARD_IMPORTS = {
-    ("semraft.api", "semraft.compat.stored_runs"),
+    ("semraft.api.training", "semraft.compat.stored_runs"),
     ("semraft.video.adaptation.request", "semraft.compat.adaptation"),
     ("semraft.config.run", "semraft.compat.configs"),
     ("semraft.results.analysis.runs", "semraft.compat.object_scores"),

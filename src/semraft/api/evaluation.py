@@ -1,0 +1,174 @@
+"""Score networks, classical methods and flow files from Python."""
+
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
+from typing import Any, Literal
+
+import torch
+from torch import nn
+
+from semraft.config import (
+    KernelChoice,
+)
+from semraft.config.data import IdTable, ScoredClasses, Split
+from semraft.config.label_models import ObjectOptions
+from semraft.evaluation import evaluate_command
+from semraft.evaluation.baselines import BASELINES
+from semraft.evaluation.score_files import ScoreFiles
+from semraft.inference.settings import Finish, NamedStart
+from semraft.models.kernel_choice import use_kernels
+from semraft.notices import warn
+from semraft.plugins.loading import Plugins
+from semraft.plugins.registry import use_plugins
+from semraft.runs.find import spell_weights
+from semraft.sample import FlowDataset
+from semraft.storage.paths import PathName, expand_home, optional_path
+
+Method = nn.Module | PathName
+
+
+def evaluate(
+    model: Method | Sequence[Method] | Mapping[str, Method] | None,
+    dataset: FlowDataset | str,
+    *,
+    root: PathName | None = None,
+    pairs: int | None = None,
+    num_updates: int | None = None,
+    precision: str = "as-validated",
+    start: NamedStart = "as-validated",
+    finish: Finish = "as-validated",
+    objects: PathName = "",
+    fast: bool = False,
+    damaged: Literal["refuse", "skip"] = "refuse",
+    plugins: Plugins = (),
+    progress: bool = False,
+    split: Split = "val",
+    held_out: PathName = "",
+    missing: Literal["skip", "refuse"] = "skip",
+    label_table: IdTable | None = None,
+    size: tuple[int, int] | None = None,
+    photographs: bool = False,
+    flow: PathName | None = None,
+    arch: str = "",
+    max_side: int | None = None,
+    object_options: ObjectOptions | None = None,
+    device: str | torch.device = "auto",
+    kernels: KernelChoice = "auto",
+    json: PathName = "",
+    per_sample: PathName = "",
+    classes: ScoredClasses = "auto",
+) -> Any:
+    """Score networks, classical methods or flow files on a dataset, as `semraft evaluate` does.
+
+    Networks that are scored together get the same settings. Where the settings stored with their weights
+    differ, they start from zero, are not post-processed, and run the fewest iterations of their architecture.
+
+    Args:
+        model: A module as for `predict`, which runs on its own device; weights as for `load`; or one of the
+            baselines "zero", "constant", "farneback" and "dis". A list or a dict of these is scored on the
+            same pairs. None scores only `flow`.
+        dataset: A dataset from `open_dataset`, or the name of a dataset.
+        root: The folder of a dataset that is given by name.
+        pairs: Score a fixed random subset of this many pairs. Default: all pairs.
+        num_updates: Number of flow update iterations. Default: the value stored with the weights.
+        precision: "float32", "bfloat16" or "float16". Default: the precision stored with the weights.
+        start: The initial flow, as for `predict`.
+        finish: The post-processing, as for `predict`.
+        objects: The objects for the finish "rigid": "dataset" for the dataset's labels, "detect", "decoder"
+            for the network's own classes, or a folder of label images. By default no labels are used.
+        fast: Use the fast pipeline, as for `predict`.
+        damaged: Whether a corrupt pair raises an error ("refuse") or is listed in `skipped` ("skip").
+        plugins: Files or modules that define the architecture or the dataset.
+        progress: Show a progress bar.
+        split: The split of a dataset that is given by name.
+        held_out: Score the pairs that a training run held out. Pass the value of its `data.split`.
+        missing: Whether a pair with a missing file is listed in `skipped` ("skip") or raises an error.
+        label_table: The table of the ids in the label files, if it is not the dataset's usual one.
+        size: Height and width of the scenes of "world" or "shapes".
+        photographs: Render the scenes of "world" with the blur, noise and exposure of a camera.
+        flow: A folder of flow files that are named after the first frames. They are refined only with
+            `finish` or `objects`.
+        arch: The plugin's architecture that a file of a plain state dict belongs to.
+        max_side: The working resolution of the networks, as for `predict`.
+        object_options: How the objects are read or detected.
+        device: The device for weights that are given by name or file, and for the detector.
+        kernels: "plain" computes the correlation with PyTorch's operations.
+        json: Write all metrics to this file.
+        per_sample: Write one row per pair to this CSV file.
+        classes: The classes on which a decoder is scored. "auto" matches its classes with the dataset's
+            classes, and "common" converts both to the twelve common classes.
+
+    Returns:
+        An `Evaluation`, whose `metrics` holds the pooled scores, such as "epe" in pixels and "fl" in percent,
+        and whose `per_sample` holds one dict for each pair. For a list or a dict, or for a model together
+        with `flow`, a dict of them by name.
+
+    Raises:
+        ValueError: An argument is invalid, or no pair could be scored.
+        DamagedFile: A pair cannot be read and `damaged` is "refuse".
+
+    Examples:
+        >>> dataset = semraft.open_dataset("world", split="val", size=(64, 96))
+        >>> result = semraft.evaluate(semraft.load(), dataset, pairs=2, num_updates=4, finish="none")
+        >>> len(result.per_sample), result.metrics["epe"] < 3
+        (2, True)
+    """
+    if not isinstance(dataset, str | FlowDataset):
+        raise ValueError(
+            f"dataset: expected a name or the result of open_dataset, got {type(dataset).__name__}"
+        )
+    if not isinstance(dataset, str) and (size or photographs or split != "val"):
+        raise ValueError("split, size and photographs apply only to a dataset that is given by name")
+    if not isinstance(dataset, str) and label_table not in (None, dataset.label_table):
+        warn("label_table has no effect on a dataset that is already open: pass it to open_dataset")
+    files = ScoreFiles(expand_home(json), expand_home(per_sample))
+    world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
+    is_several = isinstance(model, list | tuple | Mapping)
+    with use_plugins(plugins), use_kernels(kernels) if kernels == "plain" else nullcontext():
+        results = evaluate_command.score(
+            _name_methods(model),
+            dataset,
+            root=optional_path(root),
+            flow=optional_path(flow),
+            objects=expand_home(objects),
+            device=str(device),
+            split=split,
+            pairs=pairs,
+            num_updates=num_updates,
+            precision=precision,
+            damaged=damaged,
+            missing=missing,
+            held_out=os.fspath(held_out),
+            label_table=label_table,
+            start=start,
+            finish=finish,
+            world=world,
+            shapes=shapes,
+            fast=fast,
+            object_options=object_options,
+            arch=arch,
+            max_side=max_side,
+            progress=progress,
+            classes=classes,
+            files=files,
+        )
+    first = next(iter(results.values()))
+    if first.skipped and isinstance(dataset, str):
+        warn(f"{dataset}: {len(first.skipped)} pairs are left out, such as {first.skipped[0].path}")
+    files.write(results)
+    return results if is_several or len(results) > 1 else first
+
+
+def _name_methods(given: Any) -> dict[str, Any]:
+    """Name each of one or several methods. Modules are named by their position."""
+    if not isinstance(given, Mapping):
+        listed = given if isinstance(given, list | tuple) else [] if given is None else [given]
+        given = {
+            os.fspath(one) if isinstance(one, str | os.PathLike) else f"model{number}": one
+            for number, one in enumerate(listed)
+        }
+    return {
+        name: spell_weights(one, BASELINES) if isinstance(one, str | os.PathLike) else one
+        for name, one in given.items()
+    }

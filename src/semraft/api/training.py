@@ -1,0 +1,190 @@
+"""Start or resume one training run from Python."""
+
+import dataclasses
+import math
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from semraft.compat.stored_runs import as_begun, with_begun_weighting
+from semraft.config import (
+    RunConfig,
+    changed,
+    load_config,
+    parse_term,
+)
+from semraft.config.recipes import RECIPES
+from semraft.config.resumable import RESUMABLE_FIELDS, with_settings
+from semraft.config.run import flat
+from semraft.config.superseded import announce_successor
+from semraft.config.values import plain_value
+from semraft.models.weights import resolve_arch
+from semraft.plugins.loading import Plugins
+from semraft.plugins.own_weights import select_own_weights
+from semraft.plugins.records import recorded_plugins, require_parts
+from semraft.plugins.registry import use_plugins
+from semraft.plugins.resolution import resolve_config
+from semraft.runs.directory import CONFIG
+from semraft.runs.find import spell_weights
+from semraft.runs.request import output_of, read_base
+from semraft.storage.paths import PathName, is_same_path, user_path
+from semraft.storage.records import DamagedFile, validate_schema
+from semraft.studies.experiments.faults import altered_training
+from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
+from semraft.studies.study import differing_fields, settings_of
+from semraft.training import loop
+from semraft.training.release import rules_of_run
+from semraft.training.resuming import Resumption, check_initial_weights, extend_run, plan_resumption
+
+
+def train(
+    recipe_or_config: PathName | RunConfig,
+    output: PathName | None = None,
+    *,
+    plugins: Plugins = (),
+    resume: bool = False,
+    max_minutes: float = math.inf,
+    extend: int = 0,
+    peak: float | None = None,
+    **options: Any,
+) -> Path:
+    """Train one run, as `semraft train` does, and return its folder.
+
+    Args:
+        recipe_or_config: A name that `semraft recipes` lists, a `RunConfig`, or the folder of a run whose
+            configuration is used.
+        output: The folder of the run. Default: runs/RECIPE-seedSEED.
+        plugins: Files or modules that define loss terms, datasets or architectures.
+        resume: If `output` holds a run with this configuration, continue it from its last checkpoint.
+            `train(folder, resume=True)` continues the run in `folder`. The same options may change as with
+            `semraft train --resume`.
+        max_minutes: Save a checkpoint and raise `OutOfTime` after this many minutes.
+        extend: With `resume`, train this many more steps than planned, in a new learning-rate cycle.
+        peak: The highest learning rate of that cycle. Default: the previous peak.
+        options: Fields of `RunConfig` to change. The fields of a group are given as a dict, so
+            `optim={"steps": 100}` is `--optim.steps 100`. Loss terms may be strings, as on the command line.
+
+    Raises:
+        ValueError: An option is unknown or invalid, or the configuration, data and folder do not fit.
+        TrainingStopped: The training was interrupted, ran out of time or diverged.
+
+    Examples:
+        >>> run = semraft.train(
+        ...     "world-base",
+        ...     "runs/first",
+        ...     data={"world": {"size": (64, 96)}, "crop": (64, 96), "validation_pairs": 2, "workers": 0},
+        ...     loss={"terms": ["semantic-v1:1,normalize=valid"]},
+        ...     optim={"steps": 2, "batch": 1},
+        ... )
+        step 2: world-val EPE ...
+        >>> semraft.load(run / "checkpoints" / "last.pt").arch
+        'tiny'
+    """
+    if not isinstance(extend, int) or extend < 0:
+        raise ValueError(f"extend is {extend!r}: expected a number of steps")
+    if peak is not None and not (extend and 0 < peak < math.inf):
+        raise ValueError(f"peak is {peak!r}: expected a learning rate above 0, together with extend")
+    base, source = _base_config(recipe_or_config)
+    config = _apply_options(base, options)
+    recipe = RECIPES.get(recipe_or_config) if isinstance(recipe_or_config, str) else None
+    if not resume:
+        announce_successor(f"the recipe {base.recipe}", recipe.superseded_by if recipe else "", [config])
+    if output is None and resume and source is not None and (source / CONFIG).exists():
+        output = source
+    run = user_path(output) if output else output_of(config)
+    given = _given_fields(options)
+    with use_plugins(plugins):
+        if isinstance(recipe_or_config, RunConfig) and "model" not in options:
+            base = config = select_own_weights(config, config)  # Its settings are meant for its network.
+        config = resolve_config(base, config, given, is_stored=source is not None)
+        resumption: Resumption = "restart"
+        if resume and (run / CONFIG).exists():
+            config = _recorded_config(run, config, given)
+            if extend:
+                config = extend_run(run, config, extend, peak)
+            if source is None or not is_same_path(source, run):  # Otherwise, the call asks for this very run.
+                check_initial_weights(run, config)
+            resumption = plan_resumption(run, config.optim.steps)
+        elif extend:
+            raise ValueError("extend needs resume=True and an existing run: for a new run, set optim.steps")
+        require_parts(config, recorded_plugins(source or run))
+        if resumption != "finished":
+            train_run = altered_training.train if config.altered else loop.train
+            train_run(config, run, resumption == "continue", max_minutes)
+    return run
+
+
+def _base_config(source: PathName | RunConfig) -> tuple[RunConfig, Path | None]:
+    """Return the configuration that `train` starts from, and the folder that it was read from, if any."""
+    if isinstance(source, RunConfig):
+        return source, None
+    if isinstance(source, str) and (recipe := (RECIPES | ALTERED_RECIPES).get(source)):
+        return recipe.config, None
+    if not user_path(source).exists():
+        raise ValueError(
+            f"recipe_or_config: {os.fspath(source)!r} is neither a recipe (see `semraft recipes`) nor a run"
+        )
+    return read_base(user_path(source))
+
+
+def _given_fields(options: Mapping[str, Any]) -> set[str]:
+    """Return the dotted names of the fields that options set. A whole `LossConfig` sets all of its own."""
+    parts = {
+        name: dataclasses.asdict(value)
+        for name, value in options.items()
+        if dataclasses.is_dataclass(value) and not isinstance(value, type)
+    }
+    return set(flat({**options, **parts}))
+
+
+def _apply_options(config: RunConfig, options: Mapping[str, Any]) -> RunConfig:
+    """Change fields of a configuration, with the checks that apply to a config.json."""
+
+    def merge(old: Any, new: Any, name: str) -> Any:
+        if isinstance(new, Mapping) and isinstance(old, dict):
+            if unknown := [key for key in new if key not in old]:
+                raise ValueError(
+                    f"{name or 'train'} has no option {unknown[0]!r}: choose from {', '.join(old)}"
+                )
+            return old | {
+                key: merge(old[key], value, f"{name}.{key}".lstrip(".")) for key, value in new.items()
+            }
+        if name == "loss.terms":
+            terms = [new] if isinstance(new, str) else new
+            return [merge(None, parse_term(term) if isinstance(term, str) else term, "") for term in terms]
+        if dataclasses.is_dataclass(new) and not isinstance(new, type):
+            return dataclasses.asdict(new)
+        if name == "model.weights" and isinstance(new, os.PathLike):
+            return spell_weights(new)
+        return plain_value(new, old)
+
+    try:
+        return validate_schema(Path(), merge(dataclasses.asdict(config), options, ""), RunConfig)
+    except DamagedFile as error:
+        raise ValueError(f"invalid option: {error.reason.replace('$.', '')}") from None
+
+
+def _recorded_config(run: Path, wanted: RunConfig, given: set[str]) -> RunConfig:
+    """Return the configuration of a resumed run, after checking that it matches the requested one."""
+    recorded = load_config(run / CONFIG)
+    if is_same_path(wanted.model.weights, recorded.model.weights):
+        wanted = changed(wanted, model={"weights": recorded.model.weights})
+    wanted = dataclasses.replace(wanted, model=resolve_arch(wanted.model))
+    # The default of a field does not undo the choice that the run has recorded.
+    defaults = settings_of(RunConfig())
+    values = settings_of(wanted)
+    chosen = {
+        name: values[name] for name in RESUMABLE_FIELDS if name in given or values[name] != defaults[name]
+    }
+    recorded = with_settings(recorded, chosen)
+    wanted = with_begun_weighting(wanted, recorded, rules_of_run(run, resume=True))
+    asked, found = settings_of(as_begun(wanted, recorded)), settings_of(recorded)
+    for name in [*differing_fields(asked, found), "seed"]:
+        # A run records what "auto" resolved to.
+        if name not in RESUMABLE_FIELDS and asked[name] not in ("auto", found[name]):
+            raise ValueError(
+                f"{run} was started with {name} {found[name]}, not {asked[name]}: resume it with the same "
+                "options, or choose another output"
+            )
+    return recorded
