@@ -91,7 +91,8 @@ def evaluate(
             `finish` or `objects`.
         arch: The plugin's architecture that a file of a plain state dict belongs to.
         max_side: The working resolution of the networks, as for `predict`.
-        object_options: How the objects are read or detected.
+        object_options: How the objects are read or detected. If it is given, `label_table` applies only
+            to the dataset.
         device: The device for weights that are given by name or file, and for the detector.
         kernels: "plain" computes the correlation with PyTorch's operations.
         json: Write all metrics to this file.
