@@ -1,4 +1,4 @@
-"""Install semraft from a wheel and from this clone's git URL, and train and predict with each given Python.
+"""Install semraft from a wheel and from this clone's git URL, and try it with each given Python.
 
     python -m benchmarks.tools.wheel_check ~/.pyenv/versions/3.1[1-4]*/bin/python
 
@@ -19,10 +19,12 @@ from benchmarks.tools.constraints import write_constraints
 
 ROOT = Path(__file__).parents[2]
 EXTRAS = "clearml,ray,spring,export,labels"
-TRAIN = (
-    "train world-semantic-v1 --out run --device cpu --optim.steps 2 --optim.batch 1 "
-    "--data.world.size 64 96 --data.crop 64 64 --data.validation-pairs 1"
+SMALL = (
+    "--device cpu --optim.steps 2 --optim.batch 1 "
+    "--data.world.size 64 96 --data.crop 64 64 --data.validation-pairs 2"
 )
+TRAIN = f"train world-semantic-v1 --out run {SMALL}"
+STUDY = f"study run boundaries.py --out study --seeds 0 1 {SMALL}"
 VERSIONS = textwrap.dedent("""
     import importlib.resources, platform, torch
     assert (importlib.resources.files("semraft") / "py.typed").is_file()
@@ -65,7 +67,7 @@ def build(place: Path) -> Path:
 
 
 def check(python: str, url: str, wheel: Path) -> str:
-    """Install semraft from a URL, train, run the manual's example drive, and return a table row.
+    """Install semraft from a URL, train, run the manual's study and drive, and return a table row.
 
     The extras are only resolved, from the wheel.
     """
@@ -89,8 +91,10 @@ def check(python: str, url: str, wheel: Path) -> str:
         ]
         run(*install, "--no-compile", url)
         versions = run(str(programs / "python"), "-c", VERSIONS)
-        for arguments in [TRAIN.split(), *find_commands("docs/drives.md", "data synthesize")]:
+        Path(place, "boundaries.py").write_text(find_block("docs/tutorial.md", "Study("), encoding="utf-8")
+        for arguments in [TRAIN.split(), STUDY.split(), *find_commands("docs/drives.md", "data synthesize")]:
             run(str(programs / "semraft"), *arguments)
+        assert Path(place, "study", "report.html").is_file(), "the study wrote no report"
         run(str(programs / "python"), "-c", find_block("docs/how-to/video.md", "semraft.Stream"))
         run(*install, "--dry-run", f"{wheel}[{EXTRAS}]")
         written = ", ".join(sorted({path.suffix for path in Path(place, "flow").glob("[!.]*")}))
