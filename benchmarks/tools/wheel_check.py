@@ -35,7 +35,7 @@ VERSIONS = textwrap.dedent("""
 def find_block(page: str, words: str) -> str:
     """Return a page's only code block that contains some words."""
     text = (ROOT / page).read_text(encoding="utf-8")
-    blocks = re.findall(r"^```\w+\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
+    blocks = re.findall(r"^```\w[^\n]*\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
     (block,) = (block for block in blocks if words in block)
     return block
 
