@@ -192,7 +192,7 @@ def make_chart(
     The value axis is logarithmic for losses and pixel errors that span at least a factor of ten. Marks
     outside the range of the curves are dropped.
     """
-    stretch = max((math.ceil(curve.x.size / max_points) for curve in curves), default=1)
+    stretch = max((math.ceil(curve.x.size / max_points) for curve in curves if curve.x.size), default=1)
 
     def means(values: Shaped[np.ndarray, " points"]) -> Float64[np.ndarray, " means"]:
         starts = np.arange(0, values.size, stretch)

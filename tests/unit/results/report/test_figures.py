@@ -14,6 +14,8 @@ from semraft.results.report.figures import (
     Chart,
     Curve,
     Mark,
+    iteration_charts,
+    losses_by_iteration,
     make_chart,
     refinement_curves,
     step_curves,
@@ -54,6 +56,12 @@ def test_what_is_not_finite_breaks_the_curve() -> None:
     assert [line["y"] for line in lines(chart)] == [[3.0, None, 2.0, None, 1.0]]
     assert make_chart("epe", "step", "epe", [curve([math.nan, math.nan])]) is None
     assert make_chart("epe", "step", "epe", []) is None
+
+
+def test_a_seed_that_has_not_logged_a_step_yet_leaves_no_chart_of_the_iterations() -> None:
+    log = {step: {"flow_loss_iter_000": 2.0, "flow_loss_iter_001": 1.0} for step in (100, 200)}
+    assert len(list(iteration_charts(losses_by_iteration([log, log], 0)))) == 1
+    assert not list(iteration_charts(losses_by_iteration([log, {}], 0)))
 
 
 def test_a_chart_has_the_marks_of_its_own_steps() -> None:
