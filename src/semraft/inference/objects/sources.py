@@ -62,7 +62,7 @@ class ModelSource:
         self._max_side = DRIVE_SIDE_PX if in_drive and self.every > 1 else None
         inform(f"loading {options.model} to find the objects")
         self.labeler = shared_labeler(
-            options.model, options.mask_model, device, options.min_score, options.object_classes
+            options.model, options.mask_model, device, options.min_score, tuple(options.object_classes)
         )
         self.description = f"model-labelled by {self.labeler.description}"
         files = [

@@ -291,3 +291,10 @@ def test_the_default_models_find_the_cars_of_a_real_frame():
     sample = semraft.open_dataset("kitti", REAL_DATA / "kitti2015_pairs", "val")[5]
     found, cars = Labeler()(sample.image1).classes == 10, sample.labels1 == 10
     assert (found & cars).sum() / (found | cars).sum() > 0.8
+
+
+@pytest.mark.extended
+def test_the_classes_to_detect_may_be_a_list(models):
+    options = ObjectOptions(model=str(models / "detector"), mask_model=None)
+    vars(options)["object_classes"] = ["car, automobile"]  # Only the tests check the constructor's types.
+    assert open_objects("detect", None, options).instances(0, street().image1).count == 1
