@@ -89,7 +89,7 @@ def to_images(name: str, image: object) -> list[Image]:
             f"{name}: expected a uint8 or float array (H, W, 3) of RGB values 0..255, got {found}"
         )
     # Copy, because PyTorch warns about read-only arrays and OpenCV rejects some strides.
-    copy = np.array(image, order="C")
+    copy = np.array(image, image.dtype.newbyteorder("="), order="C")
     return [copy if copy.dtype == np.uint8 else _to_gray_levels(name, torch.from_numpy(copy)).numpy()]
 
 
@@ -126,6 +126,8 @@ def to_flow_arrays(name: str, flow: np.ndarray | Tensor, count: int) -> list[np.
             f"{name}: expected a flow without NaN or Inf, as an array (H, W, 2) or a tensor (2, H, W) or "
             f"(B, 2, H, W), got shape {tuple(np.shape(flow))}"
         )
+    if isinstance(flows, np.ndarray) and not flows.dtype.isnative:  # A PFM file may be big-endian.
+        flows = flows.astype(flows.dtype.newbyteorder())
     return list(flows) * (count // len(flows))
 
 

@@ -8,7 +8,7 @@ import torch
 
 import semraft
 from semraft.inference import api
-from semraft.inference.conversions import to_images
+from semraft.inference.conversions import to_flow_arrays, to_images
 from semraft.inference.objects import sources
 from tests.unit.data.frames.clips import frame
 from tests.unit.video.sequence.test_job import Shift
@@ -78,3 +78,10 @@ def test_one_flow_for_a_batch_gives_a_result_for_each_pair():
 def test_estimate_rejects_a_misspelled_option(name):
     with pytest.raises(ValueError, match=name):
         inspect.unwrap(semraft.estimate)(Shift(), frame(0), frame(1), **{name: "Half"})
+
+
+def test_the_byte_order_of_an_array_does_not_matter():
+    swapped = np.dtype(np.float32).newbyteorder()
+    np.testing.assert_array_equal(to_images("a", frame(0).astype(swapped)), [frame(0)])
+    (flow,) = to_flow_arrays("start", np.array([[[1.5, -2]]], swapped), 1)
+    assert torch.from_numpy(flow).tolist() == [[[1.5, -2]]]
