@@ -100,6 +100,7 @@ class DetectionFiles:
                 self.found_classes.update(one.name for one in found)
                 tally["reversed"] += sum(one.is_reversed for one in found)
                 tally["untracked"] += sum(one.track < 0 for one in found)
+                tally["scored"] += sum(one.score is not None for one in found)
                 empty += [place for one in found if not one.has_area]
                 shared += [place] * len(remove_repeats(kept)[1])
                 plain += [one.box for one in kept if content.has_plain_xy]
@@ -108,6 +109,7 @@ class DetectionFiles:
         self.names = LabelNames(list(self.files), are_rows, first_number)
         require_ordered(tally["reversed"], total := self.found_classes.total())
         self.are_centers = bool(plain) and _are_centers(np.array(plain), size, options, files[0])
+        self.has_scores = tally["scored"] > 0
         self.has_tracks = "labelme" not in self.formats or tally["untracked"] <= MAX_UNGROUPED_FRAC * total
         if len(files) == 1:
             report_unknown(files[0], unused, ("frame", "filename"))

@@ -39,6 +39,8 @@ _OTHER_FILES = re.compile(
 class MaskFiles:
     """Label images, one for each frame or one for each object."""
 
+    has_scores = False
+
     def __init__(self, folder: Path, files: Sequence[Path], options: ObjectOptions) -> None:
         self.options, self.was_resized = options, False
         self.files = {file.relative_to(folder).with_suffix("").as_posix(): file for file in files}
@@ -114,6 +116,8 @@ class FileSource:
                 )
         elif options.object_classes and any(one.count and one.classes is None for one in found):
             warn(f"{option('object_classes')} has no effect, because the images in {path} name no classes")
+        if options.min_score is not None and not self.files.has_scores:
+            warn(f"{option('min_score')} has no effect, because the labels in {path} have no scores")
         self.description = f"{path}, read as {encoding}"
         if len(frames.used) > 1:
             self.description += f", for {len(self.labels)} of {len(frames.used)} frames ({how})"

@@ -237,3 +237,12 @@ def test_the_work_grows_linearly_with_the_frames(tmp_path):
         return len(calls)
 
     assert count_calls(400) < 8 * count_calls(50)
+
+
+def test_a_minimum_score_for_labels_without_scores_is_reported(tmp_path):
+    open_for_video(write(tmp_path, "a.txt", MOT), min_score=0.5)
+    np.save(tmp_path / "ids.npy", CARS)
+    write(tmp_path, "a.txt", MOT.replace("0.9", "-1"))
+    for path in (tmp_path / "a.txt", tmp_path / "ids.npy"):
+        with pytest.warns(SemraftWarning, match="min_score has no effect"):
+            assert_two_cars(open_for_video(path, min_score=0.5).instances(0, FRAME))
