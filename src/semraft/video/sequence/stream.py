@@ -9,6 +9,7 @@ from typing import Any, Literal, NamedTuple
 import numpy as np
 from torch import nn
 
+from semraft.config.label_models import warn_of_unused
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.geometry.types import Scene
@@ -178,6 +179,9 @@ class Stream:
         source = None
         if isinstance(objects, str):
             source = open_network_objects(network, settings, objects, None, object_options, not independent)
+            warn_of_unused(options.object_options, objects, is_tracked=not independent)
+        elif options.object_options != ObjectOptions():
+            warn('object_options has no effect unless objects is "detect" or "decoder"')
         self._steps = Steps(network, options, settings, source, outputs=options.head_outputs)
         self._class_names = network.class_names
         self._frames = 0

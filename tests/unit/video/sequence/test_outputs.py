@@ -250,7 +250,8 @@ def test_weights_without_a_name_are_the_shipped_ones_and_say_what_they_are_bad_a
 def test_a_pair_starts_from_the_flow_before_it_in_its_sequence(
     tmp_path: Path, weights: Path, rng: np.random.Generator
 ) -> None:
-    frames = {name: picture(rng) for name in ("a_1", "a_2", "a_3", "b_1", "b_2")}
+    scene = picture(rng)
+    frames = {name: np.roll(scene, at, axis=1) for at, name in enumerate(("a_1", "a_2", "a_3", "b_1", "b_2"))}
     (tmp_path / "in").mkdir()
     for name, image in frames.items():
         write_image(tmp_path / "in" / f"{name}.png", image)

@@ -8,6 +8,7 @@ import pytest
 
 import semraft
 from semraft.notices import SemraftWarning
+from tests.unit.data.frames.clips import frame
 from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs
 
 
@@ -69,3 +70,26 @@ def test_a_stream_survives_wrong_frames_and_warns_once_of_rejected_pairs():
         stream.push(blank)
     (found,) = stream.push(blank).objects
     assert (found.is_moving, found.relative_flow) == (None, None)
+
+
+@pytest.mark.parametrize("objects", [None, lambda image: []])
+def test_object_options_that_no_model_reads_are_reported(objects):
+    with pytest.warns(SemraftWarning, match="object_options"):
+        semraft.Stream(semraft.raft_tiny(), objects, object_options=semraft.ObjectOptions(min_score=0.9))
+
+
+def test_options_of_files_are_reported_with_a_detector(monkeypatch):
+    monkeypatch.setattr("semraft.video.sequence.stream.open_network_objects", lambda *_: None)
+    options = semraft.ObjectOptions(objects_step=2, detect_every=2)
+    with pytest.warns(SemraftWarning, match="objects_step"):
+        semraft.Stream(semraft.raft_tiny(), "detect", object_options=options)
+
+
+@pytest.mark.extended
+def test_the_flow_of_a_cut_is_not_the_start_of_the_next_pair():
+    model = semraft.raft_tiny()
+    stream = semraft.Stream(model, start="previous", finish="none", num_updates=1)
+    frames = frame(0), frame(0, scene=1), frame(1, scene=1)
+    _, cut, after = map(stream.push, frames)
+    assert cut.is_cut
+    np.testing.assert_allclose(after.flow, semraft.predict(model, *frames[1:], num_updates=1), atol=1e-4)

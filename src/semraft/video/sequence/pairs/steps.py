@@ -362,7 +362,7 @@ class Steps:
                 discovered, tracks = self._describe_discovered(task, found.scene, facts, regions, tracks)
                 motions += discovered
         start = None
-        if self.options.start == "previous":
+        if self.options.start == "previous" and not task.step.is_cut:
             start = carried_forward(pinhole.rectify_flow(found.flows[-1]))
         self.state = replace(
             task.state,
