@@ -9,6 +9,8 @@ from semraft.storage.records import read_json
 STUDY, RUNS = "study.json", "runs"
 """The names of a study's description file and of the folder that holds its run directories."""
 
+JOBS = "jobs"
+"""The subfolder of a study with the configuration, the log and the lock of each run."""
 INITIAL = "initial"
 """The subfolder of a study in which its initial weights are scored."""
 

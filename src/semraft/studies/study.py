@@ -15,12 +15,12 @@ from semraft.notices import option
 from semraft.plugins.loading import as_sources, import_plugin
 from semraft.plugins.registry import has_parts
 from semraft.results.analysis.study_file import DEFAULT_METRIC, VARIANT, machine_fields
+from semraft.runs.study_layout import JOBS as JOBS
 from semraft.runs.study_layout import START as START
 from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.versions import FORMAT_VERSIONS
 
-JOBS = "jobs"
 NAMES = ("recipe", "seed", "output")
 """The configuration fields that identify a run. The study sets them for each job."""
 

@@ -94,7 +94,8 @@ def refuse_extended(run: Run) -> None:
 def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> None:
     """Raise a ValueError if runs differ in `protocol`, in their data, or in their last validation's step.
 
-    `protocol` maps configuration fields, such as `optim.steps`, to the value that every run must have.
+    `protocol` maps configuration fields, such as `optim.steps`, to the value that every run must have. If it
+    leaves the steps open, validations must agree among the runs of each length.
     """
     for run in runs:
         if run.steps != protocol.get("optim.steps", run.steps):
@@ -108,8 +109,9 @@ def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> No
                     f"{run.path} has a different protocol: "
                     f"{field} is {run.config[field]}, expected {expected}"
                 )
+    by_length = [[run for run in runs if run.steps == steps] for steps in {run.steps for run in runs}]
     for split in dict.fromkeys(split for run in runs for split in run.splits):
-        if not comparable(runs, split):
+        if not all(comparable(group, split) for group in by_length):
             raise ValueError(
                 f"cannot compare the runs: their last validations on {split} differ in pairs, data or step"
             )

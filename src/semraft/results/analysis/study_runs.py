@@ -2,10 +2,14 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
+from semraft.config.run import read_settings
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.steps import at_step, validated_steps
+from semraft.results.analysis.study_file import WITHIN_STUDY
+from semraft.runs.study_layout import JOBS, START
 
 SCHEDULE = ("optim.steps", "optim.restarts")
 """The fields that an extension changes."""
@@ -65,6 +69,25 @@ def _before_extension(run: Run, extension: int) -> Run:
         verdict={},  # It describes the later steps.
         notes=[*run.notes, f"it was extended to {run.steps} steps, and the study uses its step {steps}"],
     )
+
+
+def with_moved_starts(runs: Sequence[Run], study: Path) -> list[Run]:
+    """Give the start's checkpoints their present paths, if the study has moved between its runs."""
+    starts = {run.path: Path(run.config["model.weights"]).parts for run in runs if _continues(run, study)}
+    if len({parts[:-WITHIN_STUDY] for parts in starts.values()}) < 2:
+        return list(runs)
+    present = {path: str(study.resolve().joinpath(*parts[-WITHIN_STUDY:])) for path, parts in starts.items()}
+    return [
+        replace(run, config=run.config | {"model.weights": present[run.path]}) if run.path in present else run
+        for run in runs
+    ]
+
+
+def _continues(run: Run, study: Path) -> bool:
+    """Return whether a run has its initial weights from its study's start."""
+    job = study / JOBS / f"{run.path.name}.json"
+    is_of_a_start = START in Path(run.config.get("model.weights") or "").parts
+    return is_of_a_start and job.is_file() and read_settings(job).get("model.weights") == START
 
 
 def protocol_of(study: Mapping[str, Any], runs: Sequence[Run]) -> dict[str, Any]:

@@ -36,7 +36,7 @@ from semraft.results.analysis.study_file import (
     read_study,
     selected_variants,
 )
-from semraft.results.analysis.study_runs import as_planned, protocol_of
+from semraft.results.analysis.study_runs import as_planned, protocol_of, with_moved_starts
 from semraft.results.analysis.variants import Counted, comparable, mean_metrics, variants
 from semraft.results.analysis.verdict import verdict
 from semraft.results.analysis.wording import terms_of, weighted_classes
@@ -65,7 +65,7 @@ def _is_finished(run: Run) -> bool:
 
 def _begun_runs(study: Path) -> list[Run]:
     begun = [path for path in _run_folders(study) if all((path / n).is_file() for n in (CONFIG, ENVIRONMENT))]
-    return as_planned([load_run(path) for path in begun], read_study(study))
+    return as_planned(with_moved_starts([load_run(path) for path in begun], study), read_study(study))
 
 
 def _runs_at(study: Path, step: int) -> list[Run]:
@@ -169,8 +169,10 @@ def compare(
         sizes = {len(run.validation(split).get("ids", ())) for run in runs if split in run.splits} - {0}
         is_comparable = comparable(runs, split)
         splits[split] = {"pairs": sizes.pop() if len(sizes) == 1 else None, "comparable": is_comparable}
-        if is_comparable:
-            found = [compare_variant(name, references[name], split, pairs) for name, pairs in paired.items()]
+        if is_comparable or (against is not None and _with_same_pairs(runs, [split])):
+            # A study may give its variants different numbers of steps.
+            alike = {name: pairs for name, pairs in paired.items() if comparable(list(chain(*pairs)), split)}
+            found = [compare_variant(name, references[name], split, pairs) for name, pairs in alike.items()]
             comparisons += judged(list(chain(*found)), metric)
     weighted = _weighted_metrics(runs, comparisons)
     outcomes = find_outcomes(comparisons, metric, weighted)

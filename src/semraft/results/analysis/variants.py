@@ -69,10 +69,18 @@ def _group_runs(runs: Sequence[Run], by_folder: bool) -> list[list[Run]]:
         key = {field: run.config[field] for field in _variant_fields(run) if run.config[field] is not None}
         if by_folder:
             key["folder"] = _folder_name(run)
-        if len(starts) > 1:  # Each run may start from an earlier run with the same seed.
+        # Each run may start from an earlier run with the same seed.
+        if len(starts) > 1 and not _shares_start(run, runs):
             key["model.weights"] = re.sub(rf"-seed{run.seed}\b", "-seedN", str(key.get("model.weights", "")))
         groups.setdefault(json.dumps(key, sort_keys=True), []).append(run)
     return list(groups.values())
+
+
+def _shares_start(run: Run, runs: Sequence[Run]) -> bool:
+    """Return whether a run called NAME-seedK has the same initial weights as another seed of that name."""
+    name = _folder_name(run)
+    alike = (other for other in runs if other.config.get("model.weights") == run.config.get("model.weights"))
+    return bool(name) and any(other.seed != run.seed and _folder_name(other) == name for other in alike)
 
 
 def _compared_methods(runs: Sequence[Run]) -> list[str]:
