@@ -59,8 +59,8 @@ def join_processes(device: torch.device) -> Processes:
     """Join the process group that torchrun has started, or run as a single process without torchrun.
 
     Raises:
-        ValueError: If srun has started the command several times, or the device type does not support
-            distributed training.
+        ValueError: If srun has started the command several times, the caller has a group of several
+            processes, or the device type does not support distributed training.
     """
     # SLURM_NTASKS describes the allocation: a batch script runs once, whatever that number is.
     tasks = int(os.environ.get("SLURM_STEP_NUM_TASKS", "1"))
@@ -69,6 +69,11 @@ def join_processes(device: torch.device) -> Processes:
             raise ValueError(
                 f"this is a job of {tasks} SLURM tasks, but torchrun must start the processes of a run: use "
                 f"{LAUNCH}, or train on one device with srun --nodes=1 --ntasks=1"
+            )
+        if process_count() > 1:  # Separate runs would share their weights and gradients.
+            raise ValueError(
+                "this process already belongs to a process group: call "
+                "torch.distributed.destroy_process_group() first, or let torchrun start the processes"
             )
         return Processes()
     nodes = int(os.environ.get("GROUP_WORLD_SIZE", "1"))
@@ -104,12 +109,12 @@ def _unused_store() -> dict[str, Any]:
 
 
 def leave_processes(processes: Processes) -> None:
-    """Wait for all processes and destroy the process group, if there is one.
+    """Wait for all processes and destroy the process group, if the run has joined one.
 
     A process is aborted if it exits while a gloo thread still holds a tensor of the last collective operation
     (PyTorch pull request 179291). The barrier involves no tensor, and completes after that one was released.
     """
-    if torch.distributed.is_initialized():
+    if processes != Processes() and torch.distributed.is_initialized():
         torch.distributed.barrier(processes.patient)
         torch.distributed.destroy_process_group()
 

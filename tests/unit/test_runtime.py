@@ -187,6 +187,20 @@ def test_alone_without_a_launcher(monkeypatch: pytest.MonkeyPatch) -> None:
     assert distributed.join_processes(CPU).count == 1
 
 
+def test_the_callers_process_group_is_neither_destroyed_nor_shared(monkeypatch, tmp_path):
+    calls = []
+    monkeypatch.setattr(torch.distributed, "is_initialized", lambda: True)
+    monkeypatch.setattr(torch.distributed, "barrier", calls.append)
+    monkeypatch.setattr(torch.distributed, "destroy_process_group", lambda: calls.append("destroy"))
+    monkeypatch.setattr(torch.distributed, "get_world_size", lambda: 1)
+    with distributed.joined_processes(CPU, tmp_path) as processes:
+        assert processes.count == 1
+    assert not calls
+    monkeypatch.setattr(torch.distributed, "get_world_size", lambda: 2)
+    with pytest.raises(ValueError, match="torchrun"):
+        distributed.join_processes(CPU)
+
+
 def test_a_batch_script_of_several_tasks_trains_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """sbatch and salloc set SLURM_NTASKS, but run the command once."""
     monkeypatch.setenv("SLURM_NTASKS", "4")
