@@ -2,6 +2,7 @@
 
 import math
 import os
+import sys
 from functools import partial
 from json import dumps
 from pathlib import Path
@@ -16,6 +17,7 @@ from semraft.config.data import FlowEncoding, IdTable, Split, require
 from semraft.notices import warn
 from semraft.outputs.checks import require_output_folder, require_writable_text
 from semraft.storage.atomic import trial_folder, write_text
+from semraft.storage.paths import STANDARD_OUTPUT
 
 LIST_OF_IDS = rb"(?![{\[])[^\0]*\Z"
 """Matches text that is not JSON."""
@@ -106,7 +108,8 @@ def check(
         pairs: Number of pairs for the alignment test.
         read: Number of evenly spaced pairs to read. Default: all pairs, which finds every corrupt file.
         json: Print JSON instead of text.
-        list_bad: Write the ids of unusable pairs to this file, one per line.
+        list_bad: Write the ids of unusable pairs to this file, one per line. With `-`, they go to standard
+            output, and the report goes to standard error.
     """
     from tqdm import tqdm
 
@@ -117,14 +120,19 @@ def check(
 
     where = Path(root) if root else None
     found = open_dataset(dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True)
-    if list_bad:
+    prints_ids = list_bad == STANDARD_OUTPUT
+    if list_bad and not prints_ids:
         require_writable_text(Path(list_bad), root, *files_of(found), own_start=LIST_OF_IDS)
     report = check_dataset(found, alignment_pairs=pairs, read_pairs=read, progress=partial(tqdm, unit="pair"))
     if kind_of(dataset) == "files" and where is not None:
         report = check_splits(report, found, where, label_table, read)
-    print(dumps(report.to_json(), indent=2) if json else as_text(report))
-    if list_bad:
-        write_text(list_bad, "".join(f"{name}\n" for name in report.bad_ids))
+    text = dumps(report.to_json(), indent=2) if json else as_text(report)
+    print(text, file=sys.stderr if prints_ids else sys.stdout)
+    ids = "".join(f"{name}\n" for name in report.bad_ids)
+    if prints_ids:
+        print(ids, end="")
+    elif list_bad:
+        write_text(list_bad, ids)
     return 0 if report.sound else 1
 
 

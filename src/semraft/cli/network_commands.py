@@ -25,6 +25,7 @@ from semraft.cli.options import (
 from semraft.config.data import ScoredClasses, Split
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.runs.find import spell_weights
+from semraft.storage.paths import STANDARD_OUTPUT
 
 
 def evaluate(
@@ -91,7 +92,7 @@ def evaluate(
         from semraft import runtime
         from semraft.evaluation import evaluate_command
         from semraft.evaluation.baselines import BASELINES
-        from semraft.evaluation.score_files import STANDARD_OUTPUT, ScoreFiles
+        from semraft.evaluation.score_files import ScoreFiles
         from semraft.models.custom import CUSTOM_ARCHITECTURES
         from semraft.models.kernel_choice import use_kernels
 

@@ -8,8 +8,8 @@ from typing import NamedTuple
 from semraft.evaluation.evaluate import Evaluation, format_per_sample, write_per_sample
 from semraft.outputs.checks import require_distinct, require_writable_text
 from semraft.storage.atomic import write_text
+from semraft.storage.paths import STANDARD_OUTPUT
 
-STANDARD_OUTPUT = "-"
 STARTS = {"json": rb'\{\s*(".*": \{\s*)?"checkpoint"', "per_sample": rb'"?split"?,"?id"?,"?scene"?,'}
 """The beginning of each file, by which an earlier result in an input folder is recognized."""
 

@@ -10,6 +10,7 @@ from pathlib import Path, PurePath
 
 PathName = str | os.PathLike[str]
 """A path as a user passes it."""
+STANDARD_OUTPUT = "-"
 
 _UNPORTABLE = re.compile(
     r'[<>:"/\\|?*\x00-\x1f%]|[. ]\Z|\A(?=(?:con|prn|aux|nul|com\d|lpt\d) *(?:\.|\Z)).', re.IGNORECASE

@@ -50,6 +50,20 @@ def test_commands_refuse_their_output_first(
     assert f"{tmp_path / 'gone'} does not exist" in capsys.readouterr().err
 
 
+@pytest.mark.extended
+def test_a_dash_lists_the_bad_pairs_on_standard_output(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    for name in ("a.png", "b.png"):
+        Path(name).write_bytes(b"corrupt")
+    Path("pairs.csv").write_text("image1,image2,split\na.png,b.png,train\n")
+    command = ["data", "check", ".", "--dataset", "files", "--list-bad"]
+    assert run([*command, "-"]) == 1
+    printed = capsys.readouterr().out
+    assert not Path("-").exists()
+    assert run([*command, "bad.txt"]) == 1
+    assert printed == Path("bad.txt").read_text() != ""
+
+
 @pytest.fixture
 def unhandled() -> Iterator[None]:
     """Make SIGTERM fail the test instead of ending its process."""
