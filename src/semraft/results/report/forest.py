@@ -148,9 +148,9 @@ def region_label(stratum: str, metric: str = "") -> str:
     if metric == "iou_pct":  # A class may be named like a region, as in speed_bump.
         return display_name(stratum)
     kind, _, rest = stratum.partition("_")
-    if kind == "iter":
+    if kind == "iter" and rest.isdecimal():
         return f"after {int(rest) + 1}"
-    if kind == "speed":
+    if stratum in _PLACES["Speed"]:
         low, _, high = rest.partition("_")
         return f"{low} to {high} px" if high else f"{low} px or more"
     return _REGION_LABELS.get(stratum) or stratum.removeprefix("condition_").replace("_", " ")

@@ -20,6 +20,7 @@ from semraft.results.report.figures import (
     refinement_curves,
     step_curves,
 )
+from semraft.results.report.forest import region_label
 from tests.unit.results.analysis.fake_runs import SPLIT, make_run
 
 
@@ -112,3 +113,8 @@ def test_refinements_are_counted_from_one() -> None:
     (found,) = refinement_curves([("base", 0, metrics)], "epe")
     assert found.x.tolist() == [1.0, 2.0]
     assert found.y.tolist() == [3.0, 2.0]
+
+
+def test_a_class_is_not_taken_for_a_range_of_speeds():
+    assert region_label("speed_bump", "epe") == "speed bump"
+    assert region_label("speed_40", "epe") == "40 px or more"
