@@ -141,7 +141,7 @@ def test_view_rewrites_the_report(tmp_path: Path) -> None:
     first = pages.current()
     assert b"<html" in first
     assert pages.current() is first
-    pages.written_for -= 1
+    pages.written_for.clear()
     assert pages.current() is not first
 
 

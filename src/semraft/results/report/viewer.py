@@ -50,22 +50,29 @@ class Pages:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.cache: dict[str, bytes] = {}
-        self.written_for, self.lock = -1.0, Lock()
+        self.written_for: dict[Path, float] = {}
+        self.lock = Lock()
 
     def changed(self) -> float:
-        """Return the time of the latest change in the folder, ignoring the summary that a report writes."""
-        latest = 0.0
+        """Return the time of the latest change in the folder."""
+        return max(self._modification_times().values(), default=0.0)
+
+    def _modification_times(self) -> dict[Path, float]:
+        """Return the time of each file, except the summary that a report writes."""
+        times = {}
         for path in self.folder.rglob("*"):
             with suppress(OSError):  # A training run may rename a temporary file at any time.
                 if path.name != SUMMARY and path.is_file():
-                    latest = max(latest, path.stat().st_mtime)
-        return latest
+                    times[path] = path.stat().st_mtime
+        return times
 
     def current(self, address: str = "/") -> bytes:
         """Return the main page, or the page at the address REPORT or FILES."""
         with self.lock:
-            if (changed := self.changed()) != self.written_for:
-                self.cache, self.written_for = {}, changed
+            # The latest time alone would miss runs that are copied in with their old times.
+            if (times := self._modification_times()) != self.written_for:
+                self.cache = {}
+                self.written_for = times
             if address not in self.cache:
                 is_report = address == REPORT or (self.folder / STUDY).is_file() or is_run(self.folder)
                 self.cache[address] = self._report() if is_report else self._main(address)

@@ -1,6 +1,7 @@
 """`semraft view` of a study, a folder of runs, and a folder of flow files."""
 
 import json
+import os
 
 import cv2
 import numpy as np
@@ -61,3 +62,15 @@ def test_a_corrupt_flow_file_shows_the_reason(tmp_path):
     (tmp_path / "cut.flo").write_bytes(b"PIEH")
     content, kind = file_for_browser(tmp_path / "cut.flo")
     assert (kind, b"cut.flo" in content) == ("image/svg+xml", True)
+
+
+def test_the_page_follows_old_files_that_are_copied_in_or_deleted(tmp_path):
+    flow = np.zeros((4, 4, 2), np.float32)
+    write_flow(tmp_path / "recent.flo", flow)
+    pages = Pages(tmp_path)
+    assert b"recent.flo" in pages.current()
+    write_flow(tmp_path / "copied.flo", flow)
+    os.utime(tmp_path / "copied.flo", (1e9, 1e9))
+    assert b"copied.flo" in pages.current()
+    (tmp_path / "copied.flo").unlink()
+    assert b"copied.flo" not in pages.current()
