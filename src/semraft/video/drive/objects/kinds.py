@@ -28,10 +28,9 @@ KINDS = {
     "large_vehicle": Kind(3.0, 0.3, 8.0, 10.0),
     "person": Kind(1.7, 0.1, 0.5, 1.5),
     "two_wheeler": Kind(1.15, 0.2, 1.7, 6.0),
-    "slender": Kind(1.6, 0.3, 0.5, 1.5),
-    "": Kind(1.6, 0.3, 3.0, 10.0),
 }
-"""The last two are for objects of an unknown class."""
+UNKNOWN = Kind(1.6, 0.3, 3.0, 10.0)
+UNKNOWN_SLENDER = Kind(1.6, 0.3, 0.5, 1.5)
 
 
 def kind_of(name: str, is_slender: bool) -> Kind:
@@ -39,4 +38,4 @@ def kind_of(name: str, is_slender: bool) -> Kind:
     if name.lower() in KINDS:
         return KINDS[name.lower()]
     common = {entry.id: entry.name for entry in CLASSES}.get(common_class(name), "")
-    return KINDS.get(common, KINDS["slender" if is_slender else ""])
+    return KINDS.get(common, UNKNOWN_SLENDER if is_slender else UNKNOWN)

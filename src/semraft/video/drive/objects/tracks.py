@@ -56,7 +56,9 @@ def follow_objects(
     for at, (box, number) in enumerate(zip(objects.boxes, objects.numbers, strict=False)):
         mask = objects.ids[box[1] : box[3], box[0] : box[2]] == at + 1
         height_px, width_px = mask.shape
-        kind = kind_of(objects.classes[at] if objects.classes else "", is_slender=height_px > 2 * width_px)
+        # A region without a label may be any part of an object, so its shape tells nothing.
+        is_slender = is_labeled and height_px > 2 * width_px
+        kind = kind_of(objects.classes[at] if objects.classes else "", is_slender)
         track = _continue_track(earlier, number, kind, height_px, facts)
 
         # The outline measures the depth.
