@@ -65,6 +65,14 @@ def types_are_checked() -> None:
     first_calls.check_again()
 
 
+@pytest.fixture(autouse=True)
+def notices_are_issued_again():
+    """Forget the notices of earlier tests, whose files may have had the same relative paths."""
+    from semraft.storage.table_rows import notify_once  # semraft must be imported after the type checker.
+
+    notify_once.cache_clear()
+
+
 @pytest.fixture(autouse=True, scope="session")
 def no_downloads(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Keep tests from downloading the public weights and from using the user's cache of them."""
