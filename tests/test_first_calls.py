@@ -45,6 +45,7 @@ def test_all_arguments_and_the_result_share_their_sizes(others: list, options: d
         shorten(np.zeros(3), *others, **options)
 
 
+@pytest.mark.extended
 def test_the_fixtures_of_clusters_do_not_import_semraft_before_the_checks_are_limited() -> None:
     """pytest loads the conftest.py of a named folder first, and a checked import hook would never return."""
     code = "import sys, tests.cluster.conftest, tests.slurm.conftest; assert 'semraft' not in sys.modules"

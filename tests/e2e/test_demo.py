@@ -90,6 +90,7 @@ def contents(folder):
     }
 
 
+@pytest.mark.extended
 def test_the_demo_runs_its_study_with_one_thread_and_resumes_without_deleting(tmp_path, studies):
     out = tmp_path / "my dëmo"
     out.mkdir()

@@ -22,6 +22,7 @@ SHORTER = {
 """Text of the page and its replacement in the test, which does the same on less data."""
 
 
+@pytest.mark.extended
 def test_the_page_on_python_runs_from_top_to_bottom(tmp_path, monkeypatch):
     page = DOCS / "how-to" / "use-from-python.md"
     blocks = re.findall(r"```python\n(.*?)```", page.read_text("utf-8"), re.DOTALL)

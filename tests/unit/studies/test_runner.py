@@ -365,6 +365,7 @@ def test_an_earlier_version_of_a_built_in_study_is_continued(tmp_path, monkeypat
     }
 
 
+@pytest.mark.extended
 def test_a_variant_that_a_built_in_study_has_gained_runs_only_on_request(tmp_path, monkeypatch):
     def started_after(variants, *options):
         configs = {name: with_terms(STUDY.variants["base"], f"census:{len(name)}") for name in variants}

@@ -76,6 +76,7 @@ time.sleep(120)
         pytest.param('trap : TERM; "$@"', False, marks=pytest.mark.slow),
     ],
 )
+@pytest.mark.extended
 def test_a_command_behind_a_wrapper_has_saved_and_ended_when_its_group_has(script, kills_leader, tmp_path):
     wrapped = ["bash", "-c", script, "wrapper", sys.executable, "-c", SAVING]
     command = [sys.executable, "-c", LEADER, str(os.getpid()), "60", *wrapped]

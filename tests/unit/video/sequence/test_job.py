@@ -99,6 +99,7 @@ def street(tmp_path_factory):
     return predict, home / "whole"
 
 
+@pytest.mark.extended
 def test_an_interrupted_job_with_other_workers_ends_with_the_same_files(street, tmp_path, monkeypatch):
     predict, whole = street
     solve, solved = steps.Steps.solve, []

@@ -221,6 +221,7 @@ def test_shipped_weights_load_and_say_what_they_are(name: str) -> None:
     assert (shipped.HERE / f"{name}.safetensors").stat().st_size <= 2.2e6
 
 
+@pytest.mark.extended
 def test_shipped_weights_see_motion() -> None:
     model = semraft.load()
     errors_px = np.zeros((8, 3))

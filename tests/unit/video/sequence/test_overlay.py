@@ -153,6 +153,7 @@ PLAY_TO_THE_END = """async () => {
 
 
 @pytest.mark.skipif(shutil.which("chromium") is None, reason="needs Chromium (apt-get install chromium)")
+@pytest.mark.extended
 def test_the_overlay_plays_in_chromium(tmp_path: Path) -> None:
     from playwright.sync_api import sync_playwright
 
