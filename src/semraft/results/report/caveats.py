@@ -30,7 +30,8 @@ def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]
     """Return the caveats of runs, and of their summary if it is given, with the most severe first."""
     found = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs)]
     found += [] if numbers and numbers["verdict"]["checks_fit"] else _seed_caveats(runs)
-    found += [*_step_caveats(numbers), *_metric_caveats(numbers)] if numbers else []
+    if numbers:
+        found += [*_step_caveats(numbers), *_length_caveats(numbers), *_metric_caveats(numbers)]
     for field in ("semraft", "commit", "torch", "device"):
         versions = list(dict.fromkeys(str(run.environment.get(field)) for run in runs))
         if len(versions) > 1:
@@ -79,6 +80,18 @@ def _step_caveats(numbers: Summary) -> Iterable[Caveat]:
         text = f"These scores are from step {step}, not from the end of training."
         yield Caveat("stop", f"{text} A step that was chosen after looking at the curves is not a fair test.")
         yield Caveat("note", "There are no images of this step, because only the last validation saves them.")
+
+
+def _length_caveats(numbers: Summary) -> Iterable[Caveat]:
+    """Name the variants that an answer omits because their references end at another step."""
+    answered = {result["variant"] for result in numbers["verdict"]["results"]}
+    if not answered:  # The answer itself then gives the reason.
+        return
+    steps = {run["variant"]: run["step"] for run in numbers["runs"]}
+    for name, reference in numbers["against"].items():
+        if name not in answered and {name, reference} <= steps.keys() and steps[name] != steps[reference]:
+            text = f"{quoted(name)} gets no verdict, because it ends at step {steps[name]}"
+            yield Caveat("warning", f"{text} and {quoted(reference)} ends at step {steps[reference]}.")
 
 
 def _metric_caveats(numbers: Summary) -> Iterable[Caveat]:

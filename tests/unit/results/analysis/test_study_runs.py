@@ -6,6 +6,7 @@ import pytest
 
 from semraft.config import changed, to_json
 from semraft.results.analysis.summary import summarize_study
+from semraft.results.report.caveats import caveats
 from tests.unit.results.analysis.fake_runs import make_config, make_run
 
 
@@ -51,3 +52,12 @@ def test_a_variant_is_compared_only_with_a_reference_of_its_length(tmp_path):
     write_study(tmp_path, configs, against={"long-semantic": "long"})
     compared = {(entry["variant"], entry["against"]) for entry in summarize_study(tmp_path)[1]["comparisons"]}
     assert compared == {("semantic", "base"), ("long-semantic", "long")}
+
+
+def test_a_warning_names_the_variant_whose_length_prevents_its_verdict(tmp_path):
+    lengths = {"base": 400, "semantic": 400, "long": 600}
+    configs = {(name, 0): changed(make_config(name), optim={"steps": lengths[name]}) for name in lengths}
+    write_study(tmp_path, configs)
+    [warning] = [caveat for caveat in caveats(*summarize_study(tmp_path)) if "no verdict" in caveat.text]
+    assert warning.level == "warning"
+    assert all(word in warning.text for word in ('"long"', "600", '"base"', "400"))
