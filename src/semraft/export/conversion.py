@@ -8,18 +8,19 @@ import cv2
 import numpy as np
 import safetensors.torch
 import torch
-from jaxtyping import UInt8
+from jaxtyping import Float32, UInt8
 from torch import Tensor
 
 from semraft.config.tensor_names import Layout
-from semraft.inference.api import predict
 from semraft.inference.loading import load
+from semraft.inference.network import run_model
 from semraft.models.custom import CustomNetwork
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import revert
 from semraft.models.network import FlowNetwork, copy_network, get_architecture, get_flow_loss
 from semraft.models.weights import CHECKPOINT_VERSION, inference_settings
 from semraft.notices import inform, option
+from semraft.ops.classes import CLASSES
 from semraft.storage.atomic import trial_path, write_bytes
 
 ENDINGS = (".pt", ".pth", ".safetensors")
@@ -99,9 +100,8 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         name: value.clone(memory_format=torch.contiguous_format)
         for name, value in in_layout(model, layout).items()
     }
-    image1, image2 = made_pair()
     updates = model.validation_updates
-    own = predict(model, image1, image2, updates, "float32", start="zero", finish="none")
+    own = _predict_made_pair(model, updates)
     if not np.isfinite(own).all():
         raise ValueError(
             "the network's flow is NaN or infinite: the weights have diverged. Use an earlier checkpoint"
@@ -127,7 +127,7 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
     with trial_path(out) as trial:
         write_bytes(trial, content)
         written = load(trial)
-        found = predict(written, image1, image2, updates, "float32", start="zero", finish="none")
+        found = _predict_made_pair(written, updates)
         difference_px = float(np.abs(own - found).max())
         if not difference_px <= PARITY_PX:
             raise RuntimeError(f"{out} was not written, because its flow differs by {difference_px:.2g} px")
@@ -144,6 +144,16 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
     if written.has_uncertainty and not model.has_uncertainty:
         notices.append(f"{out} does not record that its uncertainty is untrained: use only its flow")
     return difference_px, "; ".join(notices)
+
+
+def _predict_made_pair(model: FlowNetwork, updates: int) -> Float32[np.ndarray, "2 H W"]:
+    """Predict the flow of `made_pair`, with arbitrary labels for a network that is conditioned on them."""
+    image1, image2 = made_pair()
+    labels = image1[..., 0] % len(CLASSES)
+    prediction = run_model(
+        model, image1, image2, updates, keep="last", labels1=labels, labels2=labels, start="zero", outputs=()
+    )
+    return prediction.flow[0].float().cpu().numpy()
 
 
 def in_layout(model: FlowNetwork, layout: Layout) -> dict[str, Tensor]:

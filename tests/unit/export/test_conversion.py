@@ -207,3 +207,10 @@ def test_converted_weights_state_no_iterations_unless_their_source_did(tmp_path,
     """A stated number would replace the 32 iterations of a submission to Sintel."""
     convert_weights(semraft.raft_tiny(), tmp_path / name, "semraft")
     assert not semraft.load(tmp_path / name).has_validation_updates
+
+
+def test_a_network_that_needs_labels_is_converted(tmp_path):
+    model = build_model(ModelConfig(arch="tiny", conditioning="truth"), 1)
+    difference_px, _ = convert_weights(model, tmp_path / "out.safetensors", "semraft")
+    assert difference_px == pytest.approx(0, abs=1e-4)
+    assert semraft.load(tmp_path / "out.safetensors").conditioning == "truth"
