@@ -112,6 +112,9 @@ def _profile(config: RunConfig) -> Profile:
     device = runtime.choose_device(config.device)
     runtime.keep_freed_memory()
     optim = replace(config.optim, steps=WARM_UP_STEPS + STEPS, restarts=())
+    # A term with a share has no weight in these first steps, so its backward pass would not be measured.
+    terms = tuple(replace(term, share=None, measure_after=0, measure_again=0) for term in config.loss.terms)
+    config = replace(config, loss=replace(config.loss, terms=terms))
     config = replace(resolve_config(config, device), optim=optim)
     training, weights = run_data.checked_training_data(config)
     state = initial_state(config, device)

@@ -140,3 +140,17 @@ def test_from_the_command_line(
     ):
         assert main.run(["train", *arguments]) == 2
         assert says in capsys.readouterr().err
+
+
+@pytest.mark.extended
+def test_a_term_with_a_share_is_trained_while_it_is_profiled(monkeypatch):
+    weights = []
+
+    def record_weights(*arguments):
+        weights.append(training_step(*arguments).weights["smoothness"])
+
+    monkeypatch.setattr(profile, "training_step", record_weights)
+    monkeypatch.setattr(profile, "STEPS", 1)
+    term = parse_term("smoothness:share=0.2,measure-after=50,ramp=150")
+    profile.profile(replace(CONFIG, loss=LossConfig(terms=(term,))))
+    assert min(weights) > 0
