@@ -1,6 +1,7 @@
 """Tests of cameras in jobs and streams: distorted lenses, self-calibration, uncertainty and mounting."""
 
 import csv
+from dataclasses import replace
 from functools import cache
 
 import cv2
@@ -11,6 +12,7 @@ from benchmarks.tools.footage import Footage, Motion, drive
 import semraft
 from semraft.cli.main import run
 from semraft.data.frames import Cut, FramePair
+from semraft.geometry.camera import Certainty
 from semraft.geometry.rectification import Rectifier
 from semraft.video.drive.calibration.camera_file import read_camera, write_camera
 from semraft.video.sequence.jobs import job
@@ -138,6 +140,22 @@ def test_a_straight_drive_leaves_the_lens_open_and_a_known_speed_gives_its_scale
 
     assert run(f"calibrate {folder} --frames-per-s 10 --known-speed 9 72 --out {file}".split()) == 2
     assert "--known-speed: 9 s is not in" in capsys.readouterr().err
+
+
+def test_a_lens_that_is_measured_later_keeps_the_scale_of_a_known_speed(tmp_path, monkeypatch):
+    folder = write_folder(tmp_path / "in", film("hill")[1][:2])
+    guessed = Certainty("assumed", 0.15)
+    earlier = replace(
+        fisheye((180, 320), 300), focal_certainty=guessed, height_certainty=guessed, measured_scale_std=0.05
+    )
+    lens = replace(
+        fisheye((180, 320), 240), focal_certainty=Certainty("measured", 0.02), height_certainty=guessed
+    )
+    monkeypatch.setattr("semraft.video.sequence.calibration.calibrate._measure_lens", lambda *_: lens)
+    found = semraft.calibrate(folder, camera=earlier, frames_per_s=10)
+    assert found.intrinsics[0, 0] == pytest.approx(240, rel=0.01)
+    assert found.intrinsics[0, 0] * found.height_m == pytest.approx(300 * earlier.height_m)
+    assert found.scale_std == 0.05
 
 
 def test_predict_prints_the_camera_that_it_has_read(tmp_path, capsys):

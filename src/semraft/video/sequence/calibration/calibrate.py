@@ -18,7 +18,7 @@ from semraft.outputs.checks import require_writable
 from semraft.storage.paths import PathName, expand_home, user_path, user_paths
 from semraft.video.drive.calibration.camera_file import is_own_file, write_camera
 from semraft.video.drive.calibration.frames import FrameShape, scale_camera
-from semraft.video.drive.calibration.height import with_measured_height
+from semraft.video.drive.calibration.height import with_known_scale, with_measured_height
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.lens import Effort, measure_lens
 from semraft.video.sequence.calibration.scale import fit_known_speed, measure_cars, measure_speed
@@ -126,6 +126,7 @@ def calibrate(
     if options.objects not in ("", "detect") and len({one.clip for one in opened}) > 1:
         raise ValueError(f"{option('objects')} {options.objects} labels one input: pass one, or use `detect`")
 
+    earlier = found
     if found.focal_certainty.source == "assumed":
         found = _measure_lens(found, opened, options)
     if found.height_certainty.source == "assumed" and options.objects:
@@ -134,6 +135,9 @@ def calibrate(
         warn(f"{option('objects')} is not used, because the height is {found.height_certainty.source}")
     if known_speed is not None:
         found = _apply_known_speed(found, opened[0], known_speed, options)
+    elif earlier.measured_scale_std is not None and earlier.scale_std < found.scale_std:
+        found = with_known_scale(found, _scale_of(earlier) / _scale_of(found), earlier.scale_std)
+        inform("kept the scale that an earlier known speed has given")
     if (
         found.height_certainty.source == "assumed"
         and found.measured_scale_std is None
@@ -146,6 +150,11 @@ def calibrate(
     if out is not None:
         write_camera(user_path(out), found)
     return found
+
+
+def _scale_of(camera: Camera) -> float:
+    """Return the product of the focal length and the height, to which the speeds are nearly proportional."""
+    return float(camera.intrinsics[0, 0] * camera.height_m)
 
 
 def _check_output(out: Path) -> None:
@@ -273,7 +282,7 @@ def _apply_known_speed(
             f"{name}: no speed can be measured at {time_s:g} s: choose a time at which the vehicle drives "
             "steadily on a straight, dry road with lane markings"
         )
-    factor = scaled.intrinsics[0, 0] * scaled.height_m / (camera.intrinsics[0, 0] * camera.height_m)
+    factor = _scale_of(scaled) / _scale_of(camera)
     inform(f"the known speed multiplies all speeds by {factor:.2f}")
     if abs(math.log(factor)) > 3 * math.hypot(camera.scale_std, scaled.scale_std):
         warn(f"{name} changes the speeds by a factor of {factor:.2f}: check its time, and that it is in km/h")
