@@ -62,6 +62,11 @@ def folder_pairs(folder: Path, frames_per_s: float | None, every: int = 1) -> Fr
     if not sequences and len(images) == 2 and unnumbered and not stereo:
         sequences = [[(images[0], images[1])]]
         numbered = [[(NumberedFrame(0, images[0]), NumberedFrame(1, images[1]))]]
+        first, second = (path.relative_to(folder) for path in images)
+        found.notices.append(
+            f"the names in {folder} do not number the frames, so the flow leads from {first} to {second}: "
+            "pass both files to choose their order"
+        )
     found.times_s, found.origins_s, found.timing = time_files(numbered, frames_per_s)
     paired = {path for sequence in sequences for pair in sequence for path in pair}
     selected = list(filter(None, (_select_pairs(sequence, every) for sequence in sequences)))
