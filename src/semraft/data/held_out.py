@@ -155,6 +155,11 @@ def _list_entries(path: Path, lines: Sequence[str], names: _Names) -> tuple[str,
     filled = [title for title in LIST_COLUMNS if any(title in row.values for row in rows)]
     known = [title for title in filled if any(names.find(row.values.get(title, "")) for row in rows)]
     column = next(iter(known or filled), "")
+    if known and "held_out" in filled and "held_out" not in known:
+        notify_once(
+            f"{path}: the column 'held_out' holds no names and is not used, so every row is held out: "
+            "list only the rows to hold out"
+        )
     entries = []
     for row in rows:  # A row whose preferred column is empty may name a whole scene in another column.
         cells = [row.values[title] for title in known or filled if title in row.values]

@@ -159,3 +159,10 @@ def test_a_doubtful_first_line_is_not_skipped_as_a_title(text, tmp_path):
     (tmp_path / "list.txt").write_text(text, "utf-8")
     with pytest.raises(ValueError, match=r"list\.txt line 1: "):
         part_of_split(made(), str(tmp_path / "list.txt"), 0, "val")
+
+
+def test_a_column_of_flags_is_reported_as_unused(tmp_path):
+    path = tmp_path / "list.csv"
+    path.write_text("scene,held_out\ns0,no\ns1,yes\n")
+    with pytest.warns(UserWarning, match=r"list\.csv: .*'held_out'"):
+        assert len(part_of_split(made(), str(path), 0, "val")) == 6
