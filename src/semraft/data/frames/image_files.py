@@ -13,7 +13,7 @@ from semraft.config.formats import IMAGES
 from semraft.data.files.orientation import UPRIGHT
 from semraft.data.files.pictures import narrow_range, read_upright, to_8_bits, used_bits
 from semraft.data.frames.folders import find_frames
-from semraft.data.frames.sequences import MIN_TIME_STAMP, NumberedFrame, numbered_pairs
+from semraft.data.frames.sequences import MIN_TIME_STAMP, NumberedFrame, find_reversed_pair, numbered_pairs
 from semraft.data.frames.times import time_files
 from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames, describe_sizes, start_and_duration
 from semraft.notices import option
@@ -90,7 +90,7 @@ def folder_pairs(folder: Path, frames_per_s: float | None, every: int = 1) -> Fr
         one, other = (path.relative_to(folder) for path in gaps[0])
         where = "between" if len(gaps) == 1 else f"in {len(gaps)} places, first between"
         found.gaps = f"frames are missing {where} {one} and {other}; no pair spans a gap"
-    found.notices += _describe_uneven_numbers(numbered, folder)
+    found.notices += _describe_reversed_pair(numbered, folder) or _describe_uneven_numbers(numbered, folder)
     found.pairs = read_pairs([(names[one], one, names[other], other) for one, other in pairs], found)
     return found
 
@@ -103,6 +103,19 @@ def _select_pairs(pairs: Sequence[tuple[Path, Path]], every: int) -> list[tuple[
             runs.append([one])
         runs[-1].append(other)
     return [pair for frames in runs for pair in pairwise(frames[::every])]
+
+
+def _describe_reversed_pair(
+    sequences: Iterable[Sequence[tuple[NumberedFrame, NumberedFrame]]], folder: Path
+) -> list[str]:
+    """Return a notice about the first sequence that may be ordered by the wrong number, if any."""
+    for pair in filter(None, map(find_reversed_pair, sequences)):
+        first, second = (path.relative_to(folder) for path in pair)
+        return [
+            f"the last number that varies orders the frames, so the flow leads from {first} to {second}: "
+            "if another number counts the frames, rename the files so that it comes last"
+        ]
+    return []
 
 
 def _describe_uneven_numbers(

@@ -88,6 +88,20 @@ def numbered_pairs(images: Sequence[Path]) -> list[list[tuple[NumberedFrame, Num
     return found
 
 
+def find_reversed_pair(pairs: Sequence[tuple[NumberedFrame, NumberedFrame]]) -> tuple[Path, Path] | None:
+    """Return a pair of a sequence in which an earlier number decreases, as `0007_speed51, 0005_speed52`.
+
+    The last number may then be a measurement. It is trusted if it is a time or leaves no gap, because the
+    running numbers of an annotation tool can have any order.
+    """
+    if all(one == other for (_, one), (other, _) in pairwise(pairs)) or pairs[0][0].is_time:
+        return None
+    stems = stems_without_hashes(list(dict.fromkeys(frame.path for pair in pairs for frame in pair)))
+    numbers = {path: list(map(int, re.findall(r"\d+", stem))) for path, stem in stems.items()}
+    paths = ((one.path, other.path) for one, other in pairs)
+    return next(((one, other) for one, other in paths if numbers[other] < numbers[one]), None)
+
+
 def mask_numbers(stem: str) -> str:
     """Return a file name with each number replaced by `#`. The frames of a sequence share this pattern."""
     return re.sub(r"\d+", "#", stem)
