@@ -121,6 +121,8 @@ def marks_leaving_pixels(
     leaving = valid & ~in_frame(*match_positions(flow))
     if mask.shape != valid.shape or not 0.005 < leaving.mean() < 1:
         return False
+    if not flow[valid & ~mask].any():
+        return False  # Sparse flow is zero or unknown outside its mask, so only valid pixels can leave.
     return bool(mask[leaving].mean() > 0.9 and mask[~leaving].mean() < 0.3)
 
 
@@ -146,7 +148,7 @@ def _stated_kind(paths: Sequence[Path], stated: tuple[Role, ...]) -> Kind:
                 return Kind("flow", why, encoding)
             raise DamagedFile(paths[0], "is not a 16-bit RGB image whose third channel marks valid flow")
         case "flow":
-            return _flow(paths[0])._replace(why=why)
+            return _flow(paths)._replace(why=why)
         case "labels" | "instances" if paths[0].suffix.lower() != ".png":
             return _labels_of_wrong_format(paths)
         case "labels" | "instances":
@@ -163,7 +165,7 @@ def _guessed_kind(paths: Sequence[Path], name: Path) -> Kind:
     suffix = paths[0].suffix.lower()
     if suffix in FLOW_SUFFIXES:
         try:
-            return _flow(paths[0])
+            return _flow(paths)
         except DamagedFile:
             if suffix in ARRAY_SUFFIXES:
                 with suppress(DamagedFile):
@@ -212,12 +214,24 @@ def _labels_of_wrong_format(paths: Sequence[Path]) -> Kind:
     return Kind("unusable", describe_unread(paths) or f"is not a PNG file: {remedy}")
 
 
-def _flow(path: Path) -> Kind:
-    flow, valid = read_flow(path, use_mask=False)
-    why, key = f"{path.suffix.lower()} files with two components", validity_key(path)
-    if key == "mask" and marks_leaving_pixels(read_mask_file(path), flow, valid):
+def _flow(paths: Sequence[Path]) -> Kind:
+    first, *others = paths
+    flow, valid = read_flow(first, use_mask=False)
+    why = f"{first.suffix.lower()} files with two components"
+    key = validity_key(first)
+    # The first file is not enough, because no pixel leaves the image while the camera is stationary.
+    if key == "mask" and (
+        marks_leaving_pixels(read_mask_file(first), flow, valid) or any(map(_holds_occlusion, others))
+    ):
         return Kind("flow", why, holds_occlusion=True)
     return Kind("flow", f"{why}; their array `{key}` marks the valid pixels" if key else why)
+
+
+def _holds_occlusion(path: Path) -> bool:
+    """Return whether the mask in a flow file marks occluded pixels. An unreadable file gives False."""
+    with suppress(DamagedFile, OSError):
+        return marks_leaving_pixels(read_mask_file(path), *read_flow(path, use_mask=False))
+    return False
 
 
 def _png_encoding(samples: Integer[np.ndarray, "H W C"]) -> Encoding | None:

@@ -90,6 +90,25 @@ def test_a_mask_of_the_pixels_that_leave_the_image_is_occlusion(inside, tmp_path
     np.testing.assert_array_equal(sample.occluded1, LEAVING)
 
 
+@pytest.mark.parametrize("unknown", [0, np.nan])
+def test_the_mask_of_sparse_flow_is_not_occlusion(unknown, tmp_path):
+    save_drive(tmp_path, flow=False)
+    known = np.random.default_rng(0).random((HEIGHT, WIDTH)) < 0.25
+    for k in range(3):
+        np.savez(tmp_path / f"{k}.npz", flow=np.where(known[..., None], FLOW, unknown), mask=known)
+    sample = first_sample(tmp_path)
+    np.testing.assert_array_equal(sample.valid, known)
+    assert sample.occluded1 is None
+
+
+def test_occlusion_in_the_flow_files_is_recognized_after_a_stationary_start(tmp_path):
+    save_drive(tmp_path, flow=False)
+    np.savez(tmp_path / "0.npz", flow=np.zeros_like(FLOW), mask=np.zeros_like(LEAVING))
+    np.savez(tmp_path / "1.npz", flow=FLOW, mask=LEAVING)
+    (tmp_path / "2.npz").write_bytes(b"corrupt")
+    assert first_sample(tmp_path).valid.all()
+
+
 def test_panoptic_images_are_labels_and_instances_but_never_frames(tmp_path):
     def panoptic(k):
         tracks = instances(k) * np.uint8(1) + (instances(k) == 2) * (np.indices((HEIGHT, WIDTH))[0] + 60 * k)
