@@ -6,7 +6,7 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
-from semraft.config import LossConfig, RunConfig, load_config, to_json
+from semraft.config import LossConfig, RunConfig, changed, load_config, to_json
 from semraft.config.resumable import RESUMABLE_FIELDS
 from semraft.notices import option, warn
 from semraft.plugins.records import describe_changes, recorded_plugins, require_parts
@@ -132,13 +132,19 @@ def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
                 if is_idle:
                     clear_initial_scores(earlier.run)
     for job in found:
-        config = study.job_config(job.variant, job.seed)
-        plain = replace(config, loss=LossConfig(), altered=(), tracker="tensorboard", when_worse="go-on")
+        plain = _initial_config(study.job_config(job.variant, job.seed))
         with if_idle(job) as is_idle:
             if is_idle and _is_outdated(job, plain, started):
                 clear_initial_scores(job.run)
         _write_config(job, plain)
     return found
+
+
+def _initial_config(config: RunConfig) -> RunConfig:
+    """Remove the settings that only training uses."""
+    if config.data.classes == "native":  # It needs a loss term that trains the decoder.
+        config = changed(config, data={"classes": "auto"})
+    return replace(config, loss=LossConfig(), altered=(), tracker="tensorboard", when_worse="go-on")
 
 
 def _initial_job(job: Job) -> Job:
