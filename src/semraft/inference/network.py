@@ -12,7 +12,7 @@ from jaxtyping import Float, Float32, Shaped
 from torch.nn import functional as F
 
 from semraft.config import Precision
-from semraft.geometry.sizes import resize
+from semraft.geometry.sizes import resize, resize_mask
 from semraft.inference.settings import Start, TopPadding, resolve_start
 from semraft.inference.shared_features import shared_features
 from semraft.models.custom import unwrap_module
@@ -108,6 +108,7 @@ def run_model(
         first = on_cells(torch.from_numpy(np.array(begins, order="C")).permute(2, 0, 1)[None])
     elif begins == "coarse" and min(half) >= MIN_SIZE_PX:
         half1, half2 = (resize(image, half) for image in (image1, image2))
+        small1, small2 = (None if one is None else resize_mask(one, half) for one in (labels1, labels2))
         coarse = run_model(
             model,
             half1,
@@ -117,6 +118,8 @@ def run_model(
             keep="last",
             top_padding=top_padding,
             backward=backward,
+            labels1=small1,
+            labels2=small2,
             start="coarse",
             outputs=(),
         )
