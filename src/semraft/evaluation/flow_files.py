@@ -1,6 +1,7 @@
 """A predictor that reads existing flow files, which are matched to pairs by the name of the first frame."""
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import numpy as np
@@ -38,13 +39,13 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
     frames = {
         pair.id: unpacked_name(pair.files.get("image1", Path(pair.id))).absolute() for pair in dataset.pairs
     }
+    _require_distinct_first_frames(given, dataset, indices, frames)
     relative = below_common_folder(list(frames.values()), (frame.parent for frame in frames.values()))
     names = dict(zip(frames, relative, strict=True))
-    known, found = FrameNames(list(names.values())), dict[Path, Path]()
+    found: dict[Path, Path] = {}
     stills = {pair.id for pair in dataset.pairs if pair.is_still}
     wanted = [dataset.pairs[index].id for index in indices if not dataset.pairs[index].is_still]
-    for path in _usable(folder):
-        owners = known.of(path)
+    for path, owners in _match_files(folder, dict(zip(relative, frames.values(), strict=True))).items():
         if len(owners) > 1:
             raise ValueError(f"{given}: {path} matches both {owners[0]} and {owners[1]}: add scene folders")
         for owner in owners:
@@ -68,6 +69,48 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
         return [flow]
 
     return predict
+
+
+def _require_distinct_first_frames(
+    given: str, dataset: FlowDataset, indices: Sequence[int], frames: Mapping[str, Path]
+) -> None:
+    """Raise a ValueError if the first frame of a scored pair also starts a pair with another second frame."""
+    pair_ids: dict[Path, dict[Path, str]] = defaultdict(dict)
+    for pair in dataset.pairs:
+        if not pair.is_still and "image2" in pair.files:
+            pair_ids[frames[pair.id]][unpacked_name(pair.files["image2"])] = pair.id
+    for pair in (dataset.pairs[index] for index in indices):
+        sharing = pair_ids[frames[pair.id]].values()
+        if len(sharing) > 1 and not pair.is_still:
+            other = next(pair_id for pair_id in sharing if pair_id != pair.id)
+            raise ValueError(
+                f"{given}: the pairs {pair.id} and {other} both start at {frames[pair.id]}, which names "
+                "their flow file: score a dataset with one pair per first frame"
+            )
+
+
+def _match_files(folder: Path, frames: Mapping[Path, Path]) -> dict[Path, list[Path]]:
+    """Return the names of the frames that each flow file may belong to. `frames` maps names to paths.
+
+    If a frame has a file in the folder of its scene, the files in the folders beside that one do not belong
+    to it. They are the flow of pairs that are not scored.
+    """
+    known = FrameNames(list(frames))
+    owners = {path: known.of(path) for path in _usable(folder)}
+    scene_folders = {
+        name: path.parent
+        for path, names in owners.items()
+        for name in names
+        if path.parent.name and path.parent.name == frames[name].parent.name
+    }
+
+    def is_of_other_scene(path: Path, name: Path) -> bool:
+        own = scene_folders.get(name, path.parent)
+        return own != path.parent and own.parent == path.parent.parent and bool(path.parent.name)
+
+    return {
+        path: [name for name in names if not is_of_other_scene(path, name)] for path, names in owners.items()
+    }
 
 
 def _usable(folder: Path) -> list[Path]:

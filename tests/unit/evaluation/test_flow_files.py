@@ -116,3 +116,28 @@ def test_the_other_outputs_of_predict_are_not_taken_for_flow(tmp_path, ending):
     else:
         semraft.write_flow(out / f"2_0{ending}", dataset[0].flow, encoding="kitti")
     np.testing.assert_array_equal(flow_files(out, dataset, [0])(dataset[0])[0], dataset[0].flow)
+
+
+@pytest.mark.parametrize("kept", [(2, 3), (0, 1, 2, 3), (0, 1, 2, 3, 4)])
+def test_the_flow_of_pairs_that_were_left_out_is_ignored(tmp_path: Path, kept: tuple[int, ...]) -> None:
+    """`--held-out` and missing files remove pairs from the dataset, but not from the folder."""
+    for scene in ("alley_1", "alley_2", "cave_2"):
+        write_sintel(tmp_path / "training", scene, 3)
+    sintel = open_dataset("sintel", tmp_path, "val", WorldConfig())
+    for number, sample in enumerate(sintel):
+        path = tmp_path / "flow" / f"{sample.id}.flo"
+        path.parent.mkdir(parents=True, exist_ok=True)
+        write_flow(path, np.full_like(sample.flow, number))
+    part = replace(sintel, pairs=tuple(sintel.pairs[number] for number in kept))
+    predict = flow_files(tmp_path / "flow", part, range(len(part)))
+    assert tuple(predict(sample)[0].max() for sample in part) == kept
+
+
+def test_one_file_is_not_scored_for_two_pairs_with_the_same_first_frame(tmp_path: Path) -> None:
+    write_sintel(tmp_path / "training", "alley_1", 3)
+    sintel = open_dataset("sintel", tmp_path, "val", WorldConfig())
+    first, second = sintel.pairs
+    backward = replace(second, id="backward", files={**second.files, "image2": first.files["image1"]})
+    both = replace(sintel, pairs=(first, second, backward))
+    with pytest.raises(ValueError, match=r"backward and alley_1/frame_0002 .*frame_0002\.png"):
+        flow_files(tmp_path / "training" / "flow", both, [2])
