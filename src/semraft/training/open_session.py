@@ -372,7 +372,11 @@ def _record_extension(
         config = changed(config, optim={"micro_batch": known.optim.micro_batch})
     directory.write_text(run / directory.CONFIG, to_json(config))
     rollbacks = read_rollbacks(run)
-    rate = f"{apply_rollbacks(config, rollbacks).optim.cycles[-1].peak:g}"
+    optim = apply_rollbacks(config, rollbacks).optim
+    peak = optim.cycles[-1].peak
+    rate = f"{peak:g}"
+    if optim.head_lr:
+        rate += f" ({peak * optim.head_lr / optim.learning_rate:g} for the heads)"
     lowered = ", lowered by the run's rollbacks" if rollbacks else ""
     inform(
         f"{run} is extended from {planned} to {config.optim.steps} steps: after step {planned} the learning "

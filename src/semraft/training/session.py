@@ -126,10 +126,11 @@ class Session:
         where = "loss of another process" if result.gradients.norm.isfinite() else "gradient"
         if broken:
             where = f"loss {' and '.join(broken)}"
+        has_only_head_rate = self.config.model.has_frozen_flow and self.config.optim.head_lr
         raise TrainingFailed(
             f"{where} not finite at step {result.step}, samples {', '.join(batch.ids)}: the weights were not "
             f"updated and the last checkpoint is intact; start a new run with a lower "
-            f"{option('optim.learning_rate')}"
+            f"{option('optim.head_lr' if has_only_head_rate else 'optim.learning_rate')}"
         )
 
     def log(self, result: StepResult, batch: FlowBatch) -> None:

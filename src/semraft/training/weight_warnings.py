@@ -20,7 +20,8 @@ def weight_warnings(config: RunConfig, model: FlowNetwork, validation: Validatio
         start = _overlap_warnings(config.model.weights, validation)
     else:
         start = _random_start_warnings(config, model)
-    return [*start, *_frozen_weights_warnings(config, model), *_idle_term_warnings(config)]
+    idle = [*_idle_term_warnings(config), *_idle_rate_warnings(config)]
+    return [*start, *_frozen_weights_warnings(config, model), *idle]
 
 
 def _overlap_warnings(weights: str, validation: Validation) -> list[str]:
@@ -79,6 +80,21 @@ def _has_pretrained_frozen_parts(model: FlowNetwork) -> bool:
         for prefix in ("feature_encoder.", "context_encoder.")
     ]
     return all(map(inspect_network(model.arch).are_pretrained, [frozen, *encoders]))
+
+
+def _idle_rate_warnings(config: RunConfig) -> list[str]:
+    """Warn if a recipe that trains only heads gets another learning rate for its frozen flow."""
+    optim = config.optim
+    if not (config.model.has_frozen_flow and optim.head_lr and config.recipe in RECIPES):
+        return []
+    recipe = RECIPES[config.recipe].config
+    is_changed = optim.learning_rate not in (recipe.optim.learning_rate, optim.head_lr)
+    if not (recipe.model.has_frozen_flow and is_changed and optim.head_lr == recipe.optim.head_lr):
+        return []
+    return [
+        f"{option('optim.learning_rate')} has no effect, because the flow is frozen and the heads have the "
+        f"rate {optim.head_lr:g}: pass {option('optim.head_lr', optim.learning_rate)} instead"
+    ]
 
 
 def _idle_term_warnings(config: RunConfig) -> list[str]:

@@ -18,8 +18,10 @@ from semraft.models.raft import RAFT
 from semraft.models.weights import build_model, inference_settings
 from semraft.training.head_training import head_warnings
 from semraft.training.loop import train
+from semraft.training.resuming import extend_run
 from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import training_step
+from semraft.training.weight_warnings import weight_warnings
 from tests.e2e.test_training import lines, weights
 from tests.helpers import collate, make_sample
 
@@ -185,3 +187,20 @@ def test_the_balanced_loss_equals_its_definition():
     found = semraft.losses.segmentation(*logits.chunk(2), *labels.chunk(2), balance=0.5, dice=2.0)
     torch.testing.assert_close(found, expected)
     torch.testing.assert_close(torch.autograd.grad(found, logits), torch.autograd.grad(expected, logits))
+
+
+def test_a_learning_rate_that_reaches_no_weight_is_reported():
+    model = build_model(ALONE.model, ALONE.seed)
+    config = changed(ALONE, optim={"learning_rate": 1e-3})
+    (warning,) = weight_warnings(config, model, {})
+    assert "optim.head_lr=0.001" in warning
+    for other in (ALONE, changed(config, optim={"head_lr": 0.0}), changed(config, model={"freeze": ()})):
+        assert weight_warnings(other, model, {}) == []
+
+
+def test_a_peak_that_is_not_the_rate_of_the_heads_is_reported(tmp_path):
+    (tmp_path / "checkpoints").mkdir()
+    (tmp_path / "checkpoints/last.pt").touch()
+    with pytest.warns(UserWarning, match=r"0\.05\b.*peak=2e-05"):
+        extend_run(tmp_path, ALONE, 2, 1e-3)
+    assert extend_run(tmp_path, ALONE, 2, None).optim.steps == 5
