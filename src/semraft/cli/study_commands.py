@@ -15,6 +15,7 @@ from semraft.cli.options import Json, print_table, run_config
 from semraft.compat.stored_runs import study_as_begun, with_begun_variants
 from semraft.config.purpose import purpose_of
 from semraft.config.superseded import announce_successor
+from semraft.notices import warn
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.results.analysis.study_file import STUDY
 from semraft.studies.folder import started_variants, with_started_seeds
@@ -26,8 +27,8 @@ from semraft.system.quoting import split_command
 class RunOptions:
     """Run the missing runs of a study, then write its summary.json and report.html.
 
-    Any option of `semraft train` can be added. It applies to every run, and must not be one of the settings
-    that distinguish the variants. With `--device cuda:N`, the study uses only that GPU.
+    Any setting of a run can be added, as for `semraft train`. It applies to every run, and must not be one of
+    the settings that distinguish the variants. With `--device cuda:N`, the study uses only that GPU.
     """
 
     study: Positional[Annotated[str, tyro.conf.arg(metavar="STUDY")]]
@@ -78,6 +79,8 @@ def run(arguments: Sequence[str]) -> int:
         )
         if active_plugins():
             study = study_as_begun(study, folder)
+    if any(word.partition("=")[0] == "--seed" for word in overrides):
+        warn("--seed has no effect on a study: choose its seeds with --seeds")
     announce_successor(f"the study {study.name}", study.superseded_by, study.variants.values())
     study = with_started_seeds(study, folder, options.seeds)
     failed = _run(resolve_plugins(study, folder), folder, options)

@@ -43,6 +43,7 @@ def frames(tmp_path, monkeypatch):
         ("calibrate frames --field-of-view 80", "--label-table train-ids"),
         ("adapt frames --out out --objects detect", "--objects-start 1"),
         ("submit sintel frames --out out --objects detect", "--detect-every 2"),
+        ("study run smoke --only absent", "--seed 0"),
         ("convert small out.txt", "--mix-frac 0.5"),
         ("data synthesize frames --layout kitti", "--frames 3"),
         ("data synthesize out.txt --layout video", "--train 3 --val 3"),
