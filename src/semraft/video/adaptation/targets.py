@@ -4,7 +4,7 @@ import warnings
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import groupby
+from itertools import compress, groupby
 from pathlib import Path
 from typing import NamedTuple
 
@@ -109,16 +109,19 @@ def write_tables(root: Path, folders: Sequence[Path]) -> None:
     targets = _limit_still_pairs(targets)
     scenes = groupby(targets, key=lambda target: target.scene)
     held_out = choose_held_out([[target.moment for target in of_scene] for _, of_scene in scenes])
-    rows = [list(_COLUMNS)]
+    held_frames = {frame for target in compress(targets, held_out) for frame in target.files[:2]}
+    rows = []
     for target, is_held_out in zip(targets, held_out, strict=True):
-        split = "val" if is_held_out else "train"
-        rows.append([*target.files, "kitti", f"{target.scene}/{split}", split])
+        # A neighbor of the held-out pairs is left out, because it shares a frame with them.
+        if is_held_out or held_frames.isdisjoint(target.files[:2]):
+            split = "val" if is_held_out else "train"
+            rows.append([*target.files, "kitti", f"{target.scene}/{split}", split])
     # The label losses skip ignored pixels, so the background needs a class.
     things = (SourceClass(*CLASSES[at], at) for at in THINGS)
     background = SourceClass(IGNORE_LABEL, "background", (0, 0, 0), BACKGROUND)
     write_classes(root / CLASSES_FILE, [*things, background], by_color=False)
-    write_text(root / TABLE, format_csv(rows))
-    inform(f"targets: {held_out.count(False)} pairs to train on and {held_out.count(True)} held out{others}")
+    write_text(root / TABLE, format_csv([_COLUMNS, *rows]))
+    inform(f"targets: {len(rows) - sum(held_out)} pairs to train on and {sum(held_out)} held out{others}")
 
 
 def _limit_still_pairs(targets: Sequence[_Target]) -> list[_Target]:

@@ -64,6 +64,7 @@ def test_a_drive_becomes_a_run_that_resumes(tmp_path, capsys):
     assert "held-out pairs: Fl" in printed.out
     assert "raft-small" in printed.err
     assert "no better" in printed.err
+    assert "two splits" not in printed.err
     config = load_config(out / "config.json")
     assert (config.data.crop, [term.name for term in config.loss.terms]) == (SIZE, ["signed-distance"])
     assert not np.array_equal(*(next(semraft.load(one).parameters()).detach() for one in (out, None)))
@@ -72,7 +73,7 @@ def test_a_drive_becomes_a_run_that_resumes(tmp_path, capsys):
     assert np.array_equal(sample.image2, truth.image2)
     assert np.array_equal(sample.labels2, np.where(mask, 10, 3))
     assert np.median(np.linalg.norm(sample.flow - truth.flow, axis=2)[sample.valid & truth.valid]) < 0.5
-    assert [row["split"] for row in rows_of(out)] == 4 * ["train"] + ["val"]
+    assert [row["split"] for row in rows_of(out)] == 3 * ["train"] + ["val"]
 
     assert run(command[:-2]) == 2
     assert "other objects" in capsys.readouterr().err
@@ -255,7 +256,7 @@ def test_the_targets_keep_their_pairs_on_a_device_with_another_default(tmp_path,
     semraft.adapt(drive, out, steps=0)
     monkeypatch.setattr(module, "CPU_PAIRS", module.GPU_PAIRS)
     semraft.adapt(drive, out, steps=0)
-    assert (len(jobs), len(rows_of(out))) == (1, 50)
+    assert (len(jobs), len(rows_of(out))) == (1, 49)  # One pair separates the splits.
     with pytest.raises(ValueError, match="other pairs"):
         semraft.adapt(drive, out, steps=0, pairs=60)
 
@@ -370,11 +371,11 @@ def test_a_drive_can_be_added_if_too_few_pairs_were_usable(tmp_path, jobs, monke
         semraft.adapt(drives[0], tmp_path / "runs/mine", steps=0)
     assert sorted(tmp_path.iterdir()) == drives
     semraft.adapt(drives, tmp_path / "runs/mine", steps=0)
-    assert len(rows_of(tmp_path / "runs/mine")) == 14
+    assert len(rows_of(tmp_path / "runs/mine")) == 12
 
 
 def test_a_run_in_a_folder_of_videos_resumes(tmp_path, jobs):
     write_clip(tmp_path / "a.mp4", [panned_frame(number) for number in range(8)])
     for _ in range(2):
         semraft.adapt(tmp_path, tmp_path / "run", steps=0)
-    assert (len(jobs), len(rows_of(tmp_path / "run"))) == (1, 7)
+    assert (len(jobs), len(rows_of(tmp_path / "run"))) == (1, 6)
