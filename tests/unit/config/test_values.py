@@ -7,7 +7,8 @@ import numpy as np
 import pytest
 import torch
 
-from semraft import Camera, ObjectOptions, SemraftWarning, api
+from semraft import Camera, ObjectOptions, SemraftWarning
+from semraft.api.training import _apply_options
 from semraft.cli.options import run_config
 from semraft.config import RunConfig, changed, to_json
 from semraft.video.sequence.options import to_camera
@@ -33,7 +34,7 @@ def without_type_checks(monkeypatch):
 )
 def test_a_configuration_stores_plain_values(options, words):
     expected = run_config(RunConfig(), words.split(), "test")
-    for config in (changed(RunConfig(), **options), api._apply_options(RunConfig(), options)):
+    for config in (changed(RunConfig(), **options), _apply_options(RunConfig(), options)):
         assert config == expected
         assert to_json(config) == to_json(expected)
 
