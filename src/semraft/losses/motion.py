@@ -6,6 +6,7 @@ from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
 from semraft.distributed import mean_over_processes
+from semraft.losses import known_flow
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import SEGMENTS, Term, TermInputs
 from semraft.losses.reduction import Flows, Loss, PixelValues, at_least_float32, masked_mean, over_refinements
@@ -57,6 +58,9 @@ def motion_model(
         True
     """
     pixels = model_segments(segments1, min_pixels, max_segments)
+    if restriction := known_flow.CURRENT.get():  # The fit reads whole segments, and must skip their gaps.
+        known = restriction.known.flatten()[pixels.pixel]
+        pixels = pixels._replace(counts=pixels.counts & known, x=pixels.x * known, y=pixels.y * known)
     counted = mask.flatten()[pixels.pixel] & pixels.counts
 
     def pixel_loss(flows: Float[Tensor, "t B 2 H W"]) -> PixelValues:

@@ -12,7 +12,7 @@ from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
 from semraft.distributed import mean_over_processes, process_count
-from semraft.losses import pixel_counts
+from semraft.losses import known_flow, pixel_counts
 
 Flows = Sequence[Float[Tensor, "B 2 H W"]] | Float[Tensor, "T B 2 H W"] | Float[Tensor, "B 2 H W"]
 """The flow of each iteration in pixels, as a sequence or a stack. A single flow counts as one iteration."""
@@ -47,6 +47,8 @@ def refinement_means(pixel_loss: PixelLoss, flows: Flows) -> Float[Tensor, " T"]
     sums, counts = [], []
     for some in iterate_flows(flows):
         values, mask = pixel_loss(some)
+        if restriction := known_flow.CURRENT.get():
+            mask = restriction.restrict(mask, values.shape[1:])
         sums.append(torch.where(mask, values, 0).flatten(1).sum(dim=1))
         if mask.ndim == values.ndim:
             counts.append(mask.flatten(1).sum(dim=1))
@@ -79,6 +81,8 @@ def masked_mean(values: Float[Tensor, "*shape"], mask: Bool[Tensor, "*shape"]) -
     Each process returns its local sum divided by the mean count per process. DDP averages gradients over
     processes, so the result is the gradient of the masked mean of the global batch.
     """
+    if restriction := known_flow.CURRENT.get():
+        mask = restriction.restrict(mask, values.shape)
     return over_counts(torch.where(mask, values, 0).sum(), mask.sum())
 
 

@@ -8,7 +8,6 @@ the terms), so the interval grows with the number of terms. This keeps the cost 
 import math
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -18,11 +17,9 @@ from jaxtyping import Bool, Float
 from torch import Tensor, nn
 from torch.utils.hooks import RemovableHandle
 
-from semraft.config import LossConfig, RunConfig, TermConfig
-from semraft.distributed import mean_over_processes
+from semraft.config import LossConfig, RunConfig
 from semraft.evaluation.strata import place_masks
 from semraft.losses.gradient_surgery import StepGradients
-from semraft.losses.objective import term_values
 from semraft.losses.terms import TERMS
 from semraft.metrics import SPEED_EDGES_PX, SPEEDS, measure, metric_name, pool
 from semraft.models.heads import is_of_head
@@ -32,6 +29,7 @@ from semraft.ops.classes import CLASSES
 from semraft.ops.fetch import copy_to_cpu
 from semraft.runtime import widen
 from semraft.sample import FlowBatch, Prediction
+from semraft.training.monitor.term_floors import floors as floors
 
 STEPS_PER_TERM = 60
 """The interval between statistics, in steps per loss term. A term's backward pass costs 0.6 of a step."""
@@ -207,53 +205,6 @@ def refinement_statistics(
     values["gained_px"] = _mean(errors[0] - errors[-1], trusted)
     values["undone_px"] = _mean(errors[-1] - errors.amin(dim=0), trusted)
     return values
-
-
-@torch.no_grad()
-def floors(
-    prediction: Prediction, batch: FlowBatch, config: LossConfig, by_class: bool = False
-) -> dict[str, Float[Tensor, ""]]:
-    """Evaluate each loss term that acts on the flow at the ground truth and at the final prediction.
-
-    The results are `floor_TERM` and `value_TERM`. If the floor is above the value, the term pulls the flow
-    away from the ground truth. The final prediction fills in pixels without ground truth. With `by_class`,
-    the result also has `floor_TERM_CLASS` for each class in the batch that the term acts on.
-    """
-    trusted = batch.trusted(config.max_flow_px)
-    truth = torch.where(trusted[:, None], batch.flow, prediction.flow.float())
-    both = replace(prediction, flows=[truth, prediction.flow])
-    values: dict[str, Tensor] = {}
-    present = []
-    if by_class and config.terms and batch.labels1 is not None:
-        places = [batch.labels1 == entry.id for entry in CLASSES]
-        seen = torch.stack([(place & trusted).any() for place in places]).float()
-        (seen,) = copy_to_cpu([mean_over_processes(seen)])  # All ranks must evaluate the same classes.
-        present = [
-            (entry.name, place) for entry, place, some in zip(CLASSES, places, seen, strict=True) if some
-        ]
-    for chosen in config.terms:
-        name, term = chosen.name, TERMS[chosen.name]
-        if term.acts_on != "flow" or term.weights_flow_loss:  # A flow loss is lowest on the ground truth.
-            continue
-        values[f"floor_{name}"], values[f"value_{name}"] = _on_each_flow(chosen, both, batch, trusted)
-        for label, place in present:
-            if "where" not in term.options:
-                values[f"floor_{name}_{label}"] = _on_each_flow(chosen, both, batch, trusted & place)[0]
-            elif chosen.where in ("all", label) and chosen.labels != "none":  # A control has no classes.
-                of_class = replace(chosen, where=label)
-                values[f"floor_{name}_{label}"] = _on_each_flow(of_class, both, batch, trusted)[0]
-    return values
-
-
-def _on_each_flow(
-    chosen: TermConfig, prediction: Prediction, batch: FlowBatch, trusted: Bool[Tensor, "B H W"]
-) -> Float[Tensor, " T"]:
-    """Evaluate a term on each flow of a prediction, even if the term returns one value for all flows."""
-    values = term_values(chosen, prediction, batch, trusted)
-    if len(values) == len(prediction.flows):
-        return values
-    singles = (replace(prediction, flows=[flow]) for flow in prediction.flows)
-    return torch.cat([term_values(chosen, single, batch, trusted) for single in singles])
 
 
 def shared_weights(model: nn.Module) -> dict[str, Tensor]:

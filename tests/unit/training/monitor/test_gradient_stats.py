@@ -182,28 +182,6 @@ def test_flow_against_the_truth(batch: FlowBatch) -> None:
     assert {"epe_boundary", "epe_interior", "epe_moving"} <= values.keys()
 
 
-def test_floors_are_the_terms_on_the_true_flow(batch: FlowBatch) -> None:
-    off = batch.flow + 40 * torch.rand(batch.flow.shape, generator=torch.Generator().manual_seed(0))
-    prediction = Prediction(flows=[off + 1, off], features1=off, features2=off)
-    floors = gradient_stats.floors(prediction, batch, LOSS, by_class=True)
-    found = {name: float(value) for name, value in floors.items()}
-    mixed = torch.where(batch.valid[:, None], batch.flow, off)
-    for flow, ending in ((mixed, "floor"), (off, "value")):
-        expected = objective(replace(prediction, flows=[flow]), batch, LOSS, WEIGHTS).values
-        for term, value in (("semantic-v1", "semantic_loss"), ("signed-distance", "signed_distance_loss")):
-            assert found[f"{ending}_{term}"] == pytest.approx(float(expected[value][-1]), rel=1e-5)
-    assert 0 < found["floor_semantic-v1"] < found["value_semantic-v1"]
-    of_road = objective(
-        replace(prediction, flows=[mixed]),
-        replace(batch, valid=batch.valid & (batch.labels1 == 0)),
-        LOSS,
-        WEIGHTS,
-    ).values["semantic_loss"]
-    assert found["floor_semantic-v1_road"] == pytest.approx(float(of_road[-1]), rel=1e-5)
-    assert found["floor_semantic-v1_road"] != found["floor_semantic-v1"]
-    assert not any(name.startswith("floor_signed-distance_road") for name in found)
-
-
 @pytest.fixture(scope="module")
 def one_pair() -> FlowBatch:
     return collate([open_dataset("world", None, "train", WorldConfig(size=(64, 72), scenes=1))[0]])
