@@ -6,17 +6,17 @@ import importlib.util
 import os
 import re
 import sys
-import threading
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from importlib.machinery import ModuleSpec
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 from semraft.notices import option, warn
+from semraft.plugins.neighbors import IMPORT_LOCK, Neighborhood
 from semraft.storage.paths import PathName, user_path
-from semraft.storage.user_code import CodeLocation, PluginError, report_errors
+from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, report_errors
 
 PluginSource = PathName | ModuleType
 """The path of a Python file, the name of a module, or an imported module."""
@@ -39,6 +39,12 @@ class Plugin:
     """The loss terms, datasets and architectures that the plugin defines, before validation."""
     spec: ModuleSpec | None = None
     """The module's `__spec__` when the parts were read. Reloading the module replaces it."""
+    code: dict[str, str] = field(default_factory=dict)
+    """The result of `Neighborhood.digests` when the plugin was imported."""
+
+    def record(self, parts: list[str]) -> PluginRecord:
+        """Return the record of the plugin for a run or a network that uses these parts."""
+        return PluginRecord(name=self.name, sha256=self.sha256, parts=parts, code=self.code)
 
     @property
     def file(self) -> str:
@@ -50,11 +56,11 @@ class Plugin:
         return _find_line(self.file, rf"^{kind}\b", rf"""["']{re.escape(str(name))}["']\s*[:\]]""")
 
 
-REGISTRY_LOCK = threading.RLock()
+REGISTRY_LOCK = IMPORT_LOCK
 """The lock for every change of the registries, which all threads share."""
 
-_imported: dict[tuple[str, str], Plugin] = {}
-"""Plugins by name and digest. A file runs once per process unless it changes."""
+_imported: dict[str, tuple[Plugin, Neighborhood]] = {}
+"""Plugins by name. A file runs once per process unless it or a neighbor changes."""
 
 
 def as_sources(plugins: Plugins) -> list[PluginSource]:
@@ -71,8 +77,8 @@ def is_file_name(source: PathName) -> bool:
 def import_plugin(source: PluginSource, what: str = "importing the plugin") -> Plugin:
     """Import a plugin without activating it.
 
-    The directory of a file, or the working directory for a module name, is appended to `sys.path`, so that
-    the plugin can import its neighbors.
+    A file imports its neighbors from its own folder. That folder, or the working directory for a module name,
+    is also appended to `sys.path`, where pickle finds it in another process.
 
     Args:
         what: The subject of the error message if the import fails.
@@ -83,7 +89,8 @@ def import_plugin(source: PluginSource, what: str = "importing the plugin") -> P
     if isinstance(source, ModuleType):
         file = getattr(source, "__file__", None)
         name = file if file and source.__name__ == "__main__" else source.__name__
-        return _plugin_of(source, name, _digest(Path(file)) if file else "", {})
+        neighborhood = Neighborhood(Path(file).resolve(), source.__package__ or "") if file else None
+        return _plugin_of(source, name, neighborhood, {})
     if is_file_name(source):
         path = user_path(source).resolve()
         if not path.is_file():
@@ -97,27 +104,35 @@ def import_plugin(source: PluginSource, what: str = "importing the plugin") -> P
     if str(folder) not in sys.path:
         sys.path.append(str(folder))
     importlib.invalidate_caches()
-    if is_file_name(name):
-        key = name, _digest(path)
-    else:
+    if not is_file_name(name):
         path = _find_module(name, what)
-        key = name, ""  # Python imports a module only once.
     with REGISTRY_LOCK:
-        if key not in _imported or _imported[key].spec is not _imported[key].module.__spec__:
-            _imported[key] = _import(name, path, what)
-    if _imported[key].sha256 != _digest(path):
-        warn(f"{path} has changed since it was imported: reload the module {name}, or pass the file's path")
-    return _imported[key]
+        if name in _imported:
+            plugin, neighborhood = _imported[name]
+            is_reloaded = plugin.spec is not plugin.module.__spec__
+            if not is_reloaded and neighborhood.is_current():
+                return plugin
+            if not is_reloaded and not is_file_name(name):  # Python imports a module only once.
+                remedy = f"reload the module {name}, or pass the file's path"
+                warn(f"{path} has changed since it was imported: {remedy}")
+                return plugin
+        _imported[name] = _import(name, path, what)
+        return _imported[name][0]
 
 
-def _import(name: str, path: Path, what: str) -> Plugin:
+def _import(name: str, path: Path, what: str) -> tuple[Plugin, Neighborhood]:
     before = {kind: dict(registry) for kind, registry in registries().items()}
     try:
         with report_errors(CodeLocation(str(path)), what):
-            module = _run_file(path) if is_file_name(name) else importlib.import_module(name)
+            if is_file_name(name):
+                neighborhood = Neighborhood(path)
+                module = _run_file(neighborhood)
+            else:
+                module = importlib.import_module(name)
+                neighborhood = Neighborhood(path.resolve(), module.__package__ or "")
     finally:
         added = _undo_additions(before)
-    return _plugin_of(module, name, _digest(path), added)
+    return _plugin_of(module, name, neighborhood, added), neighborhood
 
 
 def registries() -> dict[str, dict[str, Any]]:
@@ -140,8 +155,12 @@ def _undo_additions(before: dict[str, dict[str, Any]]) -> dict[str, dict[str, An
     return added
 
 
-def _plugin_of(module: ModuleType, name: str, sha256: str, added: dict[str, dict[str, Any]]) -> Plugin:
-    plugin = Plugin(name=name, sha256=sha256, module=module, parts={}, spec=module.__spec__)
+def _plugin_of(
+    module: ModuleType, name: str, neighborhood: Neighborhood | None, added: dict[str, dict[str, Any]]
+) -> Plugin:
+    sha256 = _digest(neighborhood.file) if neighborhood else ""
+    code = neighborhood.digests() if neighborhood else {}
+    plugin = Plugin(name=name, sha256=sha256, module=module, parts={}, spec=module.__spec__, code=code)
     for kind, registry in registries().items():
         own = getattr(module, kind, {})
         if hasattr(module, "study") and not _holds_parts(own):
@@ -168,13 +187,13 @@ def _find_module(name: str, what: str) -> Path:
     return Path(spec.origin)
 
 
-def _run_file(path: Path) -> ModuleType:
+def _run_file(neighborhood: Neighborhood) -> ModuleType:
     """Run a file as a module whose name is the same in every process and clashes with no other module."""
+    path = neighborhood.file
     module = ModuleType(f"semraft_plugin_{hashlib.sha256(bytes(path)).hexdigest()[:12]}")
     module.__file__ = str(path)
     sys.modules[module.__name__] = module  # Dataclasses and pickle look modules up by name.
-    # Compile the source itself: cached bytecode could be older than the recorded digest.
-    exec(compile(path.read_bytes(), path, "exec", dont_inherit=True), vars(module))
+    neighborhood.run(module, path)
     return module
 
 

@@ -18,7 +18,7 @@ from semraft.models.network import FlowNetwork
 from semraft.models.raft import RAFT
 from semraft.plugins.loading import Plugin
 from semraft.sample import OPTIONAL_FIELDS, Prediction
-from semraft.storage.user_code import PluginError, PluginRecord, locate, report_errors
+from semraft.storage.user_code import PluginError, locate, report_errors
 
 _OWN_SCALARS = ("flow_loss", "total_loss")
 
@@ -86,7 +86,7 @@ def checked_architecture(plugin: Plugin, name: str, build: object) -> Callable[[
             module = build()
         if not isinstance(module, nn.Module):
             raise PluginError(f"{entry}: {what} returned {type(module).__name__}; expected a torch.nn.Module")
-        record = PluginRecord(name=plugin.name, sha256=plugin.sha256, parts=[f"architecture {name}"])
+        record = plugin.record([f"architecture {name}"])
         if not isinstance(module, IterativeNetwork) or not _has_full_signature(module):
             return CustomNetwork(module, name, record)
         if reserved := _reserved_children(module):

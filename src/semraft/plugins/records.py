@@ -33,7 +33,7 @@ def used_plugins(config: RunConfig) -> list[PluginRecord]:
     for plugin in active_plugins():
         parts = [f"{KINDS[kind]} {name}" for kind, name in parts_of(config) if name in plugin.parts[kind]]
         if parts:
-            records.append(PluginRecord(name=plugin.name, sha256=plugin.sha256, parts=parts))
+            records.append(plugin.record(parts))
     return records
 
 

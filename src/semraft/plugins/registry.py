@@ -83,7 +83,7 @@ def _activated(plugin: Plugin) -> Iterator[Plugin]:
         activation = _active[plugin.file]
         activation.users += 1
     try:
-        if activation.plugin.sha256 != plugin.sha256:
+        if activation.plugin.code != plugin.code:
             warn(
                 f"{plugin.file} has changed, but its earlier code is used until the call that loaded it ends"
             )

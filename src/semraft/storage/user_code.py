@@ -4,12 +4,16 @@ import inspect
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from pathlib import PureWindowsPath
 from traceback import extract_tb
-from typing import NamedTuple, TypedDict
+from typing import NamedTuple, NotRequired, TypedDict
 
 from semraft import notices
 from semraft.notices import option
 from semraft.system.quoting import shell_command
+
+OWN_FILE = "."
+"""The name of a plugin's own file among its neighbors, so that renaming the file changes nothing."""
 
 
 class PluginError(ValueError):
@@ -24,6 +28,20 @@ class PluginRecord(TypedDict):
     sha256: str
     parts: list[str]
     """The parts that the run uses, such as "loss term mine" or "architecture mynet"."""
+    code: NotRequired[dict[str, str]]
+    """The digest of the statements of OWN_FILE and of each neighbor, by its path from the plugin's folder."""
+
+
+def changed_files(plugin: PluginRecord, other: PluginRecord) -> list[str]:
+    """Name the files whose code differs between two versions of a plugin.
+
+    A file that only one version imports does not count, because the file that imports it differs too.
+    """
+    code, other_code = plugin.get("code", {}), other.get("code", {})
+    files = [file for file, digest in code.items() if other_code.get(file, digest) != digest]
+    if not (code and other_code) and plugin["sha256"] != other["sha256"]:
+        files = [OWN_FILE]
+    return [_printable(PureWindowsPath(plugin["name"]).name if file == OWN_FILE else file) for file in files]
 
 
 def plugin_options(plugins: Sequence[PluginRecord]) -> list[str]:
@@ -48,12 +66,12 @@ def describe_missing(kind: str, name: str, recorded: Sequence[PluginRecord], kno
 
 def describe_change(plugin: PluginRecord, recorded: Sequence[PluginRecord]) -> str:
     """Return a warning if a plugin differs from its last recorded version, or else an empty string."""
-    earlier = [other["sha256"] for other in recorded if set(other["parts"]) & set(plugin["parts"])]
-    if not earlier or earlier[-1] == plugin["sha256"]:
+    earlier = [other for other in recorded if set(other["parts"]) & set(plugin["parts"])]
+    if not earlier or not (files := changed_files(plugin, earlier[-1])):
         return ""
     return (
-        f"plugin {plugin['name']} has changed since training (sha256 {_printable(earlier[-1][:12])}, now "
-        f"{plugin['sha256'][:12]}): {' and '.join(plugin['parts'])} may behave differently"
+        f"plugin {plugin['name']} has changed since training (the code of {', '.join(files)}): "
+        f"{' and '.join(plugin['parts'])} may behave differently"
     )
 
 
