@@ -27,12 +27,12 @@ from semraft.metrics import (
     OBJECTS,
     Ratio,
     Record,
-    endpoint_error,
     metric_name,
     pair_metrics,
     pixels_name,
     pool,
 )
+from semraft.metrics.one_pass import sum_endpoint_errors
 from semraft.ops.classes import SKY
 from semraft.runtime import own_cores
 from semraft.sample import (
@@ -234,13 +234,13 @@ def score_pairs(
 
 
 def readers() -> int:
-    """Return the number of threads that read pairs."""
-    return min(MAX_THREADS, max(2, own_cores() // 2))
+    """Return the number of threads that read pairs. A run's loader leaves all cores free meanwhile."""
+    return min(MAX_THREADS, max(2, own_cores()))
 
 
 def scorers() -> int:
     """Return the number of threads that score predictions."""
-    return min(MAX_THREADS, max(1, own_cores() // 2))
+    return min(MAX_THREADS, own_cores())
 
 
 def pooled(dataset: FlowDataset, parts: Sequence[Scores]) -> Evaluation:
@@ -303,21 +303,23 @@ def _score(predicted: tuple[FlowSample, Estimate], dataset: FlowDataset) -> _Sco
     heads = score_heads(sample, found, masks.get("occluded"), dataset.classes)
     means = {**heads.ratios}
     if sample.labels1 is not None and not is_still(sample):
-        length = endpoint_error(flows[-1], np.zeros_like(sample.flow), np.isin(sample.labels1, SKY))
-        means[metric_name("flow_px", "sky")] = len(length), float(length.sum())
+        sky = np.isin(sample.labels1, SKY, kind="sort")  # For a few values, this kind only compares.
+        length_px = sum_endpoint_errors(flows[-1], None, sky)
+        means[metric_name("flow_px", "sky")] = int(np.count_nonzero(sky)), length_px
     errors_px = found.errors_px
     if errors_px is None:
-        errors_px = [float(endpoint_error(flow, sample.flow, sample.valid).sum()) for flow in flows[:-1]]
+        errors_px = [sum_endpoint_errors(flow, sample.flow, sample.valid) for flow in flows[:-1]]
     for number, total in enumerate((*errors_px, record[ALL].error_px) if errors_px else ()):
         means[metric_name("epe", f"iter_{number:03d}")] = record[ALL].valid, total
     unpooled = {name: total / count for name, (count, total) in means.items() if count}
     row = {"id": sample.id, "scene": sample.scene, **pair_metrics(record)}
     row |= unpooled | with_mean_iou(unpooled, heads.labeled)
     row |= {pixels_name(name): count for name, (count, _) in heads.ratios.items() if count}
-    zero_flow, images = np.zeros_like(sample.flow), (sample.image1, sample.image2)
-    zero_flow_error_px = float(endpoint_error(zero_flow, sample.flow, sample.valid).sum())
+    zero_flow_error_px = sum_endpoint_errors(sample.flow, None, sample.valid)
     photometric_errors = None
     if not record[ALL].valid and not is_still(sample):
+        images = sample.image1, sample.image2
+        zero_flow = np.zeros_like(sample.flow)
         photometric_errors = photometric_error(*images, flows[-1]), photometric_error(*images, zero_flow)
     occlusion_derived = "occluded" in masks and sample.occluded1 is None
     return _Score(

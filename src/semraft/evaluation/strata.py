@@ -2,17 +2,17 @@
 
 from functools import lru_cache
 
+import cv2
 import numpy as np
 import torch
 
 from semraft.evaluation.head_scores import CLASS_NAMES
-from semraft.metrics import ALL, NATIVE_PREFIX, Record, is_reserved, measure
+from semraft.metrics import NATIVE_PREFIX, Record, is_reserved
+from semraft.metrics.one_pass import measure_in_one_pass
 from semraft.ops.class_lists import COMMON_LIST, find_class
-from semraft.ops.distance import boundary_distance
-from semraft.ops.labels import separate_own_classes
 from semraft.ops.occlusion import forward_backward, out_of_frame
 from semraft.ops.warp import warp
-from semraft.sample import ClassList, Flow, FlowDataset, FlowSample, Labels, Mask, NamedClass
+from semraft.sample import IGNORE_LABEL, ClassList, Flow, FlowDataset, FlowSample, Labels, Mask, NamedClass
 
 BOUNDARY_PX = 5
 """The largest distance from a label boundary that belongs to the stratum `boundary`, in pixels."""
@@ -28,7 +28,7 @@ def measure_sample(flow: Flow, sample: FlowSample, classes: ClassList) -> tuple[
     if not classes:
         sample = sample.without_class_ids()
     masks = sample_masks(sample) if sample.valid.any() else {}
-    record = measure(
+    record = measure_in_one_pass(
         flow,
         sample.flow,
         sample.valid,
@@ -37,11 +37,10 @@ def measure_sample(flow: Flow, sample: FlowSample, classes: ClassList) -> tuple[
         class_names=CLASS_NAMES,
         class_ids=sample.class_ids1,
         native_strata=native_strata(classes),
+        with_invalid=sample.dataset == "viper",  # The original study scored these pixels against zero flow.
     )
     if sample.dataset == "kitti" and "moving" in record:  # The KITTI devkit's names for these strata.
         record |= {"foreground": record["moving"], "background": record["static"]}
-    if sample.dataset == "viper":  # The original study scored invalid pixels too, against zero flow.
-        record["invalid_as_zero"] = measure(flow, sample.flow, np.ones_like(sample.valid))[ALL]
     return record, masks
 
 
@@ -79,11 +78,7 @@ def place_masks(
     """
     masks: dict[str, Mask] = {}
     if labels1 is not None:
-        segments = separate_own_classes(
-            _to_batch(labels1), None if class_ids1 is None else _to_batch(class_ids1)
-        )
-        distance_px = boundary_distance(segments, BOUNDARY_PX + 1)
-        masks["boundary"] = (distance_px[0] <= BOUNDARY_PX).numpy()
+        masks["boundary"] = _near_boundary(labels1, class_ids1)
     if moving1 is not None:
         masks["moving"] = moving1
     return masks
@@ -106,5 +101,24 @@ def derive_occlusion(sample: FlowSample) -> Mask | None:
     return occluded
 
 
-def _to_batch(labels: Labels) -> torch.Tensor:
-    return torch.from_numpy(labels.astype(np.int64))[None]
+def _near_boundary(labels: Labels, class_ids: Labels | None) -> Mask:
+    """Mark the pixels whose `ops.distance.boundary_distance` is at most BOUNDARY_PX.
+
+    Dilating the boundary's pixels with a disk is several times as fast as computing the distances.
+    """
+    is_known = labels != IGNORE_LABEL
+    is_own = None
+    if class_ids is not None:
+        is_own = ~is_known & (class_ids != IGNORE_LABEL)
+        is_known |= is_own
+    boundary = np.zeros(labels.shape, bool)
+    for first, second in ((np.s_[:, :-1], np.s_[:, 1:]), (np.s_[:-1, :], np.s_[1:, :])):
+        differs = labels[first] != labels[second]
+        if class_ids is not None and is_own is not None and is_own.any():
+            differs |= is_own[first] & (class_ids[first] != class_ids[second])
+        differs &= is_known[first] & is_known[second]
+        boundary[first] |= differs
+        boundary[second] |= differs
+    squares = np.arange(-BOUNDARY_PX, BOUNDARY_PX + 1) ** 2
+    disk = squares[:, None] + squares <= BOUNDARY_PX**2
+    return cv2.dilate(boundary.view(np.uint8), disk.view(np.uint8)).view(bool)

@@ -1,7 +1,8 @@
 """The scores of a flow, and their pooling over pairs.
 
 One pair gives a record, `{stratum: Sums}`. Records are pooled exactly, so the result does not depend on their
-order or grouping.
+order or grouping. `pixel_scores` and `_scores` define the metrics. Evaluation and training use the fast path
+`semraft.metrics.one_pass`, whose kernel must follow any change of a threshold.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -63,6 +64,8 @@ class Sums(NamedTuple):
 
 Record = dict[str, Sums]
 """The sums of one pair by stratum. It has every stratum that the data defines, even an empty one."""
+Division = tuple[str | None, ...]
+"""The strata of one way of dividing an image. None stands for a part that is not reported."""
 
 
 def evaluate_flow(
@@ -139,6 +142,24 @@ def endpoint_error(flow: Flow, flow_gt: Flow, valid: Mask) -> Float64[np.ndarray
     return error
 
 
+def pixel_scores(
+    error: Float64[np.ndarray, " N"], length: Float64[np.ndarray, " N"]
+) -> dict[str, np.ndarray]:
+    """Return what each pixel adds to the fields of `Sums`, given its error and its true flow's length."""
+    return {
+        "valid": np.ones_like(error),
+        "non_finite": np.isinf(error),
+        "error_px": error,
+        "below_1px": error < 1,
+        "below_3px": error < 3,
+        "below_5px": error < 5,
+        "above_1px": error > 1,
+        "above_3px": error > 3,
+        "fl_outliers": (error > 3) & (error > 0.05 * length),  # Multiplied out, so |gt| = 0 is an outlier.
+        "wauc_points": _wauc_points(error),
+    }
+
+
 def measure(
     flow: Flow,
     flow_gt: Flow,
@@ -160,44 +181,50 @@ def measure(
     truth = _at(flow_gt, valid)
     index = np.flatnonzero(valid)
     length = np.sqrt(truth[:, 0] ** 2 + truth[:, 1] ** 2)
+    quantities = pixel_scores(error, length)
 
     # Strata overlap, so the quantities are summed in a table with one axis for each way of dividing the
     # image. Each stratum is a slice of that table.
-    divisions: list[tuple[np.ndarray, tuple[str | None, ...]]] = [
-        (np.digitize(length, SPEED_EDGES_PX), SPEEDS)
-    ]
-    for name, mask in {"out_of_frame": leaves_frame(flow_gt), **(masks or {})}.items():
-        divisions.append((mask.take(index), (COMPLEMENTS.get(name), name)))
+    masks = {"out_of_frame": leaves_frame(flow_gt), **(masks or {})}
+    divisions = name_divisions(masks, None if labels is None else class_names)
+    parts = [np.digitize(length, SPEED_EDGES_PX), *(mask.take(index) for mask in masks.values())]
     if labels is not None:
-        divisions.append((np.minimum(labels.take(index), len(class_names)), (*class_names, None)))
+        parts.append(np.minimum(labels.take(index), len(class_names)))
     cell = np.zeros(error.shape, dtype=np.intp)
-    for part, names in divisions:
+    for part, names in zip(parts, divisions, strict=True):
         cell = cell * len(names) + part
-    shape = [len(names) for _, names in divisions]
-    quantities = {
-        "valid": np.ones_like(error),
-        "non_finite": np.isinf(error),
-        "error_px": error,
-        "below_1px": error < 1,
-        "below_3px": error < 3,
-        "below_5px": error < 5,
-        "above_1px": error > 1,
-        "above_3px": error > 3,
-        "fl_outliers": (error > 3) & (error > 0.05 * length),  # Multiplied out, so |gt| = 0 is an outlier.
-        "wauc_points": _wauc_points(error),
-    }
-    table = _sum_by_cell(quantities, cell, prod(shape)).reshape(*shape, -1)
-    axes = range(len(shape))
+    by_cell = _sum_by_cell(quantities, cell, prod(map(len, divisions)))
+    by_class = None
+    if class_ids is not None and any(native_strata):
+        by_class = _sum_by_cell(quantities, class_ids.take(index), len(native_strata))
+    return record_from_tables(by_cell, divisions, by_class, native_strata)
+
+
+def name_divisions(masks: Iterable[str] = (), class_names: Sequence[str] | None = None) -> list[Division]:
+    """List the ways of dividing an image: by speed, by `out_of_frame`, by each other mask, and by class."""
+    by_mask = [(COMPLEMENTS.get(name), name) for name in dict.fromkeys(("out_of_frame", *masks))]
+    by_class = [] if class_names is None else [(*class_names, None)]
+    return [SPEEDS, *by_mask, *by_class]
+
+
+def record_from_tables(
+    by_cell: np.ndarray,
+    divisions: Sequence[Division],
+    by_class: np.ndarray | None = None,
+    native_strata: Sequence[str | None] = (),
+) -> Record:
+    """Build a record from the sums of each combination of the divisions' parts, and of each native class."""
+    table = by_cell.reshape(*map(len, divisions), -1)
+    axes = range(len(divisions))
     record = {ALL: _sums(table.sum(axis=tuple(axes)))}
-    for axis, (_, names) in enumerate(divisions):
+    for axis, names in enumerate(divisions):
         rows = table.sum(axis=tuple(other for other in axes if other != axis))
         record |= {name: _sums(row) for name, row in zip(names, rows, strict=True) if name is not None}
     for stratum, members in CLASS_GROUPS.items():
         if record.keys() >= set(members):
             record[stratum] = _add(record[name] for name in members)
-    if class_ids is not None and any(native_strata):
-        rows = _sum_by_cell(quantities, class_ids.take(index), len(native_strata))
-        for native, row in zip(native_strata, rows, strict=False):
+    if by_class is not None:
+        for native, row in zip(native_strata, by_class, strict=False):
             if native is not None:
                 record[native] = _sums(row)
     return record
