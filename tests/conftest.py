@@ -99,6 +99,14 @@ def no_waiting_for_the_disk() -> Iterator[None]:
         yield
 
 
+@pytest.fixture(autouse=True, scope="session")
+def no_notice_of_waiting() -> Iterator[None]:
+    """Keep the speed of the machine from adding a warning to the output of a run."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("semraft.training.run_timer.MIN_WAITING_S", float("inf"))
+        yield
+
+
 @pytest.fixture(autouse=True)
 def notices_of_training(request: pytest.FixtureRequest) -> Iterator[None]:
     """Print the notices in tests that train, because most tiny runs cause some. Elsewhere they are errors."""

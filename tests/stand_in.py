@@ -40,6 +40,7 @@ from semraft.cli import main
 from semraft.models import correlation
 from semraft.ops.kernels.cpu import correlation_numba
 from semraft.ops.kernels.gpu import correlation_triton
+from semraft.training.monitor import backlog
 
 NAME = "standin"
 MATRICES = ("conv2d", "linear", "matmul", "mm", "bmm", "addmm", "baddbmm")
@@ -245,6 +246,12 @@ class MadeThere(TorchDispatchMode):
         return perform(operation, args, kwargs or {})
 
 
+def enter_thread(stream: None) -> None:
+    """Provide the device in the thread for statistics too. torch keeps both settings per thread."""
+    torch._C._set_only_lift_cpu_tensors(True)
+    torch._C._push_on_torch_dispatch_stack(MadeThere())
+
+
 def lowered(operation: Callable[..., Tensor]) -> Callable[..., Tensor]:
     """Wrap an operation so that it casts its floating-point inputs to the autocast type."""
     own_key = torch._C.DispatchKeySet(torch._C.DispatchKey.AutocastPrivateUse1)
@@ -339,6 +346,7 @@ def pretended(kernels: Any = correlation_triton) -> Iterator[None]:
     torch.load = loaded_to(torch.load)
     # No work is ever pending, and torch would reject the call.
     torch.accelerator.synchronize = lambda device: None
+    backlog._start_thread = enter_thread
     with looking_up_with(kernels), MadeThere():
         yield
     del libraries  # The reference is kept until here, because the registrations are removed with it.

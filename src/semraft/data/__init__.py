@@ -2,11 +2,14 @@
 
 import functools
 import os
-from collections.abc import Callable
+import warnings
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from typing import Any
 
 from semraft.config import ShapesConfig, WorldConfig
+from semraft.config.data import MADE as MADE
+from semraft.config.data import WITH_IDS as WITH_IDS
 from semraft.config.data import IdTable
 from semraft.data import torch_data as torch_data  # This import lets DataLoader collate samples.
 from semraft.data.datasets import (
@@ -24,10 +27,12 @@ from semraft.data.datasets import (
     virtual_kitti,
 )
 from semraft.data.files import packed
+from semraft.data.incomplete import keep_incomplete
 from semraft.data.stills import declare_stills
 from semraft.data.synthetic.shapes import shapes_dataset as shapes_scenes
 from semraft.data.synthetic.world import world_dataset
-from semraft.sample import FlowDataset
+from semraft.notices import SemraftWarning
+from semraft.sample import OPTIONAL_FIELDS, FlowDataset
 from semraft.storage.pack_layout import is_pack
 from semraft.storage.paths import optional_path, user_path
 from semraft.storage.user_code import describe_missing
@@ -70,17 +75,19 @@ DATASETS: dict[str, Callable[..., FlowDataset]] = {
 configuration and the split. The first line of its docstring describes the dataset in listings."""
 _BUILT_IN = dict(DATASETS)
 
-WITH_IDS = ("viper", "kitti", "kitti-2012", "camvid", "files")
-"""The datasets whose label files hold ids that can follow one of several label tables."""
 WITH_TEST_SPLIT = ("camvid",)
 """The datasets whose `test` split has public ground truth."""
-MADE = ("world", "shapes")
-"""The synthetic datasets. They have no files, and render a scene when it is read."""
 
 
 def kind_of(name: str) -> str:
     """Return the key of a dataset in DATASETS. A name such as `files-night` is another folder of `files`."""
     return "files" if name.startswith("files-") and name not in DATASETS else name
+
+
+def is_built_in(name: str) -> bool:
+    """Return whether semraft's own code reads a dataset. A plugin may use the name of a built-in one."""
+    kind = kind_of(name)
+    return kind in _BUILT_IN and DATASETS.get(kind) is _BUILT_IN[kind]
 
 
 def needs_root(name: str) -> bool:
@@ -96,6 +103,7 @@ def open_dataset(
     shapes: ShapesConfig | None = None,
     label_table: IdTable | None = None,
     may_be_empty: bool = False,
+    required: Collection[str] = OPTIONAL_FIELDS,
 ) -> FlowDataset:
     """Index a split of a dataset. The files of the returned pairs exist and are not empty.
 
@@ -106,18 +114,18 @@ def open_dataset(
         shapes: The configuration of `shapes`. Default: `ShapesConfig()`.
         label_table: The table of the ids in the label files, if it is not the dataset's usual one.
         may_be_empty: Return a dataset without usable pairs instead of raising. `problems` lists the reasons.
+        required: The optional roles for whose missing file a built-in dataset leaves a pair out.
 
     Raises:
         ValueError: The name or split is unknown, the root lacks the dataset's folders, or no pair is usable.
     """
     if kind_of(name) != name:
-        dataset = open_dataset("files", root, split, world, shapes, label_table, may_be_empty)
+        dataset = open_dataset("files", root, split, world, shapes, label_table, may_be_empty, required)
         return replace(dataset, name=name)
     if name not in DATASETS:
         raise ValueError(describe_missing("dataset", name, (), list(DATASETS)))
     index = DATASETS[name]
-    is_built_in = index is _BUILT_IN.get(name)  # A plugin may use the same name.
-    splits = ("train", "val", "test") if is_built_in and name in WITH_TEST_SPLIT else ("train", "val")
+    splits = ("train", "val", "test") if is_built_in(name) and name in WITH_TEST_SPLIT else ("train", "val")
     if split not in splits:
         raise ValueError(f"split: expected {' or '.join(map(repr, splits))}, got {split!r} for {name}")
     if name in MADE:
@@ -133,8 +141,9 @@ def open_dataset(
                 f"{root} is a packed dataset with mapped labels: pass the label table to `semraft data pack`"
             )
         dataset = packed.index(name, root, split)
-    elif is_built_in:
+    elif is_built_in(name):
         dataset = index(root, split, *([label_table] if label_table and name in WITH_IDS else []))
+        dataset = keep_incomplete(dataset, required)
     else:
         dataset = declare_stills(index(root, split))
     if not dataset.pairs and not may_be_empty:
@@ -144,3 +153,12 @@ def open_dataset(
             why = f"{len(dataset.problems)} files are missing or empty, for example {examples}"
         raise ValueError(f"{name}: {root} has no usable {split} pair; {why}")
     return dataset
+
+
+def find_split(name: str, root: str | os.PathLike[str] | None, split: str) -> FlowDataset | None:
+    """Index a split that the user has not asked for, without its warnings. Return None if it is absent."""
+    with warnings.catch_warnings(action="ignore", category=SemraftWarning):
+        try:
+            return open_dataset(name, root, split, WorldConfig())
+        except (ValueError, OSError):
+            return None

@@ -158,7 +158,7 @@ def erase(sample: FlowSample, erased: Bool[np.ndarray, "H W"]) -> FlowSample:
     if not erased.any():
         return sample
     image2 = sample.image2.copy()
-    image2[erased] = np.rint(sample.image2.mean((0, 1)))
+    image2[erased] = np.rint(np.divide(cv2.sumElems(image2)[:3], erased.size))
     changes: dict[str, Any] = {"image2": image2}
     hidden_values = {
         "labels2": IGNORE_LABEL,
@@ -255,10 +255,11 @@ def _blend(
     """Interpolate flow bilinearly where all sources are valid and consistent, and use `nearest` elsewhere."""
     crop = nearest.shape[:2]
     blend = _resize(flow, crop, cv2.INTER_LINEAR)
-    invalid_share = _resize((~valid).astype(np.float32), crop, cv2.INTER_LINEAR)
-    change_px = np.abs(blend - nearest)
-    agrees = (change_px[..., 0] < BLEND_TOLERANCE_PX) & (change_px[..., 1] < BLEND_TOLERANCE_PX)
-    np.copyto(_as_one(nearest), _as_one(blend), where=agrees & (invalid_share == 0))
+    # The two flags of a pixel are compared as one number, because NumPy is slow along an axis of size 2.
+    agrees = (cv2.absdiff(blend, nearest) < BLEND_TOLERANCE_PX).view(np.uint16)[..., 0] == 0x0101
+    if not valid.all():
+        agrees &= _resize((~valid).astype(np.float32), crop, cv2.INTER_LINEAR) == 0
+    np.copyto(_as_one(nearest), _as_one(blend), where=agrees)
     return nearest
 
 

@@ -60,7 +60,9 @@ class Block:
             field = place.of(content)
             if field.ndim == 4:
                 field = field.permute(0, 3, 1, 2).to(torch.float32, memory_format=torch.contiguous_format)
-            elif field.dtype != torch.bool:
+            elif field.dtype == torch.bool:
+                field = field.clone()  # A view would keep the whole block, which may be in shared memory.
+            else:
                 field = field.to(torch.int64)
             fields[name] = field
         return FlowBatch(ids=self.ids, **fields)

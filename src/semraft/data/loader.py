@@ -23,6 +23,7 @@ from semraft.config import DataConfig, OptimConfig
 from semraft.data import shared_memory
 from semraft.data.augment import Resize, augment, draw_window, hide_outside, resize
 from semraft.data.block import Block, block_bytes, block_of, is_pinned_for
+from semraft.data.chosen_fields import drop_unread
 from semraft.data.derived_occlusion import read_with_occlusion
 from semraft.data.labels.native_classes import convert_labels
 from semraft.data.mixture import REPLACEMENT, block_shares, sample_address
@@ -42,6 +43,7 @@ from semraft.sample import (
 )
 from semraft.sample.samples import CLASS_FIELDS, DERIVED_FIELDS
 from semraft.storage.user_code import PluginError
+from semraft.system.clocks import Cost, read_clocks
 from semraft.system.signals import ignore_stop_signals, keeping_child_handler
 from semraft.system.workers import PackedFunction, UnpackingFailed, are_forked, worker_context
 
@@ -72,6 +74,12 @@ class TrainingBatch(NamedTuple):
 
     batch: FlowBatch
     skipped: tuple[Skipped, ...]
+
+
+class TimedBatch(TrainingBatch):
+    """A batch that also knows what loading it has cost. It still unpacks into two values."""
+
+    cost: Cost
 
 
 def training_sample(
@@ -132,6 +140,7 @@ def _augmented(
         part, frame = read_with_occlusion(dataset, pair, choose)
     else:
         part, frame = dataset.read_part(pair, choose)
+    part = drop_unread(part, pair)
     if not dataset.target_classes:
         part = part.without_class_ids()
     sample = augment(part, frame, drawn[-1], changes, config.crop, generator, resized, dataset.mirrored_ids)
@@ -250,6 +259,7 @@ class _Loaded(NamedTuple):
 
     block: Block
     skipped: Sequence[Skipped]
+    cost: Cost
 
 
 _Result = _Loaded | DamagedFile | PluginError | OSError
@@ -267,6 +277,7 @@ class _Steps(Dataset[_Result]):
     """The optional fields that are included in a batch."""
 
     def __getitem__(self, step: int) -> _Result:
+        started = read_clocks()
         try:
             loaded = [self.sample(step * self.batch + place) for place in self.part]
         except (DamagedFile, PluginError, OSError) as error:
@@ -283,7 +294,7 @@ class _Steps(Dataset[_Result]):
                     f"a loader worker cannot put its batch into {shared_memory.SHARED_MEMORY} ({reason}): "
                     f"free some of it, {shared_memory.REMEDY}, or use {option('data.workers', 0)}"
                 )
-        return _Loaded(block, skipped)
+        return _Loaded(block, skipped, read_clocks().since(started))
 
 
 def _load_with_fallback(
@@ -338,7 +349,9 @@ def _batches_on_device(
             if isinstance(loaded, DamagedFile | PluginError | OSError):
                 raise loaded
             batch = dataclasses.replace(loaded.block.on(device), classes=classes)
-            yield TrainingBatch(batch, tuple(loaded.skipped))
+            timed = TimedBatch(batch, tuple(loaded.skipped))
+            timed.cost = loaded.cost
+            yield timed
     finally:
         if hasattr(batches, "_shutdown_workers"):
             # Shut down explicitly. A traceback can keep the iterator alive, and Python would then wait

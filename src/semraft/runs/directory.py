@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing, nullcontext, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
@@ -29,6 +30,7 @@ SKIPPED = "skipped.jsonl"
 HEALTH = "health.jsonl"
 PULSE = "pulse.jsonl"
 VERDICT = "verdict.json"
+TIMES = "times.json"
 ROLLBACKS = "rollbacks.jsonl"
 WEIGHTS = "weights.jsonl"
 """The file with the measured weights of the loss terms that are given as a gradient-norm ratio (`share`)."""
@@ -63,7 +65,7 @@ def clear_records(run: Path) -> None:
 
 
 def _records_of(run: Path) -> list[Path]:
-    names = (METRICS, PER_SAMPLE, SKIPPED, HEALTH, PULSE, VERDICT, WEIGHTS, ENVIRONMENT, UNTRAINED)
+    names = (METRICS, PER_SAMPLE, SKIPPED, HEALTH, PULSE, VERDICT, TIMES, WEIGHTS, ENVIRONMENT, UNTRAINED)
     return [*(run / name for name in names if (run / name).exists()), *run.glob(CURVES)]
 
 
@@ -155,6 +157,14 @@ class ScalarWriter(Protocol):
         """Flush any pending scalars and close the writer."""
 
 
+@runtime_checkable
+class GroupedWriter(Protocol):
+    """A `ScalarWriter` that arranges the scalars by their split or their group of statistics."""
+
+    def add_to_group(self, group: str, name: str, value: float, step: int, /) -> None:
+        """Record one scalar."""
+
+
 class Tracker:
     """Writes the metrics of one run to metrics.jsonl, TensorBoard and any additional trackers."""
 
@@ -166,7 +176,7 @@ class Tracker:
     def log(self, step: int, split: str, values: Mapping[str, float]) -> None:
         """Write one split's metrics at one step to metrics.jsonl and to all trackers."""
         append_line(self._metrics, {"step": step, "split": split, **values})
-        self._send(step, {scalar_name(split, name): value for name, value in values.items()})
+        self._send(step, split, {scalar_name(split, name): value for name, value in values.items()})
 
     def log_health(self, step: int, values: Mapping[str, float]) -> None:
         """Write the monitor's statistics at one step to health.jsonl and to all trackers."""
@@ -175,12 +185,17 @@ class Tracker:
 
     def draw(self, step: int, group: str, values: Mapping[str, float]) -> None:
         """Send scalars to the trackers as GROUP-NAME, without writing them to a .jsonl file."""
-        self._send(step, {f"{group}-{name}": value for name, value in values.items()})
+        self._send(step, group, {f"{group}-{name}": value for name, value in values.items()})
 
-    def _send(self, step: int, scalars: Mapping[str, float]) -> None:
-        for name, value in scalars.items():
-            for writer in self._writers:
-                writer.add_scalar(name, value, step)
+    def _send(self, step: int, group: str, scalars: Mapping[str, float]) -> None:
+        for writer in self._writers:
+            add = (
+                partial(writer.add_to_group, group)
+                if isinstance(writer, GroupedWriter)
+                else writer.add_scalar
+            )
+            for name, value in scalars.items():
+                add(name, value, step)
         self._events.flush()
 
     def __enter__(self) -> "Tracker":

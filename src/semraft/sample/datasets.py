@@ -125,6 +125,8 @@ class Pair:
     """Whether the entry is a still image. By default, a few samples decide this for a plugin's dataset."""
     ignores_orientation: bool = dataclasses.field(default=False, compare=False, repr=False)
     """Whether the dataset `files` reads the stored pixels of the images, whatever their EXIF orientation."""
+    _unread: frozenset[str] = dataclasses.field(default=frozenset(), compare=False, repr=False)
+    """The optional fields that a built-in reader need not decode (see `data.chosen_fields`)."""
 
     @property
     def is_still(self) -> bool:
@@ -137,6 +139,11 @@ class Pair:
         """Return the size in bytes of the file of each role."""
         known = self.indexed_sizes
         return {role: known.get(path) or path.stat().st_size for role, path in self.files.items()}
+
+
+def files_to_read(pair: Pair) -> dict[str, Path]:
+    """Return the files of a pair by role, without those of the fields that are not needed."""
+    return {role: path for role, path in pair.files.items() if role not in pair._unread}
 
 
 def frame_files(pair: Pair) -> list[Path]:
@@ -167,17 +174,22 @@ def count_text(samples: int, stills: int) -> str:
 def unreadable_is_damaged(pair: Pair) -> Iterator[None]:
     """Convert an OSError from reading a pair to DamagedFile, so that the pair can be skipped.
 
-    This covers deleted files, missing permissions and failing disks or networks. Errors of the process itself
-    (out of memory, too many open files) are not converted. If the error names no file, the first file of the
-    pair is reported.
+    This covers deleted files, missing permissions, failing disks or networks, and the errors of decoders such
+    as Pillow. Errors of the process itself (out of memory, too many open files) are not converted. If the
+    error names no file, the pair is reported with its first file.
     """
     try:
         yield
     except OSError as error:
-        if error.errno in (None, errno.ENOMEM, errno.EMFILE, errno.ENFILE):
+        if error.errno in (errno.ENOMEM, errno.EMFILE, errno.ENFILE):
             raise
-        path = error.filename or next(iter(pair.files.values()), pair.id)
-        raise DamagedFile(path, f"can't be read: {error.strerror}") from error
+        reason = f"can't be read: {error.strerror or error}"
+        named = error.filename or next(
+            (path for path in pair.files.values() if str(path) in str(error)), None
+        )
+        if not named and len(pair.files) > 1:
+            reason = f"this or another file of pair {pair.id} {reason}"
+        raise DamagedFile(named or next(iter(pair.files.values()), pair.id), reason) from error
 
 
 @accepts_old_pickles
@@ -219,6 +231,8 @@ class FlowDataset:
     as they are, and None if the crops must not be mirrored."""
     has_native_strata: bool = True
     """Whether `classes` count in the scores of the flow, with their boundaries and as strata."""
+    _listed: tuple[Pair, ...] = dataclasses.field(default=(), compare=False, repr=False)
+    """If some pairs lack a file, all pairs with the files that they should have (see `data.incomplete`)."""
 
     def __len__(self) -> int:
         return len(self.pairs)

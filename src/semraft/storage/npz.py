@@ -13,9 +13,10 @@ import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, Any, NamedTuple, cast
 
 import numpy as np
+from isal import isal_zlib
 
 from semraft.storage.records import DamagedFile, read_bytes
 
@@ -32,6 +33,10 @@ Layout = tuple[str, str]
 have the same value in all arrays of a file."""
 ANY_SHAPE = "..."
 """A placeholder for the dimensions that accepts any shape, for callers that check the shape themselves."""
+InflateError = cast("type[Exception]", isal_zlib.IsalError)
+"""The exception that isal raises for corrupt data. The cast corrects isal's type annotation."""
+_LOCAL_HEADER = struct.Struct("<26xHH")
+"""The start of a member of a zip file. It ends with the lengths of the two fields that precede the data."""
 
 
 def require_size(path: Path, height: int, width: int, most: int = MAX_PIXELS) -> None:
@@ -53,7 +58,7 @@ def read_npz(path: Path, layout: Mapping[str, Layout], may_lack: Sequence[str] =
     """Read and validate only the arrays that `layout` names. The arrays in `may_lack` are optional."""
     sizes: dict[str, int] = {}
     found: dict[str, Any] = {}
-    with _readable(path), zipfile.ZipFile(io.BytesIO(read_bytes(path))) as archive:
+    with _readable(path), zipfile.ZipFile(io.BytesIO(content := read_bytes(path))) as archive:
         names = {name.removesuffix(".npy") for name in archive.namelist()}
         if absent := layout.keys() - names - set(may_lack):
             raise DamagedFile(path, f"has the arrays {sorted(names)}, but lacks {sorted(absent)}")
@@ -62,7 +67,8 @@ def read_npz(path: Path, layout: Mapping[str, Layout], may_lack: Sequence[str] =
             if entry.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
                 raise DamagedFile(path, f"{name} is compressed in a way that numpy does not use")
             with archive.open(entry) as member:
-                found[name] = _array(path, name, member, entry.file_size, layout[name], sizes)
+                header = _read_header(path, name, member, entry.file_size, layout[name], sizes)
+            found[name] = header.array_in(_extract(content, entry))
     return found
 
 
@@ -70,7 +76,21 @@ def read_npy(path: Path, layout: Layout) -> Any:
     """Read the array in a .npy file and validate it against `layout`."""
     content = read_bytes(path)
     with _readable(path):
-        return _array(path, "the array", io.BytesIO(content), len(content), layout, {})
+        return _read_header(path, "the array", io.BytesIO(content), len(content), layout, {}).array_in(
+            content
+        )
+
+
+def _extract(archive: bytes, entry: zipfile.ZipInfo) -> bytes:
+    """Return a member whose header zipfile has accepted. isal inflates it twice as fast as zipfile would."""
+    start = entry.header_offset + _LOCAL_HEADER.size
+    start += sum(_LOCAL_HEADER.unpack_from(archive, entry.header_offset))
+    content = archive[start : start + entry.compress_size]
+    if entry.compress_type == zipfile.ZIP_DEFLATED:
+        content = isal_zlib.decompressobj(-zlib.MAX_WBITS).decompress(content, entry.file_size)
+    if len(content) != entry.file_size or isal_zlib.crc32(content) != entry.CRC:
+        raise zipfile.BadZipFile(f"{entry.filename} is truncated or has a wrong checksum")
+    return content
 
 
 @contextmanager
@@ -81,7 +101,16 @@ def _readable(path: Path) -> Iterator[None]:
     except DamagedFile:
         raise
     except (
-        *(zipfile.BadZipFile, zlib.error, EOFError, OSError, ValueError, RuntimeError, KeyError),
+        *(
+            zipfile.BadZipFile,
+            zlib.error,
+            InflateError,
+            EOFError,
+            OSError,
+            ValueError,
+            RuntimeError,
+            KeyError,
+        ),
         # Raised by their parsers.
         *(TypeError, OverflowError, struct.error, SyntaxError, tokenize.TokenError),
     ) as error:
@@ -90,15 +119,27 @@ def _readable(path: Path) -> Iterator[None]:
         raise DamagedFile(path, f"its arrays can't be read: {error}") from error
 
 
-def _array(
+class _ArrayHeader(NamedTuple):
+    shape: tuple[int, ...]
+    is_fortran: bool
+    dtype: np.dtype
+    size_bytes: int
+
+    def array_in(self, content: bytes) -> np.ndarray:
+        """Return a view of the array that follows this header in the content of a .npy file."""
+        values = np.frombuffer(content, self.dtype, math.prod(self.shape), self.size_bytes)
+        return values.reshape(self.shape, order="F" if self.is_fortran else "C")
+
+
+def _read_header(
     path: Path,
     name: str,
     member: IO[bytes] | io.BufferedIOBase,
     size: int,
     layout: Layout,
     sizes: dict[str, int],
-) -> np.ndarray:
-    """Read one array of `size` bytes, header included. `sizes` records the values of the layout's letters."""
+) -> _ArrayHeader:
+    """Check the header of a .npy file of `size` bytes. `sizes` records the values of the layout's letters."""
     version = np.lib.format.read_magic(member)
     readers = {(1, 0): np.lib.format.read_array_header_1_0, (2, 0): np.lib.format.read_array_header_2_0}
     shape, is_fortran, dtype = readers[version](member)
@@ -121,5 +162,4 @@ def _array(
         raise DamagedFile(path, f"{name} has values of {dtype.itemsize} bytes each")
     if size != member.tell() + count * dtype.itemsize:
         raise DamagedFile(path, f"{name} is longer or shorter than its header declares")
-    values = np.frombuffer(member.read(count * dtype.itemsize), dtype, count)
-    return values.reshape(shape, order="F" if is_fortran else "C")
+    return _ArrayHeader(shape, is_fortran, dtype, member.tell())

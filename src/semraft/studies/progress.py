@@ -10,6 +10,7 @@ from semraft.notices import warn
 from semraft.results.analysis.initial import NAME
 from semraft.results.analysis.study_file import INITIAL
 from semraft.runs.scores import error_text, read_scores
+from semraft.runs.times import read_times
 from semraft.studies.job import Job, device_log_of, if_idle, is_done, last_step
 from semraft.studies.job_queue import JobQueue
 from semraft.studies.precision import precision_warning
@@ -54,10 +55,18 @@ def _finished_line(job: Job, error: str) -> str:
     return ", ".join([f"{name}: done", *texts])
 
 
+def _waiting_notices(jobs: Sequence[Job]) -> set[str]:
+    """Return the warnings of the runs that wait for their data, which otherwise only their logs show."""
+    times = {job.name: read_times(job.run) for job in jobs}
+    return {f"{name}: {own['notice']}" for name, own in times.items() if own and own["notice"]}
+
+
 def _watch(jobs: Sequence[Job], missing: Sequence[Job], queue: JobQueue, base: str) -> dict[Job, str]:
     """Show the progress, check each run as soon as it has started, and return the errors of failed jobs."""
     checked: list[Job] = []
     warned = {""}
+    earlier_notices = _waiting_notices(missing)  # They may describe another machine.
+    new_notices: set[str] = set()
     failed: dict[Job, str] = {}
     jobs = [job for job in jobs if job.steps]
     done = sum(map(is_done, jobs))
@@ -72,6 +81,8 @@ def _watch(jobs: Sequence[Job], missing: Sequence[Job], queue: JobQueue, base: s
             for warning in sorted(set(map(precision_warning, missing)) - warned):
                 warn(warning)
                 warned.add(warning)
+            if not new_notices and (new_notices := _waiting_notices(missing) - earlier_notices):
+                warn(min(new_notices))  # One is enough, because the runs share their data.
             if ended:
                 done = sum(map(is_done, jobs))
             text = f"{done} of {len(jobs)} runs done"

@@ -81,13 +81,15 @@ def train(
                     state = session.state
                     separates = separates_terms(session.config, state.step + 1)
                     result = step(state, batch, session.config, separates, session.own_ending)
-                    session.monitor.observe(result, batch)
-                    if session.roll_back_if_needed(result, batch):
-                        break
-                    session.log(result, batch)
+                    with session.timer.timing("statistics"):
+                        session.monitor.observe(result, batch)
+                        if session.roll_back_if_needed(result, batch):
+                            break
+                        session.log(result, batch)
                     session.validate_and_save()
                     session.end_if_agreed(result.ending)
                 else:
+                    session.timer.warn_if_waiting()
                     session.monitor.end()
                     return run
             resume = True

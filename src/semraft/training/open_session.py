@@ -38,10 +38,13 @@ from semraft.storage.records import read_json
 from semraft.system.quoting import shell_command
 from semraft.training import run_data
 from semraft.training.clearml_tracker import ClearMLSession, check_credentials
-from semraft.training.data_fingerprints import require_same_data
+from semraft.training.data_changes import require_same_data
+from semraft.training.decoded_fields import for_training, for_validation
 from semraft.training.decoder_classes import label_warnings, settle_classes
+from semraft.training.gradient_checks import try_shares
 from semraft.training.gradient_sums import NoShare
 from semraft.training.head_training import head_warnings, record_frame_height
+from semraft.training.monitor.backlog import Backlog
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.plugin_checks import record_plugin_changes, try_plugin_parts, try_validation_pair
 from semraft.training.provenance import fingerprints
@@ -49,6 +52,7 @@ from semraft.training.recovery import keep_start
 from semraft.training.refused_files import read_refused_files
 from semraft.training.release import rules_of_run
 from semraft.training.resuming import has_finished, restore_last_checkpoint
+from semraft.training.run_timer import Feeding, RunTimer
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
 from semraft.training.shared_batch_norm import share_batch_norm
 from semraft.training.state import (
@@ -85,6 +89,7 @@ def open_session(
         with by_all(processes):
             if prepared.first is not None:
                 try_plugin_parts(prepared.state, prepared.first.batch, prepared.config)
+                try_shares(prepared.state, prepared.first.batch, prepared.config)
                 try_validation_pair(prepared.state, prepared.validation, prepared.config)
         with by_all(processes):  # Nothing is written until every process has passed its checks.
             if processes.is_main and not is_locked:
@@ -119,7 +124,7 @@ class _Prepared:
     source: Generator[TrainingBatch, None, None]
     first: TrainingBatch | None
     is_asked: Callable[[], bool]
-    workers: int
+    feeding: Feeding
     record: dict[str, Any] | None
     """The content of environment.json for a new run. None for a resumed run and in all other processes."""
 
@@ -184,6 +189,8 @@ def _prepare(
         record["data"]["trained_scenes"] = scene_records(config.data, training)
         record["warnings"] += label_warnings(config, training)
         _add_setup(record, config, state, validation)
+    training = for_training(training, config)
+    validation = for_validation(validation, config)
     # From here on a signal must stop the session cleanly, because loader workers must be shut down.
     is_asked = held.enter_context(asked_to_stop(processes))
     source = open_batches(
@@ -200,7 +207,7 @@ def _prepare(
         source=source,
         first=first,
         is_asked=is_asked,
-        workers=workers,
+        feeding=Feeding(datasets=training, workers=workers, device=device),
         record=record,
     )
 
@@ -220,7 +227,7 @@ def _begin(
     tracker = None
     clearml = None
     if processes.is_main:
-        inform(runtime.describe_device(device, config.precision, processes, prepared.workers))
+        inform(runtime.describe_device(device, config.precision, processes, prepared.feeding.workers))
         if prepared.record is None:
             state.truncate_records(run)
             record_plugin_changes(run, state, config)
@@ -244,8 +251,12 @@ def _begin(
         statistics=state.statistics,
         step=state.step,
         tracker=tracker,
+        backlog=Backlog(device),
     )
     held.enter_context(closing(monitor))
+    timer = RunTimer(run if processes.is_main else None, prepared.feeding)
+    if state.step < config.optim.steps:  # A finished run keeps its file.
+        held.callback(timer.write)
     progress = tqdm(total=config.optim.steps, initial=state.step, unit="step", disable=not processes.is_main)
     return Session(
         run=run,
@@ -262,6 +273,7 @@ def _begin(
         is_asked=prepared.is_asked,
         saved_step=state.step,
         clearml=clearml,
+        timer=timer,
     )
 
 

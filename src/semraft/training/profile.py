@@ -7,8 +7,9 @@ number.
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field, replace
+from itertools import islice
 from statistics import median
 from typing import Any
 
@@ -20,11 +21,15 @@ from semraft import runtime
 from semraft.config import RunConfig
 from semraft.data.loader import training_batches
 from semraft.models.kernel_choice import use_kernels
+from semraft.runs.times import format_shares, format_total, shares_pct
 from semraft.training import run_data
+from semraft.training.decoded_fields import for_training
 from semraft.training.decoder_classes import settle_classes
 from semraft.training.plugin_checks import try_plugin_parts
+from semraft.training.run_timer import MAX_WAITING_PCT, Feeding
 from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import training_step
+from semraft.training.time_estimate import TIMED_STEPS, estimate_run
 
 WARM_UP_STEPS = 2
 """Steps that are not measured, because they compile kernels and reserve memory."""
@@ -49,6 +54,10 @@ class Profile:
     clock: str
     """The kind of time that was measured: wall time on the CPU, or kernel time on the device."""
     parts: Seconds
+    run: Seconds = field(default_factory=dict)
+    """The estimated wall time of each activity of the whole run, named as in `runs.times`."""
+    remedy: str = ""
+    """What helps if the run would wait for its data, or else empty."""
 
     @property
     def step_s(self) -> float:
@@ -78,6 +87,11 @@ class Profile:
                 part: {"seconds": seconds, "share_pct": 100 * seconds / self.step_s}
                 for part, seconds in self.parts.items()
             },
+            "run": {
+                name: {"seconds": self.run[name], "share_pct": share_pct}
+                for name, share_pct in shares_pct(self.run).items()
+            },
+            "remedy": self.remedy,
         }
 
     def table(self) -> str:
@@ -94,7 +108,14 @@ class Profile:
             f"{values['terms_of_base_pct']:.1f} %, or {values['added_of_base_pct']:.1f} % with the heads and "
             "extra network passes that they need."
         )
-        return "\n".join([head, *rows, base])
+        return "\n".join([head, *rows, base, *self._describe_run()])
+
+    def _describe_run(self) -> Iterator[str]:
+        if self.run:
+            shares = ", ".join(f"{words} {share}" for words, share in format_shares(self.run).items())
+            yield f"The whole run would take roughly {format_total(self.run)}: {shares}."
+        if self.remedy:
+            yield f"{self.remedy}."
 
 
 def profile(config: RunConfig) -> Profile:
@@ -111,7 +132,8 @@ def profile(config: RunConfig) -> Profile:
 def _profile(config: RunConfig) -> Profile:
     device = runtime.choose_device(config.device)
     runtime.keep_freed_memory()
-    optim = replace(config.optim, steps=WARM_UP_STEPS + STEPS, restarts=())
+    planned = config.optim
+    optim = replace(planned, steps=WARM_UP_STEPS + STEPS + TIMED_STEPS, restarts=())
     # A term with a share has no weight in these first steps, so its backward pass would not be measured.
     terms = tuple(replace(term, share=None, measure_after=0, measure_again=0) for term in config.loss.terms)
     config = replace(config, loss=replace(config.loss, terms=terms))
@@ -124,21 +146,28 @@ def _profile(config: RunConfig) -> Profile:
     if on_cpu:  # The profiler logs every start and stop. On a GPU, its log also explains missing kernels.
         os.environ.setdefault("KINETO_LOG_LEVEL", "6")
     activities = [ProfilerActivity.CPU] if on_cpu else [ProfilerActivity.CPU, ProfilerActivity.CUDA]
-    data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
+    workers = runtime.loader_workers(config.data.workers, device)
+    data = replace(config.data, workers=workers)
+    feeding = Feeding(datasets=training, workers=workers, device=device)
+    decoded = for_training(training, config)
     steps: list[Seconds] = []
-    with heads_named(state.model):
-        for batch, _ in training_batches(training, weights, data, config.seed, config.optim, device=device):
-            if not steps:
-                try_plugin_parts(state, batch, config)
-            with torch.profiler.profile(activities=activities) as profiler:
-                training_step(state, batch, config)
-                runtime.synchronize(device)
-            names = {*BASE, *READ, APART, *(chosen.name for chosen in config.loss.terms)}
-            steps.append(parts_of(profiler.events(), names, on_cpu))
+    with closing(training_batches(decoded, weights, data, config.seed, optim, device=device)) as batches:
+        with heads_named(state.model):
+            for batch, _ in islice(batches, WARM_UP_STEPS + STEPS):
+                if not steps:
+                    try_plugin_parts(state, batch, config)
+                with torch.profiler.profile(activities=activities) as profiler:
+                    training_step(state, batch, config)
+                    runtime.synchronize(device)
+                names = {*BASE, *READ, APART, *(chosen.name for chosen in config.loss.terms)}
+                steps.append(parts_of(profiler.events(), names, on_cpu))
+        run = estimate_run(state, replace(config, optim=planned), batches, feeding)
     counted = steps[WARM_UP_STEPS:]
     return Profile(
         clock="wall time on the CPU" if on_cpu else f"time on {device}",
         parts={part: median(seconds[part] for seconds in counted) for part in counted[0]},
+        run=run,
+        remedy=feeding.remedy() if shares_pct(run)["data"] > MAX_WAITING_PCT else "",
     )
 
 

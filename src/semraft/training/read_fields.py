@@ -13,7 +13,7 @@ from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.sample import OPTIONAL_FIELDS
 
 LABELS = frozenset({"labels1", "labels2"})
-MONITORED = frozenset({"labels1", "occluded1"})
+MONITORED = frozenset({"labels1", "moving1", "occluded1"})
 """The fields that the statistics of a step use."""
 OF_STRATA = frozenset({"labels1", "moving1", "occluded1", "valid_noc", "backward_flow", "backward_valid"})
 """The fields that divide the scores of the flow into regions and classes."""
@@ -39,11 +39,15 @@ def trained_fields(config: RunConfig) -> frozenset[str]:
     return frozenset(fields).intersection(OPTIONAL_FIELDS)
 
 
+def has_custom_terms(config: RunConfig) -> bool:
+    """Return whether a user's code computes any of the loss terms."""
+    functions = [TERMS[chosen.name].values for chosen in config.loss.terms if chosen.name in TERMS]
+    return not all(str(getattr(one, "__module__", "")).startswith("semraft.losses.") for one in functions)
+
+
 def batch_fields(config: RunConfig) -> frozenset[str]:
     """Return the fields that a training batch must hold. A user's code gets those it does not declare too."""
-    functions = [TERMS[chosen.name].values for chosen in config.loss.terms if chosen.name in TERMS]
-    are_built_in = all(str(getattr(one, "__module__", "")).startswith("semraft.losses.") for one in functions)
-    if not are_built_in or config.altered or config.model.arch in CUSTOM_ARCHITECTURES:
+    if has_custom_terms(config) or config.altered or config.model.arch in CUSTOM_ARCHITECTURES:
         return frozenset(OPTIONAL_FIELDS)
     return trained_fields(config) | MONITORED
 

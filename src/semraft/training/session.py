@@ -6,12 +6,12 @@ import sys
 import threading
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from types import FrameType
 from typing import Any
 
-import torch
 from tqdm import tqdm
 
 from semraft import distributed
@@ -30,14 +30,17 @@ from semraft.system.interrupts import raise_interrupt
 from semraft.system.quoting import shell_command
 from semraft.system.signals import STOP_SIGNALS
 from semraft.training.clearml_tracker import ClearMLSession
+from semraft.training.gradient_checks import describe_failed_step
 from semraft.training.head_training import supervised_heads
+from semraft.training.monitor.backlog import postponed
 from semraft.training.monitor.monitor import Monitor, is_judged
 from semraft.training.recovery import goes_back, keep_sound
 from semraft.training.resuming import has_finished
+from semraft.training.run_timer import RunTimer
 from semraft.training.score_lines import validation_line
 from semraft.training.state import TrainingState, link_checkpoint
 from semraft.training.step_result import StepResult
-from semraft.training.window_metrics import add_step, window_metrics
+from semraft.training.window_metrics import add_step, end_window, metrics_of
 
 MAX_IDLE_STEPS = 100
 """Number of consecutive zero-gradient steps that stops a run. A few are normal with sparse ground truth."""
@@ -72,13 +75,16 @@ class Session:
     """The corrupt pairs that were skipped for the current batch."""
     clearml: ClearMLSession | None = None
     """The ClearML task, which receives flow images after each validation."""
+    timer: RunTimer = field(default_factory=RunTimer)
 
     def batches(self) -> Iterator[FlowBatch]:
         """Yield the batches of the remaining steps."""
         while isinstance(self.upcoming, TrainingBatch):
             batch, self.skipped = self.upcoming
             # Read one batch ahead, so that all processes learn of a read error during this step.
-            self.upcoming = next_batch(self.source)
+            with self.timer.timing("data"):
+                self.upcoming = next_batch(self.source)
+            self.timer.count_batch(self.upcoming)
             yield batch
 
     def own_ending(self) -> StopReason:
@@ -118,20 +124,13 @@ class Session:
         """
         is_done = result.ending is not StopReason.NOT_FINITE
         may_go_back = not is_done or is_judged(result.step, self.config)
-        if self.config.when_worse != "go-on" and may_go_back and goes_back(self.monitor, self.state):
-            return True
+        if self.config.when_worse != "go-on" and may_go_back:
+            self.monitor.wait()
+            if goes_back(self.monitor, self.state):
+                return True
         if is_done:
             return False
-        broken = [name for name, values in result.losses.values.items() if not torch.isfinite(values).all()]
-        where = "loss of another process" if result.gradients.norm.isfinite() else "gradient"
-        if broken:
-            where = f"loss {' and '.join(broken)}"
-        has_only_head_rate = self.config.model.has_frozen_flow and self.config.optim.head_lr
-        raise TrainingFailed(
-            f"{where} not finite at step {result.step}, samples {', '.join(batch.ids)}: the weights were not "
-            f"updated and the last checkpoint is intact; start a new run with a lower "
-            f"{option('optim.head_lr' if has_only_head_rate else 'optim.learning_rate')}"
-        )
+        raise TrainingFailed(describe_failed_step(self.state, result, batch, self.config))
 
     def log(self, result: StepResult, batch: FlowBatch) -> None:
         """Write the records of a step, and the metrics of the logging window if it ends with this step."""
@@ -145,11 +144,20 @@ class Session:
         add_step(self.state.window, result, config.loss)
         if step % config.log_every == 0 or config.optim.ends_cycle(step):  # All processes take part.
             self._count_idle()
-            values = window_metrics(self.state, result, batch, config)
-            if self.tracker is not None:
-                self.tracker.log(step, "train", values)
-                epe = "" if math.isnan(values.get("epe", math.nan)) else f", train EPE={values['epe']:.2f}"
-                self.progress.set_postfix_str(f"train loss={values['total_loss']:.3f}{epe}")
+            metrics = postponed(partial(metrics_of, end_window(self.state, result, batch, config), config))
+            self.monitor.backlog.add(step, lambda: self._write_metrics(step, metrics()))
+
+    def _write_metrics(self, step: int, values: dict[str, float]) -> None:
+        if self.tracker is not None:
+            self.tracker.log(step, "train", values)
+            epe = "" if math.isnan(values.get("epe", math.nan)) else f", train EPE={values['epe']:.2f}"
+            # The training thread draws the bar, so that a closed pipe cannot fail the records.
+            self.progress.set_postfix_str(f"train loss={values['total_loss']:.3f}{epe}", refresh=False)
+
+    def _finish_records(self) -> None:
+        """Wait for the records of all steps so far. They must precede a validation and a checkpoint."""
+        with self.timer.timing("statistics"):
+            self.monitor.wait()
 
     def _count_idle(self) -> None:
         """Count the consecutive steps with a zero gradient, and end the run if there are too many."""
@@ -177,10 +185,12 @@ class Session:
         if self._is_validated(step):
             self.validate()
         elif step % config.checkpoint_every == 0:
-            with by_all(self.processes):
+            with self.timer.timing("checkpoints"), by_all(self.processes):
+                self._finish_records()
                 if self.tracker is not None and not self._skips(LAST):
                     self._save()
                     keep_sound(self.run, step, config)
+            self.timer.write()
         self.progress.update()
 
     def validate(self, keep_pairs: bool = False) -> None:
@@ -188,6 +198,12 @@ class Session:
 
         The first pairs are saved for the report after the last step, or if `keep_pairs` is set.
         """
+        self._finish_records()
+        with self.timer.timing("validation"):
+            self._validate(keep_pairs)
+        self.timer.write()
+
+    def _validate(self, keep_pairs: bool) -> None:
         state, config = self.state, self.config
         keep_pairs |= state.step == config.optim.steps or config.tracker == "clearml"
         scored = validate(
@@ -199,18 +215,8 @@ class Session:
                 with_table = not self._skips(directory.PER_SAMPLE)
                 (self.run / directory.SAVING).touch()
                 score = write_validation(scored, self.run, state.step, self.tracker, frozen, with_table)
-                improved, state.best = score < state.best, min(score, state.best)
-                path = self.run / directory.CHECKPOINTS / checkpoint_name(state.step)
-                if state.step == self.saved_step and not improved and (self.run / LAST).exists():
-                    link_checkpoint(self.run / LAST, path.name)  # Only its scores were missing.
-                else:
-                    state.save(path, config)
-                if improved:
-                    link_checkpoint(path, "best.pt")
-                # last.pt is linked last, because studies use it to decide that a run is finished.
-                if not self._skips(LAST):
-                    link_checkpoint(path, "last.pt")
-                    self.saved_step = state.step
+                with self.timer.timing("checkpoints"):
+                    self._save_validated(score)
                 remove_file(self.run / directory.SAVING)
                 if scored:
                     tqdm.write(validation_line(read_scores(self.run), state.step))
@@ -218,6 +224,21 @@ class Session:
             if self.clearml is not None:
                 self.clearml.add_flow_images(state.step)
         state.model.train()
+
+    def _save_validated(self, score: float) -> None:
+        state = self.state
+        improved, state.best = score < state.best, min(score, state.best)
+        path = self.run / directory.CHECKPOINTS / checkpoint_name(state.step)
+        if state.step == self.saved_step and not improved and (self.run / LAST).exists():
+            link_checkpoint(self.run / LAST, path.name)  # Only its scores were missing.
+        else:
+            state.save(path, self.config)
+        if improved:
+            link_checkpoint(path, "best.pt")
+        # last.pt is linked last, because studies use it to decide that a run is finished.
+        if not self._skips(LAST):
+            link_checkpoint(path, "last.pt")
+            self.saved_step = state.step
 
     def _skips(self, name: str) -> bool:
         """Return whether to train on without replacing a file, because a viewer on Windows has it open."""
@@ -235,15 +256,22 @@ class Session:
         """Save the last completed step as last.pt when an exception ends the training.
 
         Nothing is saved if the run has failed, because its previous checkpoint is healthier, or after an
-        OSError, because the disk may be full.
+        OSError, because the disk may be full. Nor is a step saved whose records could not be written.
         """
+        try:
+            self.monitor.backlog.wait()
+        except Exception as error:
+            if error is not reason:
+                warn(f"step {self.state.step} is not saved, because its records are incomplete: {error}")
+            return
         # Ctrl-C also ends a `tee` of the output, which is no fault of the disk.
         is_unsafe = isinstance(reason, TrainingFailed | OSError) and not isinstance(reason, BrokenPipeError)
         if self.tracker is None or is_unsafe or not self.state.go_back():
             return
         if self.state.step > self.saved_step:
             try:
-                self._save()
+                with self.timer.timing("checkpoints"):
+                    self._save()
             except OSError as error:
                 warn(f"step {self.state.step} could not be saved: {error}")
 
@@ -263,6 +291,7 @@ class Session:
         if ending is StopReason.NONE:
             return
         distributed.leave_processes(self.processes)
+        self.timer.warn_if_waiting()
         if isinstance(self.upcoming, RuntimeError):
             raise self.upcoming
         if isinstance(self.upcoming, Exception):

@@ -1,6 +1,7 @@
 """Training metrics of a logging window, which covers the steps since the last line of metrics.jsonl."""
 
 import math
+from typing import NamedTuple
 
 import torch
 from torch import Tensor
@@ -13,7 +14,8 @@ from semraft.losses.objective import term_inputs
 from semraft.losses.reduction import refinement_sum
 from semraft.losses.schedules import changing_weights
 from semraft.losses.terms import TERMS
-from semraft.metrics import measure, metric_name, pool
+from semraft.metrics import metric_name, pool
+from semraft.metrics.one_pass import measure_in_one_pass
 from semraft.models.iterative import IterativeNetwork
 from semraft.ops.classes import CLASSES
 from semraft.ops.endpoint import endpoint_error_sums
@@ -65,29 +67,52 @@ def window_means(window: dict[str, Tensor], gamma: float, skipped: int = 0) -> d
     return means
 
 
+class EndedWindow(NamedTuple):
+    """What the metrics of a logging window are computed from. Later steps change none of it."""
+
+    sums: dict[str, Tensor]
+    result: StepResult
+    batch: FlowBatch
+    skipped: int
+    """The number of flows before the first iteration. SEA-RAFT's would shift the iterations' numbers."""
+    rates: dict[str, float]
+
+
+def end_window(state: TrainingState, result: StepResult, batch: FlowBatch, config: RunConfig) -> EndedWindow:
+    """Take the window that ends with this step from the state, and begin the next one."""
+    sums = dict(state.window)
+    state.window.clear()
+    flows = result.prediction.flows
+    skipped = len(flows[: -config.num_updates]) if isinstance(state.model, IterativeNetwork) else 0
+    rates = {"learning_rate": state.optimizer.param_groups[0]["lr"]}
+    for group in state.optimizer.param_groups:
+        if "rate_factor" in group:
+            rates["head_learning_rate"] = group["lr"]
+    return EndedWindow(sums, result, batch, skipped, rates)
+
+
+def metrics_of(window: EndedWindow, config: RunConfig) -> dict[str, float]:
+    """Compute the metrics of a window. All processes must call this together."""
+    prediction = window.result.prediction
+    values = window_means(window.sums, config.loss.gamma, window.skipped)
+    if not config.model.has_frozen_flow:
+        values |= batch_metrics(Prediction(flows=prediction.flows[window.skipped :]), window.batch)
+    values |= motion_by_class(prediction, window.batch, config.loss)
+    return values | window.rates | changing_weights(config.loss, window.result.weights)
+
+
 def window_metrics(
     state: TrainingState, result: StepResult, batch: FlowBatch, config: RunConfig
 ) -> dict[str, float]:
-    """Compute the metrics of the window that ends with this step. All processes must call this together."""
-    flows = result.prediction.flows
-    # SEA-RAFT's initial flow would shift the numbers of the iterations.
-    skipped = len(flows[: -config.num_updates]) if isinstance(state.model, IterativeNetwork) else 0
-    values = window_means(state.window, config.loss.gamma, skipped)
-    if not config.model.has_frozen_flow:
-        values |= batch_metrics(Prediction(flows=flows[skipped:]), batch)
-    values |= motion_by_class(result.prediction, batch, config.loss)
-    values |= {"learning_rate": state.optimizer.param_groups[0]["lr"]}
-    for group in state.optimizer.param_groups:
-        if "rate_factor" in group:
-            values["head_learning_rate"] = group["lr"]
-    return values | changing_weights(config.loss, result.weights)
+    """End a window and compute its metrics at once, for a loop without a thread for statistics."""
+    return metrics_of(end_window(state, result, batch, config), config)
 
 
 def batch_metrics(prediction: Prediction, batch: FlowBatch) -> dict[str, float]:
     """Compute the metrics of the current batch over all processes, with `epe_iter_000` etc. per iteration."""
     *before, last = prediction.flows
     flows = [flow.detach().float().permute(0, 2, 3, 1).cpu().numpy() for flow in (last, batch.flow)]
-    records = [measure(*pair) for pair in zip(*flows, batch.valid.cpu().numpy(), strict=True)]
+    records = [measure_in_one_pass(*pair) for pair in zip(*flows, batch.valid.cpu().numpy(), strict=True)]
     parts = all_gather_objects((records, endpoint_error_sums(before, batch.flow, batch.valid)))
     pooled = pool([record for records, _ in parts for record in records])
     valid_pixels = pooled["valid"] or math.nan

@@ -27,6 +27,7 @@ from semraft.data.lidar import LidarFlow, lidar_flow, rigid, transform, vehicle_
 from semraft.notices import warn
 from semraft.ops.classes import with_background
 from semraft.sample import Choose, DamagedFile, Flow, FlowDataset, FramePart, Image, Mask, Pair, require_size
+from semraft.sample.datasets import files_to_read
 from semraft.storage.records import read_bytes, read_text
 
 IMAGES = "image_02/data"
@@ -219,6 +220,17 @@ def _find_labels(folder: Path) -> Path | None:
     return next((path for path in (*nested, folder / "classes") if path.is_dir()), None)
 
 
+def files_of_drive(folder: Path) -> list[Path]:
+    """List the calibrations, poses, times and tracks that all pairs of a drive depend on."""
+    return [
+        *_named(folder).parent.glob("calib_*_to_*.txt"),
+        *(folder / POSES).glob("[0-9]*.txt"),
+        (folder / SCANS).with_name("timestamps.txt"),
+        folder / TRACKLETS,
+        *folder.glob(TRACKING_LABELS),
+    ]
+
+
 def _unscanned_frames(folder: Path) -> set[int]:
     """Return the frames for which KITTI has no scan. Their line among the lidar's times is blank."""
     path = (folder / SCANS).with_name("timestamps.txt")
@@ -263,7 +275,7 @@ def _read(pair: Pair, choose: Choose, drives: dict[Path, RawDrive], with_vehicle
         own_flow, moving = drives[folder].vehicle_flow(number, image1, image2)
         flow[moving] = own_flow[moving]
         arrays |= {"valid": valid | moving, "moving1": moving}
-    for role in files.keys() & {"labels1", "labels2"}:
+    for role in files_to_read(pair).keys() & {"labels1", "labels2"}:
         labels = read_labels(files[role], "common-ids", part._replace(window=whole(size)))
         arrays[role] = with_background(labels)
     return {role: part.window.of(array).copy() for role, array in arrays.items()}, part

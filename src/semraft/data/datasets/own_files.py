@@ -46,6 +46,7 @@ from semraft.sample import (
     Pair,
     spread,
 )
+from semraft.sample.datasets import files_to_read
 from semraft.system.quoting import shell_command
 
 CLASSES_FILE = "classes.csv"
@@ -161,11 +162,12 @@ def _read(
     for role in files.keys() & {"valid", "invalid"}:
         arrays["valid"] &= read_mask_file(files[role], part, role) == (role == "valid")
         arrays["flow"][~arrays["valid"]] = 0
+    needed = files_to_read(pair)
     for labels, instances in (("labels1", "instances1"), ("labels2", "instances2")):
-        if table is not None and labels in files:
+        if table is not None and labels in needed:
             ids = read_source_ids(files[labels], table, part)
             arrays |= label_fields(labels, ids, table)
-            if instances in files:
+            if instances in needed:
                 arrays[instances][np.isin(ids, stuff_of(table))] = 0
     arrays |= placeholders(fields - files.keys(), arrays["valid"].shape)
     return arrays | {"sparse": bool(storage.sparse)}, part

@@ -34,6 +34,7 @@ from semraft.sample import (
     Problem,
     Window,
 )
+from semraft.sample.datasets import files_to_read
 from semraft.sample.samples import CLASS_FIELDS
 from semraft.storage.records import read_bytes
 
@@ -153,10 +154,11 @@ def read_frames(
         flow, valid = np.zeros((*image1.shape[:2], 2), np.float32), np.zeros(image1.shape[:2], bool)
     has_one_frame = pair.files.keys().isdisjoint(("image2", "flow"))
     image2 = image1 if has_one_frame else read_image(pair.files["image2"], part, bits, upright)
-    others = {role: fields[role](path, part=part) for role, path in pair.files.items() if role in fields}
+    files = files_to_read(pair)
+    others = {role: fields[role](path, part=part) for role, path in files.items() if role in fields}
     for role in CLASS_FIELDS:
-        if label_table and role in pair.files:
-            others |= label_fields(role, read_source_ids(pair.files[role], label_table, part), label_table)
+        if label_table and role in files:
+            others |= label_fields(role, read_source_ids(files[role], label_table, part), label_table)
     return {"image1": image1, "image2": image2, "flow": flow, "valid": valid, **others}, part
 
 
@@ -197,7 +199,7 @@ def make_dataset(
         sparse: Whether the ground-truth flow is sparse.
         label_table: The table of the ids or colors in the label files.
     """
-    pairs, problems = [], []
+    listed, pairs, problems = [], [], []
     for pair in candidates:
         sizes = {role: listing(path.parent).get(path.name) for role, path in pair.files.items()}
         for role, size in sizes.items():
@@ -205,10 +207,11 @@ def make_dataset(
                 problems.append(Problem(pair.id, pair.files[role], "missing", f"no such file ({role})"))
             elif size == 0:
                 problems.append(Problem(pair.id, pair.files[role], "empty", f"0 bytes ({role})"))
+        indexed = {pair.files[role]: size for role, size in sizes.items() if size}
+        listed.append(dataclasses.replace(pair, indexed_sizes=indexed))
         if all(sizes.values()):
-            indexed = {pair.files[role]: size for role, size in sizes.items() if size}
-            pairs.append(dataclasses.replace(pair, indexed_sizes=indexed))
-    provides = set(OPTIONAL_FIELDS).intersection(*(pair.files for pair in pairs)) if pairs else set()
+            pairs.append(listed[-1])
+    provides = set(OPTIONAL_FIELDS if listed else ()).intersection(*(pair.files for pair in pairs or listed))
     if "backward_flow" in provides:
         provides.add("backward_valid")
     read_window = functools.partial(_read_window, name, sparse, read)
@@ -224,6 +227,7 @@ def make_dataset(
         label_table=label_table if "labels1" in provides else None,
         stills=bool(pairs) and all(pair.is_still for pair in pairs),
         classes=native_classes(label_table) if label_table and "labels1" in provides else (),
+        _listed=tuple(listed) if problems else (),
     )
 
 

@@ -13,6 +13,7 @@ from semraft.data.datasets import pairs
 from semraft.data.files.formats import read_flow
 from semraft.data.labels.taxonomy import virtual_kitti_instances
 from semraft.sample import Choose, FlowDataset, LabelTable, Pair
+from semraft.sample.datasets import files_to_read
 from semraft.storage.table_rows import SPACES, as_damaged, find_header, read_lines, rows_below
 
 VALIDATION_SCENES = ("Scene02",)
@@ -102,7 +103,7 @@ def _home(root: Path, content: str, archive: str) -> Path | None:
 
 
 def _read(pair: Pair, choose: Choose) -> pairs.Fields:
-    files = pair.files
+    files = files_to_read(pair)
     arrays, part = pairs.read_frames(pair, choose, "virtual-kitti", READERS, label_table=LABEL_TABLE)
     if "backward_flow" in files:
         backward = read_flow(files["backward_flow"], "virtual-kitti", part)

@@ -84,8 +84,9 @@ def read_flow(
             flow, valid = _read_flow_png(path, encoding, part)
         case ".npz" if _VIPER.keys() & npz_keys(path):
             arrays = read_npz(path, _VIPER)
-            flow = np.stack([_part(path, arrays[name], part) for name in _VIPER], axis=-1)
-            valid = np.isfinite(_largest_component(flow))
+            u, v = (_part(path, arrays[name], part) for name in _VIPER)
+            flow = np.stack([u, v], axis=-1)
+            valid = np.isfinite(u) & np.isfinite(v)
         case ".npy" | ".npz":
             flow = _part(path, read_flow_array(path), part)
         case _:

@@ -51,4 +51,4 @@ def parse_header(path: Path, data: bytes) -> JpegHeader:
 
 def is_truncated(path: Path, data: bytes) -> bool:
     """Return whether the scans have no end. Any bytes may follow that end, such as a phone's short video."""
-    return data.find(_END_OF_IMAGE, parse_header(path, data).scan_start) < 0
+    return data.rfind(_END_OF_IMAGE, parse_header(path, data).scan_start) < 0

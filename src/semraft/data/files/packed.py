@@ -37,6 +37,7 @@ from semraft.sample import (
     Origin,
     Pair,
     Problem,
+    Window,
     spread,
 )
 from semraft.sample.classes import StoredClasses
@@ -217,9 +218,15 @@ def _origin(origins: dict[str, Origin], pair: Pair) -> Origin:
     return origins[pair.id]
 
 
+def _read_frame(file: PackedFile, number: str, pair: Pair, window: Window) -> dict[str, Any]:
+    """Read the needed fields of frame "1" or "2" of a pair."""
+    unread = [field.removesuffix(number) for field in pair._unread]
+    return {kind + number: array for kind, array in file.read(window, unread).items()}
+
+
 def _read_still(name: str, provides: frozenset[str], pair: Pair, choose: Choose) -> SamplePart:
     frame = PackedFile(pair.files["image1"])
-    arrays: dict[str, Any] = {f"{kind}1": array for kind, array in frame.read(choose(frame.frame)).items()}
+    arrays = _read_frame(frame, "1", pair, choose(frame.frame))
     size = arrays["image1"].shape[:2]
     arrays |= {
         "image2": arrays["image1"],
@@ -238,14 +245,14 @@ def read_packed_part(
         return _read_still(name, provides, pair, choose)
     own = PackedFile(pair.files["flow"])
     window = choose(own.frame)
-    arrays = own.read(window)
+    arrays = own.read(window, pair._unread)
     for number in ("1", "2"):
         frame = PackedFile(pair.files[f"image{number}"])
         if frame.frame != own.frame:
             raise DamagedFile(
                 frame.path, f"has size {frame.frame}, but its pair has size {own.frame}: pack the data again"
             )
-        arrays |= {kind + number: array for kind, array in frame.read(window).items()}
+        arrays |= _read_frame(frame, number, pair, window)
     is_sparse = pair.id in sparse
     return FlowSample(id=pair.id, scene=pair.scene, dataset=name, sparse=is_sparse, **arrays), own.frame
 

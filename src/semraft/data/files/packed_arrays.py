@@ -7,7 +7,7 @@ a third of their size.
 
 import json
 import zlib
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from math import prod
 from pathlib import Path
 from typing import Any, Literal, NotRequired, TypedDict
@@ -19,9 +19,8 @@ from jaxtyping import Shaped
 
 from semraft.data.checks.sample_checks import LAYOUTS
 from semraft.data.files.pictures import decode_image
-from semraft.data.files.png import InflateError
 from semraft.sample import OPTIONAL_FIELDS, Window
-from semraft.storage.npz import require_size
+from semraft.storage.npz import InflateError, require_size
 from semraft.storage.records import Count, DamagedFile, parse_json, validate_schema
 
 LARGEST_FILE = 2**30
@@ -108,13 +107,16 @@ class PackedFile:
             if not is_file and found != kind:
                 raise DamagedFile(path, f"{name} is {found}, expected {kind}")
 
-    def read(self, window: Window) -> dict[str, Array]:
-        """Read a window of every array, with the values and the dtype that it had before packing."""
+    def read(self, window: Window, unread: Collection[str] = ()) -> dict[str, Array]:
+        """Read a window of every array except `unread`, with its values and dtype from before packing."""
         arrays: dict[str, Array] = {}
         offset = self._first_body
         with self.path.open("rb") as file:
             for name, entry in self._arrays.items():
                 as_file, lengths = entry["stored"] == "file", entry["bodies"]
+                if name in unread:
+                    offset += sum(lengths)
+                    continue
                 first, last = window.top // _BAND_ROWS, -(-(window.top + window.height) // _BAND_ROWS)
                 bands = slice(0, 1) if as_file else slice(first, last)
                 file.seek(offset + sum(lengths[: bands.start]))

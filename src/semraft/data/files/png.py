@@ -9,7 +9,7 @@ Source: W3C, Portable Network Graphics (PNG) Specification, third edition, 5 (ch
 import struct
 import sys
 from pathlib import Path
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 import numpy as np
 from isal import isal_zlib
@@ -17,7 +17,7 @@ from jaxtyping import UInt8, UInt16
 
 from semraft.ops.kernels.compiled import exact_checked_kernel, exact_kernel
 from semraft.sample import DamagedFile, Window
-from semraft.storage.npz import MAX_INFLATED, require_size
+from semraft.storage.npz import MAX_INFLATED, InflateError, require_size
 
 SIGNATURE = b"\x89PNG\r\n\x1a\n"
 GREY, RGB, PALETTE, RGBA = 0, 2, 3, 6
@@ -25,8 +25,6 @@ GREY, RGB, PALETTE, RGBA = 0, 2, 3, 6
 _CHANNELS = {GREY: 1, RGB: 3, PALETTE: 1, RGBA: 4}
 _NONE, _SUB, _UP, _AVERAGE, _PAETH = range(5)
 """The filter types, one of which is stored in the first byte of each row."""
-InflateError = cast("type[Exception]", isal_zlib.IsalError)
-"""The exception that isal raises for corrupt data. The cast corrects isal's type annotation."""
 _HEADER = struct.Struct(">IIBBBBB")
 HEAD_BYTES = len(SIGNATURE) + 8 + _HEADER.size
 """The size of the signature, the first chunk's length and type, and the header."""

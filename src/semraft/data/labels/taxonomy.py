@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from functools import cache
 from pathlib import Path
 
+import cv2
 import numpy as np
 from jaxtyping import Int32, Integer, UInt8
 
@@ -177,7 +178,9 @@ def read_source_ids(
     else:
         by_color = table == "virtual-kitti-colours" or (table == "viper-ids" and not holds_ids(path))
     codes = _stored_colors(path, table, part) if by_color else _stored_ids(path, table, part)
-    ids = _ids_by_code(table, by_color).take(codes)
+    lookup = _ids_by_code(table, by_color)
+    # `take` would first widen every byte to an index of eight bytes.
+    ids = np.asarray(cv2.LUT(codes, lookup) if codes.dtype == np.uint8 else lookup.take(codes), np.uint8)
     missing = ids == _UNKNOWN
     if missing.any():
         unknown = f"unknown {'colors' if by_color else 'ids'}: {_name_codes(codes[missing], by_color)}"

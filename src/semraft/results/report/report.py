@@ -47,6 +47,7 @@ from semraft.results.report.step_section import step_histories
 from semraft.results.report.tables import HEAD_METRICS, Table, describe_heads, tables
 from semraft.results.report.terminal import final_table
 from semraft.results.report.text_layout import unbroken
+from semraft.results.report.time_shares import time_rows
 from semraft.runs.directory import CHECKPOINTS, scalar_name
 from semraft.runs.find import find_runs
 from semraft.system.quoting import shell_command
@@ -202,6 +203,7 @@ def write_page(runs: Sequence[Run], numbers: Summary, out: Path, scored: Sequenc
         "wheel": data_uri(color_wheel_legend(96), "flat"),
         "settings": differences([group[0] for group in groups.values()]),
         "data_rows": _data_rows(runs),
+        "time_rows": time_rows(runs),
     }
     values["questions"] = dict(_questions(values))
     write_html(out, "report.html.jinja", values, extra=("pairs.js", "pairs.css"))

@@ -21,7 +21,8 @@ from semraft.config import LossConfig, RunConfig
 from semraft.evaluation.strata import place_masks
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.terms import TERMS
-from semraft.metrics import SPEED_EDGES_PX, SPEEDS, measure, metric_name, pool
+from semraft.metrics import SPEED_EDGES_PX, SPEEDS, metric_name, pool
+from semraft.metrics.one_pass import measure_in_one_pass
 from semraft.models.heads import is_of_head
 from semraft.models.raft import RAFT
 from semraft.models.sea_raft import SeaRAFT
@@ -255,7 +256,9 @@ def read_statistics(
         flow, truth = (own[name].transpose(1, 2, 0) for name in ("flow", "truth"))
         class_ids = own["class_ids"].astype(np.uint8) if "class_ids" in own else None
         masks = place_masks(labels, own.get("moving"), class_ids)
-        records.append(measure(flow, truth, own["trusted"], masks=masks, labels=labels, class_names=names))
+        records.append(
+            measure_in_one_pass(flow, truth, own["trusted"], masks=masks, labels=labels, class_names=names)
+        )
     wanted = {metric_name("epe", stratum) for stratum in (*PLACES, *names)}
     return values | {name: value for name, value in pool(records).items() if name in wanted}
 

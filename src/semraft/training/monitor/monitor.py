@@ -1,7 +1,9 @@
 """The training monitor, which records step statistics and checks the run's health while it trains."""
 
 import time
-from dataclasses import InitVar, dataclass, field
+from collections import deque
+from dataclasses import InitVar, dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 import torch
@@ -17,6 +19,7 @@ from semraft.runs import directory
 from semraft.sample import FlowBatch
 from semraft.system.quoting import shell_command
 from semraft.training.monitor import gradient_stats
+from semraft.training.monitor.backlog import Backlog, postponed
 from semraft.training.monitor.gradient_stats import ActivationRanges, has_statistics
 from semraft.training.monitor.step_stats import (
     StepStatistics,
@@ -27,6 +30,7 @@ from semraft.training.monitor.step_stats import (
     loss_statistics,
     update_statistics,
 )
+from semraft.training.read_fields import has_custom_terms
 from semraft.training.step_result import StepResult
 
 JUDGED_LINES = 10
@@ -46,7 +50,8 @@ class Monitor:
     """Collects training statistics and computes verdicts.
 
     Every rank must call `observe`, because some statistics are reduced across ranks. Only the rank with a
-    tracker writes files.
+    tracker writes files. `observe` reads what the next step changes, and leaves the rest to the backlog, so
+    `statistics`, `verdict` and the files are complete only after `wait`.
     """
 
     run: Path
@@ -61,17 +66,20 @@ class Monitor:
     tracker: directory.Tracker | None = None
     """The writer of the run's metrics, or None on ranks that do not write."""
     verdict: Verdict | None = field(default=None, init=False)
+    backlog: Backlog = field(default_factory=Backlog)
 
     def __post_init__(self, step: int) -> None:
         self.ranges = ActivationRanges(self.model)
         self._reader: RecordReader | None = None
         self._named_causes: set[str] = set()
+        self._unreported: deque[Verdict] = deque()
+        self._first_step = step + 1
         self._began_s, self._spent_s = time.perf_counter(), 0.0
         self._prepare(step + 1)
 
     @property
     def spent_s(self) -> float:
-        """The time spent on monitoring so far, in seconds."""
+        """The time that the training thread has spent on monitoring so far, in seconds."""
         return self._spent_s + self.ranges.spent_s
 
     @property
@@ -83,32 +91,45 @@ class Monitor:
         """Record the statistics of the step that has just finished, and periodically update the verdict."""
         started = time.perf_counter()
         is_done, ranges = result.ending is not StopReason.NOT_FINITE, self.ranges.take()
-        values = ranges | batch_statistics(batch, self.config)
-        if self.config.model.has_frozen_flow:
-            values |= loss_statistics(result)
-        else:
-            values |= flow_statistics(result, batch, self.config)
-        if is_done:
-            norm = result.gradients.norm
-            values |= update_statistics(self.model, self.optimizer, norm, self.config, result.step)
-        if self.tracker is not None:
-            self.statistics.append(values)
+        self._record_step(result, batch, ranges)
         if is_done and has_statistics(self.config, result.step):
             self._record_gradients(result, batch, ranges)
         if not is_done or result.step % line_every(self.config) == 0:
             self._write_line(result.step)
         if not is_done or is_judged(result.step, self.config):
-            self.judge(stopped=not is_done)
+            self.backlog.add(result.step, partial(self._write_verdict, stopped=not is_done))
+        # The first step compiles the kernels of the statistics, during which batches would pile up.
+        if not is_done or result.step == self._first_step:
+            self.backlog.wait()
+        self._report_causes()
         self._prepare(result.step + 1)
         self._spent_s += time.perf_counter() - started + result.gradients.separation_s
 
+    def wait(self) -> None:
+        """Wait until the records of all observed steps are written, or raise the error that prevents it."""
+        self.backlog.wait()
+        self._report_causes()
+
     def judge(self, stopped: bool = False) -> None:
         """Write the current verdict to verdict.json, and print the causes that were not reported before."""
+        self.backlog.wait()
+        self._write_verdict(stopped)
+        self._report_causes()
+
+    def _write_verdict(self, stopped: bool) -> None:
         if self.tracker is None:
             return
         self._reader = self._reader or RecordReader(self.run)
         verdict = self.verdict = judge(self._reader.read(), stopped)
         write_verdict(self.run, verdict, [rollback.text() for rollback in read_rollbacks(self.run)])
+        self._unreported.append(verdict)
+
+    def _report_causes(self) -> None:
+        """Warn of the new verdicts' causes. In the training thread, a warning can point at the caller."""
+        while self._unreported:
+            self._warn_of(self._unreported.popleft())
+
+    def _warn_of(self, verdict: Verdict) -> None:
         for cause in verdict.causes:
             if cause.name not in self._named_causes:
                 self._named_causes.add(cause.name)
@@ -131,8 +152,9 @@ class Monitor:
         inform(f"monitoring took {part}: {self.run / written}")
 
     def close(self) -> None:
-        """Remove the monitor's hooks from the model."""
+        """Remove the monitor's hooks from the model, and end its thread."""
         self.ranges.close()
+        self.backlog.close()
 
     def _prepare(self, step: int) -> None:
         """Enable the hooks and copy the weights if the next step records gradient statistics."""
@@ -140,31 +162,66 @@ class Monitor:
         self.ranges.sees_hidden = coming
         self._before = gradient_stats.shared_weights(self.model) if coming else {}
 
+    def _record_step(self, result: StepResult, batch: FlowBatch, ranges: StepStatistics) -> None:
+        """Add the statistics of a step to those of the next line of pulse.jsonl."""
+        config = self.config
+        if config.model.has_frozen_flow:
+            of_flow = postponed(partial(loss_statistics, result))
+        else:
+            flows = result.prediction.flows
+            ends = replace(result.prediction, flows=[flows[0], flows[-1]])  # The other flows can be freed.
+            of_flow = postponed(partial(flow_statistics, replace(result, prediction=ends), batch, config))
+        if self.tracker is None:
+            return
+        of_update = {}
+        if result.ending is not StopReason.NOT_FINITE:
+            norm = result.gradients.norm
+            of_update = update_statistics(self.model, self.optimizer, norm, config, result.step)
+        values: StepStatistics = {}
+        self.statistics.append(values)
+
+        def fill() -> None:
+            values.update(ranges | batch_statistics(batch, config) | of_flow() | of_update)
+
+        self.backlog.add(result.step, fill)
+
     def _record_gradients(self, result: StepResult, batch: FlowBatch, ranges: StepStatistics) -> None:
         """Compute the gradient statistics of a step and append them to health.jsonl."""
         loss, prediction = self.config.loss, result.prediction
-        numbers = ranges | gradient_stats.refinement_statistics(prediction, batch, loss)
-        numbers |= gradient_stats.floors(prediction, batch, loss, by_class=result.step == 1)
-        if result.gradients.loss_scale is not None:
-            names = [name for name, value in self.model.named_parameters() if value.requires_grad]
-            numbers |= gradient_stats.gradient_statistics(result.gradients, names)
-            for name in gradient_stats.terms_of_frozen_features(self.config):
-                numbers.pop(f"gradient_norm_{name}", None)  # It is 0 by design, which is not a dead term.
-        numbers |= gradient_stats.update_sizes(self._before, self.model)
-        if self.tracker is None:
+        # A user's term may have state, or draw from the generators that the next step seeds.
+        floors = postponed(
+            partial(gradient_stats.floors, prediction, batch, loss, by_class=result.step == 1),
+            may_wait=not has_custom_terms(self.config),
+        )
+        if (tracker := self.tracker) is None:
             return
-        one = torch.ones((), device=batch.image1.device)
-        numbers["loss_scale"] = self.scaler.scale(one)
-        values = gradient_stats.read_statistics(numbers, prediction, batch, loss)
-        values |= {"learning_rate": self.optimizer.param_groups[0]["lr"], "watching_pct": self.share_pct}
-        self.tracker.log_health(result.step, values)
+        names = [name for name, value in self.model.named_parameters() if value.requires_grad]
+        of_update = gradient_stats.update_sizes(self._before, self.model)
+        of_update["loss_scale"] = self.scaler.scale(torch.ones((), device=batch.image1.device))
+        of_run = {"learning_rate": self.optimizer.param_groups[0]["lr"], "watching_pct": self.share_pct}
+
+        def write() -> None:
+            numbers = ranges | gradient_stats.refinement_statistics(prediction, batch, loss) | floors()
+            if result.gradients.loss_scale is not None:
+                numbers |= gradient_stats.gradient_statistics(result.gradients, names)
+                for name in gradient_stats.terms_of_frozen_features(self.config):
+                    numbers.pop(f"gradient_norm_{name}", None)  # It is 0 by design, which is not a dead term.
+            values = gradient_stats.read_statistics(numbers | of_update, prediction, batch, loss)
+            tracker.log_health(result.step, values | of_run)
+
+        self.backlog.add(result.step, write)
 
     def _write_line(self, step: int) -> None:
         """Aggregate the collected step statistics and append them to pulse.jsonl."""
-        if self.tracker is None or not self.statistics:
+        if (tracker := self.tracker) is None or not self.statistics:
             return
-        line = line_of(self.statistics)
+        steps = list(self.statistics)
         self.statistics.clear()
-        directory.append_line(self.run / directory.PULSE, {"step": step, **line})
-        if is_judged(step, self.config):
-            self.tracker.draw(step, "pulse", line)
+
+        def write() -> None:
+            line = line_of(steps)
+            directory.append_line(self.run / directory.PULSE, {"step": step, **line})
+            if is_judged(step, self.config):
+                tracker.draw(step, "pulse", line)
+
+        self.backlog.add(step, write)
