@@ -222,8 +222,9 @@ def test_extending_one_run_in_micro_batches_does_not_block_a_study_that_trains_b
 def test_a_finished_study_is_not_passed_off_as_the_result_of_changed_data(capsys):
     assert run_study("--only", "base") == 0
     np.save("yard/5.npy", -np.load("yard/5.npy"))
-    assert run_study("--only", "base") == 2
+    assert run_study("--only", "base") == 0
     assert "5.npy" in capsys.readouterr().err
+    assert "5.npy" in read("st/summary.json")["changes"][0]
 
 
 def test_a_started_study_records_no_extension_with_a_mistyped_root():

@@ -9,7 +9,9 @@ from tests.releases.history import RELEASES
 from tests.releases.write_interface import members_by_base
 
 RELEASED = json.loads(interface_file(RELEASES[-1]).read_text("utf-8"))["members"]
-NEW_MEMBERS = {"Frames.names": "A writer checks its files before it reads a frame. A keyword-only field."}
+NEW_MEMBERS = {
+    "PluginRecord.code": "It is a key of environment.json.",
+}
 """`Class.member` -> why it is public, for each member that the last release lacks."""
 ADVICE = """\
 These members of stable classes are new: {names}.

@@ -14,6 +14,7 @@ from semraft.config import (
     load_config,
     parse_term,
 )
+from semraft.config.dataset_options import warn_of_unused_options
 from semraft.config.recipes import RECIPES
 from semraft.config.resumable import RESUMABLE_FIELDS, with_settings
 from semraft.config.run import flat
@@ -25,8 +26,8 @@ from semraft.plugins.own_weights import select_own_weights
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.plugins.registry import use_plugins
 from semraft.plugins.resolution import resolve_config
-from semraft.runs.directory import CONFIG
-from semraft.runs.find import spell_weights
+from semraft.runs.directory import CONFIG, has_results
+from semraft.runs.find import own_weights_file, spell_weights
 from semraft.runs.request import output_of, read_base
 from semraft.storage.paths import PathName, is_same_path, user_path
 from semraft.storage.records import DamagedFile, validate_schema
@@ -34,6 +35,7 @@ from semraft.studies.experiments.faults import altered_training
 from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.studies.study import differing_fields, settings_of
 from semraft.training import loop
+from semraft.training.initial_weights import has_started_from
 from semraft.training.release import rules_of_run
 from semraft.training.resuming import Resumption, check_initial_weights, extend_run, plan_resumption
 
@@ -100,14 +102,17 @@ def train(
         config = resolve_config(base, config, given, is_stored=source is not None)
         resumption: Resumption = "restart"
         if resume and (run / CONFIG).exists():
+            weights = config.model.weights
             config = _recorded_config(run, config, given)
             if extend:
                 config = extend_run(run, config, extend, peak)
             if source is None or not is_same_path(source, run):  # Otherwise, the call asks for this very run.
-                check_initial_weights(run, config)
+                check_initial_weights(run, weights, config.optim.steps)
             resumption = plan_resumption(run, config.optim.steps)
         elif extend:
             raise ValueError("extend needs resume=True and an existing run: for a new run, set optim.steps")
+        else:
+            warn_of_unused_options([config])
         require_parts(config, recorded_plugins(source or run))
         if resumption != "finished":
             train_run = altered_training.train if config.altered else loop.train
@@ -168,9 +173,11 @@ def _apply_options(config: RunConfig, options: Mapping[str, Any]) -> RunConfig:
 def _recorded_config(run: Path, wanted: RunConfig, given: set[str]) -> RunConfig:
     """Return the configuration of a resumed run, after checking that it matches the requested one."""
     recorded = load_config(run / CONFIG)
-    if is_same_path(wanted.model.weights, recorded.model.weights):
-        wanted = changed(wanted, model={"weights": recorded.model.weights})
     wanted = dataclasses.replace(wanted, model=resolve_arch(wanted.model))
+    # A run without results starts again, and reads the file that it has recorded.
+    file = own_weights_file(wanted.model.weights) if has_results(run) else None
+    if is_same_path(wanted.model.weights, recorded.model.weights) or (file and has_started_from(run, file)):
+        wanted = changed(wanted, model={"weights": recorded.model.weights})
     # The default of a field does not undo the choice that the run has recorded.
     defaults = settings_of(RunConfig())
     values = settings_of(wanted)

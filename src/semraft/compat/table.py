@@ -329,9 +329,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "load_stored_study": "semraft.studies.folder:load_stored_study",
         "started_variants": "semraft.studies.folder:started_variants",
     },
-    "semraft.training.run_data": {
-        "require_same_data": "semraft.training.data_fingerprints:require_same_data"
-    },
+    "semraft.training.run_data": {"require_same_data": "semraft.training.data_changes:require_same_data"},
     "semraft.studies.runner": {
         "WATCH_S": "semraft.studies.progress:WATCH_S",
         "WORKERS_ON_RAY": "semraft.studies.hardware:WORKERS_ON_RAY",

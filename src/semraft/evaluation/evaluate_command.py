@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Literal
 
@@ -11,9 +12,11 @@ from semraft import runtime
 from semraft.config import ShapesConfig, WorldConfig
 from semraft.config.data import IdTable, ScoredClasses, Split
 from semraft.config.label_models import DETECTOR, MASK_MODEL, ObjectOptions
-from semraft.data import MADE, kind_of, open_dataset
+from semraft.data import MADE, find_split, is_built_in, kind_of, open_dataset
 from semraft.data.checks.requirements import refuse_doubtful_table, refuse_problems, require_labels
 from semraft.data.datasets.turned_images import warn_of_stored_grid
+from semraft.data.held_out import explaining_validation_names
+from semraft.data.input_files import input_files
 from semraft.data.merged_splits import merge_splits
 from semraft.evaluation.baselines import BASELINES, baseline
 from semraft.evaluation.comparison import equalize
@@ -25,20 +28,26 @@ from semraft.evaluation.geometry import (
     score_other_method,
     score_with_finish,
 )
-from semraft.evaluation.pair_choice import held_out_rule, holds_out_of_both_splits, select_pairs
+from semraft.evaluation.pair_choice import (
+    held_out_rule,
+    holds_out_of_both_splits,
+    required_roles_of,
+    select_pairs,
+)
 from semraft.evaluation.score_files import NO_FILES, ScoreFiles
 from semraft.evaluation.score_table import table as table
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import predictor_with
 from semraft.inference.decoder_objects import names_decoder
 from semraft.inference.loading import load
+from semraft.inference.objects.file_source import FileSource
 from semraft.inference.segmentation import require_decoder
 from semraft.inference.settings import Finish, NamedStart, require_one_of, resolve_settings
 from semraft.models.custom import CustomNetwork, as_network
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
+from semraft.outputs.opened_files import recording_opened_files
 from semraft.sample import FlowDataset
-from semraft.sample.datasets import files_of
 from semraft.storage.paths import expand_home
 
 
@@ -88,16 +97,22 @@ def score(
     names = [method for method in methods.values() if isinstance(method, str)]
     sources = [*names, *(method.source for method in methods.values() if isinstance(method, FlowNetwork))]
     held_out = held_out_rule(held_out, dataset_name if isinstance(dataset_name, str) else dataset_name.name)
-    files.require_writable([*sources, root, flow, objects, expand_home(held_out)])
+    files.require_writable([*sources, objects, expand_home(held_out)])
     if isinstance(dataset_name, str):
         if root is not None and dataset_name in MADE:
             warn(f"{option('root')} has no effect on {dataset_name}, which reads no files")
         if held_out and split == "test":
             warn(f"{option('split')} has no effect with {option('held_out')}, which selects the pairs")
-        dataset = open_dataset(dataset_name, root, "train" if held_out else split, world, shapes, label_table)
+        required = required_roles_of(sources if held_out else ())
+        options = world, shapes, label_table
+        with recording_opened_files(files.exist and not is_built_in(dataset_name)) as opened:
+            dataset = open_dataset(
+                dataset_name, root, "train" if held_out else split, *options, required=required
+            )
+        files.require_writable(opened)
         if held_out and holds_out_of_both_splits(sources):
             dataset = merge_splits(
-                dataset, open_dataset(dataset_name, root, "val", world, shapes, label_table)
+                dataset, open_dataset(dataset_name, root, "val", *options, required=required)
             )
         refuse_problems(dataset, damaged, missing)
         if label_table is None:
@@ -108,10 +123,15 @@ def score(
             refuse_problems(dataset, "skip", missing)
         if held_out and dataset.split != "train":
             warn(f"held_out divides the split {dataset.split}, but a run holds out pairs of the split train")
-    files.require_writable(files_of(dataset))
+    files.require_writable(input_files(dataset))
     if classes == "common":
         dataset = replace(dataset, classes=())
-    dataset, indices = select_pairs(dataset, sources, held_out, pairs, len(methods) > 1)
+    other_pairs = dataset.pairs
+    open_other = partial(find_split, dataset.name, root, "val" if dataset.split == "train" else "train")
+    with explaining_validation_names(open_other):
+        dataset, indices = select_pairs(dataset, sources, held_out, pairs, len(methods) > 1)
+    if flow is not None and root is not None and (other := open_other()):
+        other_pairs += other.pairs
     needs_device = objects or device != "auto" or not set(names) <= set(BASELINES)
     where = runtime.choose_device(device if needs_device else "cpu")
     reading = object_options or ObjectOptions(
@@ -119,7 +139,7 @@ def score(
     )
     if kind_of(dataset.name) == "files" or flow is not None:
         warn_of_stored_grid(dataset.pairs[index] for index in indices)
-    of_files = None if flow is None else flow_files(flow, dataset, indices)
+    of_files = None if flow is None else flow_files(flow, dataset, indices, other_pairs)
     networks, own = {}, {}
     for name, method in methods.items():
         if isinstance(method, str) and method in BASELINES:
@@ -146,6 +166,8 @@ def score(
     decoders = {}
     if not names_decoder(objects, *networks.values()):
         source = open_sample_objects(objects, dataset, where, reading)
+        if source and isinstance(source.source, FileSource):
+            files.require_writable(source.source.inputs)
     elif flow is not None or len(networks) < len(methods):
         raise ValueError(
             f"{option('objects', 'decoder')}: baselines and flow files have no decoder; score them separately"

@@ -1,7 +1,7 @@
 """The pairs that `evaluate` scores, which follow the runs of the scored weights."""
 
-from collections.abc import Iterable, Sequence
-from pathlib import Path
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
 from typing import Any
 
 from semraft.config import DataConfig
@@ -9,11 +9,12 @@ from semraft.config.data import by_name
 from semraft.data.held_out import part_of_split
 from semraft.data.sample_cache import WORLD_MEMORY_MB, keep_in_memory
 from semraft.data.subsets import validation_draw
-from semraft.notices import option
-from semraft.runs.directory import CONFIG
-from semraft.runs.find import run_of
-from semraft.sample import FlowDataset
-from semraft.storage.records import read_json
+from semraft.models.tensor_files import read_tensors
+from semraft.models.training_history import UNREADABLE, history_of
+from semraft.notices import option, warn
+from semraft.runs.find import own_weights_file
+from semraft.runs.schema import Stage
+from semraft.sample import OPTIONAL_FIELDS, FlowDataset
 
 
 def held_out_rule(split: str, dataset_name: str) -> str:
@@ -29,7 +30,9 @@ def select_pairs(
 ) -> tuple[FlowDataset, Sequence[int]]:
     """Return the part of a dataset that is scored, and the indices of the scored pairs in it."""
     if held_out:
-        dataset = part_of_split(dataset, held_out, _common_setting(checkpoints, "draw_seed"), "val")
+        draw_seed = _common_setting(checkpoints, "draw_seed")
+        _warn_of_unknown_draw(checkpoints, draw_seed)
+        dataset = part_of_split(dataset, held_out, draw_seed, "val")
     if dataset.name == "world" and is_reused:
         dataset = keep_in_memory(dataset, WORLD_MEMORY_MB)
     if pairs is None:
@@ -40,6 +43,26 @@ def select_pairs(
 def holds_out_of_both_splits(checkpoints: Sequence[str]) -> bool:
     """Return whether the checkpoints' runs joined a dataset's splits before they held out pairs."""
     return _settings(checkpoints, "train_split") == ["all"]
+
+
+def required_roles_of(checkpoints: Sequence[str]) -> Collection[str]:
+    """Return the roles that a pair needed to be among those of which the checkpoints' runs held some out."""
+    recorded = [stage["required"] for stage in _last_runs(checkpoints) if "required" in stage]
+    roles = {role for required in recorded for role in (*required["train"], *required["validation"])}
+    return roles if recorded else OPTIONAL_FIELDS
+
+
+def _warn_of_unknown_draw(checkpoints: Sequence[str], draw_seed: int) -> None:
+    """Name the checkpoints of earlier releases that were copied out of their runs."""
+    for checkpoint in checkpoints:
+        with suppress(*UNREADABLE):  # Loading the weights reports it.
+            if not history_of(checkpoint) and (file := own_weights_file(checkpoint)):
+                content = read_tensors(file)
+                if isinstance(content, dict) and {"semraft", "step"} <= content.keys():
+                    warn(
+                        f"{checkpoint} does not record its training data, so {option('held_out')} assumes "
+                        f"{option('data.draw_seed', draw_seed)}: pass the folder of its run instead"
+                    )
 
 
 def draw_seeds_of(checkpoints: Sequence[str]) -> list[int]:
@@ -60,6 +83,8 @@ def _common_setting(checkpoints: Sequence[str], name: str) -> Any:
 def _settings(checkpoints: Iterable[str], name: str) -> list[Any]:
     """Return the sorted values of a field of `DataConfig` in the checkpoints' runs, or else its default."""
     default = getattr(DataConfig(), name)
-    runs = filter(None, (run_of(Path(checkpoint)) for checkpoint in checkpoints if checkpoint))
-    values = {read_json(run / CONFIG, dict).get("data", {}).get(name, default) for run in runs}
-    return sorted(values) or [default]
+    return sorted({stage["data"].get(name, default) for stage in _last_runs(checkpoints)}) or [default]
+
+
+def _last_runs(checkpoints: Iterable[str]) -> list[Stage]:
+    return [stage for checkpoint in checkpoints for stage in history_of(checkpoint)[:1] if "data" in stage]

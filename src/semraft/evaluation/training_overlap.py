@@ -1,11 +1,10 @@
 """Detection of scores that are measured on scenes that the weights were trained on."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
 
-from semraft.config import DataConfig, load_config
+from semraft.config import DataConfig
 from semraft.config.data import SAME_FOLDER, parse_roots
 from semraft.data import MADE, kind_of, open_dataset
 from semraft.data.files.locate import fold_name
@@ -13,16 +12,12 @@ from semraft.data.held_out import part_of_split
 from semraft.data.identity import Identities
 from semraft.data.merged_splits import merge_splits
 from semraft.data.subsets import limit_pairs
+from semraft.models.training_history import UNREADABLE, data_of, history_of
 from semraft.notices import option
-from semraft.runs.directory import CONFIG, ENVIRONMENT
-from semraft.runs.find import is_run
-from semraft.runs.schema import Environment, TrainedScenes
+from semraft.runs.schema import Stage, TrainedScenes
 from semraft.sample import FlowDataset
 from semraft.sample.datasets import frame_files
-from semraft.shipped import hugging_face
-from semraft.shipped.public import identify
 from semraft.storage.paths import user_path
-from semraft.storage.records import DamagedFile, read_json
 
 SINGLE_SPLIT = (
     "kitti",
@@ -35,17 +30,6 @@ SINGLE_SPLIT = (
     "spring",
 )
 """Datasets that publish ground truth for the training split only, so that `val` reads the same pairs."""
-MAX_ANCESTORS = 20
-"""Longest chain of fine-tuning runs that is followed. The limit ends a chain that refers to itself."""
-UNREADABLE = (DamagedFile, OSError, ValueError)
-
-
-class _Ancestor(NamedTuple):
-    """Weights in a chain of fine-tuning runs. `run` and `data` are None unless they are part of a run."""
-
-    weights: str
-    run: Path | None
-    data: DataConfig | None
 
 
 def training_overlap(
@@ -53,8 +37,8 @@ def training_overlap(
 ) -> str:
     """Describe how many scored pairs show scenes that `weights` were trained on, or return "" if none does.
 
-    Public weights are recognized by name or digest. For a checkpoint inside a run directory, the run's
-    training scenes and the weights that it started from are checked too.
+    Public weights are recognized by name or digest. For a run or a checkpoint, its training scenes and the
+    weights that it started from are checked too.
 
     Args:
         weights: The name or the file of the weights, or a run directory.
@@ -66,25 +50,29 @@ def training_overlap(
     seen: set[str] = set()
     subject = ""
     doubt = ""
-    for ancestor in _ancestors(weights):
-        is_inherited = ancestor.weights != weights
-        trained = f"fine-tuned from {ancestor.weights}, which was trained" if is_inherited else "trained"
-        if public := identify(ancestor.weights):
-            if _has_all_of(public.trained_on, dataset):
-                return f"{trained} on {dataset.name}, so scores on it are training errors, not test errors"
-            if dataset.name in public.may_have_seen:
-                return (
-                    f"{trained} on photographs that may include the images of {dataset.name}, so scores on "
-                    "it may be too good"
-                )
-            break
+    unknown = ""
+    for number, stage in enumerate(history_of(weights)):
+        trained = f"fine-tuned from {stage['weights']}, which was trained" if number else "trained"
+        if _has_all_of(stage.get("trained_on", []), dataset):
+            return f"{trained} on {dataset.name}, so scores on it are training errors, not test errors"
+        if dataset.name in stage.get("may_have_seen", []):
+            return (
+                f"{trained} on photographs that may include the images of {dataset.name}, so scores on "
+                "it may be too good"
+            )
+        if stage.get("is_missing") and dataset.name not in MADE:
+            unknown = (
+                f"fine-tuned from {stage['weights']}, which cannot be found, so it is unknown whether the "
+                "scores are training errors"
+            )
         try:
-            records = _trained_scenes(ancestor, dataset.name, root)
+            data = data_of(stage)
+            records = _trained_scenes(stage, data, dataset.name, root) if data else []
         except UNREADABLE as error:
             return f"{trained} on {dataset.name}, and perhaps on the scored pairs, which is unknown: {error}"
         for record in records:
             named = scored.intersection(map(fold_name, record["scenes"]))
-            same = set() if named == scored else _scenes_of_same_pairs(ancestor, record, dataset, root)
+            same = set() if named == scored else _scenes_of_same_pairs(data, record, dataset, root)
             if not (shared := named | (same & scored)):
                 continue
             seen |= shared
@@ -96,7 +84,7 @@ def training_overlap(
             ):
                 doubt = f" (going by their names, since the run read them from {record['root']})"
     if not seen:
-        return ""
+        return unknown
     count = sum(fold_name(scene) in seen for scene in scenes)
     advice = ""
     if count < len(scenes):
@@ -122,41 +110,19 @@ def _record(dataset: FlowDataset, root: Path | None) -> TrainedScenes:
     return {"root": "" if root is None else str(root.resolve()), "scenes": scenes}
 
 
-def _ancestors(weights: str) -> Iterator[_Ancestor]:
-    """Yield some weights, the weights that their run started from, and so on."""
-    for _ in range(MAX_ANCESTORS):
-        path = Path(weights).absolute()
-        run = path if path.is_dir() else path.parent.parent
-        config = None
-        if weights and path.exists() and (is_run(run) or not hugging_face.file_in(run)):
-            with suppress(*UNREADABLE):  # The file is not part of a readable run.
-                config = load_config(run / CONFIG)
-        if config is None:
-            yield _Ancestor(weights, None, None)
-            return
-        yield _Ancestor(weights, run, config.data)
-        weights = config.model.weights
-
-
 def _has_all_of(trained_on: Sequence[str], dataset: FlowDataset) -> bool:
     """Check whether the training splits of some datasets hold all pairs of `dataset`."""
     is_training_data = dataset.split == "train" or dataset.name in SINGLE_SPLIT
     return is_training_data and not {dataset.name, SAME_FOLDER.get(dataset.name)}.isdisjoint(trained_on)
 
 
-def _trained_scenes(ancestor: _Ancestor, name: str, root: Path | None) -> list[TrainedScenes]:
+def _trained_scenes(stage: Stage, data: DataConfig, name: str, root: Path | None) -> list[TrainedScenes]:
     """Return the training scenes of a run that the dataset `name` may share.
 
     If the run has no record of them, its training sets are listed again, provided that they are in `root`.
     """
-    run = ancestor.run
-    data = ancestor.data
-    if run is None or data is None:
-        return []
-    if name not in MADE and (run / ENVIRONMENT).exists():
-        recorded = read_json(run / ENVIRONMENT, Environment).get("data", {})
-        if "trained_scenes" in recorded:
-            return recorded["trained_scenes"]
+    if name not in MADE and "trained_scenes" in stage:
+        return stage["trained_scenes"]
     # The names of synthetic scenes do not include their seed, and `evaluate` renders the default one.
     is_same_synthetic = name in MADE and getattr(data, name).seed == getattr(DataConfig(), name).seed
     records = []
@@ -169,10 +135,10 @@ def _trained_scenes(ancestor: _Ancestor, name: str, root: Path | None) -> list[T
 
 
 def _scenes_of_same_pairs(
-    ancestor: _Ancestor, record: TrainedScenes, dataset: FlowDataset, root: Path | None
+    data: DataConfig | None, record: TrainedScenes, dataset: FlowDataset, root: Path | None
 ) -> set[str]:
     """Return the scenes of a dataset that have a pair of a run's recorded scenes, under whatever name."""
-    if ancestor.data is None or not record["root"] or not dataset.pairs or not dataset.pairs[0].files:
+    if data is None or not record["root"] or not dataset.pairs or not dataset.pairs[0].files:
         return set()
     folder = Path(record["root"])
     places = [*filter(None, [root]), *frame_files(dataset.pairs[0])]
@@ -180,11 +146,11 @@ def _scenes_of_same_pairs(
     scenes = set(record["scenes"])
     identities = Identities()
     trained = set()
-    for name in ancestor.data.training_sets:
+    for name in data.training_sets:
         # Listing a large dataset takes a while, and only a table can name files outside its folder.
         if name not in MADE and (is_inside or "files" in (kind_of(name), kind_of(dataset.name))):
             with suppress(*UNREADABLE):  # The folder is gone, or holds another dataset of the mixture.
-                listed = _all_pairs(ancestor.data, name, folder)
+                listed = _all_pairs(data, name, folder)
                 trained |= {identities.of_pair(listed, pair) for pair in listed.pairs if pair.scene in scenes}
     if not trained:
         return set()

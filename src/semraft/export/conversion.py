@@ -2,6 +2,7 @@
 
 import io
 import json
+import struct
 from pathlib import Path
 
 import cv2
@@ -18,6 +19,7 @@ from semraft.models.custom import CustomNetwork
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import revert
 from semraft.models.network import FlowNetwork, copy_network, get_architecture, get_flow_loss
+from semraft.models.training_history import HISTORY, portable_history
 from semraft.models.weights import CHECKPOINT_VERSION, inference_settings
 from semraft.notices import inform, option
 from semraft.ops.classes import CLASSES
@@ -117,9 +119,11 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         notes["plugins"] = json.dumps([model.plugin]) if out.suffix == ".safetensors" else [model.plugin]
     if untrained := list(model.untrained_heads):
         notes["untrained_heads"] = json.dumps(untrained) if out.suffix == ".safetensors" else untrained
+    if history := portable_history(model.source):
+        notes[HISTORY] = history
     if out.suffix == ".safetensors":
         metadata = {name: str(note) for name, note in notes.items()} if layout == "semraft" else None
-        content = safetensors.torch.save(tensors, metadata=metadata)
+        content = _with_sorted_header(safetensors.torch.save(tensors, metadata=metadata))
     else:
         packed = io.BytesIO()  # torch.save would hide a full disk behind an unrelated error.
         torch.save({**notes, "model": tensors} if layout == "semraft" else tensors, packed)
@@ -144,6 +148,14 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
     if written.has_uncertainty and not model.has_uncertainty:
         notices.append(f"{out} does not record that its uncertainty is untrained: use only its flow")
     return difference_px, "; ".join(notices)
+
+
+def _with_sorted_header(content: bytes) -> bytes:
+    """Make a safetensors file repeatable. The library writes the metadata in a random order."""
+    (length,) = struct.unpack_from("<Q", content)
+    header = json.dumps(json.loads(content[8 : 8 + length]), sort_keys=True, separators=(",", ":")).encode()
+    header += b" " * (-len(header) % 8)  # This keeps the tensors aligned.
+    return struct.pack("<Q", len(header)) + header + content[8 + length :]
 
 
 def _predict_made_pair(model: FlowNetwork, updates: int) -> Float32[np.ndarray, "2 H W"]:

@@ -1,22 +1,25 @@
 """The files that no output may replace, such as the records of runs, studies, datasets and jobs.
 
-A file is recognized by its name and its folder, so the user's own files beside the records stay writable.
+A file is protected if semraft stores a record under its path, and the content of its folder shows that the
+folder is semraft's. The user's own files stay writable, also beside the records or with the same names.
 """
 
+import ast
+import json
 import re
+import warnings
 from collections.abc import Callable
-from fnmatch import fnmatchcase
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from semraft.config.data import PAIR_TABLES
 from semraft.runs import directory
-from semraft.runs.find import is_run
 from semraft.runs.lock import LOCK
-from semraft.runs.study_layout import STUDY
+from semraft.runs.study_layout import INITIAL, JOBS, STUDY
 from semraft.shipped import HERE
 from semraft.storage.pack_layout import JOURNAL, MANIFEST, UNFINISHED, is_pack
-
-START_BYTES = 4096
+from semraft.storage.table_rows import find_header, keyword, read_lines
 
 
 class Records(NamedTuple):
@@ -25,28 +28,57 @@ class Records(NamedTuple):
     what: str
     """What such a file is called in a message."""
     is_owner: Callable[[Path], bool]
-    patterns: tuple[str, ...]
-    """Their lowercase paths in the folder. A star also matches subfolders."""
+    names: tuple[str, ...] = ()
+    """Their lowercase paths in the folder."""
+    patterns: tuple[str, ...] = ()
+    """Regular expressions for further paths."""
+
+    def has(self, name: str) -> bool:
+        """Return whether a path in such a folder is the path of a record."""
+        return name in self.names or any(re.fullmatch(pattern, name) for pattern in self.patterns)
 
 
-def read_start(path: Path) -> bytes:
-    """Return the first bytes of a file, or nothing if it cannot be read."""
+def _has_keys(path: Path, *keys: str) -> bool:
+    """Return whether a file holds a JSON object with these keys."""
     try:
-        with path.open("rb") as file:
-            return file.read(START_BYTES)
-    except OSError:
-        return b""
+        content = json.loads(path.read_bytes())
+    except (OSError, ValueError):
+        return False
+    return isinstance(content, dict) and content.keys() >= set(keys)
 
 
-def _holds(*names: str) -> Callable[[Path], bool]:
-    return lambda folder: all((folder / name).exists() for name in names)
+def _described_by(name: str, *keys: str) -> Callable[[Path], bool]:
+    return lambda folder: _has_keys(folder / name, *keys)
 
 
-def _has_pair_table(folder: Path) -> bool:
+def _holds_run(folder: Path) -> bool:
+    """Return whether semraft has trained in a folder. One corrupt record must not expose the others."""
+    has_config = _has_keys(folder / directory.CONFIG, "recipe", "optim")
+    has_environment = _has_keys(folder / directory.ENVIRONMENT, "semraft", "torch")
+    # A user's project may hold a configuration for `train --from`.
+    return has_environment or (has_config and (folder / directory.METRICS).is_file())
+
+
+def _holds_pair_table(folder: Path) -> bool:
     """Return whether a folder has a table of frames. A table of scores may be called pairs.csv too."""
-    starts = (read_start(folder / name) for name in ("pairs.csv", "pairs.jsonl"))
-    letters = (re.sub(rb"[\0 _#-]", b"", start.lower()) for start in starts)  # UTF-16 has zero bytes.
-    return any(re.search(rb"(?<![\w/])image1(?![\w/.])", text) for text in letters)
+    for path in (folder / name for name in PAIR_TABLES):
+        with suppress(OSError, ValueError, TypeError):
+            lines = [line for line in read_lines(path) if line.strip()]
+            if path.suffix == ".csv" and find_header(lines, ["image1"]):
+                return True
+            if any(keyword(str(key)) == "image1" for line in lines[:1] for key in json.loads(line)):
+                return True
+    return False
+
+
+def _is_program(path: Path) -> bool:
+    """Return whether a file holds statements of Python. JSON and CSV can be valid expressions."""
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            statements = ast.parse(path.read_bytes()).body
+    except (OSError, SyntaxError, ValueError):
+        return False
+    return any(not isinstance(one, ast.Expr) or isinstance(one.value, ast.Call) for one in statements)
 
 
 _OF_RUN = (
@@ -60,39 +92,44 @@ _OF_RUN = (
     directory.VERDICT,
     directory.ROLLBACKS,
     directory.WEIGHTS,
-    directory.CURVES,
-    f"{directory.PAIRS}/*.npz",
-    "validations/*.npz",
+    directory.TIMES,
+    directory.SAVING,
+    directory.INTERRUPTED,
     "refused.jsonl",
-    "clearml/*",
-    "*.flag",
     LOCK,
 )
-_OF_DATASETS = (
-    "known_answers.json",
-    "flyingchairs_train_val.txt",
-    "chairs_split.txt",
-    "flow_frames.txt",
-    "timestamps.txt",
-    "calib_*_to_*.txt",
+_SERIES_OF_RUN = (
+    r"events\.out\.tfevents\.[^/]+",
+    rf"{directory.PAIRS}/[^/]+/[^/]+\.npz",
+    r"validations/step-\d{6,}\.npz",
+    "clearml/.+",
+)
+_CHECKPOINT = rf"{directory.CHECKPOINTS}/(last|best|(step|sound)-\d{{6,}})\.pt"
+_OF_JOBS = (
+    rf"({INITIAL}/)?{JOBS}/[^/]+-seed\d+\.(json|log|lock|state|device)",
+    rf"{JOBS}/study[^/]*\.(lock|inputs)",
 )
 RECORDS = (
-    Records("a checkpoint of a run", is_run, (f"{directory.CHECKPOINTS}/*",)),
-    Records("a record of a run", is_run, _OF_RUN),
+    Records("a checkpoint of a run", _holds_run, patterns=(_CHECKPOINT,)),
+    Records("a record of a run", _holds_run, _OF_RUN, _SERIES_OF_RUN),
     Records(
-        "a record of a run", lambda folder: folder.name == "targets", ("request.json", "refinement.json")
+        "a record of a run",
+        _described_by("request.json", "drives", "pairs"),
+        ("request.json", "refinement.json"),
     ),
-    Records("a record of a study", _holds(STUDY, "jobs"), (STUDY, "summary.json", "jobs/*")),
+    Records(
+        "a record of a study", _described_by(STUDY, "variants", "protocol"), (STUDY, "summary.json"), _OF_JOBS
+    ),
     Records(
         "a record of a dataset",
-        _has_pair_table,
-        ("pairs.csv", "pairs.jsonl", "classes.csv", "converted-labels/*"),
+        _holds_pair_table,
+        (*PAIR_TABLES, "classes.csv"),
+        (r"converted-labels/.+\.png",),
     ),
     Records("a record of a pack", is_pack, (MANIFEST, UNFINISHED, JOURNAL)),
-    Records("a record of a dataset", Path.is_dir, _OF_DATASETS),
-    Records("a record of a job", Path.is_dir, (".semraft.json", ".semraft-*")),
-    Records("a file of the included weights", HERE.samefile, ("*",)),
-    Records("Python code", Path.is_dir, ("*.py",)),
+    Records("a record of a dataset", _described_by("known_answers.json", "layout"), ("known_answers.json",)),
+    Records("a record of a job", Path.is_dir, (".semraft.json",), (r"\.semraft-.+",)),
+    Records("a file of the included weights", HERE.samefile, patterns=(".+",)),
 )
 
 
@@ -101,6 +138,6 @@ def describe_protected(path: Path) -> str:
     for folder in filter(Path.is_dir, path.parents):
         name = path.relative_to(folder).as_posix().lower()  # Windows and macOS ignore the case.
         for records in RECORDS:
-            if any(fnmatchcase(name, pattern) for pattern in records.patterns) and records.is_owner(folder):
+            if records.has(name) and records.is_owner(folder):
                 return records.what
-    return ""
+    return "Python code" if path.suffix.lower() == ".py" and _is_program(path) else ""

@@ -4,7 +4,7 @@ The files may have additional keys, for example from other versions. The schema 
 """
 
 import re
-from typing import Annotated, NotRequired, Required, TypedDict
+from typing import Annotated, Any, NotRequired, Required, TypedDict
 
 import msgspec
 
@@ -73,12 +73,41 @@ RunFields = TypedDict(
 """The fields of a flattened configuration that are accessed by name."""
 
 
+TruthChecksums = dict[str, dict[str, str]]
+"""The checksums of a dataset's ground truth, by the id of the pair and the role of the file."""
+
+
+class ReadFiles(TypedDict):
+    """The files that a run reads of a dataset, beside the checksums of their ground truth."""
+
+    ids: str
+    """A digest of the ids of the pairs, in their order."""
+    sizes: dict[str, str]
+    """A digest of the file sizes for each role that the weights or the main score depend on."""
+    frames: TruthChecksums
+    """The checksums of some frames."""
+    encodings: str
+    """A digest of what the user's table states about the files."""
+    classes: NotRequired[str]
+    """A digest of the class table, if the run reads labels."""
+    roles: dict[str, bool]
+    """Whether all pairs have a file, for each role that any pair has. This includes the unread roles."""
+
+
+class RequiredRoles(TypedDict):
+    """The optional roles for whose missing file a run leaves a pair out."""
+
+    train: list[str]
+    validation: list[str]
+
+
 class ValidationDraw(TypedDict, total=False):
     """A validation set in environment.json."""
 
     ids: list[str]
     fingerprint: str
     trained_on: int
+    files: ReadFiles
 
 
 class TrainingData(TypedDict, total=False):
@@ -88,6 +117,7 @@ class TrainingData(TypedDict, total=False):
     fingerprint: str
     pairs: int
     problems: int
+    files: ReadFiles
 
 
 class TrainedScenes(TypedDict):
@@ -97,8 +127,20 @@ class TrainedScenes(TypedDict):
     scenes: list[str]
 
 
-TruthChecksums = dict[str, dict[str, str]]
-"""The checksums of a dataset's ground truth, by the id of the pair and the role of the file."""
+class Stage(TypedDict, total=False):
+    """One training that some weights have gone through: a run, or the training of public weights."""
+
+    weights: Required[str]
+    """The name by which the next stage knew its result."""
+    data: dict[str, Any]
+    """The run's `DataConfig`."""
+    required: RequiredRoles
+    trained_scenes: list[TrainedScenes]
+    trained_on: list[str]
+    """The datasets of public weights."""
+    may_have_seen: list[str]
+    is_missing: bool
+    """Whether the weights were not found, so that nothing is known about them."""
 
 
 def changed_truth(one: TruthChecksums, other: TruthChecksums) -> list[tuple[str, str]]:
@@ -117,6 +159,7 @@ class RunData(TypedDict, total=False):
     train: list[TrainingData]
     validation: dict[str, ValidationDraw]
     left_out: list[str]
+    required: RequiredRoles
     trained_scenes: list[TrainedScenes]
     training_truth: dict[str, TruthChecksums]
     validation_truth: dict[str, TruthChecksums]
@@ -151,6 +194,10 @@ class Environment(TypedDict, total=False):
     label_terms: list[str]
     weights_sha256: str
     """The digest of the user's file of initial weights."""
+    initial_tensors: str
+    """The digest of the tensors in that file, which does not depend on its format."""
+    history: list[Stage]
+    """The stages of the initial weights, from the last to the first."""
     release: str
     """The release whose rules the run follows, if its study began with another one than the run."""
 

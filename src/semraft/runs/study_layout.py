@@ -3,8 +3,10 @@
 from pathlib import Path
 from typing import TypedDict
 
+from semraft.runs.schema import RequiredRoles
 from semraft.storage.paths import absolute_path
 from semraft.storage.records import read_json
+from semraft.system.files import when_closed
 
 STUDY, RUNS = "study.json", "runs"
 """The names of a study's description file and of the folder that holds its run directories."""
@@ -17,6 +19,20 @@ INITIAL = "initial"
 START = "start"
 """The subfolder of the study that is run first. As a value of `model.weights`, it stands for that study's
 checkpoint with the same seed."""
+
+INPUTS = f"{JOBS}/study.inputs"
+"""The file with a study's `StudyInputs`."""
+
+
+class StudyInputs(TypedDict, total=False):
+    """What the last command of a study has found out about the files that its runs read."""
+
+    required: RequiredRoles
+    """The roles that any selected variant requires, so that all variants get the same pairs."""
+    weights: dict[str, str]
+    """For each other file that has had the tensors of initial weights, the study's name of these weights."""
+    changes: list[str]
+    """How the files differ from those that the runs have read."""
 
 
 class Membership(TypedDict, total=False):
@@ -45,3 +61,10 @@ def outermost_study(folder: Path) -> Path:
     while folder.name == START and (folder.parent / STUDY).is_file():
         folder = folder.parent
     return folder
+
+
+def read_inputs(study: Path | None) -> StudyInputs:
+    """Read the `StudyInputs` of a study. They are empty for None, and for a study that has recorded none."""
+    if study is None or not (study / INPUTS).is_file():
+        return {}
+    return when_closed(lambda: read_json(study / INPUTS, StudyInputs))

@@ -4,53 +4,68 @@ Data that this process cannot open is left to the runs, because they may see oth
 has to train on this machine is refused if none of its data opens.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from semraft.config import DataConfig
 from semraft.config.data import parse_roots
 from semraft.data import needs_root
+from semraft.data.incomplete import describe_incomplete
 from semraft.evaluation.availability import unavailable_on
 from semraft.evaluation.validate import Validation
 from semraft.notices import option, warn
 from semraft.plugins.registry import use_plugins
 from semraft.runs.directory import ENVIRONMENT, has_results
-from semraft.runs.schema import Environment
+from semraft.runs.schema import Environment, RequiredRoles
+from semraft.runs.study_layout import StudyInputs
 from semraft.sample import FlowDataset
 from semraft.storage.records import read_json
+from semraft.studies.inputs import InputsChanged
 from semraft.studies.job import Job
-from semraft.studies.plan import jobs_of
+from semraft.studies.plan import jobs_of, plugin_changes
 from semraft.studies.preflight import started_jobs
 from semraft.studies.study import Study
 from semraft.training import run_data
-from semraft.training.data_fingerprints import find_changes
+from semraft.training.data_changes import find_changes, find_lost_scores
 from semraft.training.head_training import adapt_to_heads
 from semraft.training.refused_files import read_refused_files
 from semraft.training.release import ReleaseRules, rules_of_study
+from semraft.training.required_roles import join_roles, recorded_roles, required_by
 
 
 @dataclass(frozen=True, kw_only=True, slots=True, eq=False)
 class _Data:
     training: list[FlowDataset]
     validation: Validation
+    left_out: list[str]
 
 
-def check_data(study: Study, folder: Path, unfinished: Sequence[Job], is_local: bool = False) -> None:
+def check_data(
+    study: Study, folder: Path, unfinished: Sequence[Job], is_local: bool = False, is_start: bool = False
+) -> StudyInputs:
     """Check that the unfinished jobs can train, and warn if the deciding metric cannot be measured.
 
     Raises:
-        ValueError: A variant names a class or needs a field that the data lacks, or the data has changed
-            since a run of the study began.
+        ValueError: A variant names a class or needs a field that the data lacks, or has no validation set.
+        InputsChanged: A run remains to be trained, and the data has changed since another one began.
     """
-    started = started_jobs(jobs_of(study, folder))
+    started = {}
+    for job in started_jobs(jobs_of(study, folder)):
+        with suppress(FileNotFoundError):  # Another command is starting the run again.
+            started[job] = read_json(job.run / ENVIRONMENT, Environment)
     new = dict.fromkeys(job.variant for job in unfinished if not has_results(job.run))
     rules = rules_of_study(folder)
     with use_plugins(study.plugins):
+        of_runs = [recorded_roles(record, study.variants[job.variant]) for job, record in started.items()]
+        required = join_roles([*of_runs, *(required_by(study.variants[variant]) for variant in new)])
         opened = _open_variants(
-            study, [*started, *unfinished], rules, needs_one=is_local and bool(unfinished)
+            study, [*started, *unfinished], rules, required, needs_one=is_local and bool(unfinished)
         )
-        _require_unchanged(study, started, opened, has_new_runs=bool(new))
+        changes = _find_changes(study, started, opened, unfinished) + plugin_changes(study, folder)
+        if new:
+            _require_same_samples(study, opened)
         for variant in new:
             config = study.variants[variant]
             if variant in opened:
@@ -58,29 +73,37 @@ def check_data(study: Study, folder: Path, unfinished: Sequence[Job], is_local: 
                     run_data.check_training_data(config, opened[variant].training)
                 except ValueError as error:
                     raise ValueError(f"variant {variant}: {error}") from error
+        if not is_start:  # A start only provides weights.
+            _check_validation(study, new, opened, has_begun=any(has_results(job.run) for job in started))
         reasons: set[str] = set()
+        incomplete: set[str] = set()
         for data in {opened[variant] for variant in new if variant in opened}:
             reasons.update(unavailable_on(study.metric, data.validation).values())
+            for dataset in (*data.training, *(dataset for dataset, _ in data.validation.values())):
+                incomplete.update(describe_incomplete(dataset))
+    for line in sorted(incomplete):
+        warn(line)
     for reason in sorted(reasons):
         warn(f"the study's metric {reason}. The overall EPE will decide there")
+    return StudyInputs(required=required, changes=changes)
 
 
 def _open_variants(
-    study: Study, jobs: Sequence[Job], rules: ReleaseRules, needs_one: bool
+    study: Study, jobs: Sequence[Job], rules: ReleaseRules, required: RequiredRoles, needs_one: bool
 ) -> dict[str, _Data]:
     """Open the data of the jobs' variants. Variants with the same settings share it."""
     keys = {job.variant: study.variants[job.variant].data for job in jobs}
-    opened = {config: _open(config, rules) for config in dict.fromkeys(keys.values())}
+    opened = {config: _open(config, rules, required) for config in dict.fromkeys(keys.values())}
     errors = [error for error in opened.values() if isinstance(error, Exception)]
     if needs_one and errors and len(errors) == len(opened):
         raise errors[0]
     return {variant: data for variant, key in keys.items() if isinstance(data := opened[key], _Data)}
 
 
-def _open(config: DataConfig, rules: ReleaseRules) -> _Data | Exception:
+def _open(config: DataConfig, rules: ReleaseRules, required: RequiredRoles) -> _Data | Exception:
     try:
-        training, _ = run_data.training_data(config, rules.shares_frames, rules.compares_names)
-        validation, _ = run_data.validation_data(config)
+        training, _ = run_data.training_data(config, rules.shares_frames, rules.compares_names, required)
+        validation, left_out = run_data.validation_data(config, required)
     except (ValueError, OSError) as error:
         return error
     return _Data(
@@ -88,32 +111,87 @@ def _open(config: DataConfig, rules: ReleaseRules) -> _Data | Exception:
         validation={
             split: (run_data.with_rules(one, rules), draw) for split, (one, draw) in validation.items()
         },
+        left_out=left_out,
     )
 
 
-def _require_unchanged(
-    study: Study, started: Sequence[Job], opened: dict[str, _Data], has_new_runs: bool
-) -> None:
+def _find_changes(
+    study: Study, started: Mapping[Job, Environment], opened: dict[str, _Data], unfinished: Sequence[Job]
+) -> list[str]:
+    """Warn of the changes of the data with which the study can continue, and return them."""
     refused = {path: file for job in started for path, file in read_refused_files(job.run).items()}
     checked = []
-    for job in started:
+    changes: list[str] = []
+    for job, environment in started.items():
         config = study.variants[job.variant]
-        try:
-            recorded = read_json(job.run / ENVIRONMENT, Environment).get("data", {})
-        except FileNotFoundError:  # Another command is starting the run again.
+        recorded = environment.get("data", {})
+        key = recorded, required_by(config)
+        if job.variant not in opened or key in checked:
             continue
-        if job.variant not in opened or recorded in checked:
-            continue
-        checked.append(recorded)
+        checked.append(key)
         data = opened[job.variant]
         training = adapt_to_heads(config, data.training)
         # A new run would record the corrupt files, and could then not be compared with the others.
-        allows_corrupt = config.data.damaged == "skip" and not has_new_runs
-        for change in find_changes(recorded, training, data.validation, refused, allows_corrupt):
-            raise ValueError(
-                f"{job.run} used different data: {change}; restore its files, or choose another "
-                f"{option('out')} to train all runs on the new data"
+        only_resumes = bool(unfinished) and all(has_results(job.run) for job in unfinished)
+        allows_corrupt = config.data.damaged == "skip" and only_resumes
+        for change in find_changes(recorded, training, data.validation, refused, allows_corrupt, config):
+            if unfinished:
+                raise InputsChanged(
+                    f"{job.run} used different data: {change}; restore its files, or choose another "
+                    f"{option('out')} to train all runs on the new data"
+                )
+            changes.append(f"{change}; the results belong to the earlier data")
+        changes += find_lost_scores(recorded, data.validation, config)
+    changes = list(dict.fromkeys(changes))
+    for change in changes:
+        warn(change)
+    return changes
+
+
+def _require_same_samples(study: Study, opened: dict[str, _Data]) -> None:
+    """Raise a ValueError if the heads of two variants make them train on different parts of a dataset."""
+    first: dict[tuple[str, ...], tuple[str, set[str]]] = {}
+    for variant, data in opened.items():
+        try:
+            adapted = adapt_to_heads(study.variants[variant], data.training)
+        except ValueError:  # `check_training_data` reports it.
+            continue
+        for whole, part in zip(data.training, adapted, strict=True):
+            ids = {pair.id for pair in part.pairs}
+            other, its_ids = first.setdefault(
+                (whole.name, *(pair.id for pair in whole.pairs)), (variant, ids)
             )
+            if unshared := ids ^ its_ids:
+                are_stills = {pair.is_still for pair in whole.pairs if pair.id in unshared}
+                kinds = sorted("still images" if still else "pairs without labels" for still in are_stills)
+                raise ValueError(
+                    f"{other} and {variant} would train on {len(its_ids)} and {len(ids)} samples of "
+                    f"{whole.name}, because only one of them learns from {' or '.join(kinds)}: remove these "
+                    "from the dataset, or train the same parts of the network in both variants"
+                )
+
+
+def _check_validation(study: Study, new: Collection[str], opened: dict[str, _Data], has_begun: bool) -> None:
+    """Refuse a new study that lacks the roots of all its validation sets, and warn of any other gap."""
+    warnings = set()
+    for variant in new:
+        config = study.variants[variant].data
+        try:
+            data = opened.get(variant)
+            validation, left_out = (
+                (data.validation, data.left_out) if data else run_data.validation_data(config)
+            )
+        except (ValueError, OSError):  # The runs may see other disks.
+            continue
+        if validation or config.validate_on_train:
+            warnings.update(f"the runs will not be validated on {line}" for line in left_out)
+            continue
+        cause = "; ".join(left_out) or f"{option('data.validation')} is empty"
+        if left_out and not has_begun:
+            raise ValueError(f"variant {variant} has no validation set, so it would get no score: {cause}")
+        warnings.add(f"runs without a validation set get no score: {cause}")
+    for warning in sorted(warnings):
+        warn(warning)
 
 
 def require_roots(variant: str, data: DataConfig) -> None:

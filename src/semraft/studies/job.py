@@ -77,6 +77,10 @@ class Job:
     """The values of the other RESUMABLE_FIELDS to resume with."""
     precision: str = ""
     """The precision that `auto` meant for the study's first run, which a new run keeps on any device."""
+    _weights_file: str = ""
+    """The file that holds the initial weights now, if the configuration names another one."""
+    _has_safe_path: bool = False
+    """Whether the job imports nothing from the working directory, because the study's process does not."""
 
     @property
     def name(self) -> str:
@@ -184,16 +188,21 @@ def last_error(job: Job) -> str:
 
 def training_command(job: Job) -> list[str]:
     """Return the command that starts a job's run, or resumes it if it has results."""
-    semraft = [sys.executable, "-m", "semraft", "train"]
+    semraft = [sys.executable, _module_flag(job), "semraft", "train"]
     plugins = [word for name in job.plugins for word in ("--plugin", name)]
     if job.steps and has_results(job.run):
         return [*semraft, "--resume", str(job.run), *_own_options(job, job.run / CONFIG), *plugins]
-    options = ["--model.weights", str(job.start)] if job.start else []
+    weights = job.start or job._weights_file
+    options = ["--model.weights", str(weights)] if weights else []
     options += ["--precision", job.precision] if job.precision else []
     if job.config.exists():  # A command with another device or data folder may have written it.
         options += _own_options(job, job.config)
     mode = [] if job.steps else ["--validate-only"]
     return [*semraft, "--from", str(job.config), "--output", str(job.run), *options, *plugins, *mode]
+
+
+def _module_flag(job: Job) -> str:
+    return "-Pm" if job._has_safe_path else "-m"
 
 
 def _own_options(job: Job, config: Path) -> list[str]:
@@ -282,7 +291,13 @@ def run_job(
             # The output of a killed attempt may end without a newline, for example in a progress bar.
             log.write(f"\n$ {shell_command(*command)}\n".encode(errors="backslashreplace"))
             group = ProcessGroup(
-                [sys.executable, "-m", "semraft.studies.exit_with_parent", str(os.getpid()), *command],
+                [
+                    sys.executable,
+                    _module_flag(job),
+                    "semraft.studies.exit_with_parent",
+                    str(os.getpid()),
+                    *command,
+                ],
                 directory=directory,
                 environment={**inherited, **own, **environment},
                 log=log,

@@ -1,5 +1,7 @@
 """The jobs of a study, and the files that they start from."""
 
+import os
+import sys
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from operator import attrgetter
@@ -30,6 +32,7 @@ def jobs_of(study: Study, folder: Path) -> list[Job]:
     starts = {job.seed: job.last_checkpoint for job in begins}
     if len(begins) == 1:
         starts = dict.fromkeys(study.seeds, begins[0].last_checkpoint)
+    has_safe_path = os.getcwd() not in map(os.path.abspath, sys.path)
     return [
         Job(
             study=folder,
@@ -41,6 +44,7 @@ def jobs_of(study: Study, folder: Path) -> list[Job]:
             micro_batch=config.optim.micro_batch,
             data_root=config.data.root,
             settings=tuple((name, attrgetter(name)(config)) for name in RESUMABLE_FIELDS),
+            _has_safe_path=has_safe_path,
         )
         for seed in study.seeds
         for variant, config in study.variants.items()
@@ -61,15 +65,18 @@ def resolve_plugins(study: Study, folder: Path) -> Study:
                 require_parts(config)
             except ValueError as error:
                 raise ValueError(f"variant {variant}: {error}") from error
-        changes = {
-            change
-            for job in jobs_of(study, folder)
-            for change in describe_changes(study.variants[job.variant], recorded_plugins(job.run))
-        }
-        for change in sorted(changes):
+        for change in plugin_changes(study, folder):
             warn(change)
         start = study.start and resolve_plugins(study.start, folder / START)
         return replace(study, plugins=tuple(plugin.name for plugin in active_plugins()), start=start)
+
+
+def plugin_changes(study: Study, folder: Path) -> list[str]:
+    """Describe the active plugins whose code has changed since a run of the study last trained."""
+    changes = set()
+    for job in jobs_of(study, folder):
+        changes.update(describe_changes(study.variants[job.variant], recorded_plugins(job.run)))
+    return sorted(changes)
 
 
 def prepare(

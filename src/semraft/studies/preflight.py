@@ -4,7 +4,8 @@ The checks run as soon as a run has started, so a fault is found within minutes 
 """
 
 from collections.abc import Mapping, Sequence
-from itertools import combinations
+from contextlib import suppress
+from itertools import combinations, product
 from pathlib import Path
 from typing import Any
 
@@ -13,14 +14,18 @@ from semraft.notices import option
 from semraft.results.analysis.comparability import (
     find_duplicate_seeds,
     find_unpaired_runs,
-    training_set_name,
     without_fingerprints,
 )
-from semraft.results.analysis.runs import Run, have_same_truth, load_run, truth_of
+from semraft.results.analysis.earlier_run import schedule_before
+from semraft.results.analysis.inputs import (
+    describe_versions,
+    training_differences,
+    validation_difference,
+    with_study_weights,
+)
+from semraft.results.analysis.runs import Run, have_same_truth, load_run
 from semraft.results.analysis.study_file import WITHIN_STUDY
-from semraft.results.analysis.study_runs import schedule_before
 from semraft.runs.directory import CONFIG, ENVIRONMENT
-from semraft.runs.schema import changed_truth
 from semraft.studies.job import Job
 from semraft.studies.study import Study, protocol_changes, settings_of
 
@@ -53,6 +58,13 @@ def require_recorded_protocol(study: Study, jobs: Sequence[Job]) -> None:
         _same_protocol(job, load_run(job.run), settings_of(study.variants[job.variant]))
 
 
+def find_versions(jobs: Sequence[Job]) -> dict[str, str]:
+    """Return the result of `describe_versions` for the runs that have started."""
+    with suppress(OSError, ValueError):  # `check_comparable` reports it.
+        return describe_versions([with_study_weights(load_run(job.run)) for job in started_jobs(jobs)])
+    return {}
+
+
 def check_comparable(jobs: Sequence[Job], base: str) -> None:
     """Check that the runs that have started are comparable.
 
@@ -72,7 +84,7 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
 
 
 def _compare(started: Sequence[Job], base: str) -> None:
-    runs = {job: load_run(job.run) for job in started}
+    runs = {job: with_study_weights(load_run(job.run)) for job in started}
     wanted = {job: settings_of(load_config(job.config)) for job in runs}
     for job, run in runs.items():
         _same_protocol(job, run, wanted[job])
@@ -123,6 +135,7 @@ def _require_same_choice(field: str, runs: Sequence[Run]) -> None:
 
 def _same_protocol(job: Job, run: Run, wanted: Mapping[str, Any]) -> None:
     found = settings_of(load_config(job.run / CONFIG)) | schedule_before(run, 0)
+    found["model.weights"] = with_study_weights(run).config.get("model.weights", "")
     # Compare only the end of the path to the start's checkpoint, because the study may have been moved.
     started = (
         job.start and job.start.parts[-WITHIN_STUDY:] == Path(found["model.weights"]).parts[-WITHIN_STUDY:]
@@ -138,27 +151,23 @@ def _same_protocol(job: Job, run: Run, wanted: Mapping[str, Any]) -> None:
 
 def _refuse_other_data(runs: Sequence[Run]) -> None:
     """Raise ValueError if two runs found different data under the same dataset name."""
-    seen: dict[tuple[str, str], tuple[Run, Any]] = {}
-    for run in runs:
-        data = run.environment["data"]
-        entries = {("train", training_set_name(run, entry.get("name", ""))): entry for entry in data["train"]}
-        entries |= {("validation", name): run.validation(name) for name in data["validation"]}
-        for (part, name), entry in entries.items():
-            one, other = seen.setdefault((part, name), (run, entry))
-            if entry != other:
-                pairs, others = (found.get("pairs", len(found.get("ids", ()))) for found in (other, entry))
-                what = "other files" if pairs == others else f"{pairs} and {others} pairs"
-                fault = f"{one.name} and {run.name} found different data under the name {name}, {what}"
-                raise ValueError(f"{fault}: {_advice(one, run)}")
-    for one, run in combinations(runs, 2):
-        data = run.environment["data"]
-        names = [name for name in data["validation"] if not have_same_truth([one, run], name)]
-        for name, truth in data.get("training_truth", {}).items():
-            if changed_truth(truth_of(one, "training_truth", name), truth):
-                names.append(name)
-        if names:
+    found = training_differences(runs)
+    splits = dict.fromkeys(split for run in runs for split in run.environment["data"]["validation"])
+    for split in splits:
+        scored = [run for run in runs if split in run.environment["data"]["validation"]]
+        if difference := validation_difference(scored, split):
+            found.setdefault(split, difference)
+    for name, (one, other, what, (pairs, others)) in found.items():
+        detail = f"other {what}" if pairs == others else f"{pairs} and {others} pairs"
+        fault = f"{one.name} and {other.name} found different data under the name {name}, {detail}"
+        if what.kind == "ground truth":
+            place = f"{name} ({what.role} of {what.pair})"
+            fault = f"{one.name} and {other.name} found different ground truth in {place}"
+        raise ValueError(f"{fault}: {_advice(one, other)}")
+    for split, (one, other) in product(splits, combinations(runs, 2)):
+        if not have_same_truth([one, other], split):
             raise ValueError(
-                f"{one.name} and {run.name} found different ground truth in {names[0]}: {_advice(one, run)}"
+                f"{one.name} and {other.name} found different ground truth in {split}: {_advice(one, other)}"
             )
 
 

@@ -14,7 +14,7 @@ from semraft.runs.times import read_times
 from semraft.studies.job import Job, device_log_of, if_idle, is_done, last_step
 from semraft.studies.job_queue import JobQueue
 from semraft.studies.precision import precision_warning
-from semraft.studies.preflight import check_comparable, started_jobs
+from semraft.studies.preflight import check_comparable, find_versions, started_jobs
 from semraft.system.files import remove_file
 
 WATCH_S = 1.0
@@ -77,6 +77,10 @@ def _watch(jobs: Sequence[Job], missing: Sequence[Job], queue: JobQueue, base: s
             failed |= {job: error for job, error in ended.items() if error}
             if (started := started_jobs(jobs)) != checked or not queue.has_jobs():
                 checked = started
+                for subject, text in find_versions(jobs).items():
+                    if subject not in warned:
+                        warn(text)
+                        warned.add(subject)
                 check_comparable(jobs, base)
             for warning in sorted(set(map(precision_warning, missing)) - warned):
                 warn(warning)

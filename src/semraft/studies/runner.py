@@ -4,26 +4,30 @@ What remains to do is derived only from the run directories, so a study can be r
 """
 
 import fnmatch
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from itertools import accumulate
 from pathlib import Path
 
 from semraft.config import RunConfig
+from semraft.config.dataset_options import warn_of_unused_options
 from semraft.engine.tasks import Engine
 from semraft.notices import inform, option, warn
 from semraft.outputs.checks import require_output_folder
 from semraft.results.analysis.summary import SUMMARY
 from semraft.results.report.report import write_report
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
+from semraft.runs.study_layout import StudyInputs
 from semraft.studies.folder import record_started_runs, require_same_study, started_variants
 from semraft.studies.hardware import engine, require_hardware, study_gpus
+from semraft.studies.inputs import InputsChanged, record_inputs
 from semraft.studies.job import Job, is_done
 from semraft.studies.lock import lock_study
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial
 from semraft.studies.progress import run_jobs
 from semraft.studies.study import JOBS, START, Study, override
-from semraft.studies.weights import require_same_weights, with_stored_spelling
+from semraft.studies.weights import copied_weights, require_same_weights, with_stored_spelling
 from semraft.training.resuming import restore_last_checkpoint
 
 
@@ -42,20 +46,29 @@ class Execution:
 
 def run_study(study: Study, folder: Path, execution: Execution, is_start: bool = False) -> dict[str, str]:
     """Run a study and any study that it starts from, and return the error message of each failed run."""
-    study = _with_stored_spellings(override(study, _with_architecture), folder)
+    given = override(study, _with_architecture)
+    study = _with_stored_spellings(given, folder)
+    copies = copied_weights(given, study)
     variants = _select_variants(study, execution.only)
     chosen = engine(study, jobs=execution.jobs, ray=execution.ray, launcher=execution.launcher)
     require_output_folder(folder)
-    extensions = _check_request(study, folder, variants, execution)
+    if not is_start:
+        warn_of_unused_options(_all_variants(study))
+    with _reporting_changes(study, folder):
+        extensions, inputs = _check_request(study, folder, variants, execution, copies, is_start)
+    _warn_of_absent_references(study, variants, started_variants(folder))
     with lock_study(folder, variants, study_gpus(study)):
         jobs = prepare(study, folder, variants, extensions)
-        if study.start and not variants.isdisjoint(study.continuing):
+        record_inputs(folder, inputs)
+        if given.start and not variants.isdisjoint(study.continuing):
             of_start = replace(execution, only=["*"], extend=None)
-            if failed := run_study(study.start, folder / START, of_start, is_start=True):
+            if failed := run_study(given.start, folder / START, of_start, is_start=True):
                 return failed
         else:
             _store_starts(study, folder)
         jobs = [*prepare_initial(study, jobs), *jobs]
+        files = {name: copies.get(config.model.weights, "") for name, config in study.variants.items()}
+        jobs = [replace(job, _weights_file=files[job.variant]) for job in jobs]
         _check_kept_files(jobs)
         inform(f"Study {study.name}: {study.question or study.about}")
         first = [job for job in jobs if job.seed == study.seeds[0]]
@@ -71,8 +84,42 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
     return failed
 
 
-def _check_request(study: Study, folder: Path, variants: set[str], execution: Execution) -> list[int]:
-    """Check a request before anything is written or trained, and return the steps of its extensions."""
+def _all_variants(study: Study) -> list[RunConfig]:
+    return [*study.variants.values(), *(_all_variants(study.start) if study.start else [])]
+
+
+@contextmanager
+def _reporting_changes(study: Study, folder: Path) -> Iterator[None]:
+    """Let the report of the finished runs name a change that stops the study."""
+    try:
+        yield
+    except InputsChanged as error:
+        with suppress(OSError, ValueError):  # The change matters more.
+            record_inputs(folder, {"changes": [str(error)]})
+            report(folder, study)
+        raise
+
+
+def _warn_of_absent_references(study: Study, selected: set[str], started: set[str]) -> None:
+    by_reference: dict[str, list[str]] = {}
+    for name in sorted(selected - {study.base}):
+        by_reference.setdefault(study.against.get(name, study.base), []).append(name)
+    for reference in sorted(by_reference.keys() - selected - started):
+        warn(
+            f"there will be no verdict on {', '.join(by_reference[reference])} against {reference}, which "
+            f"has no run: add {reference} to {option('only')}"
+        )
+
+
+def _check_request(
+    study: Study,
+    folder: Path,
+    variants: set[str],
+    execution: Execution,
+    copies: dict[str, str],
+    is_start: bool,
+) -> tuple[list[int], StudyInputs]:
+    """Check a request before anything is trained, and return the steps of its extensions and its inputs."""
     require_same_study(folder, study)
     extensions = plan_extensions(study, folder, execution.extend)
     unfinished = [
@@ -80,7 +127,7 @@ def _check_request(study: Study, folder: Path, variants: set[str], execution: Ex
         for job in jobs_of(study, folder)
         if job.variant in variants and not is_done(replace(job, steps=job.steps + sum(extensions)))
     ]
-    require_same_weights(study, folder, started_variants(folder), unfinished)
+    changes = require_same_weights(study, folder, _begun_jobs(study, folder), unfinished, copies)
     if unfinished:
         require_hardware(study, execution.ray, execution.launcher)
     from semraft.studies.data_checks import check_data, require_roots  # It imports torch.
@@ -90,14 +137,19 @@ def _check_request(study: Study, folder: Path, variants: set[str], execution: Ex
     for job in () if variants.isdisjoint(study.continuing) else unfinished:
         require_roots(job.variant, study.variants[job.variant].data)
     is_local = not (execution.launcher or execution.ray)
-    check_data(study, folder, unfinished, is_local)
-    return extensions
+    inputs = check_data(study, folder, unfinished, is_local, is_start)
+    inputs["changes"] += changes
+    inputs["weights"] = {file: name for name, file in copies.items()}
+    return extensions, inputs
+
+
+def _begun_jobs(study: Study, folder: Path) -> list[Job]:
+    return [job for job in jobs_of(study, folder) if (job.run / CONFIG).exists() or has_results(job.run)]
 
 
 def _with_stored_spellings(study: Study, folder: Path) -> Study:
     start = study.start and _with_stored_spellings(study.start, folder / START)
-    begun = [job for job in jobs_of(study, folder) if (job.run / CONFIG).exists()]
-    return replace(with_stored_spelling(study, begun), start=start)
+    return replace(with_stored_spelling(study, _begun_jobs(study, folder)), start=start)
 
 
 def _select_variants(study: Study, patterns: Sequence[str]) -> set[str]:

@@ -1,4 +1,4 @@
-"""The files of initial weights that a study names, which must stay the same for all of its runs."""
+"""The initial weights that a study names, whose tensors must stay the same for all of its runs."""
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
@@ -7,12 +7,14 @@ from typing import TypedDict
 
 from semraft.config import changed, load_config
 from semraft.notices import option, warn
-from semraft.runs.directory import has_results
+from semraft.plugins.registry import use_plugins
+from semraft.runs.directory import ENVIRONMENT, has_results
 from semraft.runs.find import own_weights_file
 from semraft.runs.study_layout import START, STUDY
 from semraft.storage.hashes import file_sha256
 from semraft.storage.paths import is_same_path
 from semraft.storage.records import read_json
+from semraft.studies.inputs import InputsChanged
 from semraft.studies.job import Job
 from semraft.studies.study import Study
 
@@ -45,27 +47,68 @@ def weights_checksums(study: Study, folder: Path, started: Collection[str]) -> d
 
 
 def require_same_weights(
-    study: Study, folder: Path, started: Collection[str], unfinished: Sequence[Job]
-) -> None:
-    """Raise a ValueError if initial weights have changed. Runs that only resume do not read them."""
+    study: Study, folder: Path, begun: Sequence[Job], unfinished: Sequence[Job], copied: Collection[str]
+) -> list[str]:
+    """Raise InputsChanged if initial weights have changed, or return warnings if no run will read them.
+
+    Args:
+        copied: The names of the weights that are read from an equal copy.
+    """
     current = _current_checksums(study)
-    for name, checksum in _fixed_checksums(study, folder, started).items():
-        if current.get(name, checksum) == checksum:
+    changes = []
+    for name, checksum in _fixed_checksums(study, folder, {job.variant for job in begun}).items():
+        if name in copied or current.get(name, checksum) == checksum:
+            continue
+        if _is_start_of(
+            name, [job for job in begun if study.variants[job.variant].model.weights == name], study
+        ):
             continue
         change = f"{name} has changed since the runs of {folder} started from it"
         if not unfinished or not all(has_results(job.run) for job in unfinished):
-            raise ValueError(f"{change}: restore it, or choose another {option('out')}")
-        warn(f"{change}, and they resume from their own checkpoints")
+            raise InputsChanged(f"{change}: restore it, or choose another {option('out')}")
+        changes.append(f"{change}, and they resume from their own checkpoints")
+        warn(changes[-1])
+    return changes
+
+
+def _is_start_of(weights: str, jobs: Sequence[Job], study: Study) -> bool:
+    """Return whether a file holds the tensors that the first of these runs has started from."""
+    from semraft.training.initial_weights import has_started_from  # It imports torch.
+
+    file = _file_of(weights)
+    run = next((job.run for job in jobs if (job.run / ENVIRONMENT).exists()), None)
+    with use_plugins(study.plugins):
+        return bool(file and run and has_started_from(run, file))
 
 
 def with_stored_spelling(study: Study, jobs: Sequence[Job]) -> Study:
-    """Name each file of weights as the stored jobs do, because the runs of a study are compared by name."""
-    files = {variant: file for variant, c in study.variants.items() if (file := _file_of(c.model.weights))}
-    stored = {job.variant: job for job in jobs if job.variant in files and job.config.exists()}
+    """Name equal weights as the stored jobs do, because the runs of a study are compared by name."""
+    given = {variant: c.model.weights for variant, c in study.variants.items() if _file_of(c.model.weights)}
+    stored = {job.variant: job for job in jobs if job.variant in given and job.config.exists()}
     names = {variant: load_config(job.config).model.weights for variant, job in stored.items()}
+    equal = {}
+    for variant, name in names.items():
+        runs = [job for job in jobs if job.variant == variant]
+        if _is_same_file(given[variant], name) or _is_start_of(given[variant], runs, study):
+            equal[variant] = name
     variants = dict(study.variants)
-    for variant, file in files.items():
-        for name in [names[variant]] if variant in names else names.values():
-            if (other := _file_of(name)) and is_same_path(file, other):
-                variants[variant] = changed(variants[variant], model={"weights": name})
+    for variant, weights in given.items():
+        for other in [variant] if variant in names else names:
+            if other in equal and _is_same_file(weights, given[other]):
+                variants[variant] = changed(variants[variant], model={"weights": equal[other]})
     return replace(study, variants=variants)
+
+
+def copied_weights(given: Study, stored: Study) -> dict[str, str]:
+    """Return the file to read for each name that `with_stored_spelling` has given to a copy."""
+    files = {}
+    for variant, config in given.variants.items():
+        name = stored.variants[variant].model.weights
+        if (file := _file_of(config.model.weights)) and not _is_same_file(config.model.weights, name):
+            files[name] = str(file.absolute())
+    return files
+
+
+def _is_same_file(weights: str, other: str) -> bool:
+    file, other_file = _file_of(weights), _file_of(other)
+    return bool(file and other_file and is_same_path(file, other_file))

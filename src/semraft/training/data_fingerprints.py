@@ -1,29 +1,110 @@
-"""The fingerprints of a run's datasets, and the check that the datasets still have them."""
+"""The record of the files that a run reads of a dataset."""
 
+import ast
 import hashlib
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from itertools import chain
 from pathlib import Path
-from typing import Literal
+from typing import Literal, NamedTuple
 
-from semraft.data import MADE, kind_of
-from semraft.evaluation.validate import Validation
+from semraft.config import RunConfig
+from semraft.data import MADE, is_built_in, kind_of
+from semraft.data.files.channels import CHANNELS
 from semraft.notices import warn
-from semraft.runs.schema import RunData, TruthChecksums, changed_truth
-from semraft.sample import DamagedFile, FlowDataset, FlowSample, OwnTable, Pair, spread
+from semraft.runs.data_records import FLOW_ROLES, SHA256
+from semraft.runs.schema import ReadFiles, TruthChecksums
+from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, FlowSample, Pair, spread
 from semraft.storage.checksums import FRAME_ROLES, file_checksum
+from semraft.training.read_fields import LABELS, deciding_fields, scored_fields, source_roles, trained_fields
 from semraft.training.refused_files import RefusedFile
 
 MAX_SAMPLED_PAIRS = 256
 MAX_SAMPLED_BYTES = 500_000_000
 """The limits of the training ground truth that is read per dataset."""
+MAX_SAMPLED_FRAMES = 64
+"""The number of pairs per dataset whose frames get checksums."""
 MAX_DECODED_PAIRS = 32
 """The number of pairs that are decoded if a plugin's dataset does not list the files of its ground truth."""
 READING_THREADS = 4
 """Several threads hide the latency of a network file system."""
+
+
+class Use(NamedTuple):
+    """How a run uses the optional roles of a dataset. By default, it depends on all of them."""
+
+    needed: frozenset[str] = frozenset(OPTIONAL_FIELDS)
+    """The roles whose files may neither change, appear nor disappear."""
+    unread: frozenset[str] = frozenset()
+    """The roles that do not count. The files of all remaining roles are compared where they exist."""
+
+
+def use_of(config: RunConfig | None, dataset: FlowDataset, part: Literal["train", "validation"]) -> Use:
+    """Return how a run uses one of its training or validation sets."""
+    if config is None:
+        return Use()
+    if part == "validation":
+        needed, read = deciding_fields(config), scored_fields(config)
+    else:
+        needed = read = frozenset() if dataset.name in config.data.pictures_only else trained_fields(config)
+    if not any("moving1" in dataset.roles_of(pair) for pair in dataset.pairs):
+        read -= {"moving1"}  # The files from which it would be computed are then not read either.
+    # A plugin's reader may compute any field from any of its files.
+    optional = frozenset(OPTIONAL_FIELDS if is_built_in(dataset.name) else ())
+    return Use(source_roles(needed, dataset.name), optional - source_roles(read, dataset.name))
+
+
+def read_files(
+    dataset: FlowDataset, indices: Sequence[int], use: Use, refused: Mapping[str, RefusedFile]
+) -> ReadFiles | None:
+    """Describe the files of some pairs, with the `refused` files as they were. A pack has its source's."""
+    pairs = [dataset.pairs[index] for index in indices]
+    sizes = [_sizes(dataset, pair, refused) for pair in pairs]
+    present = {role for of_pair in sizes for role in of_pair}
+    if not present:
+        return None
+    needed = {*FRAME_ROLES, *FLOW_ROLES, *use.needed, *present.difference(OPTIONAL_FIELDS)}
+    sampled = [] if dataset.origin else spread(pairs, MAX_SAMPLED_FRAMES)
+    frames = _checksums(sampled, present.difference(FRAME_ROLES), refused)
+    with suppress(OSError, DamagedFile):  # The loader reports or skips it.
+        frames.setdefault(pairs[0].id, {})[f"image1{SHA256}"] = _frame_sha256(dataset, indices[0], refused)
+    files = ReadFiles(
+        ids=_digest([pair.id for pair in pairs]),
+        sizes={role: _digest([of_pair.get(role) for of_pair in sizes]) for role in sorted(needed)},
+        frames=frames,
+        encodings=_digest(_encodings(dataset, pairs, of_instances=False)),
+        roles={role: all(role in of_pair for of_pair in sizes) for role in sorted(present)},
+    )
+    for role in needed & {"instances1", "instances2"}:
+        files["sizes"][role] = _digest((files["sizes"][role], _encodings(dataset, pairs, of_instances=True)))
+    if present & LABELS - use.unread:
+        files["classes"] = classes_digest(dataset.reading)
+    return files
+
+
+def split_reading(reading: str) -> tuple[str, str]:
+    """Split the `reading` of a user's tables into the classes and the encodings."""
+    classes, _, encodings = reading.partition(", {")
+    return classes.removeprefix("("), "{" + encodings.removesuffix(")")
+
+
+def classes_digest(reading: str) -> str:
+    """Compute the digest of the classes in a dataset's `reading`."""
+    return _digest(split_reading(reading)[0])
+
+
+def _encodings(dataset: FlowDataset, pairs: Sequence[Pair], of_instances: bool) -> object:
+    """Return what a user's table states about the instance maps of some pairs, or about their other files."""
+    with suppress(SyntaxError, ValueError, AttributeError):  # A plugin's dataset may have any text.
+        stated = ast.literal_eval(split_reading(dataset.reading)[1])
+        settings = [stated.get(pair.id, []) for pair in pairs]
+        return [[text for text in own if (text.split()[0] in CHANNELS) == of_instances] for own in settings]
+    return dataset.reading
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(ascii(value).encode()).hexdigest()[:16]
 
 
 def fingerprint(dataset: FlowDataset) -> str:
@@ -32,34 +113,42 @@ def fingerprint(dataset: FlowDataset) -> str:
     A packed dataset has the digest of its original files. A dataset without files contributes the pixels of
     its first frame. No file is decoded, so a corrupt file cannot raise an error here.
     """
-    return next(_fingerprints(dataset, [dataset.reading], {}))
+    return next(fingerprints_with(dataset, [dataset.reading], {}))
 
 
-def _fingerprints(
-    dataset: FlowDataset, readings: Iterable[str], refused: Mapping[str, RefusedFile]
+def fingerprints_with(
+    dataset: FlowDataset,
+    readings: Iterable[str],
+    refused: Mapping[str, RefusedFile],
+    added: Collection[str] = (),
 ) -> Iterator[str]:
-    """Yield the fingerprint for each of the `readings`, with the `refused` files as they were."""
+    """Yield the fingerprint for each reading, with the earlier `refused` files and no `added` role."""
     digest = hashlib.sha256()
     for pair in dataset.pairs:
-        sizes = dataset.origin(pair).sizes if dataset.origin else pair.sizes()
-        if refused and not dataset.origin:
-            paths = {role: os.path.abspath(path) for role, path in pair.files.items()}
-            sizes |= {role: refused[path]["size"] for role, path in paths.items() if path in refused}
-        digest.update(repr((pair.id, sorted(sizes.items()))).encode())
-    first = dataset.pairs[0]
-    if dataset.origin:
-        image1_sha256 = dataset.origin(first).image1_sha256
-    elif "image1" in first.files and (before := refused.get(os.path.abspath(first.files["image1"]))):
-        image1_sha256 = before["sha256"]
-    else:
-        image1 = (
-            first.files["image1"].read_bytes() if "image1" in first.files else dataset[0].image1.tobytes()
-        )
-        image1_sha256 = hashlib.sha256(image1).hexdigest()
+        sizes = [(role, size) for role, size in _sizes(dataset, pair, refused).items() if role not in added]
+        digest.update(repr((pair.id, sorted(sizes))).encode())
+    image1_sha256 = _frame_sha256(dataset, 0, refused)
     for reading in readings:
         whole = digest.copy()
         whole.update(f"{reading}{image1_sha256}".encode())
         yield whole.hexdigest()[:16]
+
+
+def _sizes(dataset: FlowDataset, pair: Pair, refused: Mapping[str, RefusedFile]) -> dict[str, int]:
+    if dataset.origin:
+        return dataset.origin(pair).sizes
+    paths = {role: os.path.abspath(path) for role, path in pair.files.items()} if refused else {}
+    return pair.sizes() | {role: refused[path]["size"] for role, path in paths.items() if path in refused}
+
+
+def _frame_sha256(dataset: FlowDataset, index: int, refused: Mapping[str, RefusedFile]) -> str:
+    pair = dataset.pairs[index]
+    if dataset.origin:
+        return dataset.origin(pair).image1_sha256
+    if "image1" not in pair.files:
+        return hashlib.sha256(dataset[index].image1.tobytes()).hexdigest()
+    before = refused.get(os.path.abspath(pair.files["image1"]))
+    return before["sha256"] if before else hashlib.sha256(pair.files["image1"].read_bytes()).hexdigest()
 
 
 def sampled_pairs(dataset: FlowDataset) -> list[int]:
@@ -67,13 +156,14 @@ def sampled_pairs(dataset: FlowDataset) -> list[int]:
     indices = spread(range(len(dataset)), MAX_SAMPLED_PAIRS)
     total_bytes = 0
     for index in indices:
-        pair = dataset.pairs[index]
-        sizes = dataset.origin(pair).sizes if dataset.origin else pair.sizes()
+        sizes = _sizes(dataset, dataset.pairs[index], {})
         total_bytes += sum(size for role, size in sizes.items() if role not in FRAME_ROLES)
     return spread(indices, max(1, len(indices) * MAX_SAMPLED_BYTES // max(1, total_bytes)))
 
 
-def truth_checksums(dataset: FlowDataset, indices: Sequence[int]) -> TruthChecksums:
+def truth_checksums(
+    dataset: FlowDataset, indices: Sequence[int], unread: Collection[str] = (), refused: Collection[str] = ()
+) -> TruthChecksums:
     """Compute the checksums of the flow, labels and masks of some pairs. Unreadable files have none.
 
     A pack has the checksums of its original files. Synthetic scenes follow from the configuration.
@@ -82,15 +172,10 @@ def truth_checksums(dataset: FlowDataset, indices: Sequence[int]) -> TruthChecks
     if dataset.name in MADE:
         return {}
     if dataset.origin:
-        return {pair.id: dataset.origin(pair).checksums or {} for pair in pairs}
-    paths = list({path for pair in pairs for path in _truth_files(pair).values()})
-    with ThreadPoolExecutor(READING_THREADS) as threads:
-        by_path = dict(zip(paths, threads.map(_checksum_if_readable, paths), strict=True))
-    checksums = {
-        pair.id: {role: by_path[path] for role, path in _truth_files(pair).items() if by_path[path]}
-        for pair in pairs
-    }
-    if not paths and kind_of(dataset.name) != "files":
+        stored = {pair.id: dataset.origin(pair).checksums or {} for pair in pairs}
+        return {name: {role: own[role] for role in own if role not in unread} for name, own in stored.items()}
+    checksums = _checksums(pairs, {*FRAME_ROLES, *unread}, refused)
+    if kind_of(dataset.name) != "files" and all(set(pair.files) <= set(FRAME_ROLES) for pair in pairs):
         checksums |= _decoded_checksums(dataset, spread(indices, MAX_DECODED_PAIRS))
     return checksums
 
@@ -111,8 +196,15 @@ def _decoded_checksums(dataset: FlowDataset, indices: Sequence[int]) -> TruthChe
     return checksums
 
 
-def _truth_files(pair: Pair) -> dict[str, Path]:
-    return {role: path for role, path in pair.files.items() if role not in FRAME_ROLES}
+def _checksums(pairs: Sequence[Pair], skipped: Collection[str], refused: Collection[str]) -> TruthChecksums:
+    """Compute the checksums of all files except those of the `skipped` roles and the `refused` paths."""
+    files = {pair.id: [item for item in pair.files.items() if item[0] not in skipped] for pair in pairs}
+    paths = list({path for own in files.values() for _, path in own if os.path.abspath(path) not in refused})
+    with ThreadPoolExecutor(READING_THREADS) as threads:
+        by_path = dict(zip(paths, threads.map(_checksum_if_readable, paths), strict=True))
+    return {
+        name: {role: by_path[path] for role, path in own if by_path.get(path)} for name, own in files.items()
+    }
 
 
 def _checksum_if_readable(path: Path) -> str:
@@ -128,92 +220,3 @@ def _digest_truth(sample: FlowSample) -> str:
         if array is not None:
             digest.update(array.tobytes())
     return digest.hexdigest()[:8]
-
-
-def find_changes(
-    recorded: RunData,
-    training: list[FlowDataset],
-    validation: Validation,
-    refused: Mapping[str, RefusedFile],
-    allows_corrupt: bool = False,
-) -> Iterator[str]:
-    """Describe each dataset that differs from a run's record. Earlier releases recorded less.
-
-    A class table may gain rows, and the `refused` files may change, because the run's own errors ask for
-    that. Synthetic datasets have no files and are not checked. With `allows_corrupt`, only a change of ground
-    truth that can still be read counts.
-    """
-
-    def describe(
-        dataset: FlowDataset, digest: str | None, truth: TruthChecksums, pairs: int, were: int
-    ) -> str:
-        if not allows_corrupt and not _has_fingerprint(dataset, digest, refused):
-            return _describe_files(dataset, pairs, were)
-        for index, path in _find_edited_truth(dataset, truth):
-            if os.path.abspath(path) not in refused and (not allows_corrupt or _is_readable(dataset, index)):
-                return f"changed ground truth, such as {path}"
-        return ""
-
-    trained = {entry.get("name"): entry for entry in recorded.get("train", ())}
-    for dataset in training:
-        entry = trained.get(dataset.name, {})
-        truth = recorded.get("training_truth", {}).get(dataset.name, {})
-        if change := describe(dataset, entry.get("fingerprint"), truth, len(dataset), entry.get("pairs", 0)):
-            yield f"training set {dataset.name} has {change}"
-    for split, (dataset, indices) in validation.items():
-        draw = recorded.get("validation", {}).get(split, {})
-        truth = recorded.get("validation_truth", {}).get(split, {})
-        if change := describe(
-            dataset, draw.get("fingerprint"), truth, len(indices), len(draw.get("ids", ()))
-        ):
-            yield f"validation set {split} has {change}"
-
-
-def _has_fingerprint(dataset: FlowDataset, digest: str | None, refused: Mapping[str, RefusedFile]) -> bool:
-    if dataset.name in MADE or digest in (None, fingerprint(dataset)):
-        return True
-    return digest in _fingerprints(dataset, chain([dataset.reading], dataset.earlier_readings()), refused)
-
-
-def _describe_files(dataset: FlowDataset, pairs: int, recorded_pairs: int) -> str:
-    if pairs != recorded_pairs:
-        return f"{pairs} pairs, but had {recorded_pairs} when the run began"
-    if isinstance(dataset.label_table, OwnTable):
-        return "changed files or classes (a class table may only gain rows at its end)"
-    return "changed files"
-
-
-def _find_edited_truth(dataset: FlowDataset, recorded: TruthChecksums) -> Iterator[tuple[int, Path | str]]:
-    """Yield the index and the file of each pair whose checksum has changed, or its id if it has no file."""
-    indices = {pair.id: index for index, pair in enumerate(dataset.pairs) if pair.id in recorded}
-    for pair_id, role in changed_truth(recorded, truth_checksums(dataset, list(indices.values()))):
-        yield indices[pair_id], dataset.pairs[indices[pair_id]].files.get(role, pair_id)
-
-
-def _is_readable(dataset: FlowDataset, index: int) -> bool:
-    try:
-        dataset[index]
-    except DamagedFile:
-        return False
-    return True
-
-
-def require_same_data(
-    recorded: RunData,
-    training: list[FlowDataset],
-    validation: Validation,
-    damaged: Literal["refuse", "skip"],
-    refused: Mapping[str, RefusedFile] | None = None,
-) -> None:
-    """Check that a resumed run has the same data as when it started.
-
-    A single missing pair changes the sample order and the validation mean. If corrupt pairs may be skipped, a
-    change only prints a warning.
-
-    Raises:
-        ValueError: A dataset has changed.
-    """
-    for change in find_changes(recorded, training, validation, refused or {}):
-        if damaged == "refuse":
-            raise ValueError(f"{change}: restore its files, or start a new run from the last weights")
-        warn(change)

@@ -20,9 +20,8 @@ from semraft.evaluation.validate import Validation
 from semraft.extras import install_command
 from semraft.losses.shares import never_acting
 from semraft.losses.terms import TERMS
-from semraft.models.custom import HEAD_PREFIX, CustomNetwork
-from semraft.models.heads import is_of_head
 from semraft.models.network import get_architecture, get_class_list
+from semraft.models.training_history import history_of, history_of_run
 from semraft.notices import inform, option, warn
 from semraft.ops.class_lists import class_records, has_other_ids
 from semraft.plugins.records import recorded_plugins, require_parts
@@ -38,12 +37,13 @@ from semraft.storage.records import read_json
 from semraft.system.quoting import shell_command
 from semraft.training import run_data
 from semraft.training.clearml_tracker import ClearMLSession, check_credentials
-from semraft.training.data_changes import require_same_data
+from semraft.training.data_changes import record_changes, require_same_data
 from semraft.training.decoded_fields import for_training, for_validation
 from semraft.training.decoder_classes import label_warnings, settle_classes
 from semraft.training.gradient_checks import try_shares
 from semraft.training.gradient_sums import NoShare
 from semraft.training.head_training import head_warnings, record_frame_height
+from semraft.training.initial_weights import tensors_digest, weights_without_heads
 from semraft.training.monitor.backlog import Backlog
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.plugin_checks import record_plugin_changes, try_plugin_parts, try_validation_pair
@@ -51,6 +51,7 @@ from semraft.training.provenance import fingerprints
 from semraft.training.recovery import keep_start
 from semraft.training.refused_files import read_refused_files
 from semraft.training.release import rules_of_run
+from semraft.training.required_roles import roles_of_run
 from semraft.training.resuming import has_finished, restore_last_checkpoint
 from semraft.training.run_timer import Feeding, RunTimer
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
@@ -127,6 +128,8 @@ class _Prepared:
     feeding: Feeding
     record: dict[str, Any] | None
     """The content of environment.json for a new run. None for a resumed run and in all other processes."""
+    changes: list[str]
+    """The changes of its data with which a run resumes."""
 
 
 def _prepare(
@@ -145,8 +148,11 @@ def _prepare(
     """
     rules = rules_of_run(run, resume)
     config = _checked_config(rules.resolve(asked), run, resume, device, processes.is_main)
-    training, weights = run_data.checked_training_data(config, rules.shares_frames, rules.compares_names)
-    validation, left_out = run_data.checked_validation_data(config)
+    required = roles_of_run(run, config, resume)
+    training, weights = run_data.checked_training_data(
+        config, rules.shares_frames, rules.compares_names, required
+    )
+    validation, left_out = run_data.checked_validation_data(config, required)
     recorded: RunData = {}
     if resume and (run / directory.ENVIRONMENT).exists():
         recorded = read_json(run / directory.ENVIRONMENT, Environment).get("data", {})
@@ -154,8 +160,10 @@ def _prepare(
         run_data.require_same_roots(config.data, validation, recorded)
     validation = run_data.without_left_out(validation, recorded)
     validation = {**validation, **run_data.training_draws(config.data, training)}
+    changes = []
     if recorded and processes.is_main:
-        require_same_data(recorded, training, validation, config.data.damaged, read_refused_files(run))
+        refused = read_refused_files(run)
+        changes = require_same_data(recorded, training, validation, config.data.damaged, refused, config)
     seed = config.seed if draw_seed is None else draw_seed
     data = replace(config.data, workers=runtime.loader_workers(config.data.workers, device))
     workers = usable_workers(training, data, config.optim.batch // processes.count)
@@ -182,10 +190,14 @@ def _prepare(
         if rules.release != record["semraft"]:
             record["release"] = rules.release
         record["loader_workers"] = workers
-        record["fingerprints"] = fingerprints(config, _weights_without_heads(state), training, weights, seed)
+        initial = weights_without_heads(state.model)
+        record["fingerprints"] = fingerprints(config, initial, for_training(training, config), weights, seed)
         if file := own_weights_file(config.model.weights):
             record["weights_sha256"] = file_sha256(file)
-        record |= run_data.data_record(training, validation, left_out)
+            record["initial_tensors"] = tensors_digest(file)
+        record["history"] = history_of(config.model.weights)
+        record |= run_data.data_record(training, validation, left_out, config)
+        record["data"]["required"] = required
         record["data"]["trained_scenes"] = scene_records(config.data, training)
         record["warnings"] += label_warnings(config, training)
         _add_setup(record, config, state, validation)
@@ -209,6 +221,7 @@ def _prepare(
         is_asked=is_asked,
         feeding=Feeding(datasets=training, workers=workers, device=device),
         record=record,
+        changes=changes,
     )
 
 
@@ -231,10 +244,13 @@ def _begin(
         if prepared.record is None:
             state.truncate_records(run)
             record_plugin_changes(run, state, config)
+            record_changes(run, prepared.changes, prepared.validation, config)
             _keep_planned_weights(run, asked, state.step)
             _record_extension(run, asked, device, processes)
         else:
             _write_run(run, config, prepared.record)
+        state._history = json.dumps(history_of_run(run))
+        if prepared.record is not None:
             keep_start(state, run, config)
         _record_classes(run, state)
         if config.tracker == "clearml":
@@ -275,14 +291,6 @@ def _begin(
         clearml=clearml,
         timer=timer,
     )
-
-
-def _weights_without_heads(state: TrainingState) -> dict[str, torch.Tensor]:
-    """Return the weights that all variants of one seed share."""
-    weights: dict[str, torch.Tensor] = state.model.state_dict()
-    if isinstance(state.model, CustomNetwork):
-        return {name: value for name, value in weights.items() if not name.startswith(HEAD_PREFIX)}
-    return {name: value for name, value in weights.items() if not is_of_head(name)}
 
 
 def _checked_config(

@@ -14,7 +14,6 @@ from semraft.data.loader import training_batches
 from semraft.data.mixture import sample_address
 from semraft.models.tensor_files import digest_of
 from semraft.sample import FlowDataset
-from semraft.sample.samples import CLASS_FIELDS, DERIVED_FIELDS
 
 ADDRESSES = 1000
 """Number of samples whose dataset and pair enter the fingerprint `sample_order`."""
@@ -47,15 +46,10 @@ def fingerprints(
     order = [sample_address(number, draw_seed, lengths, shares) for number in range(ADDRESSES)]
     data, one_by_one = replace(config.data, workers=0), OptimConfig(steps=BATCHES, batch=1)
     first = training_batches(datasets, shares, data, draw_seed, one_by_one)
-    of_heads = (
-        *DERIVED_FIELDS,
-        *CLASS_FIELDS.values(),
-    )  # Variants with and without a head see the same data.
     batches = {
-        f"{number} {field}": value
+        f"{number} {field}": getattr(batch, field)
         for number, (batch, _) in enumerate(first)
-        for field in batch.__slots__
-        if field not in of_heads and isinstance(value := getattr(batch, field), Tensor)
+        for field in ("image1", "image2", "flow", "valid")  # All variants read these.
     }
     return {
         "initial_weights": digest_of(weights),

@@ -65,19 +65,23 @@ def plan_resumption(run: Path, steps: int) -> Resumption:
     return "continue" if has_results(run) else "restart"
 
 
-def check_initial_weights(run: Path, config: RunConfig) -> None:
-    """Warn if the file of a run's initial weights has changed.
+def check_initial_weights(run: Path, weights: str, steps: int) -> None:
+    """Warn if the file of a run's initial weights has other tensors than the run started from.
 
     Raises:
         ValueError: The run is finished, so it would pass for the result of the new weights.
     """
-    file = own_weights_file(config.model.weights)
+    file = own_weights_file(weights)
     if file is None or not (run / ENVIRONMENT).exists() or not has_results(run):
         return
     if read_json(run / ENVIRONMENT, Environment).get("weights_sha256") in (None, file_sha256(file)):
         return
+    from semraft.training.initial_weights import has_started_from
+
+    if has_started_from(run, file):
+        return
     change = f"{file} has changed since {run} started from it"
-    if has_finished(run, config.optim.steps):
+    if has_finished(run, steps):
         raise ValueError(f"{change}: restore it, or choose another {option('output')}")
     warn(f"{change}, and the run resumes from its own checkpoint")
 

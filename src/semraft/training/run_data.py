@@ -1,20 +1,17 @@
 """Opening of a run's training and validation datasets, and their record in environment.json."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from pathlib import Path
+from functools import partial
 from typing import Any, Literal
 
-from semraft.config import HEADS, DataConfig, RunConfig, WorldConfig
+from semraft.config import HEADS, DataConfig, RunConfig
 from semraft.config.data import (
     SAME_FOLDER,
-    is_by_name,
-    own_roots,
     parse_augment_entry,
-    parse_mixture,
-    parse_roots,
 )
-from semraft.data import DATASETS, kind_of, needs_root, open_dataset
+from semraft.config.dataset_options import DatasetOptions, resolve_datasets
+from semraft.data import DATASETS, find_split, kind_of, needs_root, open_dataset
 from semraft.data.checks.class_coverage import describe_coverage
 from semraft.data.checks.leaks import describe_leaks
 from semraft.data.checks.overlap import split_overlaps
@@ -24,9 +21,10 @@ from semraft.data.checks.requirements import (
     refuse_problems,
     require_labels,
 )
-from semraft.data.held_out import part_of_split
+from semraft.data.held_out import explaining_validation_names, part_of_split
 from semraft.data.hidden_truth import hide_truth, pictures_only
 from semraft.data.identity import Identities
+from semraft.data.incomplete import describe_incomplete
 from semraft.data.labels.taxonomy import CLASSES
 from semraft.data.merged_splits import merge_splits
 from semraft.data.subsets import limit_pairs, validation_draw
@@ -34,12 +32,21 @@ from semraft.evaluation.validate import Validation
 from semraft.losses.terms import check_terms
 from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.heads import given_by
-from semraft.notices import option
-from semraft.runs.schema import TRAIN_SUFFIX, RunData, condition_of
-from semraft.sample import DamagedFile, FlowDataset, required
-from semraft.training.data_fingerprints import fingerprint, sampled_pairs, truth_checksums
+from semraft.notices import option, warn
+from semraft.runs.schema import TRAIN_SUFFIX, RequiredRoles, RunData, condition_of
+from semraft.sample import FlowDataset
+from semraft.training.data_fingerprints import (
+    Use,
+    fingerprint,
+    read_files,
+    sampled_pairs,
+    truth_checksums,
+    use_of,
+)
 from semraft.training.head_training import adapt_to_heads, check_head_training
+from semraft.training.mixed_fields import complete_mixture
 from semraft.training.release import ReleaseRules
+from semraft.training.required_roles import ALL_ROLES, required_by
 from semraft.training.weighted_classes import check_weighted_classes
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
@@ -49,20 +56,24 @@ MAX_COUNTED_LABELS = 2000
 
 
 def training_data(
-    config: DataConfig, shares_frames: bool = False, compares_names: bool = False
+    config: DataConfig,
+    shares_frames: bool = False,
+    compares_names: bool = False,
+    required: RequiredRoles = ALL_ROLES,
 ) -> tuple[list[FlowDataset], list[float]]:
     """Open the datasets of the training mixture, and return them with their weights.
 
     Args:
         shares_frames: Keep the training pairs that have a frame of a pair that `split` holds out.
         compares_names: Compare pairs by their ids, and frames by the spelling of their paths.
+        required: The optional roles for whose missing file a pair is left out.
 
     Raises:
         ValueError: A name, weight or root is invalid, or an option names a dataset or condition that is
             absent.
     """
     names = config.training_sets
-    roots = parse_roots(config.root, names)
+    trained = [options for options in resolve_datasets(config).values() if options.weight]
     if unknown := [name for name in config.pictures_only if name not in names]:
         raise ValueError(
             f"{option('data.pictures_only', unknown[0])}: the training sets are {', '.join(names)}"
@@ -74,13 +85,13 @@ def training_data(
                 f"{', '.join(names)}"
             )
     datasets = []
-    for name in names:
-        dataset = _opened(config, name, roots[name], "train", shares_frames, compares_names)
+    for options in trained:
+        dataset = _opened(config, options, "train", required, shares_frames, compares_names)
         if config.train_pairs is not None:
             dataset = limit_pairs(dataset, config.train_pairs, config.draw_seed)
         datasets.append(
             pictures_only(dataset)
-            if name in config.pictures_only
+            if options.pictures_only
             else hide_truth(dataset, config.truth, config.truth_frac, config.draw_seed, config.no_truth_in)
         )
     if config.no_truth_in:
@@ -90,14 +101,14 @@ def training_data(
             raise ValueError(
                 f"{option('data.no_truth_in', unknown[0])}: the training pairs' conditions are {there}"
             )
-    return datasets, [weight for _, weight in parse_mixture(config.train)]
+    return datasets, [options.weight for options in trained]
 
 
 def _opened(
     config: DataConfig,
-    name: str,
-    root: Path | None,
+    options: DatasetOptions,
     part: Literal["train", "val"],
+    required: RequiredRoles,
     shares_frames: bool = False,
     compares_names: bool = False,
 ) -> FlowDataset:
@@ -108,44 +119,63 @@ def _opened(
             than the default and no table was chosen.
         DamagedFile: Files are corrupt or missing, and the configuration does not allow skipping them.
     """
-    rule, table = config.split_of(name), config.table_of(name)
+    name = options.name
+    root = options.root
+    rule = options.split
+    table = options.label_table
     split = "train" if rule else part
-    dataset = open_dataset(name, root, split, config.world, config.shapes, table)
+    roles = required["train" if part == "train" else "validation"]
+    if rule:  # Both parts must divide the same pairs.
+        roles = [*required["train"], *required["validation"]]
+    try:
+        dataset = open_dataset(name, root, split, config.world, config.shapes, table, required=roles)
+    except ValueError:
+        # A subfolder may have the dataset's name by chance. For `files`, the table has decided that.
+        outer = options.common_root
+        if outer in (None, root) or kind_of(name) == "files" or not find_split(name, outer, split):
+            raise
+        warn(f"{root} does not hold {name} {split}, so it is read from {outer}")
+        return _opened(config, replace(options, root=outer), part, required, shares_frames, compares_names)
     if split == "train" and config.train_split == "all":
-        others = open_dataset(name, root, "val", config.world, config.shapes, table)
+        others = open_dataset(name, root, "val", config.world, config.shapes, table, required=roles)
         dataset = merge_splits(dataset, others, compares_names)
     refuse_problems(dataset, config.damaged, config.missing, "data.")
     if table is None:
         refuse_doubtful_table(dataset)
-    return (
-        part_of_split(dataset, rule, config.draw_seed, part, shares_frames, compares_names)
-        if rule
-        else dataset
-    )
+    if not rule:
+        return dataset
+    with explaining_validation_names(partial(find_split, name, root, "val")):
+        return part_of_split(dataset, rule, config.draw_seed, part, shares_frames, compares_names)
 
 
 def checked_training_data(
-    config: RunConfig, shares_frames: bool = False, compares_names: bool = False
+    config: RunConfig,
+    shares_frames: bool = False,
+    compares_names: bool = False,
+    required: RequiredRoles | None = None,
 ) -> tuple[list[FlowDataset], list[float]]:
     """Open the training data, and check that it provides everything that the losses and the network read."""
-    training, weights = training_data(config.data, shares_frames, compares_names)
+    training, weights = training_data(
+        config.data, shares_frames, compares_names, required or required_by(config)
+    )
     return check_training_data(config, training), weights
 
 
 def check_training_data(config: RunConfig, training: list[FlowDataset]) -> list[FlowDataset]:
     """Return the part of the opened data that a run learns from, or raise a ValueError if it is unfit."""
     training = adapt_to_heads(config, training)
-    provides = {dataset.name: dataset.provides for dataset in training}
+    completed = complete_mixture(config, training)
+    provides = {dataset.name: dataset.provides for dataset in completed}
     # What a custom network returns is known only after a forward pass, which `try_plugin_parts` checks.
     heads = HEADS if config.model.arch in CUSTOM_ARCHITECTURES else config.model.heads
     check_terms(config.loss, provides, given_by(heads) | {"features1", "features2"})
     require_labels(config.model.conditioning, training)
     check_head_training(config, training)
     check_weighted_classes(config, training)
-    return training
+    return completed
 
 
-def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
+def validation_data(config: DataConfig, required: RequiredRoles = ALL_ROLES) -> tuple[Validation, list[str]]:
     """Open the validation sets and select the pairs to score.
 
     A dataset without a root is left out, because not everyone who trains on VIPER also has KITTI. A root that
@@ -155,20 +185,17 @@ def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
         The datasets and their selected indices by split name (`viper-val`, `kitti`), and a message for each
             dataset that was left out.
     """
-    trained = config.training_sets
-    names = [*trained, *config.validation]
-    roots = parse_roots(config.root, names)
-    own = own_roots(config.root, names)
+    datasets = resolve_datasets(config)
     drawn, left_out = {}, []
     for name in config.validation:
-        root = roots[name]
-        is_common = bool(config.root) and not is_by_name(config.root)
-        has_root = name in own or (is_common and name in (*trained, required(root).name))
+        options = datasets[name]
+        if not options.has_root and not needs_root(name):
+            options = replace(options, root=None, common_root=None)
         # Without a root of its own, a dataset is looked for only where its other variant is.
-        if not has_root and needs_root(name) and not (name in SAME_FOLDER and _holds(name, root)):
+        elif not options.has_root and not (name in SAME_FOLDER and find_split(name, options.root, "val")):
             left_out.append(f"{name}: no root given ({option('data.root', f'...,{name}=FOLDER')})")
             continue
-        dataset = _opened(config, name, root if has_root or needs_root(name) else None, "val")
+        dataset = _opened(config, options, "val", required)
         if name in TAKEN_WHOLE:
             draw = tuple(range(len(dataset)))
         else:
@@ -179,15 +206,6 @@ def validation_data(config: DataConfig) -> tuple[Validation, list[str]]:
 
 def _split_name(dataset: str) -> str:
     return dataset if dataset in TAKEN_WHOLE else f"{dataset}-val"
-
-
-def _holds(name: str, root: Path | None) -> bool:
-    """Check whether a folder holds validation pairs of a dataset."""
-    try:
-        open_dataset(name, root, "val", WorldConfig())
-    except (ValueError, DamagedFile):
-        return False
-    return True
 
 
 def without_left_out(validation: Validation, recorded: RunData) -> Validation:
@@ -206,9 +224,11 @@ def require_same_roots(config: DataConfig, validation: Validation, recorded: Run
             raise ValueError(f"the run validates on {name}, but its folder is not given: pass {remedy}")
 
 
-def checked_validation_data(config: RunConfig) -> tuple[Validation, list[str]]:
+def checked_validation_data(
+    config: RunConfig, required: RequiredRoles | None = None
+) -> tuple[Validation, list[str]]:
     """Open the validation data, and check that it has the labels that the network is conditioned on."""
-    validation, left_out = validation_data(config.data)
+    validation, left_out = validation_data(config.data, required or required_by(config))
     require_labels(config.model.conditioning, (dataset for dataset, _ in validation.values()))
     return validation, left_out
 
@@ -230,30 +250,34 @@ def training_draws(config: DataConfig, training: list[FlowDataset]) -> Validatio
     return {one.name + TRAIN_SUFFIX: (one, validation_draw(one, pairs, seed)) for one in scored}
 
 
-def data_record(training: list[FlowDataset], validation: Validation, left_out: list[str]) -> dict[str, Any]:
+def data_record(
+    training: list[FlowDataset], validation: Validation, left_out: list[str], config: RunConfig | None = None
+) -> dict[str, Any]:
     """Describe the training and validation data of a run for environment.json.
 
-    `trained_on` is the number of validation pairs that begin with the same frame as a training pair.
+    `trained_on` is the number of validation pairs that begin with the same frame as a training pair. Without
+    `config`, all files count as read.
     """
     identities = Identities()
     trained = {identities.of_first_frame(dataset, pair) for dataset in training for pair in dataset.pairs}
     every = (*training, *(dataset for dataset, _ in validation.values()))
-    train = [
-        {"name": one.name, "pairs": len(one), "problems": len(one.problems), "fingerprint": fingerprint(one)}
-        for one in training
-    ]
-    warnings = [
-        f"{dataset.name} {dataset.split}: {len(dataset.problems)} files cannot be used, for example "
-        f"{dataset.problems[0].path}: {dataset.problems[0].kind} (semraft data check lists them)"
-        for dataset in every
-        if dataset.problems
-    ]
+    train = []
+    training_truth = {}
+    validation_truth = {}
+    for dataset in training:
+        use = use_of(config, dataset, "train")
+        counts = {"name": dataset.name, "pairs": len(dataset), "problems": len(dataset.problems)}
+        train.append(counts | _digests(dataset, range(len(dataset)), use))
+        training_truth[dataset.name] = truth_checksums(dataset, sampled_pairs(dataset), use.unread)
+    warnings = [line for dataset in every for line in describe_incomplete(dataset)]
     draws, overlaps = {}, []
     for split, (dataset, indices) in validation.items():
         pairs = [dataset.pairs[index] for index in indices]
         ids = [pair.id for pair in pairs]
         count = sum(identities.of_first_frame(dataset, pair) in trained for pair in pairs)
-        draws[split] = {"ids": ids, "fingerprint": fingerprint(dataset), "trained_on": count}
+        use = use_of(config, dataset, "validation")
+        draws[split] = {"ids": ids, "trained_on": count} | _digests(dataset, indices, use)
+        validation_truth[split] = truth_checksums(dataset, indices, use.unread)
         overlaps += [f"{split}: {line}" for line in split_overlaps(training, dataset, indices)]
         if split.endswith(TRAIN_SUFFIX):
             continue
@@ -269,12 +293,17 @@ def data_record(training: list[FlowDataset], validation: Validation, left_out: l
             "train": train,
             "validation": draws,
             "left_out": left_out,
-            "training_truth": {one.name: truth_checksums(one, sampled_pairs(one)) for one in training},
-            "validation_truth": {split: truth_checksums(*draw) for split, draw in validation.items()},
+            "training_truth": training_truth,
+            "validation_truth": validation_truth,
         },
         "classes": [{"id": c.id, "name": c.name, "color": list(c.color)} for c in CLASSES],
         "warnings": [*warnings, *overlaps, *filter(None, map(doubtful_table, every))],
     }
+
+
+def _digests(dataset: FlowDataset, indices: Sequence[int], use: Use) -> dict[str, Any]:
+    files = read_files(dataset, indices, use, {})
+    return {"fingerprint": fingerprint(dataset), **({"files": files} if files else {})}
 
 
 def _compare_own_splits(training: list[FlowDataset], validation: FlowDataset) -> Iterator[str]:

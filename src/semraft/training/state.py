@@ -20,6 +20,7 @@ from semraft.models.heads import is_of_head
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, copy_network, get_flow_loss
 from semraft.models.tensor_files import read_tensors
+from semraft.models.training_history import HISTORY
 from semraft.models.weights import (
     CHECKPOINT_VERSION,
     Checkpoint,
@@ -96,6 +97,8 @@ class TrainingState:
     """A snapshot after the last completed step, with copies of the values that an unfinished step changes."""
     buffers: tuple[Tensor, ...] = ()
     """In a snapshot, the batch norm statistics, which a forward pass changes. Empty if they are frozen."""
+    _history: str = ""
+    """What the weights were trained on, so that a checkpoint can be copied out of its run."""
 
     @property
     def scored(self) -> FlowNetwork:
@@ -169,6 +172,8 @@ class TrainingState:
             saved["batch_norm_revision"] = 1
         if self.plugins:
             saved["plugins"] = self.plugins
+        if self._history:
+            saved[HISTORY] = self._history
         if self.average is not None:
             saved["unaveraged"] = self.model.state_dict()
         # Serialize in memory first, because torch.save hides the cause if the disk is full.

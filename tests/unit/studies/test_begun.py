@@ -35,7 +35,7 @@ FOLDER = Path("st")
 def no_training(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(runner, "report", lambda *_: "")
-    monkeypatch.setattr("semraft.studies.data_checks.check_data", lambda *_: None)
+    monkeypatch.setattr("semraft.studies.data_checks.check_data", lambda *_: {"changes": []})
     monkeypatch.setattr("semraft.studies.data_checks.require_roots", lambda *_: None)
 
 

@@ -45,7 +45,7 @@ def pretend(patch):
     patch.setitem(
         sys.modules,
         "semraft.studies.data_checks",
-        SimpleNamespace(check_data=lambda *_: None, require_roots=None),
+        SimpleNamespace(check_data=lambda *_: {"changes": []}, require_roots=None),
     )
 
 

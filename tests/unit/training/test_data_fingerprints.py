@@ -6,7 +6,8 @@ from itertools import count
 import pytest
 
 from semraft.notices import SemraftWarning
-from semraft.training.data_fingerprints import find_changes, truth_checksums
+from semraft.training.data_changes import find_changes
+from semraft.training.data_fingerprints import truth_checksums
 from tests.unit.data.test_loader import make_dataset, read
 
 
@@ -21,7 +22,10 @@ def shifted(shifts_px):
 
 
 def test_computed_flow_is_compared_only_if_it_is_repeatable():
-    recorded = {"training_truth": {"one": truth_checksums(shifted(count(0, 0)), [0, 1])}}
+    recorded = {
+        "train": [{"name": "one"}],
+        "training_truth": {"one": truth_checksums(shifted(count(0, 0)), [0, 1])},
+    }
     assert not list(find_changes(recorded, [shifted(count(0, 0))], {}, {}))
     (change,) = find_changes(recorded, [shifted(count(1, 0))], {}, {})
     assert "one/000" in change

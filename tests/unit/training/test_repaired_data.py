@@ -7,7 +7,7 @@ import pytest
 import semraft
 from semraft.cli.main import run
 from semraft.data.mixture import sample_address
-from semraft.training.data_fingerprints import require_same_data
+from semraft.training.data_changes import require_same_data
 from semraft.training.run_data import data_record
 from tests.unit.data.streets import frame, labels, save
 
@@ -51,6 +51,6 @@ def test_only_the_file_that_stopped_a_run_may_be_replaced(tmp_path, capsys):
         save(tmp_path / "own" / named[0], mask)
     save(tmp_path / f"own/masks/{first}.png", 0 * mask)
     assert run(resume) == 2
-    assert "changed files" in capsys.readouterr().err
+    assert "8.png" in capsys.readouterr().err
     save(tmp_path / f"own/masks/{first}.png", mask)
     assert run(resume) == 0

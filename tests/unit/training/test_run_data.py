@@ -130,6 +130,7 @@ def test_a_run_is_resumed_on_the_data_it_began_with(
         require_same_data(less, training, drawn, "refuse")  # An older version recorded fewer fields.
     next(tmp_path.glob("viper/val/flow/*/*.npz")).unlink()
     fewer = validation_data(config)[0]
+    capsys.readouterr()
     with pytest.raises(ValueError, match=r"viper-val has 1 .*had 2"):
         require_same_data(record, training, fewer, "refuse")
     assert capsys.readouterr().err == ""

@@ -8,10 +8,14 @@ fingerprints are still compared, and the report lists them.
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from semraft.results.analysis.runs import Run, truth_of
+from semraft.results.analysis.inputs import (
+    have_comparable_batches,
+    training_differences,
+    validation_difference,
+)
+from semraft.results.analysis.runs import Run
 from semraft.results.analysis.study_file import machine_fields
 from semraft.results.analysis.variants import Counted, comparable, differences
-from semraft.runs.schema import TruthChecksums, changed_truth
 
 FINGERPRINTS = {
     "initial_weights": "initial weights",
@@ -112,33 +116,13 @@ def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> No
     by_length = [[run for run in runs if run.steps == steps] for steps in {run.steps for run in runs}]
     for split in dict.fromkeys(split for run in runs for split in run.splits):
         if not all(comparable(group, split) for group in by_length):
+            found = validation_difference([run for run in runs if split in run.splits], split)
             raise ValueError(
                 f"cannot compare the runs: their last validations on {split} differ in pairs, data or step"
+                + (f": {found.one.name} and {found.other.name} have other {found.what}" if found else "")
             )
-    for name, found in training_data(runs).items():
-        if len(found) > 1:
-            raise ValueError(f"the training dataset {name} differs between {' and '.join(found.values())}")
-
-
-def training_data(runs: Sequence[Run]) -> dict[str, dict[str, str]]:
-    """Return the distinct fingerprints of each training dataset, with the first run that has each one."""
-    found: dict[str, dict[str, str]] = {}
-    first_truth: dict[str, TruthChecksums] = {}
-    for run in runs:
-        for entry in run.environment.get("data", {}).get("train", []):
-            name = training_set_name(run, str(entry.get("name")))
-            fingerprint = str(entry.get("fingerprint"))
-            truth = truth_of(run, "training_truth", str(entry.get("name")))
-            if truth and changed_truth(first_truth.setdefault(name, truth), truth):
-                fingerprint += " with other ground truth"
-            found.setdefault(name, {}).setdefault(fingerprint, run.name)
-    return found
-
-
-def training_set_name(run: Run, name: str) -> str:
-    """Return the name of a training dataset, with the number of pairs if the run limits it."""
-    pairs = run.config.get("data.train_pairs")
-    return f"{name} ({pairs} pairs)" if pairs else name
+    for name, (one, other, what, _) in training_differences(runs).items():
+        raise ValueError(f"the training dataset {name} differs between {one.name} and {other.name}: {what}")
 
 
 def _shared_between_seeds(run: Run, earlier: Run) -> Iterator[str]:
@@ -161,5 +145,6 @@ def _unshared(run: Run, partner: Run) -> Iterator[str]:
         group = "model." if name == "initial_weights" else "data."
         own, other = run.fingerprints.get(name), partner.fingerprints.get(name)
         is_explained = any(field.startswith(group) for field in changed)
+        is_explained |= name == "first_batches" and not have_comparable_batches(run, partner)
         if None not in (own, other) and own != other and not is_explained:
             yield meaning

@@ -12,11 +12,15 @@ from pathlib import Path
 from typing import Any
 
 from semraft.results.analysis.conclusion import MAX_LISTED, counted, judged, list_words, quoted, with_unit
+from semraft.results.analysis.inputs import (
+    have_same_validation,
+    with_study_weights,
+)
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.outcome import answer_metrics, find_outcomes
 from semraft.results.analysis.paired_effects import compare_variant
 from semraft.results.analysis.records import Direction, InitialScores, JointComparison, ValidationSet
-from semraft.results.analysis.runs import Run, have_same_truth, load_run
+from semraft.results.analysis.runs import Run, load_run
 from semraft.results.analysis.study_file import INITIAL, RUNS, start_of
 from semraft.results.analysis.variants import Counted, lower_is_better, mean_metrics
 from semraft.runs.directory import METRICS
@@ -28,14 +32,17 @@ NAME = "initial weights"
 
 def scored_starts(study: Path) -> list[Run]:
     """Load the runs in which a study has scored its initial weights."""
-    return [load_run(path.parent) for path in sorted(study.glob(f"{INITIAL}/{RUNS}/*/{METRICS}"))]
+    return [
+        with_study_weights(load_run(path.parent))
+        for path in sorted(study.glob(f"{INITIAL}/{RUNS}/*/{METRICS}"))
+    ]
 
 
 def initial_of(run: Run, split: str, scored: Sequence[Run]) -> Run | None:
     """Return the scores of a run's initial weights on a validation set, as a run that ends at step 0."""
     for other in scored:
-        same_pairs = split in other.splits and other.validation(split) == run.validation(split)
-        if same_pairs and have_same_truth([run, other], split) and _has_same_start(run, other):
+        same_data = split in other.splits and have_same_validation([run, other], split)
+        if same_data and _has_same_start(run, other):
             return other
     if 0 in run.logged.get(split, {}) and run.final(split)[0] > 0:
         return replace(run, logged={split: {0: run.logged[split][0]}}, per_sample={}, pair_files={})

@@ -275,3 +275,7 @@ class Summary(TypedDict):
     """The step that the user selected, or None for the end of training."""
     by_step: list[StepResult]
     controls: list[ControlResult]
+    versions: NotRequired[list[str]]
+    """A sentence for each plugin file and file of initial weights that differs between the runs."""
+    changes: NotRequired[list[str]]
+    """How the files of a study differed from those of its runs at its last command."""

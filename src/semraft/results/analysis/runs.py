@@ -8,9 +8,8 @@ import math
 import zipfile
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import combinations
 from pathlib import Path
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 from jaxtyping import Bool, Float16, Float64, UInt8
@@ -27,9 +26,7 @@ from semraft.runs.schema import (
     MetricsLine,
     RunFields,
     SkippedLine,
-    TruthChecksums,
     VerdictFile,
-    changed_truth,
     condition_of,
 )
 from semraft.runs.scores import EPE, zero_flow_name
@@ -117,8 +114,7 @@ class Run:
     def validation(self, split: str) -> dict[str, Any]:
         """Return the `ids` and the `fingerprint` of the pairs that a split was validated on."""
         draw = self.environment.get("data", {}).get("validation", {}).get(split, {})
-        # `trained_on` describes the run, not the validation set.
-        return {name: value for name, value in draw.items() if name != "trained_on"}
+        return {name: value for name, value in draw.items() if name in ("ids", "fingerprint")}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -211,22 +207,11 @@ def complete_objects(runs: Sequence[Run], deciding: str) -> None:
             add_objects(scores)
 
 
-def truth_of(run: Run, part: Literal["training_truth", "validation_truth"], name: str) -> TruthChecksums:
-    """Return the checksums of a dataset's ground truth. Runs before release 0.9.0 have none."""
-    return dict(run.environment.get("data", {}).get(part, {}).get(name, {}))
-
-
 def have_same_truth(runs: Sequence[Run], split: str) -> bool:
-    """Return whether nothing shows that runs were validated against different ground truth.
+    """Return whether the error of zero flow, which depends only on the ground truth, is equal in all runs.
 
-    Beside the checksums, the error of zero flow depends only on the ground truth. It reveals most changes
-    during a run, and between runs without checksums.
+    It reveals most changes during a run, and between runs without checksums.
     """
-    for one, other in combinations(runs, 2):
-        if changed_truth(
-            truth_of(one, "validation_truth", split), truth_of(other, "validation_truth", split)
-        ):
-            return False
     finals = [run.final(split)[1] for run in runs]
     errors = [scores.get(zero_flow_name(EPE), math.nan) for scores in finals if not scores.get("skipped")]
     known = list(filter(math.isfinite, errors))

@@ -19,16 +19,22 @@ from semraft.results.analysis.comparability import (
     without_fingerprints,
 )
 from semraft.results.analysis.conclusion import MAX_LISTED, METRIC, judged
+from semraft.results.analysis.earlier_run import as_validated_at
 from semraft.results.analysis.headline import headline
 from semraft.results.analysis.initial import compare_with_initial, describe_changes, direction, scored_starts
+from semraft.results.analysis.inputs import (
+    describe_versions,
+    have_same_validation,
+    with_study_weights,
+)
 from semraft.results.analysis.introduction import default_question, describe_setup
 from semraft.results.analysis.label_claims import compare_with_controls, describe_labels, pair_with_controls
 from semraft.results.analysis.metric_names import require_deciding_metric, weighted_metrics
 from semraft.results.analysis.outcome import find_outcomes
 from semraft.results.analysis.paired_effects import compare_variant
 from semraft.results.analysis.records import Comparison, Summary, ValidationSet
-from semraft.results.analysis.runs import Run, complete_objects, have_same_truth, health_of, load_run
-from semraft.results.analysis.steps import at_step, compare_each_step, require_step, validated_steps
+from semraft.results.analysis.runs import Run, complete_objects, health_of, load_run
+from semraft.results.analysis.steps import compare_each_step, require_step, validated_steps
 from semraft.results.analysis.study_file import (
     DEFAULT_METRIC,
     RUNS,
@@ -43,6 +49,7 @@ from semraft.results.analysis.wording import terms_of, weighted_classes
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.runs.scores import HEAD_TITLES
+from semraft.runs.study_layout import read_inputs
 from semraft.storage.atomic import json_ready, write_text
 
 SUMMARY = "summary.json"
@@ -65,14 +72,15 @@ def _is_finished(run: Run) -> bool:
 
 def _begun_runs(study: Path) -> list[Run]:
     begun = [path for path in _run_folders(study) if all((path / n).is_file() for n in (CONFIG, ENVIRONMENT))]
-    return as_planned(with_moved_starts([load_run(path) for path in begun], study), read_study(study))
+    runs = [with_study_weights(load_run(path)) for path in begun]
+    return as_planned(with_moved_starts(runs, study), read_study(study))
 
 
 def _runs_at(study: Path, step: int) -> list[Run]:
     """Load the runs that were validated at a step, including those that failed later or are still running."""
     runs = _begun_runs(study)
     require_step(runs, step)
-    return [at_step(run, step) for run in runs if step in validated_steps(run)]
+    return [as_validated_at(run, step) for run in runs if step in validated_steps(run)]
 
 
 def default_metric(runs: Sequence[Run]) -> str:
@@ -112,6 +120,7 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Su
         entry["path"] = Path(entry["path"]).relative_to(study).as_posix()
     finished = {run.path for run in runs}
     numbers["missing"] = [path.name for path in _run_folders(study) if path not in finished]
+    numbers["changes"] = read_inputs(study).get("changes", [])
     if step is None:
         write_text(study / SUMMARY, json.dumps(numbers, indent=1, allow_nan=False) + "\n")
     return runs, numbers
@@ -223,6 +232,7 @@ def compare(
         "step": step if any(run.steps != step for run in runs) else None,
         "by_step": list(compare_each_step(paired, references, _with_same_pairs(runs, list(splits)), metric)),
         "controls": [test.to_json() for test in tests],
+        "versions": list(describe_versions(runs).values()),
     }
     for result, outcome in zip(numbers["verdict"]["results"], outcomes, strict=True):
         pairing = pairings[outcome.variant]
@@ -246,12 +256,7 @@ def _weighted_metrics(runs: Sequence[Run], comparisons: Sequence[Comparison]) ->
 
 def _with_same_pairs(runs: Sequence[Run], splits: Sequence[str]) -> list[str]:
     """Return the validation sets that have the same pairs, data and ground truth in all runs."""
-    drawn = {split: [run.validation(split) for run in runs if split in run.splits] for split in splits}
-    return [
-        split
-        for split, found in drawn.items()
-        if all(entry == found[0] for entry in found) and have_same_truth(runs, split)
-    ]
+    return [split for split in splits if have_same_validation(runs, split)]
 
 
 def _complete_answer(numbers: Summary) -> None:

@@ -5,6 +5,7 @@ import json
 import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import combinations
 from typing import Any
 
 import numpy as np
@@ -12,7 +13,12 @@ import numpy as np
 from semraft.config import TermConfig, term_text
 from semraft.config.resumable import PLACES, RESUMABLE_FIELDS
 from semraft.metrics import ALL, METRICS, Metric, metric_name, split_metric_name
-from semraft.results.analysis.runs import Run, have_same_truth
+from semraft.results.analysis.inputs import (
+    group_versions,
+    have_same_validation,
+    version_differences,
+)
+from semraft.results.analysis.runs import Run
 from semraft.results.analysis.study_file import machine_fields
 
 Counted = Mapping[str, Mapping[int, Run]]
@@ -41,8 +47,20 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
     """Group runs whose configurations differ only in SAME_VARIANT_FIELDS, keeping their order.
 
     If the run directories are called NAME-seedK, as in a study, the variant is called NAME. Otherwise it is
-    named after its recipe, followed by the differing settings if a recipe was run with several.
+    named after its recipe, followed by the differing settings if a recipe was run with several. If one seed
+    was run with several versions of a plugin or of the initial weights, each version is a variant.
     """
+    named = {}
+    for name, group in _by_settings(runs).items():
+        repeated = ((one, other) for one, other in combinations(group, 2) if one.seed == other.seed)
+        if any(any(version_differences(*pair)) for pair in repeated):
+            named |= {f"{name} version={n}": own for n, own in enumerate(group_versions(group), 1)}
+        else:
+            named[name] = group
+    return named
+
+
+def _by_settings(runs: Sequence[Run]) -> dict[str, list[Run]]:
     # A study may compare variants that differ in nothing else.
     members = _group_runs(runs, by_folder=bool(method_differences(runs)))
     folders = [(name, group) for group in members for name in {_folder_name(run) for run in group}]
@@ -129,9 +147,9 @@ def short_setting(value: Any) -> str:
 
 def comparable(runs: Sequence[Run], split: str) -> bool:
     """Return whether all runs were last validated on the same pairs and data, and at the same step."""
-    scored = [(run.validation(split), *run.final(split)) for run in runs if split in run.splits]
-    recorded = [(draw, step, metrics.get("pairs")) for draw, step, metrics in scored]
-    return all(entry == recorded[0] for entry in recorded) and have_same_truth(runs, split)
+    finals = [run.final(split) for run in runs if split in run.splits]
+    recorded = [(step, metrics.get("pairs")) for step, metrics in finals]
+    return all(entry == recorded[0] for entry in recorded) and have_same_validation(runs, split)
 
 
 def covers_same_pixels(metric: str, scores: Sequence[Mapping[str, float | None]]) -> bool:

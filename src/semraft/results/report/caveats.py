@@ -8,12 +8,17 @@ from typing import Literal, NamedTuple
 
 from semraft.metrics import split_metric_name
 from semraft.notices import join_some
-from semraft.results.analysis.comparability import training_data
 from semraft.results.analysis.conclusion import counted, list_words, name_variants, quoted
+from semraft.results.analysis.inputs import (
+    describe_versions,
+    training_differences,
+    validation_difference,
+)
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run, broken_losses, have_same_truth, health_of
 from semraft.results.analysis.variants import covers_same_pixels, variants
+from semraft.runs.data_records import validation_record
 
 MAX_NAMED = 10
 """The maximum number of missing runs that a caveat lists. A partly run study can have a hundred of them."""
@@ -29,9 +34,14 @@ class Caveat(NamedTuple):
 def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]:
     """Return the caveats of runs, and of their summary if it is given, with the most severe first."""
     found = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs)]
+    found += [Caveat("stop", text) for text in describe_versions(runs).values()]
     found += [] if numbers and numbers["verdict"]["checks_fit"] else _seed_caveats(runs)
     if numbers:
         found += [*_step_caveats(numbers), *_length_caveats(numbers), *_metric_caveats(numbers)]
+        found += _reference_caveats(numbers)
+        found += [
+            Caveat("warning", f"The inputs have changed: {text}.") for text in numbers.get("changes", [])
+        ]
     for field in ("semraft", "commit", "torch", "device"):
         versions = list(dict.fromkeys(str(run.environment.get(field)) for run in runs))
         if len(versions) > 1:
@@ -94,6 +104,13 @@ def _length_caveats(numbers: Summary) -> Iterable[Caveat]:
             yield Caveat("warning", f"{text} and {quoted(reference)} ends at step {steps[reference]}.")
 
 
+def _reference_caveats(numbers: Summary) -> Iterable[Caveat]:
+    for name, reference in numbers["against"].items():
+        if reference not in numbers["variants"]:
+            text = f"{quoted(name)} gets no verdict, because its reference {quoted(reference)}"
+            yield Caveat("warning", f"{text} has no finished run.")
+
+
 def _metric_caveats(numbers: Summary) -> Iterable[Caveat]:
     chosen = numbers["verdict"]["metric"]
     replaced = [result["split"] for result in numbers["verdict"]["results"] if result["metric"] != chosen]
@@ -103,7 +120,7 @@ def _metric_caveats(numbers: Summary) -> Iterable[Caveat]:
 
 
 def _about_one(run: Run) -> Iterable[str]:
-    if run.last_step < run.steps:
+    if run.last_step < (run.result_step or run.steps):
         yield f"stopped or still running at step {run.last_step} of {run.steps}."
     for entry in run.environment.get("extensions", []):
         yield (
@@ -136,12 +153,12 @@ def _about_one(run: Run) -> Iterable[str]:
 def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
     for split in dict.fromkeys(split for run in runs for split in run.splits):
         scored = [run for run in runs if split in run.splits]
-        draws = [run.validation(split) for run in scored]
+        found = validation_difference(scored, split)
         differs = ""
-        if any(draw.get("ids") != draws[0].get("ids") for draw in draws):
+        if found and found.what.kind == "pairs":
             differs = "the runs were validated on different pairs"
-        elif any(draw.get("fingerprint") != draws[0].get("fingerprint") for draw in draws):
-            differs = "the validation data differs between runs"
+        elif found:
+            differs = f"the validation data differs between runs, in its {found.what}"
         elif not have_same_truth(scored, split):
             differs = "the ground truth differs between runs"
         if differs:
@@ -150,14 +167,19 @@ def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
             text = f"{split}: the regions {join_some(regions, MAX_NAMED)} differ between runs"
             why = "The runs used other labels, or were scored by different releases."
             yield Caveat("warning", f"{text}, so their scores are not compared. {why}")
+        records = [validation_record(run.environment.get("data", {}), split) for run in scored]
+        had = [record.checked_roles | record.roles.keys() for record in records if record.truth]
+        read = {role for record in records if record.files for role in record.checked_roles}
+        if not differs and (roles := sorted(role for role in read if not all(role in own for own in had))):
+            text = f"{split}: only some runs were scored with the files of {', '.join(roles)}"
+            yield Caveat("warning", f"{text}, so the scores that need them are not compared.")
         last = sorted({run.final(split)[0] for run in scored})
         if len(last) > 1:
             text = f"{split}: the last validations are at different steps ({', '.join(map(str, last))})."
             yield Caveat("warning", f"{text} No best value is marked.")
-    for name, found in training_data(runs).items():
-        if len(found) > 1:
-            text = f"The training dataset {name} differs between runs"
-            yield Caveat("stop", f"{text}, which may explain differences.")
+    for name, (one, other, what, _) in training_differences(runs).items():
+        text = f"The training dataset {name} differs between runs, which may explain differences"
+        yield Caveat("stop", f"{text}: {one.name} and {other.name} have other {what}.")
 
 
 def _unequal_regions(runs: Sequence[Run], split: str) -> list[str]:

@@ -15,12 +15,15 @@ from semraft.notices import option
 from semraft.ops.color import color_wheel_legend
 from semraft.results.analysis.comparability import FINGERPRINTS
 from semraft.results.analysis.conclusion import OUTCOMES, format_change, format_interval, quoted, with_unit
+from semraft.results.analysis.earlier_run import as_validated_at
 from semraft.results.analysis.headline import main_metric
 from semraft.results.analysis.initial import NAME, initial_of, scored_starts
+from semraft.results.analysis.inputs import (
+    with_common_weights,
+)
 from semraft.results.analysis.metric_names import explain_metrics, metric_label
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run, health_of, load_run
-from semraft.results.analysis.steps import at_step
 from semraft.results.analysis.study_file import RUNS, STUDY
 from semraft.results.analysis.summary import compare, default_metric, summarize_study
 from semraft.results.analysis.variants import differences, lower_is_better, short_setting, variants
@@ -109,8 +112,10 @@ def write_report(
         runs = [load_run(path) for path in {path.resolve(): path for path in folders}.values()]
         studies = {run.path.resolve().parents[1] for run in runs if run.path.resolve().parent.name == RUNS}
         scored = [start for study in sorted(studies) for start in scored_starts(study)]
+        named = with_common_weights([*runs, *scored])
+        runs, scored = named[: len(runs)], named[len(runs) :]
         if step is not None:
-            runs = [at_step(run, step) for run in runs]
+            runs = [as_validated_at(run, step) for run in runs]
         base = next(iter(variants(runs)))
         numbers = compare(runs, {}, base, None, metric or default_metric(runs), scored, step)
     shown = _without_pictures([*runs, *scored], without_pictures)

@@ -1,0 +1,151 @@
+"""The differences between what runs have read: their data, their initial weights and their plugins' code."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from itertools import combinations, product
+from typing import NamedTuple
+
+from semraft.config.run import read_settings
+from semraft.results.analysis.runs import Run, have_same_truth
+from semraft.runs.data_records import (
+    DataRecord,
+    Difference,
+    find_difference,
+    training_records,
+    validation_record,
+)
+from semraft.runs.study_layout import JOBS, read_inputs, study_of
+from semraft.storage.paths import absolute_path
+from semraft.storage.user_code import PluginRecord, changed_files
+
+
+class DataDifference(NamedTuple):
+    """Two runs that have read different data under one name."""
+
+    one: Run
+    other: Run
+    what: Difference
+    pairs: tuple[int | None, int | None]
+
+
+def training_differences(runs: Sequence[Run]) -> dict[str, DataDifference]:
+    """Return a difference for each training set that has one."""
+    by_name: dict[str, list[tuple[Run, DataRecord]]] = {}
+    for run in runs:
+        limit = run.config.get("data.train_pairs")
+        for name, record in training_records(run.environment.get("data", {})).items():
+            by_name.setdefault(f"{name} ({limit} pairs)" if limit else name, []).append((run, record))
+    return {name: found for name, records in by_name.items() if (found := _first_difference(records))}
+
+
+def validation_difference(runs: Sequence[Run], split: str) -> DataDifference | None:
+    """Return a difference between the runs' records of a validation set."""
+    return _first_difference((run, validation_record(run.environment.get("data", {}), split)) for run in runs)
+
+
+def have_same_validation(runs: Sequence[Run], split: str) -> bool:
+    """Return whether the runs that were validated on a split had the same pairs, files and ground truth."""
+    scored = [run for run in runs if split in run.splits]
+    return not validation_difference(scored, split) and have_same_truth(scored, split)
+
+
+def _first_difference(records: Iterable[tuple[Run, DataRecord]]) -> DataDifference | None:
+    distinct: list[tuple[Run, DataRecord]] = []
+    for run, record in records:
+        if all(record != known for _, known in distinct):
+            for earlier, known in distinct:
+                if what := find_difference(known, record):
+                    return DataDifference(earlier, run, what, (known.pairs, record.pairs))
+            distinct.append((run, record))
+    return None
+
+
+def have_comparable_batches(one: Run, other: Run) -> bool:
+    """Return whether `first_batches` covers the same fields. Up to 0.10.0, it covered unread ones too."""
+    kinds = []
+    for run in (one, other):
+        data = run.environment.get("data", {})
+        kinds.append("required" in data or [record.roles for record in training_records(data).values()])
+    return kinds[0] == kinds[1]
+
+
+def with_study_weights(run: Run) -> Run:
+    """Give a run's initial weights the name that its study has for them, if it has read a copy."""
+    name = read_inputs(study_of(run.path)).get("weights", {}).get(run.config.get("model.weights", ""))
+    job = absolute_path(run.path).parent.parent / JOBS / f"{run.path.name}.json"
+    if name and job.is_file() and read_settings(job).get("model.weights") == name:
+        return _with_weights(run, name)
+    return run
+
+
+def with_common_weights(runs: Sequence[Run]) -> list[Run]:
+    """Give initial weights with the same tensors one name, wherever each run has found them."""
+    firsts = [next((one for one in runs if _have_same_tensors(one, run)), None) for run in runs]
+    return [
+        _with_weights(run, first.config["model.weights"]) if first else run
+        for run, first in zip(runs, firsts, strict=True)
+    ]
+
+
+def _with_weights(run: Run, name: str) -> Run:
+    return replace(run, config=run.config | {"model.weights": name})
+
+
+def _have_same_tensors(one: Run, other: Run) -> bool | None:
+    """Compare the initial weights that two runs have read from a user's files. None means unknown."""
+    files = [run.environment.get("weights_sha256") for run in (one, other)]
+    tensors = [run.environment.get("initial_tensors") for run in (one, other)]
+    if not all(files):
+        return None
+    if all(tensors):
+        return bool(tensors[0] == tensors[1])
+    if files[0] == files[1]:
+        return True
+    # The remaining digest omits the heads, and includes the new weights of a conditioning.
+    if any(
+        run.config.get("model.heads") or run.config.get("model.conditioning") != "none"
+        for run in (one, other)
+    ):
+        return None
+    return one.fingerprints.get("initial_weights") == other.fingerprints.get("initial_weights")
+
+
+def version_differences(one: Run, other: Run) -> Iterator[str]:
+    """Name the code and the initial weights that two runs know by one name, but that differ."""
+    weights = one.config.get("model.weights")
+    if weights == other.config.get("model.weights") and _have_same_tensors(one, other) is False:
+        yield f"the initial weights {weights}"
+    for plugin, its in product(_plugins(one), _plugins(other)):
+        if plugin["name"] == its["name"] or set(plugin["parts"]) & set(its["parts"]):
+            yield from (f"the plugin file {file}" for file in changed_files(plugin, its))
+
+
+def _plugins(run: Run) -> list[PluginRecord]:
+    return list(run.environment.get("plugins", []))
+
+
+def group_versions(runs: Sequence[Run]) -> list[list[Run]]:
+    """Group the runs that have no `version_differences`."""
+    groups: list[list[Run]] = []
+    for run in runs:
+        for group in groups:
+            if not any(any(version_differences(member, run)) for member in group):
+                group.append(run)
+                break
+        else:
+            groups.append([run])
+    return groups
+
+
+def describe_versions(runs: Sequence[Run]) -> dict[str, str]:
+    """Return a sentence for each of the `version_differences`, which lists the runs of each version."""
+    affected: dict[str, set[int]] = {}
+    for (first, one), (second, other) in combinations(enumerate(runs), 2):
+        for subject in version_differences(one, other):
+            affected.setdefault(subject, set()).update((first, second))
+    sentences = {}
+    for subject, numbers in affected.items():
+        groups = group_versions([runs[number] for number in sorted(numbers)])
+        names = " / ".join(", ".join(run.name for run in group) for group in groups)
+        sentences[subject] = f"The runs used different versions of {subject}: {names}."
+    return sentences

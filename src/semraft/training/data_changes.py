@@ -1,0 +1,216 @@
+"""The check that a run's datasets still have the files that it has recorded."""
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+from semraft.config import RunConfig
+from semraft.data import MADE
+from semraft.evaluation.validate import Validation
+from semraft.notices import warn
+from semraft.runs.data_records import (
+    DataRecord,
+    Difference,
+    find_difference,
+    training_records,
+    validation_record,
+)
+from semraft.runs.directory import ENVIRONMENT, write_text
+from semraft.runs.schema import Environment, RunData, changed_truth
+from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, OwnTable
+from semraft.storage.checksums import FRAME_ROLES
+from semraft.storage.records import read_json
+from semraft.training.data_fingerprints import (
+    Use,
+    classes_digest,
+    fingerprints_with,
+    read_files,
+    split_reading,
+    truth_checksums,
+    use_of,
+)
+from semraft.training.refused_files import RefusedFile
+
+
+class _Set(NamedTuple):
+    """A training or validation set as it is now, and its record."""
+
+    title: str
+    dataset: FlowDataset
+    indices: Sequence[int]
+    use: Use
+    recorded: DataRecord
+
+
+def find_changes(
+    recorded: RunData,
+    training: list[FlowDataset],
+    validation: Validation,
+    refused: Mapping[str, RefusedFile],
+    allows_corrupt: bool = False,
+    config: RunConfig | None = None,
+) -> Iterator[str]:
+    """Describe each dataset that differs from a run's record. Without `config`, all files count as read.
+
+    A class table may gain rows, and the `refused` files may change, because the run's own errors ask for
+    that. Synthetic datasets have no files and are not checked. With `allows_corrupt`, only a change of ground
+    truth that can still be read counts.
+    """
+    for one in _sets(recorded, training, validation, config):
+        present = _present_record(one, refused)
+        if allows_corrupt:
+            difference = _find_readable_change(one, present)
+        elif one.recorded.files:
+            difference = find_difference(one.recorded, present)
+        else:
+            difference = _compare_fingerprint(one, present, refused)
+        if difference:
+            yield f"{one.title} has {_describe(difference, one)}"
+
+
+def find_lost_scores(recorded: RunData, validation: Validation, config: RunConfig) -> Iterator[str]:
+    """Describe the removed files that only divide a run's scores into regions and classes."""
+    for one in _sets(recorded, [], validation, config):
+        if roles := sorted(_removed_roles(one) - one.use.unread - one.use.needed):
+            yield f"{one.title} has lost files of {', '.join(roles)}, on which scores by region depend"
+
+
+def _sets(
+    recorded: RunData, training: list[FlowDataset], validation: Validation, config: RunConfig | None
+) -> list[_Set]:
+    sets = []
+    for dataset in training:
+        if record := training_records(recorded).get(dataset.name):
+            use = use_of(config, dataset, "train")
+            sets.append(_Set(f"training set {dataset.name}", dataset, range(len(dataset)), use, record))
+    for split, (dataset, indices) in validation.items():
+        use = use_of(config, dataset, "validation")
+        sets.append(
+            _Set(f"validation set {split}", dataset, indices, use, validation_record(recorded, split))
+        )
+    return [one for one in sets if one.dataset.name not in MADE]
+
+
+def _present_record(one: _Set, refused: Mapping[str, RefusedFile]) -> DataRecord:
+    """Record the present files, as far as the run has recorded them. The fingerprint is left out."""
+    dataset, recorded = one.dataset, one.recorded
+    files = read_files(dataset, one.indices, one.use, refused)
+    classes = recorded.files and recorded.files.get("classes")
+    if files and classes and files.get("classes", classes) != classes:
+        has_gained_rows = classes in map(classes_digest, dataset.earlier_readings())
+        files["classes"] = classes if has_gained_rows else files["classes"]
+    checked = [index for index, pair in enumerate(dataset.pairs) if pair.id in recorded.truth]
+    return DataRecord(
+        pairs=recorded.pairs and len(one.indices),
+        ids=recorded.ids and [dataset.pairs[index].id for index in one.indices],
+        fingerprint=None,
+        files=files,
+        truth=truth_checksums(dataset, checked, one.use.unread, refused),
+    )
+
+
+def _compare_fingerprint(
+    one: _Set, present: DataRecord, refused: Mapping[str, RefusedFile]
+) -> Difference | None:
+    """Compare a record that has one fingerprint of all files, and at most checksums to tell their roles."""
+    dataset, recorded = one.dataset, one.recorded
+    difference = find_difference(recorded, present._replace(fingerprint=recorded.fingerprint))
+    if difference or recorded.fingerprint is None:
+        return difference
+    readings = [dataset.reading, *dataset.earlier_readings()]
+    if recorded.fingerprint in fingerprints_with(dataset, readings, refused):
+        return None
+    added = present.roles.keys() - recorded.roles.keys() if recorded.checked_roles else set()
+    removed = _removed_roles(one)
+    dispensable = set(OPTIONAL_FIELDS) - one.use.needed
+    if needed := (added | removed) - dispensable:
+        return Difference("files", min(needed))
+    if removed:  # The fingerprint cannot be computed without these files, so the checksums must suffice.
+        return None
+    readings.append(f"(None, {split_reading(dataset.reading)[1]})")  # The classes came with the labels.
+    is_same = recorded.fingerprint in fingerprints_with(dataset, readings, refused, added)
+    return None if is_same else Difference("files")
+
+
+def _removed_roles(one: _Set) -> set[str]:
+    truth = one.recorded.truth
+    removed = (
+        truth[pair.id].keys() - one.dataset.roles_of(pair) for pair in one.dataset.pairs if pair.id in truth
+    )
+    return set().union(*removed) - {"decoded"}
+
+
+def _find_readable_change(one: _Set, present: DataRecord) -> Difference | None:
+    indices = {pair.id: index for index, pair in enumerate(one.dataset.pairs)}
+    for pair, role in changed_truth(one.recorded.truth, present.truth):
+        try:
+            one.dataset[indices[pair]]
+        except DamagedFile:
+            continue
+        return Difference("ground truth", role, pair)
+    return None
+
+
+def _describe(difference: Difference, one: _Set) -> str:
+    dataset = one.dataset
+    if difference.kind == "pairs":
+        cause = "".join(f" ({problem.path} is {problem.kind})" for problem in dataset.problems[:1])
+        if len(one.indices) == one.recorded.pairs:
+            return f"other pairs than when the run began{cause}"
+        return f"{len(one.indices)} pairs, but had {one.recorded.pairs} when the run began{cause}"
+    for pair in dataset.pairs:
+        if pair.id == difference.pair:
+            file = pair.files.get(difference.role, pair.id)
+            return f"changed {difference.kind}, such as {file} ({difference.role})"
+    if isinstance(dataset.label_table, OwnTable) and difference in (
+        Difference("files"),
+        Difference("classes"),
+    ):
+        kind = "classes" if one.recorded.files else "files or classes"
+        return f"changed {kind} (a class table may only gain rows at its end)"
+    return f"changed {difference}"
+
+
+def require_same_data(
+    recorded: RunData,
+    training: list[FlowDataset],
+    validation: Validation,
+    damaged: Literal["refuse", "skip"],
+    refused: Mapping[str, RefusedFile] | None = None,
+    config: RunConfig | None = None,
+) -> list[str]:
+    """Check that a resumed run has the same data as when it started, and return the warnings.
+
+    A single missing pair changes the sample order and the validation mean. If corrupt pairs may be skipped, a
+    change only prints a warning.
+
+    Raises:
+        ValueError: A dataset has changed.
+    """
+    changes = list(find_changes(recorded, training, validation, refused or {}, config=config))
+    if changes and damaged == "refuse":
+        raise ValueError(f"{changes[0]}: restore its files, or start a new run from the last weights")
+    changes += find_lost_scores(recorded, validation, config) if config else ()
+    for change in changes:
+        warn(change)
+    return changes
+
+
+def record_changes(run: Path, changes: Sequence[str], validation: Validation, config: RunConfig) -> None:
+    """Add the accepted changes to a resumed run's record, and the new files that it will be scored on."""
+    if not (run / ENVIRONMENT).exists():
+        return
+    environment = read_json(run / ENVIRONMENT, Environment)
+    before = json.dumps(environment, indent=2)
+    if changes:
+        environment["warnings"] = list(dict.fromkeys([*environment.get("warnings", []), *changes]))
+    for one in _sets(environment.get("data", {}), [], validation, config):
+        truth = one.recorded.truth
+        for index in one.indices if one.recorded.files else ():
+            pair = one.dataset.pairs[index]
+            known = {*FRAME_ROLES, *one.use.unread, *truth.get(pair.id, ())}
+            if pair.id in truth and one.dataset.roles_of(pair) - known:
+                truth[pair.id] |= truth_checksums(one.dataset, [index], known)[pair.id]
+    if (text := json.dumps(environment, indent=2)) != before:
+        write_text(run / ENVIRONMENT, text)
