@@ -11,6 +11,7 @@ WRITERS = {
     "classes": "write_classes.py",
     "objects": "write_objects.py",
     "checksums": "write_checksums.py",
+    "requests": "write_requests.py",
 }
 """The script that writes each kind of files."""
 

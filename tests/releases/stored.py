@@ -22,6 +22,11 @@ SLOW = {
     ("afe0309e", "prediction"),
     ("0bb8fdbc", "classes"),
     ("0bb8fdbc", "objects"),
+    ("0bb8fdbc", "training"),
+    ("0bb8fdbc", "prediction"),
+    ("9d6a8887", "classes"),
+    ("9d6a8887", "objects"),
+    ("9d6a8887", "checksums"),
 }
 """The files that only `make test-all` opens. CI opens the same kind from a neighboring release."""
 

@@ -238,7 +238,8 @@ def test_a_folder_of_adapt_resumes_and_keeps_its_files(written, stage, monkeypat
         assert "held-out pairs" in run(f"adapt drive --out adapt-{stage} {ADAPT}")
     assert all(file.read_bytes() == content for file, content in before.items())
     assert [line["step"] for line in training_lines(f"adapt-{stage}")][-1] == 2
-    left_out = 1 if stage == "copied" else 0  # A new table omits the pair before the held-out ones.
+    # From 0.10.0 on, a table omits the pair before the held-out ones.
+    left_out = 1 if stage == "copied" or written.name.startswith(RELEASES[10:]) else 0
     assert len(rows_of(targets / "pairs.csv")) == JOB_FRAMES - 1 - left_out
 
 

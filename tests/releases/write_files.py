@@ -152,13 +152,24 @@ def write_frames() -> None:
         cv2.imwrite(f"frames/{number:06}.png", np.roll(made_up_images()[0], number, axis=1))
 
 
-def write_labels_and_flow() -> None:
-    """Write the folders of `semraft label` and `semraft predict`. Fixed labels replace the detector's."""
+def fixed_labels() -> AbstractContextManager[object]:
+    """Replace the detector by `made_up_labels`."""
     from semraft.inference.labeling import labeler
 
+    return patch.multiple(
+        labeler.Labeler,
+        create=True,
+        __init__=Mock(return_value=None),
+        __call__=Mock(return_value=labeler.ImageLabels(*made_up_labels())),
+        description="a test",
+        notice="",
+    )
+
+
+def write_labels_and_flow() -> None:
+    """Write the folders of `semraft label` and `semraft predict`."""
     write_frames()
-    model = Mock(return_value=labeler.ImageLabels(*made_up_labels()), notice="")
-    with patch.object(labeler, "Labeler", return_value=model):
+    with fixed_labels():
         run("label frames --out frames")
     run(f"predict frames --out flow {PLAIN_FLOW}")
 

@@ -1,0 +1,99 @@
+"""Write runs, packs and predictions that record what they were made from into the working directory.
+
+`history.run_at_commit` runs this script with release 0.10.0 or a later one.
+"""
+
+import os
+import pickle
+import shutil
+from importlib import import_module
+from pathlib import Path
+from unittest.mock import patch
+
+import semraft
+
+if __package__:
+    from tests.releases import write_checksums, write_classes, write_files
+else:
+    import write_checksums
+    import write_classes
+    import write_files
+
+run = write_files.run
+TRAIN = f"train files-base {write_checksums.SHORT} --data.root yard"
+STUDY_FILE = """\
+from pathlib import Path
+from semraft.config import changed, load_config
+from semraft.studies import Study
+
+base = changed(load_config(Path("finished/config.json")), output="")
+study = Study(name="tuned", about="a file of weights", variants=dict(base=base), base="base", seeds=(0,))
+"""
+DEVICE_LOG = "study/jobs/base-seed0.device"
+PACK = "data pack yard --dataset files --workers 1 --out unfinished-pack"
+CALIBRATION = "P0: 60 0 36 0 0 60 32 0 0 0 1 0\n"
+COMPARISON = "--plugin parts.py --weights plain --against plain --formats npy comparison"
+JOB = f"--out job {COMPARISON} {write_classes.JOB}"
+SUBMIT = "submit kitti kitti --out submission.zip --weights start.safetensors --partial --num-updates 1"
+
+
+def write_runs() -> None:
+    """Write a finished run, a stopped one that may be rolled back, and a study, all from one file."""
+    run(f"{TRAIN} --optim.steps 1 --output first")
+    run("convert first start.safetensors")
+    run(f"{TRAIN} --weights start.safetensors --output finished")
+    write_files.run_and_stop(f"{TRAIN} --weights start.safetensors --when-worse lower-rate --output stopped")
+    with patch.dict(os.environ, SEMRAFT_DEVICE_LOG=DEVICE_LOG):  # As in the process of a job.
+        write_classes.write_study("tuned.py", STUDY_FILE)
+
+
+def write_unfinished_pack() -> None:
+    """Write a pack that is interrupted after its last pair."""
+    with patch("semraft.data.files.packed._remove_outdated", side_effect=KeyboardInterrupt):
+        run(PACK, exit_code=1)
+
+
+def write_job() -> None:
+    """Write the job of a plugin's network on frames that have KITTI's calibration."""
+    Path("parts.py").write_text(write_classes.PLUGIN, "utf-8")
+    run(f"{TRAIN} --optim.steps 1 --plugin parts.py --model.arch plain --output plain")
+    shutil.copytree("frames", "odometry/image_0")
+    Path("odometry/calib.txt").write_text(CALIBRATION, "utf-8")
+    run(f"predict odometry/image_0 {JOB}")
+
+
+def write_submission() -> None:
+    """Write two test pairs in KITTI's layout, and a submission that stops before its archive."""
+    Path("kitti/testing/image_2").mkdir(parents=True)
+    for number in range(2):
+        shutil.copy(f"yard/{number}a.png", f"kitti/testing/image_2/{number:06}_10.png")
+        shutil.copy(f"yard/{number}b.png", f"kitti/testing/image_2/{number:06}_11.png")
+    with patch("semraft.export.submission.write_archive", side_effect=KeyboardInterrupt):
+        run(SUBMIT, exit_code=1)
+
+
+def write_pickles() -> None:
+    """Pickle a packed pair's origin, a network's identity and a row of a table."""
+    pack = semraft.open_dataset("files", "yard-pack")
+    identity = import_module("semraft.inference.identity.networks").identify_network(semraft.load("first"))
+    table = import_module("semraft.storage.table_rows")
+    Path("names.csv").write_text("name\nvan\n", "utf-8")
+    (row,) = table.read_rows(Path("names.csv"), ["name"], ["name"])
+    Path("records.pickle").write_bytes(pickle.dumps((pack.origin(pack.pairs[0]), identity, row)))
+
+
+def write_requests() -> None:
+    """Write all files for `test_old_requests.py`."""
+    write_checksums.write_yard()
+    write_files.write_frames()
+    write_runs()
+    write_unfinished_pack()
+    write_job()
+    write_submission()
+    write_pickles()
+    with write_files.fixed_labels():
+        run("label frames --out labels")
+
+
+if __name__ == "__main__":
+    write_files.main(write_requests)
