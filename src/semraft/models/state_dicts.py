@@ -30,7 +30,9 @@ def unwrap_state_dict(source: Mapping[str, Any], anchors: Collection[str] = RAFT
     """
     for _ in range(MAX_DEPTH):
         if keys := _keys_of_network(source, anchors):
-            source = source[_only(keys)]
+            key = _only(keys)
+            _report_other_networks(source, key, anchors)
+            source = source[key]
     state = {plain_name(str(name)): value for name, value in source.items()}
     prefixes = {prefix for name in state if (prefix := _prefix_of(name, anchors)) is not None}
     if not prefixes or "" in prefixes:
@@ -54,6 +56,22 @@ def _keys_of_network(source: Mapping[Any, Any], anchors: Collection[str]) -> lis
         if keys := [key for key, value in source.items() if _has_anchor(value, anchors, depth)]:
             return keys
     return usual[:1]
+
+
+def _report_other_networks(source: Mapping[Any, Any], loaded: object, anchors: Collection[str]) -> None:
+    """Warn of further weights of the network, such as their moving average."""
+    if "semraft" in source:  # Its key "model" holds the weights that were validated.
+        return
+    others = [
+        repr(key)
+        for key, value in source.items()
+        if value is not source[loaded] and any(_has_anchor(value, anchors, n) for n in range(MAX_DEPTH))
+    ]
+    if others:
+        warn(
+            f"the checkpoint's weights under {loaded!r} are loaded, and not the weights under "
+            f"{shorten(others)}: to use these, save them by themselves"
+        )
 
 
 def plain_name(name: str) -> str:

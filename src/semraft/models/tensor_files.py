@@ -14,6 +14,8 @@ import numpy as np
 import safetensors
 import torch
 from torch import Tensor
+from torch.optim import Optimizer
+from torch.optim.lr_scheduler import LRScheduler
 
 from semraft.storage.records import DamagedFile
 from semraft.storage.versions import check_format_version
@@ -22,7 +24,7 @@ LFS_POINTER = b"version https://git-lfs"
 """The beginning of the text that a clone without Git LFS has in place of a large file."""
 _IGNORED = {
     "argparse": "Namespace",
-    "builtins": "dict float frozenset int list range slice str tuple",
+    "builtins": "dict float frozenset getattr int list range slice str tuple",
     "datetime": "date datetime timedelta timezone",
     "numpy": "dtype ndarray",
     "numpy._core.multiarray": "_reconstruct scalar",
@@ -38,6 +40,15 @@ _IGNORED = {
     "typing": "Any",
 }
 """The scores, paths and settings that training code saves beside the weights, by module."""
+_OPTIMIZATION = [
+    f"{home}.{name}"
+    for module in (torch.optim, torch.optim.lr_scheduler, torch.optim.swa_utils)
+    for name, kind in vars(module).items()
+    if isinstance(kind, type) and issubclass(kind, Optimizer | LRScheduler)
+    for home in (module.__name__, f"torch.optim.{name.lower()}", kind.__module__)
+]
+"""torch's optimizers and schedulers. In older versions, the state of `OneCycleLR` holds one of its methods,
+which is pickled as a call of `getattr` with the scheduler and its optimizer."""
 _DICTS = (
     *("easydict.EasyDict", "yacs.config.CfgNode"),
     *(f"{package}.utilities.data.AttributeDict" for package in ("lightning.fabric", "lightning_fabric")),
@@ -54,6 +65,7 @@ class _Ignored:
 
 _STAND_INS: list[Any] = [
     *((_Ignored, f"{module}.{name}") for module, names in _IGNORED.items() for name in names.split()),
+    *((_Ignored, name) for name in _OPTIMIZATION),
     *((OrderedDict, name) for name in _DICTS),
     (lambda *_: {}, "collections.defaultdict"),
     (lambda *_: [], "collections.deque"),
@@ -63,7 +75,8 @@ _STAND_INS: list[Any] = [
 def read_tensors(path: Path | str) -> Any:
     """Read a torch file or a .safetensors file.
 
-    Tensors and plain values are read. NumPy's values, paths and common containers of settings are ignored.
+    Tensors and plain values are read. NumPy's values, paths, common containers of settings, and torch's
+    optimizers and schedulers are ignored.
 
     Raises:
         DamagedFile: The file cannot be read, or it holds other objects.

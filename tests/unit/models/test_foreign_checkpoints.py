@@ -18,7 +18,7 @@ from torchvision.models.optical_flow import raft_small
 import semraft
 from semraft.models.custom import CustomNetwork, as_network
 from semraft.models.state_dicts import unwrap_state_dict
-from semraft.models.tensor_files import digest_of
+from semraft.models.tensor_files import digest_of, read_tensors
 from semraft.notices import SemraftWarning
 from semraft.storage.records import DamagedFile
 
@@ -55,6 +55,28 @@ def test_scores_paths_and_settings_beside_the_weights_are_ignored(state, tmp_pat
     }
     torch.save({"model": state, **beside}, tmp_path / "best.pth", _use_new_zipfile_serialization=is_zip)
     assert digest_of(semraft.load(tmp_path / "best.pth").state_dict()) == digest_of(state)
+
+
+@pytest.mark.parametrize("kind", [torch.optim.AdamW, torch.optim.SGD])
+def test_a_scheduler_whose_state_holds_its_method_is_ignored(state, tmp_path, kind):
+    layer = nn.Linear(1, 1)
+    optimizer = kind(layer.parameters())
+    scheduler = torch.optim.lr_scheduler.OneCycleLR(optimizer, 4e-4, 100)
+    layer(torch.ones(1)).backward()
+    optimizer.step()
+    schedule = scheduler.state_dict() | {"anneal_func": scheduler.get_lr}
+    torch.save({"model": state, "scheduler": schedule}, tmp_path / "old.pth")
+    assert digest_of(semraft.load(tmp_path / "old.pth").state_dict()) == digest_of(state)
+    assert not callable(read_tensors(tmp_path / "old.pth")["scheduler"]["anneal_func"])
+
+
+@pytest.mark.parametrize(("key", "other"), [("model", "model_ema"), ("state_dict", "callbacks")])
+def test_a_weight_average_that_is_not_loaded_is_named(state, key, other):
+    average = {name: 0.5 * tensor for name, tensor in state.items()}
+    for held in (average, {"EMA": prefixed("module.", average)}):
+        with pytest.warns(SemraftWarning, match=f"'{key}'.*'{other}'"):
+            loaded = semraft.load({other: held, key: state})
+        assert digest_of(loaded.state_dict()) == digest_of(state)
 
 
 def test_a_rejected_checkpoint_names_the_object_and_runs_nothing(state, tmp_path):
@@ -126,6 +148,7 @@ def test_a_wrapped_network_has_plain_names_and_loads_either_kind(wrap):
         network.load_state_dict(plain.state_dict() | {"extra": torch.ones(1)})
 
 
+@pytest.mark.filterwarnings("ignore:.*not the weights under 'ema'")
 def test_the_network_is_found_beside_another_one_under_a_usual_key(state):
     other = nn.Linear(1, 1).state_dict()
     for checkpoint in (
