@@ -26,6 +26,10 @@ UNPADDED_TIME_STAMP = re.compile(r"(?<!\d)(\d{9,})[._-](\d+)")
 """A time stamp whose fraction may lack zeros. It counts only if another name matches `TIME_STAMP`."""
 SECONDS = re.compile(r"(\d+)\.(\d+)")
 """A name that consists of a decimal number, such as the time since the start of a simulation."""
+DECIMAL = re.compile(r"(?<!\d)(?<!\d\.)(\d+)\.(\d+)(?!\.?\d|.*\d\.\d)")
+"""The last decimal number in a name that has other text too, as in `frame_0.55`."""
+MAX_UNEVENNESS = 0.25
+"""Decimal numbers with a larger `_unevenness` may be measurements, or a scene and its frame."""
 CLOCK = re.compile(
     r"(?<!\d)(?P<date>(?:\d{4}-)?\d\d-\d\d[-_ T]+)?"
     r"(?P<hour>[01]\d|2[0-3])(?P<mark>[-:._])(?P<minute>[0-5]\d)(?P=mark)(?P<second>[0-5]\d)"
@@ -86,6 +90,15 @@ def numbered_pairs(images: Sequence[Path]) -> list[list[tuple[NumberedFrame, Num
             for frames, its_steps in zip(sequences, steps, strict=True)
         ]
     return found
+
+
+def order_by_decimals(images: Sequence[Path]) -> list[Path]:
+    """Sort the images if they are one sequence with decimal times in their names, or else return none."""
+    if not any(DECIMAL.search(path.stem) for path in images):
+        return []
+    groups = _group_by_series(stems_without_hashes(images))
+    frames = _split_into_sequences(groups[0])[0] if groups else []
+    return [frame.path for frame in frames] if len(frames) == len(images) and frames[0].is_time else []
 
 
 def find_reversed_pair(pairs: Sequence[tuple[NumberedFrame, NumberedFrame]]) -> tuple[Path, Path] | None:
@@ -149,7 +162,21 @@ def _group_by_series(stems: dict[Path, str]) -> list[dict[Path, str]]:
         if re.search(r"\d", stem):
             series = path.parent, mask_numbers(stem)
             groups[*series, path.suffix.lower() if series in repeated else ""][path] = stem
+    for (folder, pattern, suffix), wholes in list(groups.items()):
+        decimals = groups.get((folder, "#.#".join(pattern.rsplit("#", 1)), suffix))
+        if decimals and (completed := _as_decimals(wholes, list(decimals.values()))):
+            decimals.update(completed)
+            del groups[folder, pattern, suffix]
     return list(groups.values())
+
+
+def _as_decimals(wholes: dict[Path, str], decimals: list[str]) -> dict[Path, str]:
+    """Append `.0` to whole numbers if they complete a series of decimals, as in `0.95, 1, 1.05`."""
+    completed = {path: re.sub(r"\d+(?=\D*$)", r"\g<0>.0", stem) for path, stem in wholes.items()}
+    stems = [*decimals, *completed.values()]
+    times = _read_decimals(stems)
+    fits = times is not None and len(set(times)) == len(stems) and _unevenness(times) < MAX_UNEVENNESS
+    return completed if fits else {}
 
 
 def _split_into_sequences(group: dict[Path, str]) -> list[list[NumberedFrame]]:
@@ -198,12 +225,41 @@ def _times_as_numbers(stems: list[str]) -> list[str]:
         return _most_regular_reading(stems, UNPADDED_TIME_STAMP)
     if all(map(SECONDS.fullmatch, stems)):
         times = _most_regular_reading(stems, SECONDS)
-        lengths = {len(stem.partition(".")[2]) for stem in stems}
-        # `0.05, 0.1, 0.15` are times, but `1.9, 1.10, 1.11` are a scene and its frames.
-        is_counter = max(lengths) < 6 and any(re.search(r"\.\d+0$", stem) for stem in stems)
-        if len(lengths) == 1 or (not is_counter and _unevenness(times) < 0.25):
+        fractions = [stem.partition(".")[2] for stem in stems]
+        is_padded = len(set(map(len, fractions))) == 1
+        if is_padded or (not _are_counters(fractions) and _unevenness(times) < MAX_UNEVENNESS):
             return times
-    return stems
+    return _read_decimals(stems) or stems
+
+
+def _are_counters(fractions: list[str]) -> bool:
+    """Return whether unpadded digits after a point count frames, as in `1.9, 1.10`. No decimal ends in 0."""
+    return max(map(len, fractions)) < 6 and any(len(one) > 1 and one.endswith("0") for one in fractions)
+
+
+def _read_decimals(stems: list[str]) -> list[str] | None:
+    """Convert each stem's `DECIMAL` to nanoseconds, or return None if its point separates two numbers."""
+    decimals = list(filter(None, map(DECIMAL.search, stems)))
+    if len(decimals) < len(stems):
+        return None
+    times = _in_nanoseconds(stems, DECIMAL, 0)
+    has_other_numbers = len({DECIMAL.sub("", stem) for stem in stems}) > 1
+    if has_other_numbers and _unevenness(times) >= MAX_UNEVENNESS:
+        return None
+    fractions = [decimal[2] for decimal in decimals]
+    if len(set(map(len, fractions))) == 1:
+        return times if _carry_over(decimals) else None
+    is_decimal = not _are_counters(fractions) and times == _most_regular_reading(stems, DECIMAL)
+    return times if is_decimal else None
+
+
+def _carry_over(decimals: list[re.Match[str]]) -> bool:
+    """Return whether decimals of one length pass a whole number at their usual step, as in `0.95, 1.00`."""
+    unit = 10 ** len(decimals[0][2])
+    pairs = list(pairwise(sorted({int(decimal[1] + decimal[2]) for decimal in decimals})))
+    within = [other - one for one, other in pairs if one // unit == other // unit]
+    across = [other - one for one, other in pairs if one // unit != other // unit]
+    return bool(within and across) and median_low(across) <= MAX_STEP_RATIO * median_low(within)
 
 
 def _have_stamps(stems: list[str]) -> bool:
@@ -216,13 +272,13 @@ def _most_regular_reading(stems: list[str], stamp: re.Pattern[str]) -> list[str]
     A short fraction is a decimal without its last zeros, or a count without its first zeros, as in ROS.
     """
     longest = max(len(time[2]) for time in map(stamp.search, stems) if time)
-
-    def convert(time: re.Match[str], digits: int) -> str:
-        return f"{time[1]}{time[2].zfill(digits)[:9]:0<9}"
-
     counts = [digits for digits in (3, 6, 9) if digits >= longest]
-    readings = ([stamp.sub(partial(convert, digits=n), stem, 1) for stem in stems] for n in (0, *counts[:1]))
-    return min(readings, key=_unevenness)
+    return min((_in_nanoseconds(stems, stamp, digits) for digits in (0, *counts[:1])), key=_unevenness)
+
+
+def _in_nanoseconds(stems: list[str], stamp: re.Pattern[str], digits: int) -> list[str]:
+    """Replace the time in each stem. Its fraction first gets leading zeros up to this many digits."""
+    return [stamp.sub(lambda time: f"{time[1]}{time[2].zfill(digits)[:9]:0<9}", stem, 1) for stem in stems]
 
 
 def _unevenness(stems: list[str]) -> float:

@@ -3,6 +3,7 @@
 import ast
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from semraft.inference.objects.box_rows import (
     with_point,
 )
 from semraft.inference.objects.detections import Detection, DetectionFile, FrameDetections, box_around
+from semraft.inference.objects.mixed_sequences import SourcedRow, check_one_sequence
 from semraft.storage.table_rows import (
     DELIMITERS,
     SPACES,
@@ -28,6 +30,7 @@ from semraft.storage.table_rows import (
     cells_below,
     keyword,
     possible_headers,
+    read_records,
     readings_of,
     without_placeholder,
 )
@@ -53,7 +56,41 @@ def find_box_header(lines: Sequence[str]) -> Header | None:
 
 def read_box_table(path: Path, lines: Sequence[str], header: Header) -> DetectionFile:
     """Read the rows below the header that `find_box_header` has found."""
-    return read_named_rows(path, _named_rows(path, lines, header), TABLE)
+    with as_damaged(path):
+        surplus = _count_surplus_cells(path, lines, header)
+    widened = header._replace(cells=header.cells + [""] * surplus)
+    content = read_named_rows(path, _named_rows(path, lines, widened), TABLE)
+    if not surplus:
+        return content
+    doubt = (
+        f"the rows have {len(widened.cells)} cells, but the header has {len(header.cells)} columns, so the "
+        f"cells after {header.cells[-1]!r} are not used: if other cells lack a title, give each column one"
+    )
+    return content._replace(doubt="; ".join(filter(None, (doubt, content.doubt))))
+
+
+def _count_surplus_cells(path: Path, lines: Sequence[str], header: Header) -> int:
+    """Return how many cells every row has to the right of the last title, or 0 if the rows differ."""
+    width = len(header.cells)
+    rows = []
+    for _, cells in islice(read_records(path, lines, header.delimiter, header.start), 1, None):
+        rows.append(cells)
+        if len(cells) <= width or len(cells) != len(rows[0]):
+            return 0
+    if not any(any(cells[width:]) for cells in rows) or _have_row_names(rows, header):
+        return 0
+    return len(rows[0]) - width
+
+
+def _have_row_names(rows: Sequence[Sequence[str]], header: Header) -> bool:
+    """Return whether each row has its own number before that of its frame, as R writes it without a title."""
+    if len(rows[0]) != len(header.cells) + 1:
+        return False
+    if not all(cells[0] == str(number) and cells[1].isdecimal() for number, cells in enumerate(rows, 1)):
+        return False
+    frames = [int(cells[1]) for cells in rows]
+    is_one_track = find_columns(header.cells).get("track") == 1 and len(set(frames)) == 1
+    return frames[0] <= 1 and frames == sorted(frames) and not is_one_track
 
 
 def read_named_rows(path: Path, rows: Iterable[NamedRow], kind: str) -> DetectionFile:
@@ -63,7 +100,7 @@ def read_named_rows(path: Path, rows: Iterable[NamedRow], kind: str) -> Detectio
         DamagedFile: A row is invalid, or the rows belong to several sequences.
     """
     frames: FrameDetections = {}
-    sources: dict[int | str | None, str] = {}
+    sourced: list[SourcedRow] = []
     row: dict[str, Any] = {}
     columns: dict[str, int] = {}
     with as_damaged(path):
@@ -75,21 +112,22 @@ def read_named_rows(path: Path, rows: Iterable[NamedRow], kind: str) -> Detectio
                 columns = _columns_of(tuple(row), named)
                 frame = _frame_of(cells, columns)
                 source = " ".join(cells[columns[name]] for name in ("video", "image") if name in columns)
-                if source and sources.setdefault(frame, source) != source:
-                    raise ValueError(
-                        f"both {sources[frame]} and {source} have the frame {frame}: write one file for each "
-                        "sequence, and name it after the sequence"
-                    )
                 found = frames.setdefault(frame, [])
+                track = -1
                 if has_box(cells, columns):
                     found.append(_with_outline(parse_row(cells, columns)[1], row))
+                    track = found[-1].track
+                if source:
+                    sourced.append(SourcedRow(place, source, frame, track))
             except (ValueError, TypeError, KeyError) as error:
                 raise ValueError(f"{place}: {explain(error)}") from error
+        doubt = check_one_sequence(sourced)
     if not frames:
         return DetectionFile("", {None: []})
     unknown = (title for title in row if keyword(title) not in (*KNOWN_TITLES, *_NESTED))
     unused = tuple(unknown) if None in frames and "box" not in row else ()
-    return DetectionFile(kind, frames, has_plain_xy=columns.keys() >= {"x", "width"}, unused=unused)
+    has_plain_xy = columns.keys() >= {"x", "width"}
+    return DetectionFile(kind, frames, has_plain_xy=has_plain_xy, unused=unused, doubt=doubt)
 
 
 def _named_rows(path: Path, lines: Sequence[str], header: Header) -> Iterator[NamedRow]:

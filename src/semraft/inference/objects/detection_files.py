@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -69,12 +70,15 @@ class DetectionFiles:
         self.images: set[str] = set()
         """The names that stand for images which a file lists, and not for the file itself."""
         unused: dict[str, None] = {}
+        doubt = ""
         empty, shared, tally = list[str](), list[str](), Counter[str]()
         are_rows, first_number, plain = False, None, []
         for file in files:
             content, stem = self._read(file), file.relative_to(folder).with_suffix("").as_posix()
             self.formats[content.format] = None
             unused |= dict.fromkeys(content.unused)
+            if content.doubt and not doubt:
+                doubt = f"{file}: {content.doubt}"
             # Among files of one image each, the file's own name is more reliable than a copied column.
             is_of_one = len(files) > 1 and len(content.frames) == 1 and content.format in (TABLE, LIST)
             for key, found in content.frames.items():
@@ -102,7 +106,9 @@ class DetectionFiles:
                 tally["untracked"] += sum(one.track < 0 for one in found)
                 tally["scored"] += sum(one.score is not None for one in found)
                 empty += [place for one in found if not one.has_area]
-                shared += [place] * len(remove_repeats(kept)[1])
+                distinct, shared_ids = remove_repeats(kept)
+                tally["tracked"] += sum(one.track >= 0 for one in distinct)
+                shared += [place] * len(shared_ids)
                 plain += [one.box for one in kept if content.has_plain_xy]
                 if key is not None:
                     self.held[name] = kept
@@ -111,6 +117,9 @@ class DetectionFiles:
         self.are_centers = bool(plain) and _are_centers(np.array(plain), size, options, files[0])
         self.has_scores = tally["scored"] > 0
         self.has_tracks = "labelme" not in self.formats or tally["untracked"] <= MAX_UNGROUPED_FRAC * total
+        self.has_usable_ids = self.has_tracks and tally["tracked"] > 0
+        if doubt:
+            warn(doubt)
         if len(files) == 1:
             report_unknown(files[0], unused, ("frame", "filename"))
         if empty:
@@ -164,15 +173,23 @@ class DetectionFiles:
     def read(self, names: Sequence[str], size: Size) -> Instances:
         """Return the objects of one frame."""
         with naming(self.files[names[0]]):
-            return paint(self.detections(names[0]), size)
+            found = paint(self.detections(names[0]), size)
+        if self.has_usable_ids and found.track_ids is None:  # The tracker must leave room for later ids.
+            return replace(found, track_ids=np.full(found.count, -1))
+        return found
 
 
-def _read_classes(folder: Path, files: Sequence[Path]) -> dict[str, str]:
-    """Return the name of each class number from a list beside the files, or from a YOLO dataset's YAML."""
+def find_class_list(folder: Path, files: Sequence[Path]) -> Path | None:
+    """Return the list of classes beside the files or a YOLO dataset's YAML, if there is one."""
     whole = absolute_path(folder)
     lists = [place / name for place in (folder, files[0].parent, whole.parent) for name in CLASS_LISTS]
     lists += [whole.parent.parent / "data.yaml"] * ("labels" in whole.parts[-2:])  # As in train/labels.
-    if (path := next((path for path in lists if path.is_file() and path not in files), None)) is None:
+    return next((path for path in lists if path.is_file() and path not in files), None)
+
+
+def _read_classes(folder: Path, files: Sequence[Path]) -> dict[str, str]:
+    """Return the name of each class number."""
+    if (path := find_class_list(folder, files)) is None:
         return {}
     if path.suffix != ".yaml":
         return {str(number): line.strip() for number, line in enumerate(read_user_text(path).splitlines())}

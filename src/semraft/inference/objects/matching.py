@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from semraft.data.frames.folders import LABEL_WORDS
+from semraft.data.frames.sequences import DECIMAL, order_by_decimals
 from semraft.inference.objects.instances import Size
 from semraft.inference.objects.label_files import LabelFiles
 from semraft.inference.objects.numbering import describe_ambiguity, label_numbers
@@ -104,7 +105,7 @@ def match_frames(
     """
     paths = {frame: _path_of(frames, frame) for frame in frames.used}
     groups = _group_by_frame(labels, list(paths.values()))
-    sequences = [] if labels.are_exact and start is None and step is None else _sequences(frames)
+    sequences = [] if labels.are_exact and start is None and step is None else _sequences(frames, labels)
     match = None
     if len(sequences) == 1 and (frames.video or len(sequences[0].frames) >= len(frames.all)):
         match = _match_numbers(sequences[0], list(groups), labels, start, step)
@@ -220,7 +221,7 @@ def _group_by_frame(labels: LabelNames, paths: Sequence[str]) -> dict[str, list[
     return groups
 
 
-def _sequences(frames: InputFrames) -> list[_Sequence]:
+def _sequences(frames: InputFrames, labels: LabelNames) -> list[_Sequence]:
     """Split the frames into sequences by the last number that varies in their names."""
     if frames.video is not None:
         folders = [*absolute_path(frames.video).parent.parts, frames.video.stem]
@@ -243,6 +244,12 @@ def _sequences(frames: InputFrames) -> list[_Sequence]:
                     found[key] = _Sequence(os.path.abspath(folder).split(os.sep), key[1], {}, set())
                 found[key].frames[int(pieces[at])] = path
                 found[key].digits.add(pieces[at])
+    orders = [[one.frames[number] for number in sorted(one.frames)] for one in found.values()]
+    if (timed := order_by_decimals(paths)) and orders != [timed]:
+        # The digits after a point do not number the frames. Labels have their names, or count as in a video.
+        if not labels.are_rows and any(DECIMAL.search(name) for name in labels.names):
+            return []
+        return [_Sequence(os.path.abspath(timed[0].parent).split(os.sep), "", dict(enumerate(timed)), set())]
     used = set(frames.used)
     return [sequence for sequence in found.values() if not used.isdisjoint(sequence.frames.values())]
 

@@ -13,8 +13,11 @@ from semraft.geometry.derived import to_gray
 from semraft.inference.objects.instances import Instances, box_overlaps, match_greedily, number_parts
 from semraft.inference.objects.matching import FrameKey
 from semraft.inference.objects.sources import ObjectSource
+from semraft.notices import warn
 from semraft.sample import Flow, Image, Mask
 
+FIRST_SPARE_ID = 500_001
+"""The first generated id in a sequence whose labels have track ids, so that it equals no later label's id."""
 FIRST_DISCOVERED_ID = 1_000_001
 """The first track id of moving regions that no label covers, which keeps them apart from labeled objects."""
 MIN_REGION_FRAC = 0.0005
@@ -94,6 +97,8 @@ class Tracker:
         if gray.shape != self.gray.shape:
             self.reset()
         given = None if detections is None else detections.track_ids
+        if given is not None and len(given):
+            self._reserve_given_ids()
         if given is not None and (np.asarray(given) >= 0).all():
             self.tracks = []
         if self.tracks:
@@ -102,6 +107,15 @@ class Tracker:
         self.carried += 1
         self.outlined = set()
         return self._paint() if detections is None else self.assign(detections.select())
+
+    def _reserve_given_ids(self) -> None:
+        """Leave the small ids to the labels."""
+        if 1 < self.next_id < FIRST_SPARE_ID:
+            warn(
+                f"the track ids 1 to {self.next_id - 1} were generated before any objects had `track_ids`, "
+                "and may equal yours: pass `track_ids` from the first frame on, with -1 for a missing id"
+            )
+        self.next_id = max(self.next_id, FIRST_SPARE_ID)
 
     def expect(self, bodies: Mapping[int, Body], camera: Camera) -> None:
         """Carry the objects of these ids to the camera's next frame by a known motion, not by the flow."""
@@ -160,10 +174,12 @@ class Tracker:
         for at, partner in match_greedily(overlaps, MIN_OVERLAP):
             numbers[at] = self.tracks[partner].number
         taken = set(numbers.tolist())
-        self.next_id = max(self.next_id, int(numbers.max(initial=-1)) + 1)
-        new = np.flatnonzero(numbers < 0)
-        numbers[new] = self.next_id + np.arange(len(new))
-        self.next_id += len(new)
+        in_use = taken | {track.number for track in self.tracks}
+        for new in np.flatnonzero(numbers < 0):
+            while self.next_id in in_use:
+                self.next_id += 1
+            numbers[new] = self.next_id
+            self.next_id += 1
         missed = [track for track in self.tracks if track.number not in taken and track.misses < MAX_MISSES]
         self.tracks = [track._replace(misses=track.misses + 1) for track in missed]
         for at, (left, top, right, bottom) in enumerate(found.boxes):

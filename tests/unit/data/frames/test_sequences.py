@@ -94,3 +94,21 @@ def test_a_hash_that_names_a_video_separates_sequences():
 
 def test_the_annotated_frames_of_cityscapes_are_not_pairs():
     assert first_frames([f"aachen_{scene:06d}_000019_leftImg8bit" for scene in range(4)]) == []
+
+
+@pytest.mark.parametrize("name", ["frame_{}", "frame_{:g}", "frame_{:.3f}", "{:g}", "v1.2_cam0_t{}s"])
+@pytest.mark.parametrize("step_s", [0.033, 0.05, 0.1, 0.25])
+def test_decimal_numbers_are_ordered_by_their_value(name, step_s):
+    names = [name.format(round(0.5 + number * step_s, 3)) for number in range(41) if number != 7]
+    assert first_frames(names) == [number for number in range(39) if number != 6]
+
+
+def test_a_few_decimal_numbers_are_ordered_by_their_value():
+    assert first_frames(["frame_0.5", "frame_0.55", "frame_0.6"]) == [0, 1]
+
+
+@pytest.mark.parametrize("name", ["take{}.{}", "take{}.{:02}", "take{}.{:04}", "gain0.{}5_{}"])
+@pytest.mark.parametrize("count", [3, 9, 12])
+def test_a_point_may_separate_a_scene_from_its_frame(name, count):
+    names = [name.format(scene, frame + 1) for scene in (1, 2) for frame in range(count)]
+    assert first_frames(names) == [number for number in range(2 * count - 1) if number != count - 1]

@@ -6,7 +6,7 @@ import pytest
 
 from semraft import SemraftWarning
 from semraft.data.files.pictures import write_ids
-from semraft.inference.objects import InputFrames, open_objects
+from semraft.inference.objects import InputFrames, Tracker, open_objects
 from semraft.sample import DamagedFile
 from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
 from tests.unit.inference.objects.test_detection_files import MOT, SIZED, YOLO, lines, write
@@ -24,6 +24,7 @@ TABLES = {
     "placeholders": f"{CORNERS},id,score\n" + lines("0,{},{},{},{},NA,nan", BOXES) + "1,,,,,,",
     "another resolution": "filename,width,height,xmin,ymin,xmax,ymax\n"
     + lines("0.jpg,80,48,{},{},{},{}", BOXES // 2),
+    "a file for each object": f"{CORNERS},id,file\n" + lines("0,{},{},{},{},{id},masks/{id}.npy", BOXES),
     "a hyphen in a class": f"{CORNERS},class\n" + lines("0,{},{},{},{},road-user", BOXES),
 }
 
@@ -38,14 +39,59 @@ def test_the_tables_of_scripts_give_the_two_cars(form, tmp_path):
     [
         (f"{CORNERS}\n1,0,10,20,30,40", "line 2: has 6 cells"),
         ("frame id x1 y1 x2 y2 class\n0  10 20 30 40 50", "line 2: has only 6"),
-        (f"video,{CORNERS}\na,0,10,20,30,40\nb,0,50,20,70,40", "line 3: both a and b"),
+        (f"{CORNERS}\n0,10,20,30,40,1\n0,10,20,30,40,1,1", "line 2: has 6 cells"),
+        (f"video,{CORNERS}\n" + lines("{},{},10,20,30,40", ["a0", "a1", "b0"]), "line 4: both a and b"),
+        (f"clip,{CORNERS},id\n" + lines("{},{},10,20,30,40,7", ["a0", "b0", "a1"]), "line 3: both a and b"),
         (f'{CORNERS}\n0,"1,020",20.5,"1,280",40', "line 2.*ambiguous"),
     ],
-    ids=["row names", "an empty cell between blanks", "two videos", "thousands"],
+    ids=[
+        "row names",
+        "an empty cell between blanks",
+        "uneven rows",
+        "two videos",
+        "two cameras",
+        "thousands",
+    ],
 )
 def test_a_row_that_would_be_misread_is_rejected(text, cause, tmp_path):
     with pytest.raises(DamagedFile, match=rf"a\.csv: {cause}"):
         open_for_video(write(tmp_path, "a.csv", text))
+
+
+@pytest.mark.parametrize(
+    ("titles", "cells", "doubt"),
+    [
+        (",clip", ",{id}", "two sequences"),
+        (",id,sequence", ",{id},{id}", "two sequences"),
+        (",conf", ",1,3,0.9", "after 'conf'"),
+        ("", ",0.9", "after 'y2'"),
+    ],
+)
+def test_a_table_that_only_may_be_misread_gives_its_boxes_and_a_warning(titles, cells, doubt, tmp_path):
+    rows = "".join(lines(frame + ",{},{},{},{}" + cells, BOXES) for frame in "01")
+    with pytest.warns(SemraftWarning, match=rf"a\.csv: .*{doubt}"):
+        source = open_for_video(write(tmp_path, "a.csv", f"{CORNERS}{titles}\n{rows}"))
+    assert_two_cars(source.instances(0, FRAME))
+
+
+@pytest.mark.parametrize("first", ["", "1"])
+def test_a_generated_track_id_is_not_the_id_of_a_later_object(first, tmp_path):
+    rows = f"0,10,20,30,40,{first}\n0,50,20,70,40,\n1,50,20,70,40,\n1,100,50,120,70,2"
+    source = open_for_video(write(tmp_path, "a.csv", f"{CORNERS},id\n{rows}"), 3)
+    tracker = Tracker()
+    before, after = (tracker.follow(source, frame, FRAME) for frame in range(2))
+    assert 2 not in before.track_ids
+    assert set(after.track_ids) == {2, before.track_ids[before.ids[30, 60] - 1]}
+
+
+@pytest.mark.parametrize("times", [("0.05", "0.5", "0.95"), ("0.5", "0.55", "0.6"), ("9.95", "10", "10.05")])
+@pytest.mark.parametrize("title", ["frame", "filename"])
+def test_frames_with_decimal_times_get_their_own_boxes(times, title, tmp_path):
+    images = [tmp_path / f"frame_{time}.png" for time in times]
+    rows = [(at if title == "frame" else image.name, at) for at, image in enumerate(images)]
+    write(tmp_path, "a.csv", f"{title},x1,y1,x2,y2\n" + lines("{},{},20,30,40", rows))
+    source = open_objects(tmp_path / "a.csv", InputFrames.of_images(sorted(images), SIZE))
+    assert [source.instances(image, FRAME).boxes[0, 0] for image in images] == [0, 1, 2]
 
 
 @pytest.mark.parametrize("stems", [("001", "002"), ("bridge", "square")])

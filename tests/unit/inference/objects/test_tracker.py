@@ -79,6 +79,14 @@ def test_the_users_track_ids_are_kept():
     ).track_ids.tolist() == [9, 0]
 
 
+def test_track_ids_that_begin_after_generated_ones_are_reported():
+    tracker = Tracker()
+    image, found = frame(0)[:2]
+    tracker.update(image, found)
+    with pytest.warns(UserWarning, match="ids 1 to 2"):
+        tracker.update(image, replace(found, track_ids=np.array([2, -1])))
+
+
 def test_a_restored_tracker_continues_exactly():
     tracker, file = Tracker(), io.BytesIO()
     tracker.update(frame(0)[0], replace(frame(0)[1], scores=np.array([0.9, 0.7])))
