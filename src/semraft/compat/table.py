@@ -239,8 +239,19 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "in_turn": "iterate_flows",
     },
     "semraft.losses.shares": {"measure_shares": "semraft.compat.training:measure_shares"},
-    "semraft.models.correlation": {"averaged": "pool_pyramid"},
-    "semraft.models.encoder": {"convolved": "conv_norm_relu"},
+    "semraft.models.correlation": {
+        "averaged": "pool_pyramid",
+        "Read": "semraft.models.fast.correlation:Read",
+        "Tensors": "semraft.models.fast.correlation:Tensors",
+    },
+    "semraft.models.convnext_update": {
+        "BlockConstants": "semraft.models.fast.convnext_update:BlockConstants"
+    },
+    "semraft.models.encoder": {
+        "convolved": "semraft.models.fast.encoder:conv_norm_relu",
+        "conv_norm_relu": "semraft.models.fast.encoder:conv_norm_relu",
+        "shortcut": "semraft.models.fast.encoder:shortcut",
+    },
     "semraft.models.memory": {
         "recomputed": "maybe_checkpoint",
         "Again": "RecomputeMode",

@@ -2,19 +2,18 @@
 
 `pyramid` and `lookup` define both with tensor operations. `make_lookup` computes the same values with a
 device's kernels, in one of two ways. It either stores the all-pairs volume, or computes the products of each
-window on demand, so that memory grows linearly with the number of pixels. Without working kernels it uses the
-plain definition.
+window on demand, so that memory grows linearly with the number of pixels. It uses the plain definition if
+that was edited, or if no kernels work.
 
 Everything here runs in float32 (or in float64 for float64 features), also under autocast. In half precision,
 the product of 256-channel features overflows and coordinates are off by whole pixels.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import cache
 from importlib import import_module
 from types import ModuleType
-from typing import Any, Literal
+from typing import Literal
 
 import torch
 from jaxtyping import Float
@@ -22,11 +21,11 @@ from torch import Tensor
 from torch.nn import functional as F
 
 from semraft.config import CorrelationKind
+from semraft.models.fast.correlation import kernel_lookup
+from semraft.models.fast.equations import has_fast_path, is_edited
 from semraft.models.kernel_choice import describe_error, kernels_work, prefers_plain, reject_kernels
 from semraft.models.memory import volumes_fit
 from semraft.ops.kernels.compiled import has_cpu_kernel, require_triton_cache
-from semraft.ops.kernels.conv2d import in_fast_format
-from semraft.ops.kernels.first_order import kernel_backward
 from semraft.system import linux_needed
 
 CHEAPER_ON_DEMAND_CELLS = {"inference": 150, "training": 400}
@@ -35,12 +34,11 @@ CHEAPER_ON_DEMAND_CELLS = {"inference": 150, "training": 400}
 The cost of the volume is quadratic in the number of locations, and the cost of a lookup is linear.
 """
 
-Tensors = tuple[Tensor, ...]
-
 Lookup = Callable[[Float[Tensor, "B 2 h w"]], Float[Tensor, "B D h w"]]
 """Maps points (x, y) in the feature map of frame 2 to windows. Channels are ordered by level, x, then y."""
 
 
+@has_fast_path
 def all_pairs(
     features1: Float[Tensor, "B C h w"], features2: Float[Tensor, "B C h w"]
 ) -> Float[Tensor, "B h w h w"]:
@@ -62,6 +60,7 @@ def in_full_precision(values: Float[Tensor, "*shape"]) -> Float[Tensor, "*shape"
     return values.to(torch.promote_types(values.dtype, torch.float32))
 
 
+@has_fast_path
 def pyramid(
     features1: Float[Tensor, "B C h w"], features2: Float[Tensor, "B C h w"], levels: int
 ) -> list[Float[Tensor, "N 1 _ _"]]:
@@ -69,6 +68,7 @@ def pyramid(
     return pool_pyramid(all_pairs(features1, features2).flatten(0, 2)[:, None], levels)
 
 
+@has_fast_path
 def pool_pyramid(maps: Float[Tensor, "B C h w"], levels: int) -> list[Float[Tensor, "B C _ _"]]:
     """Average-pool maps by factors of 1, 2, 4, ..."""
     found = [maps]
@@ -77,6 +77,7 @@ def pool_pyramid(maps: Float[Tensor, "B C h w"], levels: int) -> list[Float[Tens
     return found
 
 
+@has_fast_path
 def lookup(
     volumes: list[Float[Tensor, "N 1 _ _"]], points: Float[Tensor, "B 2 h w"], radius: int
 ) -> Float[Tensor, "B D h w"]:
@@ -124,29 +125,20 @@ def make_lookup(
         ValueError: `kind` is "on-demand", but there is no kernel for this type and device.
     """
     device = features1.device
-    kernels = None if prefers_plain(device) else correlation_kernels(features1)
+    has_edits = any(is_edited(part) for part in (all_pairs, pyramid, pool_pyramid, lookup))
+    kernels = None if has_edits or prefers_plain(device) else correlation_kernels(features1)
     needs_trial = getattr(kernels, "NEEDS_TRIAL", False)
     if needs_trial and not kernels_work(kernels, lookup, device, levels, radius, features1.shape[1]):
         kernels = None
     if kernels is None:
-        if kind == "on-demand" and not prefers_plain(device):
+        if kind == "on-demand" and not (has_edits or prefers_plain(device)):
             where = f"{features1.dtype} on {features1.device.type}"
             raise ValueError(f"correlation on demand has no kernel for {where}: use all-pairs or auto")
         volumes = pyramid(features1, features2, levels)
         return lambda points: lookup(volumes, points, radius)
     on_demand = choose(kind, features1, num_updates) == "on-demand"
-    make_read = _products_on_demand if on_demand else _stored_volume
     # Pooling the features of frame 2 is equivalent to pooling the volume.
-    read = make_read(kernels, features1, pool_pyramid(features2, levels), radius)
-    token = _share(read, *read.tensors)
-    batch, _, height, width = features1.shape
-    rows = (batch, height * width, 2) if on_demand else (batch * height * width, 2)
-
-    def look_up(points: Tensor) -> Tensor:
-        windows = _read_once(token, read, points.permute(0, 2, 3, 1).reshape(rows).contiguous())
-        return in_fast_format(windows.view(batch, height, width, -1).permute(0, 3, 1, 2))
-
-    return look_up
+    return kernel_lookup(kernels, features1, pool_pyramid(features2, levels), radius, on_demand)
 
 
 def choose(
@@ -164,60 +156,6 @@ def choose(
     if trains and torch.are_deterministic_algorithms_enabled():
         return "all-pairs"  # On demand, gradients are added by atomic operations in an arbitrary order.
     return "all-pairs" if volumes_fit(batch, cells, trains, features.device) else "on-demand"
-
-
-@dataclass
-class Read:
-    """A lookup in fixed tensors at varying points, whose calls accumulate into one shared gradient.
-
-    Every iteration reads the correlation volume. If each read returned its own volume-sized gradient, that
-    would cost more than the lookups. Instead, `_share` derives a dummy scalar from the tensors and every
-    `_read_once` takes it as an input. Autograd then returns the summed gradient once, after the backward
-    passes of all reads.
-    """
-
-    tensors: Tensors
-    forward: Callable[[Tensors, Tensor], Tensor]
-    backward: Callable[[Tensor, Tensors, Tensor, Tensors], None]
-    """The backward function of a lookup, which accumulates the gradients in its last argument."""
-    sums: Tensors = ()
-    """The gradients accumulated so far during the backward pass."""
-
-
-class _Share(torch.autograd.Function):
-    @staticmethod
-    def forward(ctx: Any, read: Read, *tensors: Tensor) -> Tensor:
-        read.tensors = tuple(tensor.detach() for tensor in tensors)
-        ctx.read = read
-        return tensors[0].new_zeros(())
-
-    @staticmethod
-    @kernel_backward
-    def backward(ctx: Any, _: Tensor) -> tuple[Tensor | None, ...]:
-        sums, ctx.read.sums = ctx.read.sums, ()
-        return None, *sums
-
-
-class _ReadOnce(torch.autograd.Function):
-    @staticmethod
-    def forward(ctx: Any, token: Tensor, read: Read, points: Tensor) -> Tensor:
-        ctx.save_for_backward(points)
-        ctx.read = read
-        return read.forward(read.tensors, points)
-
-    @staticmethod
-    @kernel_backward
-    def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor | None, ...]:
-        (points,) = ctx.saved_tensors
-        read: Read = ctx.read
-        if not read.sums:
-            read.sums = tuple(torch.zeros_like(tensor) for tensor in read.tensors)
-        read.backward(gradient.contiguous(), read.tensors, points, read.sums)
-        return gradient.new_zeros(()), None, None
-
-
-_share: Callable[..., Tensor] = _Share.apply
-_read_once: Callable[..., Tensor] = _ReadOnce.apply
 
 
 def correlation_kernels(features: Tensor) -> ModuleType | None:
@@ -243,27 +181,3 @@ def _import_triton_kernels(device: torch.device) -> ModuleType | None:
     except Exception as error:  # Triton is missing, or its version does not accept the kernels.
         reject_kernels(device, describe_error(error))
         return None
-
-
-def _stored_volume(kernels: ModuleType, features1: Tensor, averaged2: list[Tensor], radius: int) -> Read:
-    with torch.autocast(features1.device.type, enabled=False):
-        rows = features1.permute(0, 2, 3, 1).flatten(1, 2) / features1.shape[1] ** 0.5
-        volumes = [
-            torch.matmul(rows, features.flatten(2)).view(-1, *features.shape[2:]) for features in averaged2
-        ]
-    return Read(
-        tensors=tuple(volumes),
-        forward=lambda read, points: kernels.look_up(read, points, radius),
-        backward=lambda slope, read, points, sums: kernels.look_up_backward(slope, points, radius, sums),
-    )
-
-
-def _products_on_demand(kernels: ModuleType, features1: Tensor, averaged2: list[Tensor], radius: int) -> Read:
-    rows = features1.permute(0, 2, 3, 1).flatten(1, 2).contiguous()
-    return Read(
-        tensors=(rows, *(features.permute(0, 2, 3, 1).contiguous() for features in averaged2)),
-        forward=lambda read, points: kernels.correlate(read[0], read[1:], points, radius),
-        backward=lambda slope, read, points, sums: kernels.correlate_backward(
-            slope, read[0], read[1:], points, radius, sums[0], sums[1:]
-        ),
-    )

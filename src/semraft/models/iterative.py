@@ -1,6 +1,6 @@
 """The base class of iterative flow networks, with the forward pass, the padding and the heads."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import Any, Literal
@@ -168,7 +168,9 @@ class IterativeNetwork(NetworkWithHeads):
             correlation=self.correlation,
             recompute=recompute,
         )
-        results = self._kept_refinements(pair, image1)
+        pair = self._pad_and_watch(pair)
+        with self._reporting_errors(self.refine):
+            results = self._select_kept(self._call_own_refine(pair) or self.refine(pair), pair, image1)
         prediction.flows = [result.flow for result in results]
         if self.has_uncertainty:
             prediction.mixtures = [required(result.mixture) for result in results]
@@ -211,7 +213,9 @@ class IterativeNetwork(NetworkWithHeads):
             keep="last",
             correlation=self.correlation,
         )
-        return self._kept_refinements(pair, image2)[-1].flow
+        pair = self._pad_and_watch(pair)
+        with self._reporting_errors(self.refine):
+            return self._select_kept(self._call_own_refine(pair) or self.refine(pair), pair, image2)[-1].flow
 
     @replaceable
     def encode(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
@@ -272,24 +276,24 @@ class IterativeNetwork(NetworkWithHeads):
             require_shape("features", features, (batch, "C", height // STRIDE, width // STRIDE))
         return in_full_precision(features)
 
-    def _call_refine(self, pair: EncodedPair) -> Iterable[Refinement]:
-        return self.refine(pair)
+    def _pad_and_watch(self, pair: EncodedPair) -> EncodedPair:
+        return watch_start(with_padded_cells(pair) if size_multiple_of(self) > STRIDE else pair)
 
-    def _kept_refinements(self, pair: EncodedPair, images: Tensor) -> list[Refinement]:
-        """Run the iterations, and return those that `pair.keep` selects at the size of `images`."""
-        if size_multiple_of(self) > STRIDE:
-            pair = with_padded_cells(pair)
-        pair = watch_start(pair)
+    def _call_own_refine(self, pair: EncodedPair) -> Iterator[Refinement] | None:
+        """Return None, except in a RAFT whose `refine` a program may have replaced (see `own_refine.py`)."""
+        return None
+
+    def _select_kept(self, iterations: Any, pair: EncodedPair, images: Tensor) -> list[Refinement]:
+        """Check what `refine` yields, and return the iterations of `pair.keep` at the size of `images`."""
         results = []
-        with self._reporting_errors(self.refine):
-            for result in self._call_refine(pair):
-                check_refinement(result, pair, self.has_uncertainty)
-                parts: list[Any] = [
-                    None if part is None else self._unpad(in_full_precision(part), images) for part in result
-                ]
-                results.append(Refinement(*parts))
-            if not results:
-                raise ValueError("refine yielded nothing: yield a semraft.Refinement after each iteration")
+        for result in iterations:
+            check_refinement(result, pair, self.has_uncertainty)
+            parts: list[Any] = [
+                None if part is None else self._unpad(in_full_precision(part), images) for part in result
+            ]
+            results.append(Refinement(*parts))
+        if not results:
+            raise ValueError("refine yielded nothing: yield a semraft.Refinement after each iteration")
         if has_unread_start(pair):
             warn(
                 f"the initial flow has no effect, because network {self.arch!r} never reads it: start its "

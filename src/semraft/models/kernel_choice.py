@@ -37,8 +37,9 @@ def use_kernels(choice: KernelChoice) -> Iterator[None]:
     """Select how all networks and losses compute inside a `with` block. Only the rounding differs.
 
     Args:
-        choice: "auto" uses a device's kernels if they work. "plain" uses only PyTorch operations, which a
-            second derivative needs. `torch.jit.trace` and `torch.func` always get them.
+        choice: "auto" uses a device's kernels if they work. "plain" runs the layers' equations as they are
+            written, with only PyTorch operations. A second derivative needs those operations, and
+            `torch.jit.trace` and `torch.func` always get them.
 
     Examples:
         >>> with use_kernels("plain"):

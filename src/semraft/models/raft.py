@@ -1,6 +1,6 @@
 """RAFT: recurrent all-pairs field transforms for optical flow (Teed and Deng, ECCV 2020)."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Literal
 
@@ -12,20 +12,14 @@ from torch.nn import functional as F
 from semraft.config import CorrelationKind, Recompute
 from semraft.models.correlation import in_full_precision, make_lookup
 from semraft.models.encoder import STRIDE, BottleneckBlock, Encoder, ResidualBlock, output_channels
+from semraft.models.fast.update import Kernels
 from semraft.models.heads import OcclusionHead
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.memory import RecomputeMode, maybe_checkpoint
 from semraft.models.own_members import replaceable
 from semraft.models.own_refine import call_own_refine
 from semraft.models.refinement import EncodedPair, Refinement, cell_positions
-from semraft.models.update import (
-    Kernels,
-    MaskHead,
-    MotionEncoder,
-    UpdateBlock,
-    upsample_bilinear,
-    upsample_convex,
-)
+from semraft.models.update import MaskHead, MotionEncoder, UpdateBlock, upsample_bilinear, upsample_convex
 from semraft.ops.kernels.conv2d import in_fast_format, prepare_all
 from semraft.ops.kernels.switch import fixed_shape
 
@@ -73,10 +67,6 @@ class RAFT(IterativeNetwork):
     @replaceable
     def refine(self, pair: EncodedPair) -> Iterator[Refinement]:
         """Yield the kept iterations of `refinements`."""
-        return self._refine(pair)
-
-    def _refine(self, pair: EncodedPair) -> Iterator[Refinement]:
-        # This method has its own name, because torch.compile cannot trace a call of `RAFT.refine`.
         for pixels in self.refinements(
             pair.image1,
             pair.features1,
@@ -88,12 +78,6 @@ class RAFT(IterativeNetwork):
             pair.recompute,
         ):
             yield Refinement(pixels[:, :2], occlusion=pixels[:, 2] if fixed_shape(pixels)[1] > 2 else None)
-
-    def _call_refine(self, pair: EncodedPair) -> Iterable[Refinement]:
-        if type(self) is RAFT and "refine" not in self.__dict__ and "refine" not in self._modules:
-            return self._refine(pair)
-        results = call_own_refine(self, pair)
-        return self._refine(pair) if results is None else results
 
     def refinements(
         self,
@@ -117,7 +101,8 @@ class RAFT(IterativeNetwork):
         if self.label_conditioning is not None:
             context = context + self.label_conditioning(*classes)
         hidden, context = context.split(self.update_block.channels, dim=1)
-        hidden, constants = torch.tanh(hidden), self.update_block.prepare(F.relu(context))
+        hidden = torch.tanh(hidden)
+        constants = self.update_block.prepare(F.relu(context))
         mask_kernels = {} if self.mask_head is None else prepare_all(self.mask_head, hidden)
         occlusion_head = self._find_head("occlusion", OcclusionHead)
         cells = cell_positions(features1)
@@ -149,6 +134,12 @@ class RAFT(IterativeNetwork):
             return upsample_bilinear(cells)
         return upsample_convex(cells, self.mask_head(hidden, kernels))
 
+    def _call_own_refine(self, pair: EncodedPair) -> Iterator[Refinement] | None:
+        if type(self) is RAFT and "refine" not in self.__dict__ and "refine" not in self._modules:
+            return None
+        results = call_own_refine(self, pair)
+        return _refine_as_raft(self, pair) if results is None else iter(results)
+
     def _feature_channels(self) -> int:
         return output_channels(self.feature_encoder) or super()._feature_channels()
 
@@ -156,6 +147,9 @@ class RAFT(IterativeNetwork):
         return self.update_block.channels
 
     head_parameters = IterativeNetwork.optional_parameters  # Release 0.1.0 has this name.
+
+
+_refine_as_raft = RAFT.refine  # torch.compile cannot trace this access inside a method.
 
 
 def raft_large(correlation: CorrelationKind = "auto") -> RAFT:

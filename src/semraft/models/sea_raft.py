@@ -11,11 +11,12 @@ from semraft.config import CorrelationKind
 from semraft.models.convnext_update import ConvNeXtUpdate
 from semraft.models.correlation import in_full_precision
 from semraft.models.encoder import STRIDE, Encoder, ResidualBlock, output_channels
+from semraft.models.fast.update import Kernels, run
 from semraft.models.heads import OcclusionHead
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.memory import maybe_checkpoint
 from semraft.models.refinement import EncodedPair, Refinement
-from semraft.models.update import Kernels, MaskHead, MotionEncoder, run, upsample_convex
+from semraft.models.update import MaskHead, MotionEncoder, upsample_convex
 from semraft.ops.kernels.conv2d import Convolution, in_fast_format, prepare_all
 
 WIDTH = 128

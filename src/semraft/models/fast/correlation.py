@@ -1,0 +1,109 @@
+"""The correlation lookup with a device's kernels, and its gradient."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from types import ModuleType
+from typing import Any
+
+import torch
+from torch import Tensor
+
+from semraft.ops.kernels.conv2d import in_fast_format
+from semraft.ops.kernels.first_order import kernel_backward
+
+Tensors = tuple[Tensor, ...]
+
+
+def kernel_lookup(
+    kernels: ModuleType, features1: Tensor, pooled2: list[Tensor], radius: int, on_demand: bool
+) -> Callable[[Tensor], Tensor]:
+    """Create the lookup for the features of frame 1 and the pooled features of frame 2."""
+    make_read = _products_on_demand if on_demand else _stored_volume
+    read = make_read(kernels, features1, pooled2, radius)
+    token = _share(read, *read.tensors)
+    batch, _, height, width = features1.shape
+    rows = (batch, height * width, 2) if on_demand else (batch * height * width, 2)
+
+    def look_up(points: Tensor) -> Tensor:
+        windows = _read_once(token, read, points.permute(0, 2, 3, 1).reshape(rows).contiguous())
+        return in_fast_format(windows.view(batch, height, width, -1).permute(0, 3, 1, 2))
+
+    return look_up
+
+
+@dataclass
+class Read:
+    """A lookup in fixed tensors at varying points, whose calls accumulate into one shared gradient.
+
+    Every iteration reads the correlation volume. If each read returned its own volume-sized gradient, that
+    would cost more than the lookups. Instead, `_share` derives a dummy scalar from the tensors and every
+    `_read_once` takes it as an input. Autograd then returns the summed gradient once, after the backward
+    passes of all reads.
+    """
+
+    tensors: Tensors
+    forward: Callable[[Tensors, Tensor], Tensor]
+    backward: Callable[[Tensor, Tensors, Tensor, Tensors], None]
+    """The backward function of a lookup, which accumulates the gradients in its last argument."""
+    sums: Tensors = ()
+    """The gradients accumulated so far during the backward pass."""
+
+
+class _Share(torch.autograd.Function):
+    @staticmethod
+    def forward(ctx: Any, read: Read, *tensors: Tensor) -> Tensor:
+        read.tensors = tuple(tensor.detach() for tensor in tensors)
+        ctx.read = read
+        return tensors[0].new_zeros(())
+
+    @staticmethod
+    @kernel_backward
+    def backward(ctx: Any, _: Tensor) -> tuple[Tensor | None, ...]:
+        sums, ctx.read.sums = ctx.read.sums, ()
+        return None, *sums
+
+
+class _ReadOnce(torch.autograd.Function):
+    @staticmethod
+    def forward(ctx: Any, token: Tensor, read: Read, points: Tensor) -> Tensor:
+        ctx.save_for_backward(points)
+        ctx.read = read
+        return read.forward(read.tensors, points)
+
+    @staticmethod
+    @kernel_backward
+    def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor | None, ...]:
+        (points,) = ctx.saved_tensors
+        read: Read = ctx.read
+        if not read.sums:
+            read.sums = tuple(torch.zeros_like(tensor) for tensor in read.tensors)
+        read.backward(gradient.contiguous(), read.tensors, points, read.sums)
+        return gradient.new_zeros(()), None, None
+
+
+_share: Callable[..., Tensor] = _Share.apply
+_read_once: Callable[..., Tensor] = _ReadOnce.apply
+
+
+def _stored_volume(kernels: ModuleType, features1: Tensor, averaged2: list[Tensor], radius: int) -> Read:
+    with torch.autocast(features1.device.type, enabled=False):
+        rows = features1.permute(0, 2, 3, 1).flatten(1, 2) / features1.shape[1] ** 0.5
+        volumes = [
+            torch.matmul(rows, features.flatten(2)).view(-1, *features.shape[2:]) for features in averaged2
+        ]
+    return Read(
+        tensors=tuple(volumes),
+        forward=lambda read, points: kernels.look_up(read, points, radius),
+        backward=lambda slope, read, points, sums: kernels.look_up_backward(slope, points, radius, sums),
+    )
+
+
+def _products_on_demand(kernels: ModuleType, features1: Tensor, averaged2: list[Tensor], radius: int) -> Read:
+    rows = features1.permute(0, 2, 3, 1).flatten(1, 2).contiguous()
+    return Read(
+        tensors=(rows, *(features.permute(0, 2, 3, 1).contiguous() for features in averaged2)),
+        forward=lambda read, points: kernels.correlate(read[0], read[1:], points, radius),
+        backward=lambda slope, read, points, sums: kernels.correlate_backward(
+            slope, read[0], read[1:], points, radius, sums[0], sums[1:]
+        ),
+    )

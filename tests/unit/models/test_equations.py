@@ -1,0 +1,117 @@
+"""The written equations equal the fast paths, and an edit of them takes effect with any kernels."""
+
+import functools
+import logging
+import re
+import runpy
+import sys
+from operator import attrgetter
+from pathlib import Path
+
+import pytest
+import torch
+
+from semraft.models import convnext_update, correlation, encoder, update
+from semraft.models.fast import equations
+from semraft.models.kernel_choice import use_kernels
+from tests.unit.models.test_ordinary_modules import MODES, NETWORKS, assert_same, build, results
+
+EDITS = {
+    "ConvGRU._equations": (update, "tiny", "torch.tanh(", "F.relu("),
+    "MotionEncoder._equations": (update, "tiny", "F.relu(self.merge", "torch.cos(self.merge"),
+    "upsample_convex": (update, "tiny", ".softmax(dim=2)", ".sigmoid()"),
+    "ResidualBlock._equations": (encoder, "tiny", "y + self.shortcut(x)", "y"),
+    "BottleneckBlock._equations": (encoder, "small", "y + self.shortcut(x)", "y"),
+    "Encoder._equations": (encoder, "tiny", "F.relu(self.stem_norm", "F.softplus(self.stem_norm"),
+    "ConvNeXtBlock._equations": (convnext_update, "sea-raft-s", "F.gelu(", "F.softplus("),
+    "all_pairs": (correlation, "tiny", "/ channels**0.5", "/ channels"),
+    "pyramid": (correlation, "tiny", "pool_pyramid(all_pairs", "pool_pyramid(-all_pairs"),
+    "pool_pyramid": (correlation, "tiny", "F.avg_pool2d", "F.max_pool2d"),
+    "lookup": (correlation, "tiny", "+ 2 * window", "- 2 * window"),
+}
+"""For each function with a fast path: its module, a network that runs it, a text and its replacement."""
+
+
+def edit_source(name, old, new, folder, monkeypatch):
+    """Replace a function by the one from an edited copy of its file."""
+    module = EDITS[name][0]
+    source = Path(module.__file__).read_text("utf-8")
+    assert old in source
+    (folder / "edited.py").write_text(source.replace(old, new), "utf-8")
+    owner, _, method = name.partition(".")
+    edited = runpy.run_path(str(folder / "edited.py"))[owner]
+    home = "semraft.models.raft" if name == "upsample_convex" else module.__name__
+    monkeypatch.setattr(f"{home}.{name}", getattr(edited, method) if method else edited)
+
+
+def test_the_fast_paths_belong_to_the_present_equations():
+    found = {name: equations.digest_statements(attrgetter(name)(edit[0])) for name, edit in EDITS.items()}
+    assert found == equations.DIGESTS, "change the fast path in models/fast too, and then its digest"
+
+
+@NETWORKS
+@MODES
+def test_the_equations_equal_the_fast_paths(arch, trains):
+    with use_kernels("plain"):
+        written = results(build(arch), trains)
+    assert_same(results(build(arch), trains), written)
+
+
+@pytest.mark.parametrize("kernels", ["auto", "plain"])
+def test_only_plain_kernels_call_the_unedited_equations(kernels):
+    model = build("tiny")
+    results(model, False)  # Numba would compile slowly under the profiler.
+    called = set()
+    sys.setprofile(lambda frame, *_: called.add(frame.f_code.co_qualname))
+    try:
+        with use_kernels(kernels):
+            results(model, False)
+    finally:
+        sys.setprofile(None)
+    layers = {name for name, edit in EDITS.items() if edit[1] == "tiny" and "." in name}
+    assert called & layers == (layers if kernels == "plain" else set())
+
+
+@pytest.mark.parametrize("name", EDITS)
+def test_an_edit_takes_effect_with_the_default_kernels(name, tmp_path, monkeypatch, caplog):
+    _, arch, old, new = EDITS[name]
+    model = build(arch)
+    before = results(model, False)["flow"]
+    edit_source(name, old, new, tmp_path, monkeypatch)
+    equations._report_edit.cache_clear()
+    with caplog.at_level(logging.INFO):
+        after = results(model, False)
+    assert caplog.text.count(f"{name} was edited") == 1
+    assert (after["flow"] - before).norm() > 2e-3 * before.norm()
+    with use_kernels("plain"):
+        assert_same(after, results(model, False))
+
+
+@pytest.mark.parametrize("name", ["ConvGRU._equations", "MotionEncoder._equations"])
+def test_an_edited_layer_works_beside_fast_ones_in_half_precision(name, tmp_path, monkeypatch):
+    edit_source(name, *EDITS[name][2:], tmp_path, monkeypatch)
+    with torch.autocast("cpu", torch.bfloat16):
+        found = results(build("tiny"), False)
+    assert_same(found, results(build("tiny"), False), tolerance=0.2)
+
+
+def test_a_comment_is_not_an_edit_but_a_wrapper_is(tmp_path, monkeypatch):
+    edit_source("ConvGRU._equations", "  reset = ", "  # A note.\n        reset = ", tmp_path, monkeypatch)
+    assert not equations.is_edited(update.ConvGRU._equations)
+    assert equations.is_edited(functools.wraps(update.ConvGRU._equations)(lambda *_: None))
+
+
+def test_a_program_can_read_and_change_the_constants_under_plain_kernels():
+    unit = update.ConvGRU(4, 4, 4, (3, 3))
+    hidden, context, motion = torch.randn(3, 2, 4, 5, 6)
+    with use_kernels("plain"):
+        constants = unit.prepare(context)
+        closed = constants._replace(gates_share=constants.gates_share - 100)
+        torch.testing.assert_close(unit(hidden, motion, closed), hidden)
+
+
+def test_the_manual_edits_lines_that_exist():
+    root = Path(__file__).parents[3]
+    page = (root / "docs/how-to/change-the-network.md").read_text("utf-8")
+    edits = re.findall(r'```diff title="(.+)"\n-(.+\n)', page)
+    assert [(root / file).read_text("utf-8").count(line) for file, line in edits] == [1, 1]
