@@ -154,11 +154,9 @@ def decoder_objects(options: argparse.Namespace) -> Table:
     """Score the refinement on KITTI 2015 with objects from each source. All rows refine the same flows."""
     dataset = semraft.open_dataset("kitti", options.data / "kitti2015_pairs", "val")
     sources = {
-        "none": ("camvid", ""),
         "the decoder of `camvid`": ("camvid", "decoder"),
         "the decoder of `camvid-backbone`": ("camvid-backbone", "decoder"),
         "`--objects detect`": ("camvid", "detect"),
-        "KITTI's labels": ("camvid", "dataset"),
     }
     rows = []
     for name, (run, objects) in sources.items():
