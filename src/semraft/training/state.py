@@ -124,7 +124,7 @@ class TrainingState:
             statistics=list(self.statistics),
             term_weights=replace(self.term_weights, shares=dict(self.term_weights.shares)),
             whole=None,
-            buffers=tuple(b.clone() for b in self.model.buffers() if not self.model.batch_norm_is_frozen),
+            buffers=() if self.model.batch_norm_is_frozen else tuple(b.clone() for b in self.model.buffers()),
         )
 
     def go_back(self) -> bool:

@@ -197,4 +197,4 @@ def between_frac(labels: Int64[Tensor, "B H W"]) -> Float[Tensor, ""]:
     left, here, right = small[..., :-2], small[..., 1:-1], small[..., 2:]
     border = left != right
     between = (torch.minimum(left, right) < here) & (here < torch.maximum(left, right))
-    return (between & border).sum() / border.sum().clamp(min=1)
+    return (between & border).count_nonzero() / border.count_nonzero().clamp(min=1)

@@ -218,9 +218,15 @@ def shared_weights(model: nn.Module) -> dict[str, Tensor]:
 
 
 @torch.no_grad()
-def update_sizes(before: Mapping[str, Tensor], model: nn.Module) -> dict[str, Float[Tensor, ""]]:
-    """Return the relative change of each module's weights since `before`: |change| / |weights|."""
-    now, values = dict(model.named_parameters()), {}
+def update_sizes(
+    before: Mapping[str, Tensor], model: nn.Module | Mapping[str, Tensor]
+) -> dict[str, Float[Tensor, ""]]:
+    """Return the relative change of each module's weights since `before`: |change| / |weights|.
+
+    `model` may also be a copy of the weights by name.
+    """
+    now = dict(model.named_parameters()) if isinstance(model, nn.Module) else model
+    values = {}
     for module in MODULE_NAMES:
         names = [name for name in before if module_of(name) == module]
         if names:

@@ -2,8 +2,9 @@
 
 import time
 from collections import deque
+from collections.abc import Callable
 from dataclasses import InitVar, dataclass, field, replace
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 
 import torch
@@ -23,12 +24,12 @@ from semraft.training.monitor.backlog import Backlog, postponed
 from semraft.training.monitor.gradient_stats import ActivationRanges, has_statistics
 from semraft.training.monitor.step_stats import (
     StepStatistics,
+    UpdateReader,
     batch_statistics,
     flow_statistics,
     line_every,
     line_of,
     loss_statistics,
-    update_statistics,
 )
 from semraft.training.read_fields import has_custom_terms
 from semraft.training.step_result import StepResult
@@ -162,6 +163,11 @@ class Monitor:
         self.ranges.sees_hidden = coming
         self._before = gradient_stats.shared_weights(self.model) if coming else {}
 
+    @cached_property
+    def _updates(self) -> UpdateReader:
+        """The reader of updates. It is built late, because distributed training first replaces batch norm."""
+        return UpdateReader(self.model, self.optimizer)
+
     def _record_step(self, result: StepResult, batch: FlowBatch, ranges: StepStatistics) -> None:
         """Add the statistics of a step to those of the next line of pulse.jsonl."""
         config = self.config
@@ -173,15 +179,14 @@ class Monitor:
             of_flow = postponed(partial(flow_statistics, replace(result, prediction=ends), batch, config))
         if self.tracker is None:
             return
-        of_update = {}
+        of_update: Callable[[], StepStatistics] = dict
         if result.ending is not StopReason.NOT_FINITE:
-            norm = result.gradients.norm
-            of_update = update_statistics(self.model, self.optimizer, norm, config, result.step)
+            of_update = self._updates.read(result.gradients.norm, config, result.step)
         values: StepStatistics = {}
         self.statistics.append(values)
 
         def fill() -> None:
-            values.update(ranges | batch_statistics(batch, config) | of_flow() | of_update)
+            values.update(ranges | batch_statistics(batch, config) | of_flow() | of_update())
 
         self.backlog.add(result.step, fill)
 
@@ -195,9 +200,11 @@ class Monitor:
         )
         if (tracker := self.tracker) is None:
             return
-        names = [name for name, value in self.model.named_parameters() if value.requires_grad]
-        of_update = gradient_stats.update_sizes(self._before, self.model)
-        of_update["loss_scale"] = self.scaler.scale(torch.ones((), device=batch.image1.device))
+        parameters = dict(self.model.named_parameters())
+        names = [name for name, value in parameters.items() if value.requires_grad]
+        before = self._before
+        after = {name: parameters[name].detach().clone() for name in before}
+        loss_scale = self.scaler.scale(torch.ones((), device=batch.image1.device))
         of_run = {"learning_rate": self.optimizer.param_groups[0]["lr"], "watching_pct": self.share_pct}
 
         def write() -> None:
@@ -206,7 +213,8 @@ class Monitor:
                 numbers |= gradient_stats.gradient_statistics(result.gradients, names)
                 for name in gradient_stats.terms_of_frozen_features(self.config):
                     numbers.pop(f"gradient_norm_{name}", None)  # It is 0 by design, which is not a dead term.
-            values = gradient_stats.read_statistics(numbers | of_update, prediction, batch, loss)
+            numbers |= gradient_stats.update_sizes(before, after) | {"loss_scale": loss_scale}
+            values = gradient_stats.read_statistics(numbers, prediction, batch, loss)
             tracker.log_health(result.step, values | of_run)
 
         self.backlog.add(result.step, write)

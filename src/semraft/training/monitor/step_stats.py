@@ -7,7 +7,8 @@ part of the batch.
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from itertools import compress
 
 import torch
 from torch import Tensor, nn
@@ -37,6 +38,9 @@ MIN_POINTS = 30
 CLIPPED_EVERY = 5
 """Number of steps between two measurements of the gradient norm after clipping."""
 
+OF_GROUND_TRUTH = ("first_epe_px", "epe_px", "length_px", "true_length_px")
+"""The means over the pixels with ground truth. They are 0 for a batch that has none."""
+
 StepStatistics = dict[str, Tensor]
 """The scalar statistics of one step by name, on any device."""
 
@@ -63,6 +67,7 @@ def batch_statistics(batch: FlowBatch, config: RunConfig) -> StepStatistics:
     }
     if batch.labels1 is not None:
         found["between_classes_frac"] = between_frac(batch.labels1)
+    found["checked_samples"] = enough.sum().float()
     return found
 
 
@@ -78,12 +83,13 @@ def flow_statistics(result: StepResult, batch: FlowBatch, config: RunConfig) -> 
     truth, trusted = batch.flow, batch.trusted(config.loss.max_flow_px)
     first, last = prediction.flows[0].float(), prediction.flow.float()
     off = last - truth
-    # hypot is several times faster than a sum over an axis of size two.
-    lengths = torch.hypot(*torch.stack([first - truth, off, last, truth]).unbind(dim=2))
-    means = torch.where(trusted, lengths, 0).sum(dim=(1, 2, 3)) / trusted.sum().clamp(min=1)
-    found = dict(zip(("first_epe_px", "epe_px", "length_px", "true_length_px"), means, strict=True))
+    lengths = off.new_empty(4, *trusted.shape)
+    for flow, length in zip((first - truth, off, last.to(off.dtype), truth), lengths, strict=True):
+        torch.hypot(*flow.unbind(dim=1), out=length)  # This is faster than a sum over an axis of size two.
+    means = lengths.masked_fill_(~trusted, 0).sum(dim=(1, 2, 3)) / trusted.count_nonzero().clamp(min=1)
+    found = dict(zip(OF_GROUND_TRUTH, means, strict=True))
     supervised = supervised_pixels(batch, config.loss)
-    distance = torch.where(supervised, off.abs().sum(dim=1), 0)
+    distance = torch.add(*off.abs_().unbind(dim=1)).masked_fill_(~supervised, 0)
     counted = torch.ones_like(supervised) if config.loss.normalize == "all" else supervised
     if not uses_mixture(prediction, config.loss):
         found["l1_px"] = masked_mean(distance, counted)
@@ -101,7 +107,42 @@ def loss_statistics(result: StepResult) -> StepStatistics:
     return found
 
 
-@torch.no_grad()
+class UpdateReader:
+    """Reads what an update leaves in a model and its optimizer. It walks through the layers only once."""
+
+    def __init__(self, model: nn.Module, optimizer: torch.optim.Optimizer) -> None:
+        self._optimizer = optimizer
+        self._parameters = list(model.parameters())
+        self._norms = [one for one in model.modules() if isinstance(one, nn.BatchNorm2d | nn.SyncBatchNorm)]
+
+    def read(self, gradient_norm: Tensor, config: RunConfig, step: int) -> Callable[[], StepStatistics]:
+        """Keep what the next step changes, and return a function that computes `update_statistics`."""
+        state = next(iter(self._optimizer.state.values()), None)
+        seen = torch.zeros(()) if state is None else state["step"].clone()
+        rate = self._optimizer.param_groups[0]["lr"]
+        gradients = None
+        if config.optim.clip_norm and step % CLIPPED_EVERY == 0:  # Each step has new gradient tensors.
+            gradients = [parameter.grad for parameter in self._parameters if parameter.grad is not None]
+        means = [mean for norm in self._norms if (mean := norm.running_mean) is not None]
+        copied_means = torch.cat(means) if means else None
+
+        @torch.no_grad()
+        def compute() -> StepStatistics:
+            found = {
+                "gradient_norm": gradient_norm.detach(),
+                "rate_ratio": torch.tensor(rate / config.optim.rate_at(step - 1)),
+                "optimizer_steps_missing": step - seen.float(),
+            }
+            if gradients is not None:
+                found["clipped_ratio_max"] = torch.nn.utils.get_total_norm(gradients) / config.optim.clip_norm
+            if copied_means is not None:
+                parts = torch.split(widen(copied_means), [len(mean) for mean in means])
+                found["batch_norm_sum"] = torch.stack([part.sum() for part in parts]).sum()
+            return found
+
+        return compute
+
+
 def update_statistics(
     model: nn.Module, optimizer: torch.optim.Optimizer, gradient_norm: Tensor, config: RunConfig, step: int
 ) -> StepStatistics:
@@ -110,22 +151,7 @@ def update_statistics(
     `rate_ratio` is the actual learning rate divided by the configured one. `optimizer_steps_missing` is the
     number of steps that are missing from AdamW's state.
     """
-    states = list(optimizer.state.values())
-    seen = states[0]["step"].detach().float() if states else torch.zeros(())
-    rate = optimizer.param_groups[0]["lr"]
-    found = {
-        "gradient_norm": gradient_norm.detach(),
-        "rate_ratio": torch.tensor(rate / config.optim.rate_at(step - 1)),
-        "optimizer_steps_missing": step - seen,
-    }
-    if config.optim.clip_norm and step % CLIPPED_EVERY == 0:
-        gradients = [parameter.grad for parameter in model.parameters() if parameter.grad is not None]
-        norm = torch.nn.utils.get_total_norm(gradients)
-        found["clipped_ratio_max"] = norm / config.optim.clip_norm
-    norms = [module for module in model.modules() if isinstance(module, nn.BatchNorm2d | nn.SyncBatchNorm)]
-    if means := [widen(norm.running_mean).sum() for norm in norms if norm.running_mean is not None]:
-        found["batch_norm_sum"] = torch.stack(means).sum()
-    return found
+    return UpdateReader(model, optimizer).read(gradient_norm, config, step)()
 
 
 def line_of(steps: Sequence[StepStatistics]) -> dict[str, float]:
@@ -134,6 +160,9 @@ def line_of(steps: Sequence[StepStatistics]) -> dict[str, float]:
     together: dict[str, list[float]] = {}
     for (name, _), value in zip(given, copy_to_cpu([value for _, value in given]), strict=True):
         together.setdefault(name, []).append(float(value))
+    fractions = together.get("trusted_frac", [])
+    for name in together.keys() & OF_GROUND_TRUTH if any(fractions) else ():
+        together[name] = list(compress(together[name], fractions))
     line = {}
     for name, values in together.items():
         if name.endswith("_max"):

@@ -1,0 +1,46 @@
+"""A run decodes only the fields that it uses, and those keep their values."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import semraft
+from semraft.cli.main import run
+from semraft.config import DataConfig, changed, parse_term
+from semraft.data.chosen_fields import only_fields
+from semraft.data.loader import training_sample
+from semraft.data.synthetic.world.export import synthesize
+from semraft.training import loop
+from semraft.training.read_fields import source_roles
+from tests.unit.training.test_loop import CONFIG, last
+
+
+@pytest.mark.parametrize(("name", "is_packed"), [("viper", False), ("viper", True), ("virtual-kitti", False)])
+def test_each_field_can_be_read_alone(tmp_path: Path, name: str, is_packed: bool) -> None:
+    root = tmp_path / "files"
+    synthesize(root, name, train=1, val=1, size=(64, 96), seed=0)
+    if is_packed:
+        assert run(["data", "pack", str(root), "--dataset", name, "--out", str(tmp_path / "pack")]) == 0
+    whole = semraft.open_dataset(name, tmp_path / "pack" if is_packed else root, split="train")
+    config = DataConfig(crop=(64, 64))
+    assert {"labels2", "instances2"} <= whole.provides
+    for number, field in enumerate(sorted(whole.provides - {"backward_flow", "backward_valid"})):
+        roles = source_roles([field], name)
+        part = only_fields(whole, roles)
+        sample = part[0]
+        assert {other for other in whole.provides if getattr(sample, other) is not None} == roles
+        expected, found = (training_sample(number, 0, [one], [1.0], config).sample for one in (whole, part))
+        for kept in ("image1", "image2", "flow", "valid", field):
+            assert np.array_equal(getattr(found, kept), getattr(expected, kept))
+
+
+def test_a_run_with_v1_never_decodes_instance_maps(tmp_path: Path) -> None:
+    synthesize(tmp_path / "viper", "viper", train=1, val=1, size=(64, 96), seed=0)
+    maps = list(tmp_path.glob("viper/*/inst/*/*.png"))
+    assert len(maps) == 4
+    for path in maps:
+        path.write_bytes(b"not an image")
+    data = {"train": "viper", "validation": ("viper",), "root": str(tmp_path / "viper")}
+    config = changed(CONFIG, data=data, optim={"steps": 1}, loss={"terms": (parse_term("semantic-v1:0.5"),)})
+    assert last(loop.train(config, tmp_path / "run"))["step"] == 1

@@ -1,0 +1,99 @@
+"""A run records where its time goes, and warns once if it waits for its data. The clocks are fake."""
+
+import math
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+import torch
+
+from semraft.distributed import OutOfTime
+from semraft.results.report.report import write_report
+from semraft.runs.times import read_times
+from semraft.sample import FlowDataset
+from semraft.system.clocks import Cost
+from semraft.training import loop, open_session, run_timer, session
+from semraft.training.monitor.monitor import Monitor
+from semraft.training.run_timer import Feeding, RunTimer
+from semraft.training.state import TrainingState
+from semraft.training.step import training_step
+from semraft.training.time_estimate import waiting_s
+from tests.unit.training.test_loop import CONFIG
+
+FILES = FlowDataset(name="viper", split="train", pairs=(), read=Mock())
+FEEDING = Feeding(datasets=[FILES], workers=3, device=torch.device("cuda"), cpu_s=9.0, blocked_s=1.0)
+
+
+@pytest.fixture(autouse=True)
+def warn(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    monkeypatch.setattr(run_timer, "MIN_WAITING_S", 3.0)
+    monkeypatch.setattr(run_timer.runtime, "own_cores", lambda: 4)
+    monkeypatch.setattr(run_timer, "warn", Mock())
+    return run_timer.warn
+
+
+@pytest.mark.extended
+def test_the_times_of_a_resumed_run_reach_its_report(tmp_path: Path, monkeypatch, warn: Mock) -> None:
+    clock = Mock(return_value=0.0)
+
+    def taking(seconds: float, function):
+        def call(*arguments):
+            clock.return_value += seconds
+            return function(*arguments)
+
+        return call
+
+    monkeypatch.setattr(open_session, "RunTimer", lambda run, _: RunTimer(run, replace(FEEDING), clock))
+    monkeypatch.setattr(session, "next_batch", taking(2, session.next_batch))
+    monkeypatch.setattr(session, "validate", taking(5, session.validate))
+    monkeypatch.setattr(Monitor, "observe", taking(0.25, Monitor.observe))
+    monkeypatch.setattr(TrainingState, "save", taking(0.5, TrainingState.save))
+    run = tmp_path / "run"
+    train = partial(loop.train, CONFIG, run, step=taking(1, training_step))
+    with pytest.raises(OutOfTime):
+        train(max_minutes=0)
+    train(resume=True)
+    times = read_times(run)
+    assert times["seconds"] == {"data": 8, "step": 4, "statistics": 1, "validation": 5, "checkpoints": 2}
+    warn.assert_called_once_with(times["notice"])
+    write_report([run], tmp_path / "report.html")
+    page = (tmp_path / "report.html").read_text("utf-8")
+    assert "".join(f"<td>{share}.0 %</td>" for share in (40, 20, 5, 25, 10)) in page
+    assert "semraft data pack" in page
+
+
+@pytest.mark.parametrize(("waited_s", "warnings"), [(0, 0), (0.19, 0), (0.21, 1)])
+def test_only_waiting_for_more_than_a_fifth_warns(tmp_path: Path, warn: Mock, waited_s, warnings) -> None:
+    (tmp_path / "times.json").write_text("{", "utf-8")
+    clock = Mock(return_value=0.0)
+    timer = RunTimer(tmp_path, FEEDING, clock)
+    for _ in range(300):
+        with timer.timing("data"):
+            clock.return_value += waited_s
+        timer.count_batch(None)
+        clock.return_value += 1 - waited_s
+    assert warn.call_count == warnings
+
+
+@pytest.mark.parametrize(
+    ("changes", "named"),
+    [
+        ({}, {"more cores", "pack"}),
+        ({"workers": 1}, {"workers", "pack"}),
+        ({"datasets": [replace(FILES, origin=Mock())]}, {"more cores"}),
+        ({"blocked_s": 20.0}, {"local disk", "workers"}),
+        ({"blocked_s": math.nan}, {"more cores", "pack", "local disk"}),
+        ({"datasets": [replace(FILES, name="world")]}, {"more cores"}),
+        ({"datasets": [replace(FILES, name="world")], "workers": 0, "device": torch.device("cpu")}, set()),
+    ],
+)
+def test_the_remedy_fits_the_cause(changes, named: set[str]) -> None:
+    remedy = replace(FEEDING, **changes).remedy()
+    assert {word for word in ("more cores", "workers", "pack", "local disk") if word in remedy} == named
+
+
+@pytest.mark.parametrize(("workers", "cores", "expected_s"), [(0, 4, 8), (2, 4, 3), (8, 2, 1), (16, 8, 0)])
+def test_the_estimated_wait_is_limited_by_workers_and_cores(workers, cores, expected_s) -> None:
+    assert waiting_s([Cost(8.0, 4.0, 4.0)], workers, cores, step_s=1.0) == expected_s
