@@ -118,10 +118,11 @@ def run_config(
     options, retired = split_retired_options(_split_at_commas(options))
     named = ""
     for word in options:  # Parse the terms first, because tyro would hide the reason for an invalid one.
+        value = word
         if word.startswith("--"):
-            named = word
-        elif named == "--loss.terms":
-            parse_term(word)
+            named, _, value = word.partition("=")
+        if named == "--loss.terms" and word != named:
+            parse_term(value)
     term = tyro.constructors.PrimitiveConstructorSpec(
         nargs=1,
         metavar="NAME:WEIGHT[,OPTION=VALUE...]",

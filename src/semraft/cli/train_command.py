@@ -20,6 +20,7 @@ from semraft.config.superseded import announce_successor
 from semraft.notices import flag_of
 from semraft.runs.checkpoints import kept_checkpoints
 from semraft.runs.request import output_of, read_base, require_run
+from semraft.runs.study_layout import study_of
 from semraft.training.resuming import extend_run, plan_resumption
 
 OWN_OPTIONS = ("--from", "--resume", "--extend", "--peak", "--max-minutes", *map(flag_of, RESUMABLE_FIELDS))
@@ -28,6 +29,7 @@ OWN_OPTIONS = ("--from", "--resume", "--extend", "--peak", "--max-minutes", *map
 
 def train(arguments: Sequence[str]) -> None:
     """Train a recipe, repeat a run (--from RUN), or resume a run (--resume RUN)."""
+    from semraft.config.dataset_options import warn_of_unused_options
     from semraft.config.recipes import RECIPES
     from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 
@@ -86,6 +88,8 @@ def train(arguments: Sequence[str]) -> None:
         if is_main:
             announce_successor(f"the recipe {first}", successor, [config])
         run = output_of(config)
+        if is_main and not study_of(run):  # A study compares the options with all of its runs.
+            warn_of_unused_options([config])
         resumption = "restart"
     if first in ("--resume", "--from"):
         with fast_imports():

@@ -10,6 +10,7 @@ from typing import Any, Literal, get_args
 
 from semraft import notices
 from semraft.config.values import store_plain_values
+from semraft.storage.pack_layout import is_pack
 from semraft.storage.paths import user_path
 from semraft.storage.pickles import accepts_old_pickles
 
@@ -45,6 +46,13 @@ SAME_FOLDER = {
     "flying-things-clean": "flying-things",
 }
 """For a variant of a dataset, another dataset whose folder holds it too."""
+
+WITH_IDS = ("viper", "kitti", "kitti-2012", "camvid", "files")
+"""The datasets whose label files hold ids that can follow one of several label tables."""
+MADE = ("world", "shapes")
+"""The synthetic datasets. They have no files, and render a scene when it is read."""
+PAIR_TABLES = ("pairs.csv", "pairs.jsonl")
+"""The names of the table that describes a dataset `files`."""
 
 CORES = "SEMRAFT_CORES"
 """The environment variable with the number of cores that a study assigns to a run."""
@@ -182,9 +190,10 @@ class DataConfig:
     root: str = ""
     """The data folder, or one folder per dataset: `viper=/data/viper,kitti=/data/kitti2015`."""
     split: str = ""
-    """Hold out training pairs and validate on them instead of the dataset's validation split. Give a fraction
-    of the pairs (`0.2`), which is held out in whole scenes, or a file with one pair id or scene per line. The
-    value applies to all training datasets, or per dataset: `kitti=0.2,viper=held-out.txt`."""
+    """Hold out training pairs. A dataset in `validation` is then validated on them instead of its validation
+    split. Give a fraction of the pairs (`0.2`), which is held out in whole scenes, or a file with one pair id
+    or scene per line. The value applies to all training datasets, or per dataset:
+    `kitti=0.2,viper=held-out.txt`."""
     label_table: str = ""
     """Label table of the label files: `label-ids` or `train-ids` (Cityscapes), `viper-ids`, `carla-0.9.13`,
     `carla-0.9.14`, `synthia`, `synthia-seqs`, `bdd100k`, `bdd100k-panoptic`, `camvid` or `common-ids`. Give
@@ -391,4 +400,15 @@ def own_roots(text: str, names: Sequence[str]) -> dict[str, Path]:
     folders = {name: user_path(value) for name, value in by_name(text, names, "data.root").items()}
     if is_by_name(text):
         return folders
-    return {name: folder / name for name, folder in folders.items() if (folder / name).is_dir()}
+    return {name: folder / name for name, folder in folders.items() if _has_subfolder(folder, name)}
+
+
+def _has_subfolder(folder: Path, name: str) -> bool:
+    """Return whether a folder has a subfolder for a dataset, and not one for the files of its own table."""
+    if name.partition("-")[0] == "files" and _is_described(folder):
+        return _is_described(folder / name)
+    return (folder / name).is_dir()
+
+
+def _is_described(folder: Path) -> bool:
+    return any((folder / name).is_file() for name in PAIR_TABLES) or is_pack(folder)

@@ -141,7 +141,7 @@ class LossConfig:
     """Exclude pixels from training if their ground-truth flow has at least this magnitude."""
     occluded: Literal["keep", "leave-out"] = "keep"
     """Whether the flow loss includes pixels that are occluded in frame 2. `leave-out` needs ground-truth
-    occlusion. Auxiliary terms are not affected, because they have separate masks."""
+    occlusion, or KITTI's `flow_noc`. Auxiliary terms are not affected, because they have separate masks."""
     terms: tuple[TermConfig, ...] = ()
     """Auxiliary loss terms, for example `semantic-v1:1,normalize=valid census:share=0.4,where=things`.
     They replace the terms of the recipe."""

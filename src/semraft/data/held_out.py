@@ -4,7 +4,8 @@ import dataclasses
 import difflib
 import hashlib
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path, PurePosixPath
 from typing import Literal
 
@@ -14,7 +15,8 @@ from semraft.data.identity import Identities
 from semraft.notices import option
 from semraft.sample import FlowDataset
 from semraft.sample.datasets import frame_files
-from semraft.storage.paths import user_path
+from semraft.storage.pack_layout import unpacked_name
+from semraft.storage.paths import absolute_path, user_path
 from semraft.storage.spreadsheet import unescape_formula
 from semraft.storage.table_rows import (
     DELIMITERS,
@@ -29,6 +31,30 @@ LIST_COLUMNS = ("id", "pair", "pairs", "image1", "scene", "scenes", "sequence", 
 """Titles of the column that holds the names in a held-out list with a header, in the order of preference."""
 _Entry = tuple[str, str]
 """The location of an entry in a held-out list, for error messages, and the name in that entry."""
+
+
+class UnknownName(ValueError):
+    """An entry of a held-out list that selects no pair."""
+
+    def __init__(self, message: str, place: str = "", name: str = "") -> None:
+        super().__init__(message)
+        self.place = place
+        self.name = name
+
+
+@contextmanager
+def explaining_validation_names(open_validation: Callable[[], FlowDataset | None]) -> Iterator[None]:
+    """Correct the error for a name in a held-out list that belongs to the dataset's validation split."""
+    try:
+        yield
+    except UnknownName as error:
+        other = open_validation()
+        if other is None or not _Names(other, with_frames=True).find(error.name):
+            raise
+        raise ValueError(
+            f"{error.place}: {error.name!r} belongs to the split val of {other.name}, and the list divides "
+            f"the split train: remove the line, or train with {option('data.train_split', 'all')}"
+        ) from None
 
 
 def part_of_split(
@@ -96,7 +122,7 @@ def _held_out(dataset: FlowDataset, rule: str, draw_seed: int) -> set[str]:
 class _Names:
     """Resolves the names in a held-out list to pairs."""
 
-    def __init__(self, dataset: FlowDataset) -> None:
+    def __init__(self, dataset: FlowDataset, with_frames: bool = False) -> None:
         self.exact: dict[str, set[str]] = defaultdict(set)
         self.ids: dict[str, set[str]] = defaultdict(set)
         self.scenes: dict[str, set[str]] = defaultdict(set)
@@ -107,6 +133,12 @@ class _Names:
             self.exact[pair.scene].add(pair.id)
             self.scenes[fold_name(pair.scene)].add(pair.id)
             self.scenes[fold_name(pair.scene.partition("/")[2])].add(pair.id)  # Without the dataset's name.
+        self.frames: dict[str, dict[Path, set[str]]] = defaultdict(lambda: defaultdict(set))
+        """For each ending of a path, the first frames that have it, with their pairs."""
+        for pair in dataset.pairs if with_frames else ():
+            for frame in frame_files(pair)[:1]:
+                for ending in _endings(frame):
+                    self.frames[ending][frame].add(pair.id)
 
     def find(self, name: str, is_scene: bool = False) -> set[str]:
         """Return the ids of the pairs with this id, first frame or scene. An exact match comes first."""
@@ -115,11 +147,31 @@ class _Names:
         stem = folded.removesuffix(PurePosixPath(folded).suffix)
         is_image = folded.endswith(IMAGES)
         found = (is_scene and scene) or self.exact.get(name) or self.ids.get(folded) or scene
-        return found or (is_image and self.ids.get(stem)) or set()
+        found = found or (is_image and self.ids.get(stem))
+        frames = self.first_frames(name)
+        return found or (next(iter(frames.values())) if len(frames) == 1 else set())
+
+    def first_frames(self, name: str) -> dict[Path, set[str]]:
+        """Return the first frames whose path ends with a name, and the ids of their pairs."""
+        return self.frames.get(fold_name(unescape_formula(name)).removeprefix("./"), {})
+
+    def with_zeros(self, name: str) -> str:
+        """Return the one id or scene from which a spreadsheet makes this number, or an empty string."""
+        known = (text for text in (*self.ids, *self.scenes) if name.isdecimal() and text.isdecimal())
+        same = {text for text in known if int(text) == int(name)}
+        return same.pop() if len(same) == 1 else ""
 
     def closest(self, name: str) -> str:
         """Return the known name that is most similar to `name`, or an empty string if none is close."""
         return "".join(difflib.get_close_matches(fold_name(name), [*self.scenes, *self.ids], n=1, cutoff=0.8))
+
+
+def _endings(frame: Path) -> Iterator[str]:
+    """Yield a frame's name with none, some or all of its folders, each with and without its suffix."""
+    path = absolute_path(unpacked_name(frame))
+    for whole in (path, path.with_suffix("")):
+        parts = fold_name(whole.as_posix()).split("/")
+        yield from ("/".join(parts[start:]) for start in range(len(parts)))
 
 
 def _read_list(dataset: FlowDataset, path: Path) -> set[str]:
@@ -127,16 +179,39 @@ def _read_list(dataset: FlowDataset, path: Path) -> set[str]:
         raise ValueError(
             f"{dataset.name}: {option('data.split', path)}: expected a fraction such as 0.2, or a file"
         )
-    names, held_out = _Names(dataset), set[str]()
+    # Ids and scenes come first, so that a column of frames beside the scenes does not narrow the selection.
+    with suppress(UnknownName):
+        return _select_listed(dataset, path, _Names(dataset))
+    return _select_listed(dataset, path, _Names(dataset, with_frames=True))
+
+
+def _select_listed(dataset: FlowDataset, path: Path, names: _Names) -> set[str]:
+    held_out: set[str] = set()
+    padded = []
     column, entries = _list_entries(path, read_lines(path), names)
     for place, name in entries:
-        if not (found := names.find(name, is_scene=column.startswith("scene"))):
-            example = dataset.pairs[0]
-            expected = f"expected a name such as {example.id} or {example.scene}"
-            hint = f"did you mean {similar!r}?" if (similar := names.closest(name)) else expected
-            raise ValueError(f"{place}: {name!r} is neither a pair nor a scene of {dataset.name}; {hint}")
+        found = names.find(name, is_scene=column.startswith("scene"))
+        # Row numbers must not be taken for ids before the columns of frames have been tried.
+        if not found and names.frames and (number := names.with_zeros(name)):
+            found = names.find(number, is_scene=column.startswith("scene"))
+            padded.append(f"{name!r} is read as {number}")
+        if not found and (frames := names.first_frames(name)):
+            raise ValueError(
+                f"{place}: {name!r} fits {len(frames)} frames, such as {min(frames)}: add its folders"
+            )
+        if not found:
+            raise UnknownName(f"{place}: {name!r} {_describe_unknown(dataset, name, names)}", place, name)
         held_out |= found
+    if padded:
+        notify_once(f"{path}: {len(padded)} numbers lack their leading zeros, so {padded[0]}")
     return held_out
+
+
+def _describe_unknown(dataset: FlowDataset, name: str, names: _Names) -> str:
+    example = dataset.pairs[0]
+    expected = f"expected a name such as {example.id} or {example.scene}"
+    hint = f"did you mean {similar!r}?" if (similar := names.closest(name)) else expected
+    return f"is neither a pair nor a scene of {dataset.name}; {hint}"
 
 
 def _list_entries(path: Path, lines: Sequence[str], names: _Names) -> tuple[str, list[_Entry]]:
@@ -176,6 +251,8 @@ def _entries_without_header(path: Path, lines: Sequence[str], names: _Names) -> 
     width = max((len(cells) for _, cells in records), default=0)
     rows = [cells + [""] * (width - len(cells)) for _, cells in records]
     counts = [sum(bool(cell and names.find(cell)) for cell in column) for column in zip(*rows, strict=True)]
+    if not any(counts) and names.frames and width > 1:
+        counts = [sum(bool(names.with_zeros(cell)) for cell in column) for column in zip(*rows, strict=True)]
     if sum(map(bool, counts)) > 1:
         raise ValueError(
             f"{path}: several columns hold names: write one per line, or add the header `scene` or `id`"

@@ -17,7 +17,9 @@ def supervised_pixels(batch: FlowBatch, config: LossConfig) -> Bool[Tensor, "B H
     trusted = batch.trusted(config.max_flow_px)
     if config.occluded == "keep":
         return trusted
-    return trusted & ~required(batch.occluded1)  # `check_terms` has checked that the field exists.
+    if batch.occluded1 is not None:
+        return trusted & ~batch.occluded1
+    return trusted & required(batch.valid_noc)  # `check_terms` has checked that one of the fields exists.
 
 
 def uses_mixture(prediction: Prediction, config: LossConfig) -> bool:

@@ -79,16 +79,38 @@ def update_shares(
                 batches=known.batches + 1,
             )
         if not is_measured(chosen, step + 1):
+            if not known.flow_norm:
+                _require_gradient(name, gradients[FLOW], gradients[TERMS[name].scalar])
             known = _completed(chosen, step, known)
             known_now[name] = known.weight
         weights.shares[name] = to_stored(known)
     return known_now
 
 
+def require_shared_parameters(name: str, of_flow: Gradients, of_term: Gradients) -> None:
+    """Raise NoGradient if a term trains only parameters that the flow loss does not depend on."""
+    of_trained = [flow for flow, term in zip(of_flow, of_term, strict=True) if term is not None]
+    if of_trained and all(flow is None for flow in of_trained):
+        raise NoGradient(
+            f"loss term {name!r} cannot be weighted by share, because it shares no trained parameter with "
+            f"the flow loss: give it a fixed weight, such as {name}:1"
+        )
+
+
 def never_acting(config: LossConfig, steps: int) -> list[str]:
     """Return the terms that never get a weight, because the run ends before their `share` is measured."""
     shares = (chosen for chosen in config.terms if chosen.share is not None)
     return [chosen.name for chosen in shares if steps <= chosen.measure_after + MEASURED_STEPS]
+
+
+def _require_gradient(name: str, of_flow: Gradients, of_term: Gradients) -> None:
+    """Raise NoGradient if the norms cover no parameter, which says nothing about the ground truth."""
+    require_shared_parameters(name, of_flow, of_term)
+    if all(gradient is None for gradient in of_term):
+        raise NoGradient(
+            f"loss term {name!r} cannot be weighted by share, because it depends on no trained parameter: "
+            "remove the term, or check that its inputs are neither frozen nor detached"
+        )
 
 
 def _completed(chosen: TermConfig, step: int, known: ShareMeasurement) -> ShareMeasurement:

@@ -1,6 +1,9 @@
 """The auxiliary loss terms by name, and the checks that run before the first step."""
 
-from semraft.config import LossConfig
+from collections.abc import Collection
+from dataclasses import replace
+
+from semraft.config import LossConfig, TermConfig
 from semraft.losses.auxiliary_term import PASSES, Term, check_options
 from semraft.losses.boundary import BOUNDARY_WEIGHT
 from semraft.losses.class_weight import CLASS_WEIGHT
@@ -51,10 +54,10 @@ def check_terms(
         heads: The optional fields of a prediction that the network returns.
     """
     for dataset, given in provides.items():
-        if config.occluded == "leave-out" and "occluded1" not in given:
+        if config.occluded == "leave-out" and {"occluded1", "valid_noc"}.isdisjoint(given):
             raise ValueError(
-                f"{option('loss.occluded', 'leave-out')} needs occluded1, which dataset {dataset!r} does not "
-                f"have: use {option('loss.occluded', 'keep')}, or train on other data"
+                f"{option('loss.occluded', 'leave-out')} needs occluded1 or valid_noc, and dataset "
+                f"{dataset!r} has neither: use {option('loss.occluded', 'keep')}, or train on other data"
             )
     names = [chosen.name for chosen in config.terms]
     name_of_scalar: dict[str, str] = {}
@@ -74,7 +77,7 @@ def check_terms(
         for dataset, given in provides.items():
             missing = [need for need in term.needed_fields(chosen) if need not in given]
             if missing:
-                way_out = "choose mask=flow or mask=forward-backward, " if "occluded1" in missing else ""
+                way_out = suggest_option(term, chosen, given)
                 raise ValueError(
                     f"loss term {chosen.name!r} needs {' and '.join(missing)}, which dataset {dataset!r} "
                     f"does not have: remove the term, {way_out}or train on other data"
@@ -85,3 +88,15 @@ def check_terms(
                 f"loss term {chosen.name!r} needs {' and '.join(lacking)}, which the network does not "
                 f"return: remove the term, or add the head with {option('model.heads')}"
             )
+
+
+def suggest_option(term: Term, chosen: TermConfig, given: Collection[str]) -> str:
+    """Name the option with which a term needs fewer of the missing fields, or return an empty string."""
+    if "occluded1" in term.needed_fields(chosen) and "occluded1" not in given:
+        return "choose mask=flow or mask=forward-backward, "
+    simpler = {"mask=none": replace(chosen, mask="none"), "boundary=class": replace(chosen, boundary="class")}
+    for text, other in simpler.items():
+        is_allowed = text.partition("=")[0] in term.place and other.mask not in term.refused_masks
+        if is_allowed and all(need in given for need in term.needed_fields(other)):
+            return f"choose {text}, "
+    return ""

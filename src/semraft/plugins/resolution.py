@@ -4,9 +4,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
-from semraft.config import DataConfig, ModelConfig, RunConfig, changed
-from semraft.config.data import by_name, is_by_name
-from semraft.notices import option, warn
+from semraft.config import ModelConfig, RunConfig, changed
 from semraft.plugins.other_networks import fit_to_network, reset_batch_norm
 from semraft.plugins.own_weights import select_own_weights
 from semraft.shipped import hugging_face, public, shipped_names
@@ -24,7 +22,6 @@ def resolve_config(base: RunConfig, config: RunConfig, given: Collection[str], i
         is_stored: Whether `base` was read from a file, such as the config.json of a run.
     """
     base, config = map(_with_expanded_paths, (base, config))
-    _warn_of_unused_entries(config.data, given)
     has_arch = "model.arch" in given and config.model.arch != "auto"
     has_other_weights = config.model.weights not in ("", base.model.weights)
     if has_other_weights and not has_arch:
@@ -38,15 +35,6 @@ def resolve_config(base: RunConfig, config: RunConfig, given: Collection[str], i
     if is_stored:
         config = reset_batch_norm(base, config, given)
     return fit_to_network(base, config, given)
-
-
-def _warn_of_unused_entries(data: DataConfig, given: Collection[str]) -> None:
-    """Warn of an entry such as `kiti=0.2`, without which a run would train on its validation pairs."""
-    for field, text in (("data.split", data.split), ("data.label_table", data.label_table)):
-        if field in given and is_by_name(text):
-            used = dict.fromkeys((*data.training_sets, *data.validation))
-            for name in sorted(by_name(text, None, field).keys() - used):
-                warn(f"{option(field)}: the entry for {name} has no effect on a run with {', '.join(used)}")
 
 
 def _with_expanded_paths(config: RunConfig) -> RunConfig:

@@ -8,6 +8,7 @@ from pathlib import Path
 import torch
 
 from semraft.config import RunConfig
+from semraft.distributed import largest_over_processes
 from semraft.evaluation.validate import Validation, network_predictor
 from semraft.losses.objective import objective
 from semraft.losses.shares import gradients_of
@@ -22,10 +23,15 @@ from semraft.runs.schema import Environment
 from semraft.sample import FlowBatch, Prediction, join_predictions
 from semraft.storage.records import DamagedFile, read_json
 from semraft.storage.user_code import CodeLocation, PluginError, report_errors
+from semraft.training.gradient_checks import (
+    EPSILON_ADVICE,
+    describe_singular_loss,
+    has_finite_gradient,
+    trial_pass,
+)
 from semraft.training.micro_batches import (
     add_losses,
     count_pixels,
-    explaining_full_memory,
     part_of_losses,
     split_batch,
 )
@@ -42,21 +48,34 @@ def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) 
     A mistake in a plugin is then reported before the run's folder is written.
 
     Raises:
-        PluginError: A part of a plugin failed, or the trained flow or the loss has no gradient.
+        PluginError: A part of a plugin failed, or the trained flow or the loss has no finite gradient.
         ValueError: A loss term needs an output that the network does not return.
     """
     if all(part.startswith("dataset") for plugin in state.plugins for part in plugin["parts"]):
         return
-    model = state.model.train()
-    buffers = [buffer.clone() for buffer in model.buffers()]
-    parts = split_batch(batch, config.optim)
-    device = batch.image1.device
-    with explaining_full_memory(config, device), seeded_step(config.seed, state.step, device):
-        prediction = predict(state, parts[0], config)
-        _require_outputs(prediction, model.arch, config)
-        total = loss_function_of(config)(prediction, parts[0], config.loss).total
-    is_custom = isinstance(model, CustomNetwork)
+    model = state.model
     where = model.location if isinstance(model, CustomNetwork) else CodeLocation(state.plugins[0]["name"])
+    parts = split_batch(batch, config.optim)
+    with trial_pass(state, batch, config):
+        _try_backward(state, parts[0], config, where)
+        is_broken = torch.tensor(float(not has_finite_gradient(model)), device=batch.image1.device)
+    if largest_over_processes(is_broken) and (culprit := describe_singular_loss(state, batch, config)):
+        problem = f"the gradient of {culprit} is not finite on the batch of step {state.step + 1}"
+        if not state.step:
+            raise PluginError(f"{problem}: {EPSILON_ADVICE}")
+        warn(f"{problem}: {EPSILON_ADVICE}")  # A resumed run may skip this step or be rolled back.
+    if len(parts) > 1:
+        with trial_pass(state, batch, config):
+            _compare_micro_batches(state, batch, config)
+
+
+def _try_backward(state: TrainingState, batch: FlowBatch, config: RunConfig, where: CodeLocation) -> None:
+    """Compute the gradient of the total loss, and find out whether the terms can be separated."""
+    model = state.model
+    prediction = predict(state, batch, config)
+    _require_outputs(prediction, model.arch, config)
+    total = loss_function_of(config)(prediction, batch, config.loss).total
+    is_custom = isinstance(model, CustomNetwork)
     if not config.model.has_frozen_flow and not prediction.flow.requires_grad:
         raise PluginError(f"{where}: the flow of network {model.arch!r} has no gradient: is it detached?")
     if not total.requires_grad:
@@ -78,12 +97,6 @@ def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) 
         if config.loss.has_surgery or any(chosen.share is not None for chosen in config.loss.terms):
             raise PluginError(f"{problem}, or use plain weights for the terms")
         warn(f"{problem}. The run records no statistics of these gradients")
-    if len(parts) > 1:
-        with seeded_step(config.seed, state.step, device):
-            _compare_micro_batches(state, batch, config)
-    model.zero_grad(set_to_none=True)
-    for buffer, kept in zip(model.buffers(), buffers, strict=False):
-        buffer.detach().copy_(kept)
 
 
 def try_validation_pair(state: TrainingState, validation: Validation, config: RunConfig) -> None:

@@ -39,9 +39,14 @@ def test_a_configuration_stores_plain_values(options, words):
         assert to_json(config) == to_json(expected)
 
 
-def test_an_entry_for_a_misspelled_dataset_gets_a_warning():
-    with pytest.warns(SemraftWarning, match="word"):
-        run_config(RunConfig(), ["--data.split", "word=0.2"], "test")
+@pytest.mark.parametrize("words", [["--loss.terms=census:x"], ["--loss.terms=matching:1", "census:x"]])
+def test_an_invalid_term_has_the_same_error_after_an_equal_sign(words):
+    errors = []
+    for spelling in (words, ["--loss.terms", "census:x"]):
+        with pytest.raises(ValueError, match="census") as error:
+            run_config(RunConfig(), spelling, "test")
+        errors.append(str(error.value))
+    assert errors[0] == errors[1]
 
 
 def test_classes_may_be_one_name_or_numbers():

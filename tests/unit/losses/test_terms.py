@@ -176,9 +176,11 @@ def test_occluded_pixels_can_be_left_out_of_the_flow_loss() -> None:
     assert torch.equal(gradient.abs().sum(dim=1) > 0, valid & ~occluded)
     kept = objective(prediction, batch, LossConfig())
     assert kept.total.item() > 10
-    check_terms(config, {"world": EVERYTHING})
-    with pytest.raises(ValueError, match=r"leave-out.*occluded1.*'kitti'"):
-        check_terms(config, {"world": EVERYTHING, "kitti": EVERYTHING - {"occluded1"}})
+    of_kitti = replace(batch, occluded1=None, valid_noc=valid & ~occluded)
+    assert objective(prediction, of_kitti, config).total == found.total
+    check_terms(config, {"world": EVERYTHING, "kitti": frozenset({"valid_noc"})})
+    with pytest.raises(ValueError, match=r"leave-out.*occluded1.*'viper'"):
+        check_terms(config, {"world": EVERYTHING, "viper": EVERYTHING - {"occluded1", "valid_noc"}})
 
 
 def test_masks_by_name() -> None:

@@ -40,7 +40,11 @@ def index(
         png, webp = (root / f"frames_{rendering}pass{suffix}" / part for suffix in ("", "_webp"))
         images[rendering] = webp if webp.is_dir() and not png.is_dir() else png
     find_folder("flying-things", *images.values())
-    sequences = [path for subset in subfolders(flow_folder, "[ABC]") for path in subfolders(subset, r"\d{4}")]
+    # The images reveal the sequences whose flow has not been unpacked.
+    subsets_found = [one for folder in (flow_folder, *images.values()) for one in subfolders(folder, "[ABC]")]
+    sequences = sorted(
+        {flow_folder / one.name / path.name for one in subsets_found for path in subfolders(one, r"\d{4}")}
+    )
     listing, pairs = new_listing(), []
     for rendering, sequence, camera, direction in product(renderings, sequences, cameras, directions):
         if not images[rendering].is_dir():

@@ -5,12 +5,13 @@ from collections import Counter
 from pathlib import Path
 from typing import NamedTuple
 
+from semraft.config.data import PAIR_TABLES
 from semraft.data.files.channels import Channels, parse_channels
 from semraft.data.files.flow_units import FLOW_ENCODINGS, FlowUnits
 from semraft.data.files.locate import FileLocator, fold_name, unprotect_path
 from semraft.storage.table_rows import Row, keyword, read_rows
 
-TABLES = ("pairs.csv", "pairs.jsonl")
+TABLES = PAIR_TABLES
 FILES = {
     **{name: name for name in ("image1", "image2", "flow", "valid")},
     **{name: name for name in ("labels1", "labels2", "instances1", "instances2")},

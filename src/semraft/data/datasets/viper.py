@@ -6,13 +6,14 @@ masks.
 """
 
 import re
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from semraft.data.datasets import pairs
 from semraft.data.labels.taxonomy import viper_instances
-from semraft.notices import warn
-from semraft.sample import FlowDataset, LabelTable, Pair
+from semraft.notices import join_some, warn
+from semraft.sample import FlowDataset, LabelTable, Pair, Problem
 from semraft.storage.paths import absolute_path
 
 WITHOUT_SECOND_FRAME = {
@@ -30,7 +31,7 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
     Pair ids have the form `train/001_00010`, because sequence numbers repeat between the splits. Images may
     be JPEG or PNG. Labels and instance maps are required for both frames as soon as one pair has both. If
     only the labels of the first frames are unpacked, samples have no `labels2`, and a warning names the other
-    archive.
+    archive. Sequences that have images and no flow get such a warning too, and their pairs are `problems`.
 
     Args:
         root: The folder that holds train/ and val/, or the folder of the split.
@@ -84,7 +85,37 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
         candidates.append(Pair(id=name, scene=f"viper/{split}/{sequence}", files=files))
     fields: pairs.Readers = dict.fromkeys(("instances1", "instances2"), viper_instances)
     reads = partial(pairs.read_frames, fields=fields, label_table=label_table)
-    return pairs.make_dataset("viper", split, candidates, listing, reads, label_table=label_table)
+    dataset = pairs.make_dataset("viper", split, candidates, listing, reads, label_table=label_table)
+    missing = _find_missing_flow(folder, split, listing, {flows.name for flows in last_frames})
+    if missing:
+        warn(_describe_missing_flow(folder, split, missing, len(last_frames)))
+    return replace(dataset, problems=(*dataset.problems, *missing))
+
+
+def _find_missing_flow(
+    folder: Path, split: str, listing: pairs.Listing, with_flow: set[str]
+) -> list[Problem]:
+    """List the pairs of the usual download in the sequences that have images and no flow at all."""
+    problems = []
+    for images in pairs.subfolders(folder / "img", r"\d{3}"):
+        sequence = images.name
+        if sequence not in with_flow:
+            for frame in sorted(pairs.frame_numbers(listing, images, rf"{sequence}_(\d{{4}}0)\.(?:png|jpg)")):
+                path = folder / "flow" / sequence / f"{sequence}_{frame:05d}.npz"
+                problems.append(Problem(f"{split}/{path.stem}", path, "missing", "no such file (flow)"))
+    return problems
+
+
+def _describe_missing_flow(folder: Path, split: str, missing: list[Problem], others: int) -> str:
+    """Return the warning for the sequences without flow. An archive holds the flow of ten sequences."""
+    sequences = sorted({problem.path.parent.name for problem in missing})
+    last = int(ARCHIVE_SEQUENCES[split][-2:])
+    firsts = sorted({number // 10 * 10 for number in map(int, sequences) if number <= last})
+    archives = [f"{split}_flow_{first:02d}-{min(first + 9, last):02d}_0_npz16.zip" for first in firsts]
+    return (
+        f"viper: {len(sequences)} of {len(sequences) + others} sequences in {folder} have images and no "
+        f"flow, and are left out ({join_some(sequences, 10)}): unpack {', '.join(archives) or 'their flow'}"
+    )
 
 
 def _check_split_folder(root: Path, split: str) -> None:

@@ -1,5 +1,6 @@
 """FlyingThings3D has two render passes, flow in both directions, and end frames without a partner."""
 
+import shutil
 from pathlib import Path
 
 import cv2
@@ -11,6 +12,14 @@ from semraft.data.datasets.pairs import WrongSize
 from semraft.data.files.formats import write_pfm
 from semraft.sample import DamagedFile
 from tests.unit.data.fake_trees import color_image, cut_off, flow_field, valid_mask, write_flying_things
+
+
+def test_a_sequence_without_flow_is_reported(tmp_path: Path) -> None:
+    for sequence in ("A/0000", "C/0042"):
+        write_flying_things(tmp_path, "TRAIN", sequence, [6, 7])
+    shutil.rmtree(tmp_path / "optical_flow/TRAIN/C")
+    dataset = flying_things.index(tmp_path, "train", renderings=("clean",))
+    assert len(dataset) == len(dataset.problems) == 2
 
 
 def test_pairs(tmp_path: Path) -> None:

@@ -1,0 +1,111 @@
+"""Trial passes that find the losses whose gradient is not finite, or cannot be weighted by a share."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+
+import torch
+from torch import nn
+
+from semraft.config import RunConfig
+from semraft.losses.auxiliary_term import PASSES
+from semraft.losses.objective import Objective
+from semraft.losses.shares import FLOW, gradients_of, never_acting, require_shared_parameters
+from semraft.losses.terms import TERMS
+from semraft.notices import option
+from semraft.sample import FlowBatch
+from semraft.training.micro_batches import explaining_full_memory, split_batch
+from semraft.training.state import TrainingState
+from semraft.training.step import loss_function_of, predict, seeded_step
+from semraft.training.step_result import StepResult
+
+EPSILON_ADVICE = "add an epsilon inside each root, power, logarithm and divisor, also at masked pixels"
+
+
+@contextmanager
+def trial_pass(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Iterator[None]:
+    """Let a `with` block run the network as the next step would, and restore its buffers afterwards."""
+    model = state.model.train()
+    buffers = [buffer.clone() for buffer in model.buffers()]
+    device = batch.image1.device
+    model.zero_grad(set_to_none=True)
+    try:
+        with explaining_full_memory(config, device), seeded_step(config.seed, state.step, device):
+            yield
+    finally:
+        model.zero_grad(set_to_none=True)
+        for buffer, kept in zip(model.buffers(), buffers, strict=False):
+            buffer.detach().copy_(kept)
+
+
+def has_finite_gradient(model: nn.Module) -> bool:
+    """Return whether the gradients that the parameters hold are finite."""
+    return all(one.grad.isfinite().all() for one in model.parameters() if one.grad is not None)
+
+
+def describe_singular_loss(state: TrainingState, batch: FlowBatch, config: RunConfig) -> str:
+    """Name the terms whose gradient on a batch is not finite at any scale, or return an empty string.
+
+    If the flow loss has such a gradient, the network is named. All processes must call this together.
+    """
+    scalars = [FLOW, *(TERMS[chosen.name].scalar for chosen in config.loss.terms)]
+    singular = set()
+    has_overflow = False
+    # Each loss gets its own graph, because a plugin's may allow only one backward pass.
+    for scalar in scalars:
+        with trial_pass(state, batch, config):
+            for part in split_batch(batch, config.optim):
+                values = _losses_of(state, part, config).values.get(scalar)
+                if values is not None and values.requires_grad:
+                    has_overflow |= scalar == FLOW and not values.isfinite().all()
+                    # Times zero, a large derivative cannot overflow, whereas an infinite one becomes NaN.
+                    torch.autograd.backward(0 * values.sum())
+            if not has_finite_gradient(state.model):
+                singular.add(scalar)
+    if has_overflow or not singular:
+        return ""
+    if FLOW in singular:
+        return f"network {state.model.arch!r}"
+    names = [repr(chosen.name) for chosen in config.loss.terms if TERMS[chosen.name].scalar in singular]
+    return f"loss term {' and '.join(names)}"
+
+
+def describe_failed_step(
+    state: TrainingState, result: StepResult, batch: FlowBatch, config: RunConfig
+) -> str:
+    """Explain a step whose loss or gradient is not finite. All processes must call this together."""
+    broken = [name for name, values in result.losses.values.items() if not values.isfinite().all()]
+    what = "loss of another process" if result.gradients.norm.isfinite() else "gradient"
+    has_only_head_rate = config.model.has_frozen_flow and config.optim.head_lr
+    rate = option("optim.head_lr" if has_only_head_rate else "optim.learning_rate")
+    advice = f"the last checkpoint is intact; start a new run with a lower {rate}"
+    if result.step == 1:
+        advice = f"are still the initial ones; check them, the loss terms and {option('precision')}"
+    if state.plugins and (culprit := describe_singular_loss(state, batch, config)):
+        what = f"gradient of {culprit}"
+        advice = f"the last checkpoint is intact; {EPSILON_ADVICE}"
+    if broken:
+        what = f"loss {' and '.join(broken)}"
+    place = f"step {result.step}, samples {', '.join(batch.ids)}"
+    return f"{what} not finite at {place}: the weights were not updated and {advice}"
+
+
+def try_shares(state: TrainingState, batch: FlowBatch, config: RunConfig) -> None:
+    """Raise a ValueError if a new run has a term with a `share` that trains no parameter of the flow loss."""
+    idle = never_acting(config.loss, config.optim.steps)
+    shares = [chosen for chosen in config.loss.terms if chosen.share is not None and chosen.name not in idle]
+    # Only a head can have parameters that the flow loss does not depend on.
+    doubtful = [chosen.name for chosen in shares if not PASSES.issuperset(TERMS[chosen.name].heads)]
+    if state.step or not doubtful or config.model.has_frozen_flow:
+        return
+    trained = [parameter for parameter in state.model.parameters() if parameter.requires_grad]
+    with trial_pass(state, batch, config):
+        values = _losses_of(state, split_batch(batch, config.optim)[0], config).values
+        of_flow = gradients_of(values[FLOW].sum(), trained)
+        for name in doubtful:
+            require_shared_parameters(name, of_flow, gradients_of(values[TERMS[name].scalar].sum(), trained))
+
+
+def _losses_of(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Objective:
+    unwrapped = replace(state, network=state.model)  # A trial exchanges no gradients.
+    return loss_function_of(config)(predict(unwrapped, batch, config), batch, config.loss)
