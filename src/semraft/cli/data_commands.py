@@ -19,9 +19,6 @@ from semraft.outputs.checks import require_output_folder, require_writable_text
 from semraft.storage.atomic import trial_folder, write_text
 from semraft.storage.paths import STANDARD_OUTPUT
 
-LIST_OF_IDS = rb"(?![{\[])[^\0]*\Z"
-"""Matches text that is not JSON."""
-
 TRAIN_PAIRS = 100
 VAL_PAIRS = 20
 VIDEO_FRAMES = 50
@@ -113,16 +110,18 @@ def check(
     """
     from tqdm import tqdm
 
-    from semraft.data import kind_of, open_dataset
+    from semraft.data import is_built_in, kind_of, open_dataset
     from semraft.data.checks.check import as_text, check_dataset
     from semraft.data.checks.own_splits import check_splits
-    from semraft.sample.datasets import files_of
+    from semraft.data.input_files import input_files
+    from semraft.outputs.opened_files import recording_opened_files
 
     where = Path(root) if root else None
-    found = open_dataset(dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True)
+    with recording_opened_files(Path(list_bad).is_file() and not is_built_in(dataset)) as opened:
+        found = open_dataset(dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True)
     prints_ids = list_bad == STANDARD_OUTPUT
     if list_bad and not prints_ids:
-        require_writable_text(Path(list_bad), root, *files_of(found), own_start=LIST_OF_IDS)
+        require_writable_text(Path(list_bad), *input_files(found), *opened)
     report = check_dataset(found, alignment_pairs=pairs, read_pairs=read, progress=partial(tqdm, unit="pair"))
     if kind_of(dataset) == "files" and where is not None:
         report = check_splits(report, found, where, label_table, read)

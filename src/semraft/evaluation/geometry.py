@@ -12,10 +12,9 @@ import torch
 from semraft.config.label_models import warn_of_untracked, warn_of_unused
 from semraft.evaluation.evaluate import Evaluation, Predict
 from semraft.inference.decoder_objects import DecoderSource
-from semraft.inference.finishing import apply_finish
-from semraft.inference.objects import InputFrames, ObjectOptions, ObjectSource, open_objects
-from semraft.inference.objects.sources import objects_of_sample
-from semraft.inference.scene.matches import ObjectIds
+from semraft.inference.finishing import apply_finish, split_objects
+from semraft.inference.objects import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
+from semraft.inference.objects.sources import instances_of_sample
 from semraft.inference.settings import Finish, Settings, resolve_finish
 from semraft.models.network import FlowNetwork
 from semraft.notices import option
@@ -27,7 +26,7 @@ from semraft.storage.pack_layout import unpacked_name
 class SampleObjects(NamedTuple):
     """A source that provides the object instances of a sample's first frame."""
 
-    objects_of: Callable[[FlowSample], ObjectIds]
+    objects_of: Callable[[FlowSample], Instances]
     description: str
     source: ObjectSource | None = None
 
@@ -40,11 +39,6 @@ def open_sample_objects(
     Raises:
         ValueError: The dataset has no labels, or the source cannot be opened.
     """
-    if objects == "dataset" and options.object_classes:
-        raise ValueError(
-            f"{option('object_classes')} does not apply to {option('objects', 'dataset')}, which uses "
-            "all people and vehicles: omit it, or pass the folder of the labels"
-        )
     warn_of_unused(replace(options, label_table=None), objects)  # The dataset reads the table too.
     if not objects:
         return None
@@ -53,7 +47,7 @@ def open_sample_objects(
             raise ValueError(
                 f"{option('objects', 'dataset')}: {dataset.name} has no labels; pass a folder or `detect`"
             )
-        return SampleObjects(objects_of_sample, f"the labels of {dataset.name}")
+        return SampleObjects(instances_of_sample, f"the labels of {dataset.name}")
     paths = {
         pair.id: unpacked_name(pair.files.get("image1", Path(f"{pair.id}.png"))) for pair in dataset.pairs
     }
@@ -67,14 +61,15 @@ def open_sample_objects(
     )
     warn_of_untracked(source.skipped, paths.values())
     # A model takes seconds for each frame, and several checkpoints are scored on the same frames.
-    compressed: dict[str, bytes] = {}
+    compressed: dict[str, tuple[bytes, tuple[str, ...] | None]] = {}
 
-    def objects_of(sample: FlowSample) -> ObjectIds:
+    def objects_of(sample: FlowSample) -> Instances:
         if sample.id not in compressed:
-            ids = source.instances(paths[sample.id], sample.image1).ids
-            compressed[sample.id] = zlib.compress(ids.tobytes(), 1)
-        content = bytearray(zlib.decompress(compressed[sample.id]))
-        return np.frombuffer(content, np.int32).reshape(sample.valid.shape)
+            found = source.instances(paths[sample.id], sample.image1)
+            compressed[sample.id] = zlib.compress(found.ids.tobytes(), 1), found.classes
+        content, classes = compressed[sample.id]
+        ids = np.frombuffer(bytearray(zlib.decompress(content)), np.int32)
+        return Instances(ids.reshape(sample.valid.shape), classes)
 
     return SampleObjects(objects_of, source.description, source)
 
@@ -86,7 +81,7 @@ def decoder_objects(network: FlowNetwork, settings: Settings, options: ObjectOpt
         ValueError: The network has no decoder.
     """
     source = DecoderSource(network, settings, options)
-    return SampleObjects(lambda sample: source.find_objects(sample.image1).ids, source.description)
+    return SampleObjects(lambda sample: source.find_objects(sample.image1), source.description)
 
 
 def score_with_finish(
@@ -120,8 +115,11 @@ def score_other_method(
         found = predict(sample)
         flow = (found.flows if isinstance(found, Estimate) else found)[-1]
         known = np.isfinite(flow).all(axis=2, keepdims=True)
-        complete, ids = np.where(known, flow, np.float32(0)), objects and objects.objects_of(sample)
-        found = apply_finish(sample.image1, sample.image2, Estimate(flows=[complete]), complete, chosen, ids)
+        complete = np.where(known, flow, np.float32(0))
+        ids, hints = split_objects(objects and objects.objects_of(sample))
+        found = apply_finish(
+            sample.image1, sample.image2, Estimate(flows=[complete]), complete, chosen, ids, hints
+        )
         # A pixel without flow in its file still counts as an error.
         return replace(found, flows=[np.where(known, found.flows[-1], flow)])
 

@@ -10,9 +10,6 @@ from semraft.outputs.checks import require_distinct, require_writable_text
 from semraft.storage.atomic import write_text
 from semraft.storage.paths import STANDARD_OUTPUT
 
-STARTS = {"json": rb'\{\s*(".*": \{\s*)?"checkpoint"', "per_sample": rb'"?split"?,"?id"?,"?scene"?,'}
-"""The beginning of each file, by which an earlier result in an input folder is recognized."""
-
 
 class ScoreFiles(NamedTuple):
     """The paths to write to. An empty one is not written."""
@@ -20,13 +17,18 @@ class ScoreFiles(NamedTuple):
     json: str = ""
     per_sample: str = ""
 
+    @property
+    def exist(self) -> bool:
+        """Whether writing would replace a file."""
+        return any(Path(text).is_file() for text in self)
+
     def require_writable(self, inputs: Collection[object]) -> None:
         """Raise a ValueError if a file cannot be written, or would replace an input or the other file."""
         paths = {name: Path(text) for name, text in self._asdict().items() if text}
         require_distinct(paths)
         for name, path in paths.items():
             if getattr(self, name) != STANDARD_OUTPUT:
-                require_writable_text(path, *inputs, own_start=STARTS[name])
+                require_writable_text(path, *inputs)
 
     def write(self, evaluations: dict[str, Evaluation]) -> None:
         """Write the files."""

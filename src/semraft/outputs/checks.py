@@ -1,7 +1,6 @@
 """The checks that a command or a function applies to its outputs before it starts. They create nothing."""
 
 import os
-import re
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Iterable, Mapping
 from itertools import combinations
@@ -9,13 +8,14 @@ from pathlib import Path
 from tempfile import TemporaryFile
 
 from semraft.notices import option
-from semraft.outputs.protected import describe_protected, read_start
+from semraft.outputs.protected import describe_protected
 from semraft.shipped import hugging_face
 from semraft.storage.atomic import is_device
 from semraft.storage.paths import absolute_path, is_same_path
 
 LOST_AND_FOUND = "lost+found"
 """The only entry of a newly formatted disk."""
+START_BYTES = 4096
 
 
 def require_writable(path: Path, *read: object, own_start: bytes = b"", creates_folder: bool = False) -> None:
@@ -24,8 +24,7 @@ def require_writable(path: Path, *read: object, own_start: bytes = b"", creates_
     Args:
         path: The output file.
         read: The inputs of the request. Values that name no file or folder are ignored.
-        own_start: A regular expression for the first bytes of this kind of output. If it is given, every
-            other file below a folder in `read` counts as an input.
+        own_start: It has no effect, and is accepted for the programs that pass it.
         creates_folder: Whether the writer creates the folder of the file.
 
     Raises:
@@ -43,17 +42,17 @@ def require_writable(path: Path, *read: object, own_start: bytes = b"", creates_
         return
     if not os.access(path, os.W_OK):
         raise ValueError(f"{path} cannot be overwritten: it is read-only")
-    if _is_input(path, read, own_start):
+    if _is_input(path, read):
         raise ValueError(f"{path} is also an input of this command: choose another output name")
     for place in _places(path):
         if what := describe_protected(place):
             raise ValueError(f"{path} is {what}: choose another output name")
 
 
-def require_writable_text(path: Path, *read: object, own_start: bytes = b"") -> None:
+def require_writable_text(path: Path, *read: object) -> None:
     """Apply `require_writable` to a page or a table, which must not replace weights, images or arrays."""
-    require_writable(path, *read, own_start=own_start)
-    start = b"" if is_device(path) else read_start(path)
+    require_writable(path, *read)
+    start = b"" if is_device(path) else _read_start(path)
     # A crash can leave only zeros in a file.
     if b"\0" in start.strip(b"\0") and not start.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
         raise ValueError(f"{path} holds binary data, which text would replace: choose another output name")
@@ -64,18 +63,20 @@ def _places(path: Path) -> set[Path]:
     return {absolute_path(path), path.parent.resolve() / path.name, path.resolve()}
 
 
-def _is_input(path: Path, read: Iterable[object], own_start: bytes) -> bool:
+def _read_start(path: Path) -> bytes:
+    try:
+        with path.open("rb") as file:
+            return file.read(START_BYTES)
+    except OSError:
+        return b""
+
+
+def _is_input(path: Path, read: Iterable[object]) -> bool:
     inputs = {Path(name) for name in read if isinstance(name, str | os.PathLike) and name}
-    folders = list(filter(os.path.isdir, inputs))
-    # A folder may stand for the weights in it.
-    inputs.update(hugging_face.file_in(folder) or folder / "last.pt" for folder in folders)
-    if any(is_same_path(file, path) for file in inputs):
-        return True
-    start = read_start(path)
-    if not start or re.match(own_start, start):
-        return False
-    parents = {parent for place in _places(path) for parent in place.parents}
-    return any(is_same_path(parent, folder) for parent in parents for folder in folders)
+    for folder in list(filter(os.path.isdir, inputs)):  # A folder may stand for the weights in it.
+        weights = hugging_face.file_in(folder)
+        inputs.update([weights, folder / "config.json"] if weights else [folder / "last.pt"])
+    return any(is_same_path(file, path) for file in inputs)
 
 
 def require_distinct(outputs: Mapping[str, Path]) -> None:

@@ -53,10 +53,12 @@ def _described_by(name: str, *keys: str) -> Callable[[Path], bool]:
 
 def _holds_run(folder: Path) -> bool:
     """Return whether semraft has trained in a folder. One corrupt record must not expose the others."""
-    has_config = _has_keys(folder / directory.CONFIG, "recipe", "optim")
-    has_environment = _has_keys(folder / directory.ENVIRONMENT, "semraft", "torch")
-    # A user's project may hold a configuration for `train --from`.
-    return has_environment or (has_config and (folder / directory.METRICS).is_file())
+    if _has_keys(folder / directory.ENVIRONMENT, "semraft", "torch"):
+        return True
+    config = folder / directory.CONFIG
+    # A user's project may hold a configuration for `train --from`, and a crash can leave a file empty.
+    has_trained = config.is_file() and (folder / directory.METRICS).is_file()
+    return has_trained and (_has_keys(config, "recipe", "optim") or not config.stat().st_size)
 
 
 def _holds_pair_table(folder: Path) -> bool:

@@ -130,3 +130,63 @@ def test_text_never_replaces_weights(command, tmp_path, capsys):
     assert run([str(out) if word == "OUT" else word for word in command]) == 2
     assert str(out) in capsys.readouterr().err
     assert out.read_bytes().endswith(b"weights")
+
+
+def write_files(folder, contents):
+    for name, text in contents.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text, "utf-8")
+
+
+@pytest.mark.parametrize(
+    ("record", "protected", "own"),
+    [
+        (
+            {"environment.json": '{"semraft": "0.10.0", "torch": "2"}'},
+            ["config.json", "per_sample.csv", "checkpoints/last.pt", "checkpoints/step-000100.pt"],
+            ["checkpoints/export/last.pt", "checkpoints/last.json", "checkpoints/mine.pt", "mine.flag"],
+        ),
+        (
+            {"study.json": '{"variants": [], "protocol": {}}'},
+            ["summary.json", "jobs/base-seed0.json"],
+            ["jobs/scores.json", "targets/request.json", "timestamps.txt", "known_answers.json"],
+        ),
+        ({"pairs.csv": "My drives\nImage 1;Image 2\n"}, ["classes.csv"], ["converted-labels/scores.csv"]),
+    ],
+)
+def test_only_the_records_in_a_folder_of_semraft_are_protected(record, protected, own, tmp_path):
+    write_files(tmp_path, dict.fromkeys([*record, *protected, *own], '{"learning_rate": 0.001}'))
+    for name in (*record, *protected):
+        require_writable(tmp_path / name)
+    write_files(tmp_path, record)
+    for name in own:
+        require_writable(tmp_path / name)
+    for name in (*record, *protected):
+        with pytest.raises(ValueError, match="choose another output name"):
+            require_writable(tmp_path / name)
+
+
+LISTED = """
+import semraft
+
+def index(root, split):
+    return semraft.open_dataset("files", root, (root / "split.txt").read_text("utf-8"))
+
+DATASETS = dict(listed=index)
+"""
+
+
+@pytest.mark.extended
+def test_in_the_folders_of_the_inputs_only_the_files_that_are_read_are_protected(
+    tmp_path, monkeypatch, capsys
+):
+    monkeypatch.chdir(tmp_path)
+    write_inputs()
+    read = {"yard/split.txt": "val", "boxes/classes.txt": "car", "listed.py": LISTED}
+    read |= {f"boxes/{number}a.txt": "0 0.5 0.5 0.3 0.3" for number in (4, 5)}
+    write_files(tmp_path, read | {"yard/scores.json": '{"commit": 1}', "yard/scores.csv": "\ufeffid;epe"})
+    command = "evaluate zero --dataset listed --root yard --plugin listed.py"
+    for name in read:
+        assert run(f"{command} --objects boxes --json {name}".split()) == 2
+        assert "choose another output name" in capsys.readouterr().err
+    assert run(f"{command} --json yard/scores.json --per-sample yard/scores.csv".split()) == 0

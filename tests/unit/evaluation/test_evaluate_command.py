@@ -253,7 +253,7 @@ def test_objects_of_a_decoder_need_a_decoder(method: str) -> None:
 def test_the_labels_of_a_dataset_ignore_no_option_in_silence():
     dataset = semraft.open_dataset("world")
     device = torch.device("cpu")
-    with pytest.raises(ValueError, match=r"object.classes"):
+    with pytest.warns(semraft.SemraftWarning, match=r"object.classes"):
         open_sample_objects("dataset", dataset, device, semraft.ObjectOptions(object_classes=("car",)))
     with pytest.warns(semraft.SemraftWarning, match=r"min.score"):
         open_sample_objects("dataset", dataset, device, semraft.ObjectOptions(min_score=0.5))

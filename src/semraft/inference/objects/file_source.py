@@ -15,7 +15,13 @@ from semraft.config.label_models import MaskFormat, ObjectOptions, TextFormat
 from semraft.data.files import png
 from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames import IMAGES, files_below, single_frames
-from semraft.inference.objects.detection_files import SAMPLED_FRAMES, DetectionFiles, check_boxes, naming
+from semraft.inference.objects.detection_files import (
+    SAMPLED_FRAMES,
+    DetectionFiles,
+    check_boxes,
+    find_class_list,
+    naming,
+)
 from semraft.inference.objects.detections import Detection, is_wanted, mask_detection, paint, resize_labels
 from semraft.inference.objects.encodings import choose_reader, read_own_instances
 from semraft.inference.objects.instances import Instances, Size
@@ -100,11 +106,14 @@ class FileSource:
     def __init__(self, path: Path, frames: InputFrames, options: ObjectOptions) -> None:
         with naming(path):
             folder, files = _list_files(path, frames, options.objects_format)
+            self.inputs = list(files)
+            """The files that are read."""
             self.files: MaskFiles | DetectionFiles
             if files[0].suffix.lower() in MASK_SUFFIXES:
                 self.files = MaskFiles(folder, files, options)
             else:
                 self.files = DetectionFiles(folder, files, options, frames.size)
+                self.inputs += filter(None, [find_class_list(folder, files)])
             self.labels, how, self.skipped = self._match(path, frames, options)
         sample, encoding = self.files.prepare(self.labels)
         sizes = {frame: _size_of(frame, frames) for frame in sample}
