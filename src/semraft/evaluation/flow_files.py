@@ -13,8 +13,9 @@ from semraft.data.files import png
 from semraft.data.files.formats import read_flow
 from semraft.describe.kinds import FLOW_SUFFIXES
 from semraft.evaluation.evaluate import Predict
+from semraft.evaluation.scene_names import SceneNames
 from semraft.notices import option
-from semraft.sample import FlowDataset, FlowSample, require_size
+from semraft.sample import FlowDataset, FlowSample, Pair, require_size
 from semraft.storage.pack_layout import unpacked_name
 from semraft.storage.paths import below_common_folder
 
@@ -25,10 +26,13 @@ _OTHER_ARRAYS = tuple(ending.stem for ending in _ENDINGS if ending.suffix in FLO
 """What `semraft predict` adds to the names of arrays other than the forward flow, such as `_depth`."""
 
 
-def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Predict:
+def flow_files(
+    folder: Path, dataset: FlowDataset, indices: Sequence[int], other_pairs: Sequence[Pair] = ()
+) -> Predict:
     """Return a predictor that reads one file per pair: .flo, .pfm, .npy, .npz, or .png in KITTI's encoding.
 
-    A pixel that is invalid in its file becomes NaN and counts as an infinite error.
+    A pixel that is invalid in its file becomes NaN and counts as an infinite error. `other_pairs` are
+    the rest of the dataset, whose files the folder may hold too.
 
     Raises:
         ValueError: The folder does not exist, a pair has no file or several, or a file matches several pairs.
@@ -36,16 +40,17 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
     given = option("flow", folder)
     if not folder.is_dir():
         raise ValueError(f"{given}: no such folder")
-    frames = {
-        pair.id: unpacked_name(pair.files.get("image1", Path(pair.id))).absolute() for pair in dataset.pairs
-    }
+    frames = {pair.id: _first_frame(pair) for pair in dataset.pairs}
+    scenes = SceneNames([*frames.values(), *map(_first_frame, other_pairs)])
     _require_distinct_first_frames(given, dataset, indices, frames)
     relative = below_common_folder(list(frames.values()), (frame.parent for frame in frames.values()))
     names = dict(zip(frames, relative, strict=True))
     found: dict[Path, Path] = {}
     stills = {pair.id for pair in dataset.pairs if pair.is_still}
     wanted = [dataset.pairs[index].id for index in indices if not dataset.pairs[index].is_still]
-    for path, owners in _match_files(folder, dict(zip(relative, frames.values(), strict=True))).items():
+    for path, owners in _match_files(
+        folder, dict(zip(relative, frames.values(), strict=True)), scenes
+    ).items():
         if len(owners) > 1:
             raise ValueError(f"{given}: {path} matches both {owners[0]} and {owners[1]}: add scene folders")
         for owner in owners:
@@ -71,6 +76,10 @@ def flow_files(folder: Path, dataset: FlowDataset, indices: Sequence[int]) -> Pr
     return predict
 
 
+def _first_frame(pair: Pair) -> Path:
+    return unpacked_name(pair.files.get("image1", Path(pair.id))).absolute()
+
+
 def _require_distinct_first_frames(
     given: str, dataset: FlowDataset, indices: Sequence[int], frames: Mapping[str, Path]
 ) -> None:
@@ -89,14 +98,17 @@ def _require_distinct_first_frames(
             )
 
 
-def _match_files(folder: Path, frames: Mapping[Path, Path]) -> dict[Path, list[Path]]:
+def _match_files(folder: Path, frames: Mapping[Path, Path], scenes: SceneNames) -> dict[Path, list[Path]]:
     """Return the names of the frames that each flow file may belong to. `frames` maps names to paths.
 
-    If a frame has a file in the folder of its scene, the files in the folders beside that one do not belong
-    to it. They are the flow of pairs that are not scored.
+    A file that names another scene of the dataset never belongs to a frame. If a frame has a file in the
+    folder of its scene, neither do the files in the folders beside that one.
     """
     known = FrameNames(list(frames))
-    owners = {path: known.of(path) for path in _usable(folder)}
+    owners = {
+        path: [name for name in known.of(path) if not scenes.contradict(path, frames[name])]
+        for path in _usable(folder)
+    }
     scene_folders = {
         name: path.parent
         for path, names in owners.items()

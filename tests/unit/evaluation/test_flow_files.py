@@ -5,6 +5,7 @@ import re
 from dataclasses import replace
 from pathlib import Path
 
+import cv2
 import numpy as np
 import pytest
 
@@ -141,3 +142,41 @@ def test_one_file_is_not_scored_for_two_pairs_with_the_same_first_frame(tmp_path
     both = replace(sintel, pairs=(first, second, backward))
     with pytest.raises(ValueError, match=r"backward and alley_1/frame_0002 .*frame_0002\.png"):
         flow_files(tmp_path / "training" / "flow", both, [2])
+
+
+@pytest.mark.parametrize(
+    ("frame", "file"),
+    [
+        ("{}/{}.png", "{}/{}.flo"),
+        ("{}/rgb/{}.png", "{}/flow/{}.flo"),
+        ("{}/{}.png", "{}_{}.flo"),
+        ("{}_{}.png", "{}_{}.flo"),
+    ],
+)
+@pytest.mark.parametrize("scenes", [("city", "city_night", "park"), ("0001", "0002", "0003")])
+@pytest.mark.extended
+def test_a_frame_without_a_file_never_gets_that_of_another_scene(frame, file, scenes, tmp_path, monkeypatch):
+    def place(name):
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        return Path(name)
+
+    def score():
+        return semraft.evaluate(None, "files", root=".", flow="found", held_out="held.txt").metrics["epe"]
+
+    monkeypatch.chdir(tmp_path)
+    write_flow(Path("truth.flo"), np.zeros((8, 8, 2), np.float32))
+    rows = ["image1,image2,flow,scene,split"]
+    for scene, split in zip(scenes, ("train", "train", "val"), strict=True):
+        frames = [frame.format(scene, number) for number in ("0002", "0003")]
+        for name in frames:
+            cv2.imwrite(place(name), np.zeros((8, 8, 3), np.uint8))
+        rows.append(",".join([*frames, "truth.flo", scene, split]))
+    Path("pairs.csv").write_text("\n".join(rows), "utf-8")
+    Path("held.txt").write_text(scenes[0], "utf-8")
+    own, *others = (place("found/" + file.format(scene, "0002")) for scene in scenes)
+    for other in others:
+        write_flow(other, np.ones((8, 8, 2), np.float32))
+        with pytest.raises(ValueError, match="no flow for 1 of 1"):
+            score()
+    write_flow(own, np.zeros((8, 8, 2), np.float32))
+    assert score() == 0
