@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.run import read_settings
+from semraft.results.analysis.earlier_run import schedule_before, without_later_records
 from semraft.results.analysis.runs import Run
 from semraft.results.analysis.steps import at_step, validated_steps
 from semraft.results.analysis.study_file import WITHIN_STUDY
@@ -13,14 +14,6 @@ from semraft.runs.study_layout import JOBS, START
 
 SCHEDULE = ("optim.steps", "optim.restarts")
 """The fields that an extension changes."""
-
-
-def schedule_before(run: Run, extension: int) -> dict[str, Any]:
-    """Return the fields SCHEDULE that a run had before one of its extensions, which are counted from 0."""
-    later = run.environment.get("extensions", [])[extension:]
-    steps = later[0]["after_step"] if later else run.steps
-    restarts = [restart for restart in run.config.get("optim.restarts", []) if restart[0] < steps]
-    return {"optim.steps": steps, "optim.restarts": restarts}
 
 
 def shared_extensions(run: Run, added_steps: Sequence[int]) -> int:
@@ -50,25 +43,13 @@ def as_planned(runs: Sequence[Run], study: Mapping[str, Any]) -> list[Run]:
 
 
 def _before_extension(run: Run, extension: int) -> Run:
-    schedule = schedule_before(run, extension)
-    steps = schedule["optim.steps"]
+    steps = schedule_before(run, extension)["optim.steps"]
     if steps == run.steps:
         return run
+    note = f"it was extended to {run.steps} steps, and the study uses its step {steps}"
     if steps in validated_steps(run):
         run = at_step(run, steps)
-    logged = {
-        split: {step: row for step, row in rows.items() if step <= steps}
-        for split, rows in run.logged.items()
-    }
-    return replace(
-        run,
-        steps=steps,
-        config=run.config | schedule,
-        environment=run.environment | {"extensions": run.environment["extensions"][:extension]},
-        logged=logged,
-        verdict={},  # It describes the later steps.
-        notes=[*run.notes, f"it was extended to {run.steps} steps, and the study uses its step {steps}"],
-    )
+    return replace(without_later_records(run, steps), notes=[*run.notes, note])
 
 
 def with_moved_starts(runs: Sequence[Run], study: Path) -> list[Run]:

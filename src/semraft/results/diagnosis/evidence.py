@@ -10,7 +10,14 @@ import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.results.diagnosis.invariants import HALF_RANGE
-from semraft.results.diagnosis.record import Record, Series, has_lengths, lines_with_truth, with_truth
+from semraft.results.diagnosis.record import (
+    Record,
+    Series,
+    has_lengths,
+    lines_with_floor,
+    lines_with_truth,
+    with_truth,
+)
 from semraft.results.diagnosis.symptoms import INACTIVE_PCT, LEARNT_FRAC, SPIKE_LINES, first, relative_error
 from semraft.results.diagnosis.validation_symptoms import MIN_VALIDATIONS, UNDONE_FRAC, refinement_errors
 from semraft.results.diagnosis.zero_flow import largest_update, update_limit, update_text, zero_flow_curves
@@ -190,7 +197,8 @@ def share(record: Record, term: str) -> Iterator[Fact]:
 
 def floor(record: Record, term: str) -> Iterator[Fact]:
     """Report whether a term is lower on the prediction than on the ground truth."""
-    _, lowest, value = record.health.finite(f"floor_{term}", f"value_{term}")
+    measured = lines_with_floor(record.health, record.pulse, term)
+    _, lowest, value = measured.finite(f"floor_{term}", f"value_{term}")
     if len(lowest):
         above = bool(lowest[-1] > value[-1])
         pulls = f"{term} pulls {'away from' if above else 'toward'} the ground truth"

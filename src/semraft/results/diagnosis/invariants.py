@@ -13,7 +13,7 @@ from jaxtyping import Bool, Int64
 from numpy.lib.stride_tricks import sliding_window_view
 
 from semraft.config.data import parse_mixture
-from semraft.results.diagnosis.record import Record, Values, with_truth
+from semraft.results.diagnosis.record import Record, Values, lines_with_floor, lines_with_truth, with_truth
 from semraft.results.diagnosis.symptoms import AGAIN, FALSE_ALARM, Finding, again, cumulative_sum_alarm, first
 from semraft.storage.pickles import accepts_old_pickles
 
@@ -230,7 +230,7 @@ def heavy_term(record: Record) -> Iterator[Finding]:
     """
     for term in (chosen.name for chosen in record.config.loss.terms):
         names = (f"{quantity}_{term}" for quantity in ("share_pct", "floor", "value"))
-        steps, share, floor, value = record.health.finite(*names)
+        steps, share, floor, value = lines_with_floor(record.health, record.pulse, term).finite(*names)
         pulls = (floor > PULL * value) & (share > PULLING_SHARE_PCT) & (steps > 1)
         ruled = (value < RULED * floor) & pulls
         starts = [at for at in (first(ruled), _lasting_pull(record, steps, pulls)) if at is not None]
@@ -286,12 +286,14 @@ def _samples(
     """Check the fraction of samples that the statistic `quantity` counts as inconsistent."""
     steps, hits, seen = record.pulse.finite(quantity, "seen_samples")
     usual, alarming = fracs
-    checked = float(with_truth(record.pulse, "seen_samples")[1].sum())
+    # A sample with too little ground truth or motion was not checked, and proves nothing.
+    lines = lines_with_truth(record.pulse)
+    checked = float(np.nansum(np.fmin(lines.get("checked_samples"), lines.get("seen_samples"))))
     return _check(
         steps,
         alarm(hits, seen, fracs, height),
         lambda at: f"{hits[at:].sum():.0f} of {seen[at:].sum():.0f} samples {how}: {why}",
-        lambda: f"{hits.sum():.0f} of {seen.sum():.0f} samples {how}",
+        lambda: f"{hits.sum():.0f} of {max(checked, hits.sum()):.0f} samples {how}",
         # At the alarming rate, this many samples are expected to reach the height of an alarm.
         is_conclusive=checked >= height / (alarming * math.log(alarming / usual)),
     )

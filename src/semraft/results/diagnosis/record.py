@@ -105,6 +105,34 @@ def by_cycle(record: Record) -> Iterator[Record]:
         )
 
 
+def until_step(record: Record, step: int) -> Record:
+    """Return the record that a run had after a step, without the extensions that followed."""
+    optim = record.config.optim
+    restarts = tuple(restart for restart in optim.restarts if restart[0] < step)
+    plan = replace(optim, steps=optim.cycles[len(restarts)].end, restarts=restarts)
+    return Record(
+        config=replace(record.config, optim=plan),
+        pulse=record.pulse.between(0, step),
+        health=record.health.between(0, step),
+        validation={split: found.between(0, step) for split, found in record.validation.items()},
+    )
+
+
+DENSE_FRAC = 0.5
+"""Ground truth is dense if it covers at least this fraction of a typical batch."""
+
+
+def lines_with_floor(health: Series, pulse: Series, term: str) -> Series:
+    """Select the lines of health.jsonl in which a term's floor describes the ground truth.
+
+    A line without `pixels_TERM` was measured with the prediction in the gaps of the ground truth, so it
+    counts only if that was dense.
+    """
+    _, fractions = lines_with_truth(pulse).finite("trusted_frac")
+    is_dense = not len(fractions) or bool(np.median(fractions) >= DENSE_FRAC)
+    return health.where(np.isfinite(health.get(f"pixels_{term}")) | is_dense)
+
+
 MIN_TRUTH_FRAC = 0.001
 """Batches with a smaller fraction of ground-truth pixels are left out of the error curves."""
 

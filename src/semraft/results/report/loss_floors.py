@@ -7,7 +7,7 @@ import numpy as np
 
 from semraft.results.analysis.conclusion import quoted
 from semraft.results.analysis.runs import Run
-from semraft.results.diagnosis.record import Series, series
+from semraft.results.diagnosis.record import Series, lines_with_floor, series
 from semraft.results.report.figures import (
     INITIAL_COLOR,
     MAX_ITERATION_POINTS,
@@ -16,7 +16,7 @@ from semraft.results.report.figures import (
     losses_by_iteration,
     make_chart,
 )
-from semraft.runs.directory import HEALTH
+from semraft.runs.directory import HEALTH, PULSE
 from semraft.runs.schema import StepLine
 from semraft.storage.records import read_lines
 
@@ -27,13 +27,15 @@ NEAR_FRAC = 0.5
 
 
 class LossFloor(NamedTuple):
-    """A variant's loss term on the ground truth (`floor`) and on the prediction, late in training."""
+    """A variant's loss term on the ground truth (`floor`) and on the prediction."""
 
     variant: str
     term: str
     floor: float
     value: float
     chart: Chart | None
+    steps: tuple[int, ...] = ()
+    """The steps whose batches the two values were measured on."""
 
     @property
     def holds_v1_up(self) -> bool:
@@ -46,8 +48,12 @@ class LossFloor(NamedTuple):
         why = ", because the true flow varies inside a class" if self.term == V1 else ""
         start = f"The ground truth itself has a {self.term} loss of {self.floor:.3g}{why}"
         reached = f"the flow of {quoted(self.variant)} has {self.value:.3g}"
+        if len(self.steps) > 1:
+            reached += f" in steps {self.steps[0]} to {self.steps[-1]}"
+        elif self.steps:
+            reached += f" at step {self.steps[0]}"
         if self.value <= self.floor:
-            return f"{start}; {reached} already, so even exact flow would not lower the loss."
+            return f"{start}; {reached}, so even exact flow would not lower the loss."
         fall_pct = 100 * (self.value - self.floor) / max(abs(self.value), abs(self.floor))
         only = "only " if self.floor >= NEAR_FRAC * self.value else ""
         return f"{start}; {reached}, so exact flow would lower the loss by {only}{fall_pct:.0f} %."
@@ -57,21 +63,28 @@ def loss_floors(groups: Mapping[str, Sequence[Run]]) -> Iterator[LossFloor]:
     """Yield an entry for each variant's terms that act on the flow and were evaluated on the ground truth."""
     for color, (variant, runs) in enumerate(groups.items()):
         terms = [term["name"] for term in runs[0].config.get("loss.terms", ())]
-        records = [series(read_lines(run.path / HEALTH, StepLine).records) for run in runs if terms]
+        logs = [(_read(run, HEALTH), _read(run, PULSE)) for run in runs if terms]
         for term in terms:
+            records = [lines_with_floor(health, pulse, term) for health, pulse in logs]
             steps, floors, values = _mean_over_seeds(records, term)
-            # Where the ground truth is missing, the prediction takes its place and both values are equal.
+            # Nothing was measured, or the term does not tell the prediction from the ground truth.
             if np.allclose(floors, values):
                 continue
             curves = [
                 Curve(f"prediction of {variant}", color, steps, values),
                 Curve("ground truth", INITIAL_COLOR, steps, floors),
             ]
-            if len(steps) == 1 and term == V1:
+            if steps.tolist() == [1] and term == V1:
                 curves = _from_training_log(runs, *curves)
             chart = make_chart(f"{term} loss of {variant}", "step", "", curves, (), MAX_ITERATION_POINTS)
             late = slice(len(steps) // 2, None)
-            yield LossFloor(variant, term, float(floors[late].mean()), float(values[late].mean()), chart)
+            floor, value = float(floors[late].mean()), float(values[late].mean())
+            yield LossFloor(variant, term, floor, value, chart, tuple(steps[late].tolist()))
+
+
+def _read(run: Run, name: str) -> Series:
+    """Read one of the monitor's files up to the reported step."""
+    return series(read_lines(run.path / name, StepLine).records).between(0, run.result_step or run.steps)
 
 
 def _mean_over_seeds(records: Sequence[Series], term: str) -> tuple[np.ndarray, ...]:

@@ -19,7 +19,7 @@ def time_rows(runs: Sequence[Run]) -> list[TimeRow]:
     """Return a row for each run that has recorded its times."""
     rows = []
     for run in runs:
-        if times := read_times(run.path):
+        if run.result_step is None and (times := read_times(run.path)):  # They include later steps.
             cells = {"total": format_total(times["seconds"]), **format_shares(times["seconds"])}
             rows.append(TimeRow(run.name, cells, times["notice"]))
     return rows

@@ -491,3 +491,20 @@ def test_an_alarm_is_rare_and_near() -> None:
     assert sum(abs(start - 200) <= 20 for start in found) >= 180
     # Four hits in four samples give 4 * log(0.12 / 0.01) = 9.94.
     assert invariants.alarm(np.full(1, 4.0), np.full(1, 4.0), (0.01, 0.12), 9.9) == 0
+
+
+def test_a_floor_on_sparse_ground_truth_counts_only_with_its_pixels() -> None:
+    heavy = changed(sound(), "share_pct_semantic-v1", set_from(1, 60.0))
+    sparse = changed(heavy, "trusted_frac", set_from(1, 0.2))
+    assert list(invariants.heavy_term(heavy))
+    assert not list(invariants.heavy_term(sparse))
+    values = {**sparse.health.values, "pixels_semantic-v1": np.full(len(sparse.health.steps), 900.0)}
+    assert list(invariants.heavy_term(replace(sparse, health=replace(sparse.health, values=values))))
+
+
+def test_samples_that_could_not_be_checked_rule_nothing_out() -> None:
+    record = sound()
+    assert invariants.swapped_flow(record).is_conclusive
+    values = {**record.pulse.values, "checked_samples": np.zeros(len(record.pulse.steps))}
+    unchecked = replace(record, pulse=replace(record.pulse, values=values))
+    assert not invariants.swapped_flow(unchecked).is_conclusive

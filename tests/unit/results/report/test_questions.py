@@ -78,6 +78,27 @@ def test_a_step_is_judged_with_the_runs_that_failed_later_and_keeps_the_summary(
     assert (study / "summary.json").read_text("utf-8") == summary
 
 
+@pytest.mark.extended
+def test_later_records_do_not_change_the_report_of_an_earlier_step(study):
+    run = study / "runs" / f"{V1}-seed0"
+    write_lines(run / "health.jsonl", [{"step": 60, f"floor_{V1}": 0.2, f"value_{V1}": 0.3}])
+    write_lines(run / "verdict.json", [{"state": "healthy"}])
+    before = render(study, step=200)
+    assert "at step 60" in " ".join(before.text.split())
+    write_lines(run / "health.jsonl", [{"step": 300, f"floor_{V1}": 0.2, f"value_{V1}": 9}], "a")
+    write_lines(run / "pulse.jsonl", [{"step": 300, "flow_loss": None}])
+    write_lines(run / "metrics.jsonl", [{"step": 300, "split": "train", "flow_loss": None}], "a")
+    write_lines(run / "skipped.jsonl", [{"step": 300, "id": "late"}])
+    write_lines(run / "verdict.json", [{"state": "diverged", "first_step": 300}])
+    environment = json.loads((run / "environment.json").read_bytes())
+    environment["warnings"] = [*environment.get("warnings", []), "plugin mine.py has changed after step 200"]
+    write_lines(run / "environment.json", [environment])
+    after = render(study, step=200)
+    assert after.summary == before.summary
+    assert after.tags == before.tags
+    assert after.text == before.text
+
+
 def test_an_earlier_step_shows_no_images_of_the_last_step(study):
     assert "img" not in dict(render(study / "runs", step=200).tags)
 

@@ -199,7 +199,7 @@ def test_every_recipe_has_gradient_statistics(name: str, one_pair: FlowBatch, tm
     assert monitor.tracker is not None
     (_, values), _ = cast(Mock, monitor.tracker).log_health.call_args
     floors = {key.removeprefix("floor_").split("_")[0] for key in values if key.startswith("floor_")}
-    of_flow = {chosen.name for chosen in config.loss.terms} - {
+    of_flow = {chosen.name for chosen in config.loss.terms if chosen.where != "unsupervised"} - {
         "matching",
         "segmentation",
         "occlusion",

@@ -52,6 +52,7 @@ def test_samples_that_fit_better_otherwise_are_counted() -> None:
     hidden[4] = True
     found = batch_statistics(replace(sound, flow=flow, valid=valid, occluded1=hidden), CONFIG)
     assert {name: float(value) for name, value in found.items() if name.endswith("_samples")} == {
+        "checked_samples": 4,
         "seen_samples": 6,
         "swapped_samples": 1,
         "scaled_samples": 1,
@@ -222,3 +223,8 @@ def test_batch_norm_without_running_statistics_has_no_sum() -> None:
     model = nn.BatchNorm2d(2, track_running_stats=False)
     found = update_statistics(model, torch.optim.AdamW(model.parameters()), torch.tensor(7.0), CONFIG, 1)
     assert found.keys() == {"gradient_norm", "rate_ratio", "optimizer_steps_missing"}
+
+
+def test_a_batch_without_ground_truth_does_not_lower_the_error_of_its_line():
+    steps = [{"trusted_frac": torch.tensor(one), "epe_px": torch.tensor(4 * one)} for one in (0.0, 0.5)]
+    assert line_of(steps) == {"trusted_frac": 0.25, "epe_px": 2}
