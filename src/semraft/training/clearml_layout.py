@@ -15,14 +15,18 @@ from semraft.storage.npz import read_npz
 
 HEADLINE_SCALARS = ("1px", "kitti-epe", "kitti-f1")
 """The curves that the original study compared. Each keeps its own plot, as in that study's tasks."""
-_PREFIXED = re.compile(r"(health|pulse|kitti-2012|kitti|[a-z0-9-]+?-(?:val|train))-(.+)")
+_PREFIXED = re.compile(r"(health|pulse|[\w-]+?-(?:val|train)|kitti-2012|kitti)-(.+)")
 """The name of a scalar that starts with a validation split or with a group of monitoring statistics."""
 _ERRORS = ("epe", "epe-pooled", "epe_image_mean", "fl", "f1", "outliers_3px_pct")
 _ACCURACIES = ("1px", "3px", "5px")
 
 
-def plot_title(scalar: str) -> str:
+def plot_title(scalar: str, group: str = "") -> str:
     """Return the title of the plot that shows a scalar. Within the plot, the series keeps the scalar's name.
+
+    Args:
+        scalar: The name of the scalar.
+        group: Its split, `health` or `pulse`. By default this is read from the name, which can be ambiguous.
 
     Examples:
         >>> [plot_title(name) for name in ("flow_loss", "viper-val-3px", "viper-val-epe_road", "kitti-f1")]
@@ -30,8 +34,9 @@ def plot_title(scalar: str) -> str:
     """
     if scalar in HEADLINE_SCALARS:
         return scalar
-    prefixed = _PREFIXED.fullmatch(scalar)
-    group, metric = prefixed.groups() if prefixed else ("train", scalar)
+    if not group:
+        group = prefixed[1] if (prefixed := _PREFIXED.fullmatch(scalar)) else "train"
+    metric = scalar.removeprefix(f"{group}-")
     if group in ("health", "pulse"):
         return group
     if metric in _ERRORS:

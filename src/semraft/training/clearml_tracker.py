@@ -112,9 +112,13 @@ class ClearMLSession:
         return task
 
     def add_scalar(self, name: str, value: float, step: int) -> None:
+        """Report one value of a curve whose split is not known."""
+        self.add_to_group("", name, value, step)
+
+    def add_to_group(self, group: str, name: str, value: float, step: int) -> None:
         """Report one value of a curve. Non-finite values are skipped, because ClearML would show 0."""
         if math.isfinite(value):
-            self._task.get_logger().report_scalar(plot_title(name), name, value, iteration=step)
+            self._task.get_logger().report_scalar(plot_title(name, group), name, value, iteration=step)
 
     def add_flow_images(self, step: int) -> None:
         """Report the pairs that the validation at `step` has saved as debug samples."""

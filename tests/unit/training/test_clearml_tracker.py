@@ -10,6 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from semraft.runs.directory import Tracker
 from semraft.training.clearml_layout import hyperparameters, plot_title
 from tests.patience import PATIENCE_S
 from tests.unit.training.clearml_runs import DIVERGES, STEPS, STOP_STEP
@@ -204,6 +205,19 @@ def test_rejected_credentials_are_one_line(online):
 )
 def test_plot_titles(scalar, title):
     assert plot_title(scalar) == title
+
+
+@pytest.mark.parametrize("split", ["kitti-raw-val", "my_data-val", "pulse-val", "night-train-val"])
+def test_a_curve_is_drawn_under_its_split(split, tmp_path):
+    titles = []
+    writer = SimpleNamespace(
+        add_to_group=lambda group, name, *_: titles.append(plot_title(name, group)),
+        add_scalar=print,
+        close=list,
+    )
+    with Tracker(tmp_path, 1, [writer]) as tracker:
+        tracker.log(1, split, {"epe": 1.0})
+    assert titles == [f"{split} error"]
 
 
 def test_a_term_has_the_same_hyperparameters_at_any_position():
