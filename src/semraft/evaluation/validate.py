@@ -14,7 +14,7 @@ from semraft.data.labels.native_classes import convert_labels
 from semraft.distributed import Processes, all_gather_objects, by_all, process_count
 from semraft.evaluation.evaluate import Evaluation, Scores, pair_rows, pooled, score_pairs, write_per_sample
 from semraft.evaluation.geometry import SampleObjects
-from semraft.inference.finishing import estimate_pair
+from semraft.inference.finishing import estimate_pair, split_objects
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, run_model, to_estimate
 from semraft.inference.segmentation import has_decoder, is_segmented_unchanged, segment_frame
 from semraft.inference.settings import Finish, Settings, Start, TopPadding, resolve_settings
@@ -78,12 +78,14 @@ def predictor_with(
     def predict_pair(sample: FlowSample, outputs: Collection[HeadOutput]) -> Estimate:
         padding: TopPadding = "none" if sample.dataset in PADDED_BELOW else "half"
         if settings.finish != "none" or settings.max_side is not None:
+            ids, hints = split_objects(objects and objects.objects_of(sample))
             return estimate_pair(
                 model,
                 sample.image1,
                 sample.image2,
                 settings,
-                objects=objects.objects_of(sample) if objects else None,
+                objects=ids,
+                hints=hints,
                 keep="last" if settings.fast else "all",
                 top_padding=padding,
                 labels=(sample.labels1, sample.labels2),

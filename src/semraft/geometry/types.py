@@ -8,6 +8,7 @@ import numpy as np
 from jaxtyping import Bool, Float, Float32
 
 from semraft.geometry.body import Body
+from semraft.geometry.car_state import CarMemory
 from semraft.geometry.deferred import Deferring
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG
 from semraft.geometry.sizes import Matrix, interpolate, resize_flow, resize_mask, scaling
@@ -58,6 +59,8 @@ class SceneOptions:
     """Smaller objects are treated as background. The size is measured after the reduction to `max_pixels`."""
     field_of_view_deg: float = FIELD_OF_VIEW_DEG
     """The horizontal field of view that is assumed if no intrinsics are given."""
+    car_shape: bool = True
+    """Give each near labeled car the flow of a car's shape. It needs `object_motion` and `near_objects`."""
 
     def __post_init__(self) -> None:
         ranges = {
@@ -131,6 +134,10 @@ class Hints:
     """The predicted motion of each labeled object, starting with object 1."""
     incomplete: frozenset[int] = frozenset()
     """The labeled objects whose masks may be incomplete, because they were detected or propagated."""
+    classes: tuple[str, ...] = ()
+    """The name of each labeled object's class, starting with object 1. It is empty if they have none."""
+    cars: CarMemory | None = None
+    """The fitted cars of a sequence."""
 
     def cropped(self, rows: slice, columns: slice) -> "Hints":
         """Return the hints for a part of the images."""

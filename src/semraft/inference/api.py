@@ -21,7 +21,7 @@ from semraft.inference.conversions import (
     to_tensor_like,
 )
 from semraft.inference.decoder_objects import open_network_objects
-from semraft.inference.finishing import Keep, estimate_pair
+from semraft.inference.finishing import Keep, estimate_pair, split_objects
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
 from semraft.inference.objects import (
     AnyObjects,
@@ -271,8 +271,9 @@ def estimate_scene(
     given = None if flow is None else np.array(to_flow_arrays("flow", flow, 1)[0].clip(-1e9, 1e9), np.float32)
     if given is not None and (size := given.shape[:2]) != first.shape[:2]:
         raise ValueError(f"flow has height and width {size}, but the images have {first.shape[:2]}")
-    ids = None if objects is None else to_instances(objects, first.shape).ids
-    scene = refine_scene(first, second, given, ids, options, to_hints(intrinsics, fixed, first.shape))
+    instances = None if objects is None else to_instances(objects, first.shape)
+    ids, hints = split_objects(instances, to_hints(intrinsics, fixed, first.shape))
+    scene = refine_scene(first, second, given, ids, options, hints)
     _warn_if_rejected(scene)
     return scene
 
@@ -352,13 +353,14 @@ def estimate(
     )
     if _names_model(objects):
         objects = open_network_objects(network, settings, objects, None, ObjectOptions()).instances(0, first)
-    ids = None if objects is None else to_instances(objects, first.shape).ids
+    ids, hints = split_objects(None if objects is None else to_instances(objects, first.shape))
     found = estimate_pair(
         network,
         first,
         second,
         settings,
         objects=ids,
+        hints=hints,
         keep=keep,
         backward=backward,
         top_padding=top_padding,

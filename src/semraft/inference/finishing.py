@@ -18,6 +18,7 @@ from semraft.inference.network import (
     run_model,
     to_estimate,
 )
+from semraft.inference.objects.instances import Instances
 from semraft.inference.scene.bars import find_picture
 from semraft.inference.scene.dense import dense_inverse_search
 from semraft.inference.scene.matches import ObjectIds
@@ -42,6 +43,15 @@ from semraft.sample import Estimate, Flow, Image, Labels
 
 Keep = Literal["all", "last"]
 """Whether to return the flows of all iterations or only the last one."""
+
+
+def split_objects(objects: Instances | None, hints: Hints = Hints()) -> tuple[ObjectIds | None, Hints]:
+    """Return the instance map of some objects, and the hints with their classes."""
+    if objects is None:
+        return None, hints
+    return objects.ids, replace(
+        hints, classes=tuple(map(str, () if objects.classes is None else objects.classes))
+    )
 
 
 def estimate_pair(

@@ -16,6 +16,7 @@ from semraft.inference.objects.labeling.labeler import instances_of_classes, sha
 from semraft.inference.objects.matching import FrameKey, InputFrames
 from semraft.inference.objects.own_vehicle import is_own_vehicle, without_own_vehicle
 from semraft.notices import inform, option, warn
+from semraft.ops.classes import CLASSES
 from semraft.runtime import choose_precision
 from semraft.sample import IGNORE_LABEL, FlowSample, Image, Mask
 from semraft.storage.paths import user_path
@@ -166,3 +167,14 @@ def objects_of_sample(sample: FlowSample) -> Int32[np.ndarray, "H W"]:
             is_own_class &= sample.class_ids1 != IGNORE_LABEL
         instances = np.where(((regions > 0) | is_own_class) & (instances != 0), instances, -regions)
     return number_values(instances)[0]
+
+
+def instances_of_sample(sample: FlowSample) -> Instances:
+    """Return `objects_of_sample` with the common class of most of each object's pixels."""
+    ids = objects_of_sample(sample)
+    if sample.labels1 is None:
+        return Instances(ids)
+    is_object = ids > 0
+    counts = np.bincount(256 * ids[is_object] + sample.labels1[is_object], minlength=256 * (ids.max() + 1))
+    names = {entry.id: entry.name for entry in CLASSES}
+    return Instances(ids, tuple(names.get(one, "") for one in counts.reshape(-1, 256)[1:].argmax(axis=1)))

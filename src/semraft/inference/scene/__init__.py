@@ -6,7 +6,8 @@ The static scene is rigid, so its flow lies on epipolar lines, and each object h
 1. `two_view` estimates the camera's motion and the road from the matches that lie on texture.
 2. `proposals` collects candidate flows: the given one, DIS, the static scene, the road, and object motions.
 3. `selection` lets a small network choose among them from the `evidence`, and rate its choice.
-4. `dense` adds subpixel detail, and `moving` marks what moves independently.
+4. `dense` adds subpixel detail, and `cars` gives near labeled cars the flow of a car's shape.
+5. `moving` marks what moves independently.
 
 The stages work on the half grid, which is every second row and column. Positions are arrays `2 h w` of x and
 y in pixels of the image. A pixel's target is its position in image 2: the pixel plus its flow.

@@ -1,17 +1,29 @@
 """Separation of object and background inside box labels."""
 
+import cv2
 import numpy as np
 
 from semraft.inference.scene.affinities import Affinities, spread
 from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.matching import NEUTRAL_COST, ImagePair, Map, Positions, Region, length
+from semraft.inference.scene.matching import NEUTRAL_COST, Box, ImagePair, Map, Positions, Region, length
 from semraft.inference.scene.objects import object_masks
 
 MIN_FILLED_FRAC = 0.97
 """A label is a box if it fills this fraction of its bounding box, together with the labels that cover it."""
+MAX_DIAGONAL_FRAC = 0.1
+"""At most this fraction of the steps along the outline of a box are diagonal."""
 SAME_PX = 1.0
 PRIOR_WEIGHT = 0.1
 """The weight of the position prior, in units of the matching cost."""
+
+
+def is_box(objects: ObjectIds, box: Box, mask: Region) -> bool:
+    """Return whether the label that has this mask within its bounding box is itself a box."""
+    if (objects[box] > 0).mean() < MIN_FILLED_FRAC:
+        return False
+    # In a row of cars, the neighbors of a mask fill its bounding box too.
+    contour = np.vstack(cv2.findContours(mask.astype(np.uint8), cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_NONE)[0])
+    return bool(np.diff(contour[:, 0], axis=0).all(axis=1).sum() <= MAX_DIAGONAL_FRAC * len(contour))
 
 
 def rate_boxes(objects: ObjectIds) -> tuple[Region, Map]:
@@ -19,7 +31,7 @@ def rate_boxes(objects: ObjectIds) -> tuple[Region, Map]:
     boxed = np.zeros(objects.shape, bool)
     prior = np.ones(objects.shape, np.float32)
     for box, mask in object_masks(objects):
-        if (objects[box] > 0).mean() >= MIN_FILLED_FRAC:
+        if is_box(objects, box, mask):
             y, x = (np.abs(np.linspace(-1, 1, side + 2)[1:-1]) ** 3 for side in mask.shape)
             # An object that the image's border cuts reaches that border.
             for distance, part, side in zip((y, x), box, objects.shape, strict=True):

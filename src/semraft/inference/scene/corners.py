@@ -78,13 +78,18 @@ def find_corners(gray: Gray, ignored: Region, min_response: float) -> Points:
     """Return the strongest corner of each cell, except in the faintest cells."""
     strength = cv2.cornerMinEigenVal(gray, 5)
     strength[dilate(ignored, 11)] = 0
-    rows, columns = ((side - 8) // CELL_PX for side in gray.shape)
-    inner = strength[4 : 4 + rows * CELL_PX, 4 : 4 + columns * CELL_PX]
-    cells = inner.reshape(rows, CELL_PX, columns, CELL_PX).transpose(0, 2, 1, 3).reshape(rows, columns, -1)
-    best = cells.max(axis=2)
-    row, column = np.nonzero(best > max(min_response, np.quantile(best, 0.35)))
-    y, x = np.divmod(cells.argmax(axis=2)[row, column], CELL_PX)
-    return np.stack([4 + column * CELL_PX + x, 4 + row * CELL_PX + y], axis=1).astype(np.float32)
+    corners, best = strongest_in_cells(strength[4:-4, 4:-4], CELL_PX)
+    return np.asarray(4 + corners[best > max(min_response, np.quantile(best, 0.35))])
+
+
+def strongest_in_cells(strength: np.ndarray, side: int) -> tuple[Points, Values]:
+    """Divide a map into squares, and return the position and the value of each square's maximum."""
+    rows, columns = (length // side for length in strength.shape)
+    inner = strength[: rows * side, : columns * side]
+    cells = inner.reshape(rows, side, columns, side).transpose(0, 2, 1, 3).reshape(-1, side * side)
+    row, column = np.indices((rows, columns)).reshape(2, -1)
+    y, x = np.divmod(cells.argmax(axis=1), side)
+    return np.stack([column * side + x, row * side + y], axis=1).astype(np.float32), cells.max(axis=1)
 
 
 def follow_both_ways(

@@ -10,6 +10,7 @@ from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mas
 from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.inference.scene.bare_road import find_bare_road
 from semraft.inference.scene.bars import crop, find_picture
+from semraft.inference.scene.cars.stage import shape_cars
 from semraft.inference.scene.dense import refine_variationally, search_roughly
 from semraft.inference.scene.matches import ObjectIds, smooth_colors
 from semraft.inference.scene.matching import Box, ImagePair, Positions, Region, sharp_features
@@ -102,6 +103,8 @@ def _refine(
             refined = _add_subpixel_detail(image1, image2, selection, proposals, keeps_given=flow is not None)
     if proposals.is_road_known:
         _restore_road(refined, proposals, hints.veiled, objects)
+    if objects is not None and options.object_motion and options.near_objects and options.car_shape:
+        proposals = shape_cars(refined, proposals, selection, objects, hints)
     return _describe(refined, proposals, selection, objects)
 
 

@@ -35,7 +35,8 @@ _KNOWN = {
     for entry in CLASSES
     for name in (entry.name.replace("_", " "), *SYNONYMS[entry.name].split(", "))
 }
-VEHICLES = _KNOWN["car"], _KNOWN["large vehicle"]
+CAR = _KNOWN["car"]
+VEHICLES = CAR, _KNOWN["large vehicle"]
 """The ids of the common classes of cars, trucks and buses."""
 _QUALIFIER = re.compile(
     r"[ \d]|(brick|concrete|panel|stone|tile|wood|other|merged|stuff|plain|zebra|general)\b"

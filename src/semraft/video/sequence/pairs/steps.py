@@ -18,7 +18,7 @@ from semraft.geometry.camera import Camera
 from semraft.geometry.sizes import resize_mask, shrink
 from semraft.geometry.types import Region, Scene
 from semraft.inference.decoder_objects import DecoderSource
-from semraft.inference.finishing import Keep, estimate_pair, to_full_size, with_scene
+from semraft.inference.finishing import Keep, estimate_pair, split_objects, to_full_size, with_scene
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
 from semraft.inference.objects import Instances, ObjectSource, Tracker, moving_regions
 from semraft.inference.objects.sources import ModelSource
@@ -46,6 +46,7 @@ from semraft.video.drive.objects.reading import Reading
 from semraft.video.drive.objects.tracks import ObjectTracks, follow_objects
 from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.options import StreamOptions
+from semraft.video.sequence.pairs.cars import TrackedCars
 from semraft.video.sequence.pairs.classes import ClassFollower, ClassTask
 from semraft.video.sequence.pairs.pinhole import Pinhole
 from semraft.video.sequence.pairs.tasks import Handover, Rectified, StepsState, Task
@@ -311,7 +312,9 @@ class Steps:
         ids = useful_labels(objects, task.readings)
         handover = Handover()
         bodies = tuple(one.body for one in task.readings)
-        hints = replace(step.hints, bodies=bodies, incomplete=task.incomplete)
+        cars = TrackedCars(task)
+        _, hints = split_objects(objects, step.hints)
+        hints = replace(hints, bodies=bodies, incomplete=task.incomplete, cars=cars)
         keep: Keep = "all" if keeps_all else "last"
         found = estimate_pair(
             self.network,
@@ -335,7 +338,8 @@ class Steps:
         elif task.is_drive:
             scene, depth = use_known_depth(before.depth, scene, first, second, fixed)
             # The caller may change the arrays of the result.
-            handover = Handover(replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy()), depth)
+            copy = replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy())
+            handover = Handover(copy, depth, cars.by_track)
         task.handover.set_result(handover)
         if task.is_drive and not task.step.is_repeated:
             if before.scene is not None:

@@ -8,6 +8,7 @@ import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
+from semraft.geometry.car_state import KnownCar
 from semraft.geometry.types import Scene
 from semraft.inference.objects import FIRST_DISCOVERED_ID, Instances, Tracker
 from semraft.inference.objects.traffic import KeyFrames
@@ -27,6 +28,8 @@ class Handover:
     scene: Scene | None = None
     """The scene before `confirm_moving`."""
     depth: KnownDepth | None = None
+    cars: dict[int, KnownCar] = field(default_factory=dict)
+    """The near cars by their tracks."""
 
 
 @dataclass(frozen=True)

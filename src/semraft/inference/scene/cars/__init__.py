@@ -1,0 +1,10 @@
+"""The flow of near labeled cars, from a car's shape and one rigid motion.
+
+A car's paint is blank, its glass reflects, and a near car leaves the image, so few of its pixels can be
+matched. But cars have nearly one shape. `stage` runs these steps for each car:
+
+1. `outline` and `patch` measure the label's outline and match its corners.
+2. `fit` finds the pose, the dimensions and the motion of the `shape`, starting from several `hypotheses`.
+3. `estimate` lets the matches correct the fitted flow, and computes its uncertainty.
+4. `painting` replaces the car's flow if that uncertainty is small.
+"""

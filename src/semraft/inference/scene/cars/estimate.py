@@ -1,0 +1,111 @@
+"""The flow of one car: matching and fitting in turn, the correction by the matches, and the uncertainty."""
+
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.geometry.car_state import State
+from semraft.inference.scene.cars import fit
+from semraft.inference.scene.cars.hypotheses import Hypothesis
+from semraft.inference.scene.cars.outline import Label, trace_outline
+from semraft.inference.scene.cars.patch import Patch, PointMatches, cut_patch, match_corners, sample_flow
+from semraft.inference.scene.cars.speed import search_speed, start_motions
+from semraft.inference.scene.cars.summary import CarFlow, summarize_fit
+from semraft.inference.scene.cars.view import View
+from semraft.inference.scene.matching import ImagePair, Positions
+
+MAX_MISFIT = 2.5
+"""The limit on `fit.measure_misfit` for an object that is labeled as a car."""
+MAX_UNNAMED_MISFIT = 0.8
+"""The limit for an object without a class."""
+WELL_MATCHED = 40.0
+"""With less total weight of its matches, a car's flow may be far off, so its speed is searched."""
+CLEAR_GAIN = 1.3
+"""The factor by which that weight must rise for a start to be better, or for another round to follow."""
+MAX_ROUNDS = 3
+
+
+class Effort(NamedTuple):
+    """The iterations of one step, and the hypotheses that remain after it."""
+
+    iterations: int
+    max_count: int
+    max_excess: float
+    """The limit on a hypothesis's cost above the lowest cost."""
+
+
+ROUGH_OUTLINE = Effort(4, 8, 12.0)
+OUTLINE = Effort(5, 7, 12.0)
+FIRST_MATCHES = Effort(3, 6, 40.0)
+MATCHES = Effort(5, 3, 15.0)
+
+
+def estimate_car(
+    pair: ImagePair, view: View, label: Label, flow: Positions, poses: list[Hypothesis], is_named: bool
+) -> CarFlow | None:
+    """Fit a car to a label, starting from the flow of the half grid. Return None if the label fits no car.
+
+    Args:
+        poses: The hypotheses to start from.
+        is_named: Whether the label's class is a car, as opposed to unknown.
+    """
+    outline = fit.weigh_outline(view, label, trace_outline(pair, label))
+    wide = outline._replace(precisions=outline.precisions / 4)  # A wider cost has fewer local minima.
+    poses = _improve(view, poses, wide, fit.NO_MATCHES, ROUGH_OUTLINE)
+    poses = _improve(view, poses, outline, fit.NO_MATCHES, OUTLINE)
+    if not fit.measure_misfit(view, poses[0], outline) < (MAX_MISFIT if is_named else MAX_UNNAMED_MISFIT):
+        return None
+    patch = cut_patch(pair, label)
+    if not len(patch.corners):
+        return None
+
+    corners, dense = _match_first(view, patch, label, flow[:, *patch.box], poses)
+    both = _join(corners, dense)
+    cars = [car for pose in poses for car in start_motions(view, pose, both)]
+    matches = fit.weigh_matches(view, label, both, cars[0])
+    cars = _improve(view, cars, outline, matches, FIRST_MATCHES)
+    cars = _improve(view, cars, outline, matches, MATCHES)
+    for _ in range(MAX_ROUNDS):
+        earlier = corners
+        corners = _match_along(view, patch, cars[0].state)
+        matches = fit.weigh_matches(view, label, _join(corners, dense), cars[0])
+        cars = _improve(view, cars, outline, matches, MATCHES)
+        if not _is_clearly_better(corners, earlier):
+            break
+    of_corners = fit.MatchTerm(*(array[..., : len(corners.weights)] for array in matches))
+    return summarize_fit(view, patch, label, cars, of_corners)
+
+
+def _improve(
+    view: View, cars: list[Hypothesis], outline: fit.OutlineTerm, matches: fit.MatchTerm, effort: Effort
+) -> list[Hypothesis]:
+    cars = fit.fit_hypotheses(view, cars, outline, matches, effort.iterations)
+    return [car for car in cars[: effort.max_count] if car.cost <= cars[0].cost + effort.max_excess]
+
+
+def _match_first(
+    view: View, patch: Patch, label: Label, flow: Positions, poses: list[Hypothesis]
+) -> tuple[PointMatches, PointMatches]:
+    """Return the matches of the corners and samples of the dense flow, which a better start devalues."""
+    corners = match_corners(patch, flow)
+    dense = sample_flow(patch, label, flow)
+    for pose in poses[:2]:
+        if corners.weights.sum() < WELL_MATCHED:
+            searched = _match_along(view, patch, search_speed(view, pose.state, patch))
+            if _is_clearly_better(searched, corners):
+                corners = searched
+                dense = dense._replace(weights=dense.weights / 10)
+    return corners, dense
+
+
+def _match_along(view: View, patch: Patch, state: State) -> PointMatches:
+    targets = view.surface(state, view.rays(patch.grid.reshape(2, -1))).targets
+    return match_corners(patch, targets.reshape(patch.grid.shape) - patch.grid)
+
+
+def _is_clearly_better(new: PointMatches, old: PointMatches) -> bool:
+    return bool(new.weights.sum() > CLEAR_GAIN * old.weights.sum() + 2)
+
+
+def _join(first: PointMatches, second: PointMatches) -> PointMatches:
+    return PointMatches(*(np.concatenate(both, axis=-1) for both in zip(first, second, strict=True)))

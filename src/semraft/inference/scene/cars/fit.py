@@ -1,0 +1,103 @@
+"""The fit of a car's state to its outline and its matches.
+
+Each hypothesis minimizes its Gaussian prior plus two Cauchy costs: the gaps between the label's outline and
+the shape, and the distances between the matches and the shape's targets. Laplace's approximation then gives
+the probability of the hypothesis and the covariance of its state.
+"""
+
+from operator import attrgetter
+from typing import NamedTuple
+
+import numpy as np
+from jaxtyping import Float32
+
+from semraft.geometry import car_state as at
+from semraft.inference.scene.cars.hypotheses import Hypothesis, guess_distance, rate_direction
+from semraft.inference.scene.cars.outline import Label, Outline
+from semraft.inference.scene.cars.patch import PointMatches
+from semraft.inference.scene.cars.shape import build_faces
+from semraft.inference.scene.cars.view import Rays, View
+from semraft.ops.kernels.cpu.car_fit_numba import fit_state
+
+OUTLINE_STD_M = 0.03
+"""How far a car's outline differs from the shape's. A pixel is added for the label's error."""
+INSIDE_FRAC = 0.8
+"""The weight of an outline inside the shape, which an unlabeled pole or a faulty mask may cause."""
+MASK_WEIGHT, BOX_WEIGHT = 28.0, 12.0
+"""The number of independent measurements that a whole outline counts as."""
+RELIEF_STD_M = 0.03
+"""How far a car's surface differs from the shape's."""
+GLASS_WEIGHT = 0.3
+BOX_RIM_M = 0.1
+"""In a box, a match has its full weight if it lies this far inside the shape."""
+BACKGROUND_WEIGHT = 0.02
+
+
+class OutlineTerm(NamedTuple):
+    """An outline as the kernel reads it."""
+
+    rays: Rays
+    precisions: Float32[np.ndarray, "2 groups"]
+    """The inverse standard deviation of a gap inside and outside the shape."""
+    weights: Float32[np.ndarray, " groups"]
+
+
+class MatchTerm(NamedTuple):
+    """Matches as the kernel reads them."""
+
+    rays: Rays
+    targets: Float32[np.ndarray, "2 N"]
+    whitening: Float32[np.ndarray, "2 2 N"]
+    """The inverse square root of each match's covariance."""
+    weights: Float32[np.ndarray, " N"]
+
+
+NO_MATCHES = MatchTerm(*(np.zeros(shape, np.float32) for shape in ((3, 0), (2, 0), (2, 2, 0), (0,))))
+
+
+def weigh_outline(view: View, label: Label, outline: Outline) -> OutlineTerm:
+    """Give an outline its errors. The shape may extend beyond the cut parts at no cost."""
+    count = len(outline.is_cut)
+    std_m = OUTLINE_STD_M + guess_distance(view, label) / view.focal_px
+    precisions = np.array([INSIDE_FRAC * ~outline.is_cut, np.ones(count)]) / std_m
+    weights = np.full(count, (BOX_WEIGHT if label.is_box else MASK_WEIGHT) / count, np.float32)
+    return OutlineTerm(view.rays(outline.pixels.reshape(2, -1)), precisions.astype(np.float32), weights)
+
+
+def weigh_matches(view: View, label: Label, matches: PointMatches, best: Hypothesis) -> MatchTerm:
+    """Give matches their errors, which are larger in the direction in which a dent would move them."""
+    rays = view.rays(matches.pixels)
+    surface = view.surface(best.state, rays)
+    weights = matches.weights * np.where(surface.is_cabin, GLASS_WEIGHT, 1)
+    if label.is_box:
+        weights *= (-surface.gaps_m / BOX_RIM_M).clip(BACKGROUND_WEIGHT, 1)
+    angle = np.arctan2(surface.relief[1], surface.relief[0])
+    cos, sin = np.cos(angle), np.sin(angle)
+    along_px = np.hypot(matches.std_px, RELIEF_STD_M * np.hypot(*surface.relief))
+    whitening = [[cos, sin] / along_px, [-sin, cos] / matches.std_px]
+    return MatchTerm(
+        rays, *(np.ascontiguousarray(x, np.float32) for x in (matches.targets, whitening, weights))
+    )
+
+
+def fit_hypotheses(
+    view: View, hypotheses: list[Hypothesis], outline: OutlineTerm, matches: MatchTerm, iterations: int
+) -> list[Hypothesis]:
+    """Improve the state of each hypothesis, and sort them from the most to the least probable."""
+    terms = tuple(build_faces()), view.projection, tuple(outline), tuple(matches)
+    fitted = []
+    for one in hypotheses:
+        state = one.state.copy()
+        lower = np.eye(at.SIZE)
+        cost = fit_state(state, one.mean, one.std, *terms, iterations, lower)
+        cost += np.log(lower.diagonal()).sum() + one.penalty + rate_direction(state)
+        fitted.append(one._replace(state=state, cost=float(cost) if cost < np.inf else np.inf, lower=lower))
+    return sorted(fitted, key=attrgetter("cost"))
+
+
+def measure_misfit(view: View, best: Hypothesis, outline: OutlineTerm) -> float:
+    """Return the mean Cauchy cost of the visible outline. It is about 0.3 for a car's mask."""
+    inside, outside = outline.precisions
+    gaps_m = view.surface(best.state, outline.rays).gaps_m.reshape(len(inside), -1).min(axis=1)
+    costs = np.log1p((gaps_m * np.where(gaps_m > 0, outside, inside)) ** 2)
+    return float(costs.sum() / max(np.count_nonzero(inside), 1))

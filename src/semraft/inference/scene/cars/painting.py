@@ -1,0 +1,137 @@
+"""The replacement of a pair's flow by the flow of its fitted cars."""
+
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.geometry import car_state as at
+from semraft.geometry.sizes import scaling
+from semraft.inference.scene.cars.shape import DIMENSIONS_M, HALF_WIDTH_M
+from semraft.inference.scene.cars.summary import CarFlow, outlier_limit
+from semraft.inference.scene.cars.view import View
+from semraft.inference.scene.matches import ObjectIds
+from semraft.inference.scene.matching import Box, Map, Positions, Region, length, local_mean
+from semraft.inference.scene.proposals import Proposals
+from semraft.sample import Flow
+
+KEPT_STDS = 0.4
+"""The earlier flow is moved only until it lies within this many standard deviations of the shape's."""
+MASK_REACH_M = 0.2
+"""A mask takes the car's flow up to this distance outside the shape, as on mirrors and wheels."""
+BACKGROUND_M = 0.06
+"""A box shows the background from this distance outside the shape."""
+GAIN_M = 0.6
+"""The outline in a box moves by this distance for each unit of matching cost that this saves."""
+MAX_GAP_M = 0.12
+"""A larger distance from that outline does not count, so that the images can reveal a pole before the car."""
+TRUSTED_LIMITS = 4.0
+"""A fully trusted flow keeps differences from the shape of about this many times an outlier's error."""
+SHADOW_M = 0.8
+"""How far a car's shadow is taken to reach beyond it."""
+MIN_SHADOW_SPEED_M = 0.2
+
+
+class Canvas(NamedTuple):
+    """A flow that is changed in place, together with the fields `objects` and `behind` of its proposals."""
+
+    flow: Flow
+    objects: ObjectIds
+    """The labels at the size of the flow."""
+    proposals: Proposals
+    earlier: Positions
+    """The unchanged flow on the half grid."""
+    trust: float
+    """The typical weight that the selector gave to the given flow. It is high only for a strong network."""
+
+
+def paint_background(canvas: Canvas, car: CarFlow) -> None:
+    """Give the flow of the static scene to the part of a box that lies outside its car."""
+    proposals = canvas.proposals
+    static = proposals.candidates.static[:, *car.box] - proposals.pair.pixels[:, *car.box]
+    is_outside = car.gaps_m.clip(max=MAX_GAP_M) + GAIN_M * _saved_cost(canvas, car.box, static) > BACKGROUND_M
+    is_outside &= (proposals.objects[car.box] == car.label.number) & (car.gaps_m > 0)
+    _paint(canvas, car.box, static, is_outside, car.label.number)
+    proposals.behind[car.box] |= is_outside
+    proposals.objects[car.box][is_outside] = 0
+
+
+def paint_car(canvas: Canvas, car: CarFlow) -> Region:
+    """Give a car its flow, and return its points in `car.box`."""
+    label = car.label
+    difference = canvas.earlier[:, *car.box] - car.flow
+    flow = car.flow + difference * (KEPT_STDS * car.std_px / (length(difference) + 1e-6)).clip(max=1)
+    if not label.is_box:
+        is_car = car.gaps_m < MASK_REACH_M
+        _paint(canvas, car.box, flow, is_car, label.number)
+        added = canvas.proposals.added[car.box] & label.mask[car.box]
+        _paint(canvas, car.box, flow, is_car & added, 0)
+        return np.asarray(is_car & label.mask[car.box])
+
+    # The car may also lie in the box of a farther object, or in the background of a nearer one.
+    ids = canvas.proposals.objects[car.box]
+    behind = canvas.proposals.behind[car.box]
+    is_car = car.gaps_m.clip(-MAX_GAP_M) < GAIN_M * _saved_cost(canvas, car.box, car.flow)
+    is_car &= behind | ((ids > 0) & ~label.nearer[car.box])
+    _paint(canvas, car.box, flow, is_car)
+    is_own = is_car & label.mask[car.box]
+    ids[is_own] = label.number
+    behind[is_own] = False
+    return np.asarray(is_car)
+
+
+def paint_shadow(canvas: Canvas, view: View, car: CarFlow) -> None:
+    """Give the road's flow to the ground around a moving car, where the flow has followed its shadow."""
+    if not view.travel or abs(car.state[at.SPEED]) < MIN_SHADOW_SPEED_M:
+        return
+    proposals = canvas.proposals
+    rows, columns = car.box
+    reach = (rows.stop - rows.start) // 2
+    box = np.s_[rows.start + reach : rows.stop + reach, max(columns.start - reach, 0) : columns.stop + reach]
+    pixels = proposals.pair.pixels[:, *box]
+    rays = view.rays(pixels.reshape(2, -1))
+    ground = rays * (float(car.state[at.Y]) / rays[1].clip(1e-3))
+    (right, _, ahead), moved, _ = view.transform(car.state, ground)
+    is_near = abs(right) < HALF_WIDTH_M + SHADOW_M
+    is_near &= abs(ahead) < DIMENSIONS_M["half of the length"][0] + SHADOW_M
+
+    shadow = (moved[:2] / moved[2].clip(0.1)).reshape(pixels.shape) - pixels
+    road = proposals.candidates.road[:, *box] - pixels
+    follows = length(canvas.earlier[:, *box] - shadow) < length(road - shadow) - 1
+    follows &= is_near.reshape(follows.shape) & ~proposals.added[box]
+    _paint(canvas, box, road, follows, 0)
+    _paint(canvas, box, road, follows & proposals.behind[box], car.label.number)
+
+
+def _saved_cost(canvas: Canvas, box: Box, flow: Positions) -> Map:
+    """Return the local matching cost that a new flow saves. It is zero where either flow leaves the image."""
+    pair = canvas.proposals.pair
+    new, old = (pair.pixels[:, *box] + one for one in (flow, canvas.earlier[:, *box]))
+    saved = pair.cost(old, box) - pair.cost(new, box)
+    return local_mean(saved * (pair.contains(new) & pair.contains(old)), 5)
+
+
+def _paint(canvas: Canvas, box: Box, flow: Positions, region: Region, number: int | None = None) -> None:
+    """Copy a region of a flow from a box of the half grid, optionally only to the pixels of one label."""
+    if not region.any():
+        return
+    to_grid = scaling(canvas.flow.shape, canvas.proposals.pair.size)[:2] / 2
+    steps = to_grid.diagonal().tolist()
+    rows, columns = (
+        slice(round(part.start / step), round(part.stop / step))
+        for part, step in zip(box, steps[::-1], strict=True)
+    )
+    to_grid[:, 2] += steps[0] * columns.start - box[1].start, steps[1] * rows.start - box[0].start
+    old = canvas.flow[rows, columns]
+
+    def enlarge(plane: np.ndarray) -> np.ndarray:
+        flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
+        return cv2.warpAffine(plane, to_grid, old.shape[1::-1], None, flags, cv2.BORDER_REPLICATE)
+
+    kept_px = TRUSTED_LIMITS * canvas.trust * outlier_limit(flow) + 1e-6
+    weights = enlarge((2 * length(flow - canvas.earlier[:, *box]) / kept_px - 1).clip(0, 1))
+    weights *= enlarge(region * np.uint8(255)) > 127
+    if number is not None:
+        weights *= canvas.objects[rows, columns] == number
+    new = cv2.merge([enlarge(axis / (2 * step)) for axis, step in zip(flow, steps, strict=True)])
+    old += (new - old) * cv2.merge([weights, weights])

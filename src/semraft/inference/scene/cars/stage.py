@@ -1,0 +1,89 @@
+"""The stage of the scene estimation that gives each near car its shape."""
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from semraft.geometry.car_state import KnownCar
+from semraft.geometry.sizes import resize_flow, resize_mask
+from semraft.geometry.types import Hints
+from semraft.inference.objects.labeling.class_names import CAR, common_class
+from semraft.inference.scene.boxes import is_box
+from semraft.inference.scene.cars.estimate import estimate_car
+from semraft.inference.scene.cars.hypotheses import advance, propose_poses
+from semraft.inference.scene.cars.outline import Label
+from semraft.inference.scene.cars.painting import Canvas, paint_background, paint_car, paint_shadow
+from semraft.inference.scene.cars.summary import CarFlow
+from semraft.inference.scene.cars.view import find_view
+from semraft.inference.scene.matches import ObjectIds
+from semraft.inference.scene.matching import HALF, Positions, length
+from semraft.inference.scene.objects import object_masks
+from semraft.inference.scene.proposals import Proposals
+from semraft.inference.scene.selection import Selection
+from semraft.sample import IGNORE_LABEL, Flow
+
+MIN_PIXELS = 3500
+MIN_FLOW_PX = 12.0
+"""A car is near if it has `MIN_PIXELS`, and a tenth of them move this far. Other cars gain nothing."""
+MAX_CARS = 6
+MAX_UNCERTAINTY = 0.9
+"""A car with a more uncertain fit keeps its flow."""
+
+
+def shape_cars(
+    flow: Flow, proposals: Proposals, selection: Selection, objects: ObjectIds, hints: Hints
+) -> Proposals:
+    """Give the near cars the flow of their shapes, and raise their confidence. Both change in place.
+
+    Returns:
+        The proposals, with the outlines of the cars whose labels are boxes.
+    """
+    pair = proposals.pair
+    camera = proposals.geometry.motion
+    view = camera and find_view(camera, proposals.geometry.road)
+    if view is None:
+        return proposals
+    ids = np.where(proposals.behind, resize_mask(objects, pair.size)[HALF], proposals.objects)
+    old = np.ascontiguousarray(resize_flow(flow, pair.size)[HALF].transpose(2, 0, 1))
+    classes = dict(enumerate(map(common_class, hints.classes), start=1))
+    near = _find_near_cars(ids, old, classes)
+    labels = sorted(near, key=lambda label: -np.count_nonzero(label.mask))[:MAX_CARS]
+    labels.sort(key=lambda label: label.box[0].stop)
+    known = hints.cars.recall() if hints.cars and labels else {}
+
+    cars: list[CarFlow] = []
+    for label in labels:
+        poses = propose_poses(view, label, known.get(label.number), [car.state for car in cars])
+        car = estimate_car(pair, view, label, old, poses, is_named=classes.get(label.number) == CAR)
+        if car is not None and car.uncertainty < MAX_UNCERTAINTY:
+            cars.append(car)
+    if hints.cars:
+        hints.cars.remember(
+            {car.label.number: KnownCar(advance(view, car.state), car.support) for car in cars}
+        )
+
+    proposals = proposals._replace(objects=proposals.objects.copy(), behind=proposals.behind.copy())
+    trust = float(np.median(selection.given_share[::16, ::16]))
+    canvas = Canvas(flow, objects, proposals, old, trust)
+    for car in cars:
+        if car.label.is_box:
+            paint_background(canvas, car)
+        paint_shadow(canvas, view, car)
+    for car in cars:  # A nearer car covers a farther one.
+        confidence = selection.confidence[car.box]
+        np.maximum(confidence, 1 - car.uncertainty, out=confidence, where=paint_car(canvas, car))
+    return proposals
+
+
+def _find_near_cars(ids: ObjectIds, flow: Positions, classes: dict[int, int]) -> Iterator[Label]:
+    """Yield the large and fast objects that are cars or have no known class."""
+    found = {int(ids[box][mask][0]): (box, mask) for box, mask in object_masks(ids)}
+    bottoms = np.full(max(found, default=0) + 1, -2)
+    bottoms[list(found)] = [box[0].stop for box, _ in found.values()]
+    for number, (box, mask) in found.items():
+        if classes.get(number, IGNORE_LABEL) not in (CAR, IGNORE_LABEL) or 4 * mask.sum() < MIN_PIXELS:
+            continue
+        if (length(flow[:, *box])[mask] > MIN_FLOW_PX).mean() > 0.1:
+            is_nearer = bottoms >= bottoms[number] - 1
+            is_nearer[number] = False
+            yield Label(number, box, ids == number, is_nearer.take(ids), is_box(ids, box, mask))
