@@ -35,9 +35,9 @@ class Effort(NamedTuple):
 
 
 ROUGH_OUTLINE = Effort(4, 8, 12.0)
-OUTLINE = Effort(5, 7, 12.0)
-FIRST_MATCHES = Effort(3, 6, 40.0)
-MATCHES = Effort(5, 3, 15.0)
+OUTLINE = Effort(3, 6, 10.0)
+FIRST_MATCHES = Effort(3, 4, 25.0)
+MATCHES = Effort(4, 3, 10.0)
 
 
 def estimate_car(

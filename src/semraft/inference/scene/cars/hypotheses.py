@@ -56,9 +56,13 @@ class Hypothesis(NamedTuple):
 
 def guess_distance(view: View, label: Label) -> float:
     """Return the rough depth of a car's middle in meters, from the height of its label."""
-    _, top, _, bottom = label.edges
+    left, top, right, bottom = label.edges
     distance_m = DIMENSIONS_M["height of the roof"][0] * view.focal_px / (bottom - top + 2) + 1
-    return 0.8 * distance_m if label.at_border[2] else distance_m
+    if label.at_border[2]:
+        distance_m *= 0.8
+    # A label may show only a low part of its car, but does not reach below the road.
+    slope = float(view.rays(np.array([[(left + right) / 2], [bottom]]))[1, 0])
+    return min(distance_m, CAMERA_HEIGHT_M / slope + 2) if view.travel and slope > 0 else distance_m
 
 
 def propose_poses(view: View, label: Label, known: KnownCar | None, others: list[State]) -> list[Hypothesis]:

@@ -17,7 +17,7 @@ from semraft.sample import Flow
 
 KEPT_STDS = 0.4
 """The earlier flow is moved only until it lies within this many standard deviations of the shape's."""
-MASK_REACH_M = 0.2
+MASK_REACH_M = 0.15
 """A mask takes the car's flow up to this distance outside the shape, as on mirrors and wheels."""
 BACKGROUND_M = 0.06
 """A box shows the background from this distance outside the shape."""
@@ -27,7 +27,7 @@ MAX_GAP_M = 0.12
 """A larger distance from that outline does not count, so that the images can reveal a pole before the car."""
 TRUSTED_LIMITS = 4.0
 """A fully trusted flow keeps differences from the shape of about this many times an outlier's error."""
-SHADOW_M = 0.8
+SHADOW_M = 1.5
 """How far a car's shadow is taken to reach beyond it."""
 MIN_SHADOW_SPEED_M = 0.2
 
@@ -71,8 +71,9 @@ def paint_car(canvas: Canvas, car: CarFlow) -> Region:
     # The car may also lie in the box of a farther object, or in the background of a nearer one.
     ids = canvas.proposals.objects[car.box]
     behind = canvas.proposals.behind[car.box]
-    is_car = car.gaps_m.clip(-MAX_GAP_M) < GAIN_M * _saved_cost(canvas, car.box, car.flow)
-    is_car &= behind | ((ids > 0) & ~label.nearer[car.box])
+    saved = _saved_cost(canvas, car.box, car.flow)
+    is_car = car.gaps_m.clip(-MAX_GAP_M) < GAIN_M * saved
+    is_car &= np.where(label.nearer[car.box], behind & (saved > 0.01), behind | (ids > 0))
     _paint(canvas, car.box, flow, is_car)
     is_own = is_car & label.mask[car.box]
     ids[is_own] = label.number

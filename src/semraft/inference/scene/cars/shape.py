@@ -44,7 +44,7 @@ def build_solids(dimensions: Float[np.ndarray, " 7"]) -> list[Float[np.ndarray, 
     deck = tail + trunk
     # Each point of the right half is (forward, right, up).
     body = [
-        *[(nose - 0.45, 0.84, 0.12), (nose - 0.05, 0.5, 0.2), (nose, 0.45, 0.5), (nose - 0.4, 0.86, 0.5)],
+        *[(nose - 0.6, 0.84, 0.1), (nose - 0.15, 0.5, 0.2), (nose, 0.45, 0.5), (nose - 0.4, 0.86, 0.5)],
         *[(nose - 0.15, 0.42, belt - 0.24), (nose - 0.5, 0.76, belt - 0.2)],  # The hood's front edge.
         *[(cowl, 0.82, belt - 0.03), (cowl + 0.15, 0.4, belt + 0.01)],  # The hood's rear edge.
         *[(cowl, HALF_WIDTH_M, 0.6), (tail + 0.7, HALF_WIDTH_M, 0.6)],  # The doors.

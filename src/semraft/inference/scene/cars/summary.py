@@ -19,6 +19,8 @@ DENT_STD_M, DENT_RADIUS_M = 0.05, 0.35
 """The typical depth and radius of a region in which the matches correct the shape."""
 CHANCE_SUPPORT = 10.0
 """A fit with so many free values reaches about this weight of agreeing matches even if it is wrong."""
+AMBIGUOUS_M2 = 1.2
+"""A smaller part of a car looks like several other parts, which the covariance of one fit does not show."""
 CARRIED_FRAC = 0.3
 """The fraction of its support that a track passes to the next pair."""
 
@@ -78,9 +80,11 @@ def summarize_fit(
     support = float((corners.weights / (1 + squared)).sum())
     if cars[0].known is not None:
         support += CARRIED_FRAC * cars[0].known.support
-    std_px = np.sqrt((of_state + of_choice + of_relief) * (1 + (CHANCE_SUPPORT / (support + 0.1)) ** 2))
-
     mask = label.mask[patch.box]
+    area_m2 = float(4 * mask.sum() * (np.median(best.depths_m) / view.focal_px) ** 2)
+    inflation = 1 + (CHANCE_SUPPORT / (support + 0.1)) ** 2 + (AMBIGUOUS_M2 / area_m2) ** 4
+    std_px = np.sqrt((of_state + of_choice + of_relief) * inflation)
+
     gaps_m = best.gaps_m[on_grid]
     is_car = (cv2.resize(mask.view(np.uint8), patch.grid.shape[:0:-1]).ravel() > 0) & (gaps_m < 0)
     uncertainty = np.median((std_px / outlier_limit(flow))[is_car]) if is_car.any() else np.inf
