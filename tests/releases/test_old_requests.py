@@ -16,7 +16,15 @@ from tests.e2e.jobs import run_jobs_in_this_process
 from tests.releases.history import RELEASES
 from tests.releases.stored import assert_same_losses, files_of, read_json
 from tests.releases.write_files import fixed_labels, run
-from tests.releases.write_requests import CALIBRATION, DEVICE_LOG, JOB, PACK, SUBMIT
+from tests.releases.write_requests import (
+    CALIBRATION,
+    DECIMAL_JOB,
+    DECIMAL_NAMES,
+    DEVICE_LOG,
+    JOB,
+    PACK,
+    SUBMIT,
+)
 
 pytestmark = [files_of("requests", RELEASES[10:]), pytest.mark.usefixtures("in_a_copy")]
 
@@ -106,18 +114,34 @@ def test_the_job_of_a_plugin_stays_finished_until_its_calibration_changes(writte
     assert "starting again" in capsys.readouterr().err
 
 
-def test_a_submission_resumes_and_keeps_its_flow():
+def test_a_job_with_other_pairs_is_kept_if_finished_and_else_starts_again(written, capsys):
+    command = f"predict {written}/timed {DECIMAL_JOB} --out"
+    done = modification_times("timed-finished", "*.npy")
+    run(f"{command} timed-finished")
+    assert "--restart would predict them again" in capsys.readouterr().err
+    assert modification_times("timed-finished", "*.npy") == done
+    run(f"{command} timed-stopped")
+    assert "starting again, because another version" in capsys.readouterr().err
+    run(f"{command} new")
+    for name in DECIMAL_NAMES[:-1]:
+        np.testing.assert_array_equal(np.load(f"timed-stopped/{name}.npy"), np.load(f"new/{name}.npy"))
+
+
+def test_a_submission_resumes_and_keeps_its_flow(written):
     Path("submission.files/flow/000001_10.png").unlink()
     kept = Path("submission.files/flow/000000_10.png").read_bytes()
-    run(SUBMIT)
+    run(f"submit kitti {written}/kitti {SUBMIT}")
     with ZipFile("submission.zip") as archive:
         assert archive.read("flow/000000_10.png") == kept
         assert "flow/000001_10.png" in archive.namelist()
 
 
-def test_a_submission_notices_another_frame(capsys):
-    shutil.copy("yard/2a.png", "kitti/testing/image_2/000000_11.png")
-    run(SUBMIT, exit_code=2)
+def test_a_submission_notices_another_frame(written, capsys):
+    """A submission is recognized by the path of its frames, so they are not taken from the copy."""
+    frame = "kitti/testing/image_2/000000_11.png"
+    shutil.copy("yard/2a.png", written / frame)
+    run(f"submit kitti {written}/kitti {SUBMIT}", exit_code=2)
+    shutil.copy(frame, written / frame)
     assert "other frames for flow/000000_10.png" in capsys.readouterr().err
 
 

@@ -34,7 +34,9 @@ PACK = "data pack yard --dataset files --workers 1 --out unfinished-pack"
 CALIBRATION = "P0: 60 0 36 0 0 60 32 0 0 0 1 0\n"
 COMPARISON = "--plugin parts.py --weights plain --against plain --formats npy comparison"
 JOB = f"--out job {COMPARISON} {write_classes.JOB}"
-SUBMIT = "submit kitti kitti --out submission.zip --weights start.safetensors --partial --num-updates 1"
+DECIMAL_NAMES = ("frame_0.5", "frame_0.55", "frame_0.6", "frame_0.65", "frame_0.7")
+DECIMAL_JOB = f"--weights first --formats npy {write_classes.JOB}"
+SUBMIT = "--out submission.zip --weights start.safetensors --partial --num-updates 1"
 
 
 def write_runs() -> None:
@@ -62,6 +64,16 @@ def write_job() -> None:
     run(f"predict odometry/image_0 {JOB}")
 
 
+def write_decimal_jobs() -> None:
+    """Write a finished and a stopped job on frames whose names 0.10.0 paired in the wrong order."""
+    Path("timed").mkdir()
+    for number, name in enumerate(DECIMAL_NAMES):
+        shutil.copy(f"frames/{number % 3:06}.png", f"timed/{name}.png")
+    run(f"predict timed --out timed-finished {DECIMAL_JOB}")
+    with write_files.stopped_after(1):
+        run(f"predict timed --out timed-stopped {DECIMAL_JOB}", exit_code=1)
+
+
 def write_submission() -> None:
     """Write two test pairs in KITTI's layout, and a submission that stops before its archive."""
     Path("kitti/testing/image_2").mkdir(parents=True)
@@ -69,7 +81,7 @@ def write_submission() -> None:
         shutil.copy(f"yard/{number}a.png", f"kitti/testing/image_2/{number:06}_10.png")
         shutil.copy(f"yard/{number}b.png", f"kitti/testing/image_2/{number:06}_11.png")
     with patch("semraft.export.submission.write_archive", side_effect=KeyboardInterrupt):
-        run(SUBMIT, exit_code=1)
+        run(f"submit kitti kitti {SUBMIT}", exit_code=1)
 
 
 def write_pickles() -> None:
@@ -89,6 +101,7 @@ def write_requests() -> None:
     write_runs()
     write_unfinished_pack()
     write_job()
+    write_decimal_jobs()
     write_submission()
     write_pickles()
     with write_files.fixed_labels():

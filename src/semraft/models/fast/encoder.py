@@ -107,9 +107,9 @@ def _rectified_sum(y: Float[Tensor, "B C H W"], other: Float[Tensor, "B C H W"])
 class FastResidualBlock(nn.Module):
     """Runs a `ResidualBlock`."""
 
-    conv1: Convolution
+    conv1: nn.Conv2d
     norm1: nn.Module
-    conv2: Convolution
+    conv2: nn.Conv2d
     norm2: nn.Module
     shortcut: nn.Module
 
@@ -129,11 +129,11 @@ class FastResidualBlock(nn.Module):
 class FastBottleneckBlock(nn.Module):
     """Runs a `BottleneckBlock`."""
 
-    conv1: Convolution
+    conv1: nn.Conv2d
     norm1: nn.Module
-    conv2: Convolution
+    conv2: nn.Conv2d
     norm2: nn.Module
-    conv3: Convolution
+    conv3: nn.Conv2d
     norm3: nn.Module
     shortcut: nn.Module
 
@@ -152,10 +152,10 @@ class FastBottleneckBlock(nn.Module):
 class FastEncoder(nn.Module):
     """Runs an `Encoder`."""
 
-    stem: Convolution
+    stem: nn.Conv2d
     stem_norm: nn.Module
     stages: nn.Sequential
-    project: Convolution
+    project: nn.Conv2d
 
     def _equations(self, image: Tensor) -> Tensor:
         raise NotImplementedError

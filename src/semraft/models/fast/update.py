@@ -14,7 +14,6 @@ from torch.nn import functional as F
 
 from semraft.models.fast.equations import is_edited, runs_as_written
 from semraft.ops.kernels.conv2d import (
-    Convolution,
     Kernel,
     computed_in,
     convolve,
@@ -53,7 +52,7 @@ class FastMotionEncoder(nn.Module):
 
     correlation: nn.Sequential
     flow: nn.Sequential
-    merge: Convolution
+    merge: nn.Conv2d
 
     def _equations(self, correlation: Tensor, flow: Tensor) -> Tensor:
         raise NotImplementedError
@@ -104,9 +103,9 @@ class FastConvGRU(nn.Module):
     """
 
     channels: tuple[int, int, int]
-    update_gate: Convolution
-    reset_gate: Convolution
-    candidate: Convolution
+    update_gate: nn.Conv2d
+    reset_gate: nn.Conv2d
+    candidate: nn.Conv2d
 
     def _equations(self, hidden: Tensor, context: Tensor, motion: Tensor) -> Tensor:
         raise NotImplementedError
