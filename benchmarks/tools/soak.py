@@ -324,7 +324,7 @@ def disturb_study(trial: int, folder: Path) -> Record:
                 (process,) = start(command, log)
         wait([process])
         wrong = wrong or finish(command, log)
-        if "found different data" in wrong:  # Remove the runs that started while a file was truncated.
+        if "found different" in wrong:  # Remove the runs that started while a file was truncated.
             for run in (disk / "study" / "runs").iterdir():
                 if data_of(run) != data_of(expected.parent / "runs" / run.name):
                     shutil.rmtree(run)

@@ -234,3 +234,23 @@ def test_a_harmful_change_is_named_in_the_terminal_and_in_the_report(action, tmp
     assert name in sentence
     assert sentence in (tmp_path / "st/report.html").read_text("utf-8")
     assert not name.endswith(".py") or "mine-seed0 / mine-seed1" in sentence
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("action", "name"), [(Desk.edit_the_neighbor, "loss_scale.py"), (Desk.edit_a_flow, "flow of")]
+)
+def test_a_change_between_two_jobs_of_one_command_is_named(action, name, tmp_path, capsys):
+    def submit(job):
+        if job.name == RUNS[3]:
+            action(desk)
+        if job.name == RUNS[3] and action is Desk.edit_a_flow:  # A study notices it before the run ends.
+            run([*training_command(job)[3:], "--max-minutes", "0"])
+            return Future()
+        return Desk.submit(desk, job)
+
+    with desk_in(tmp_path, 0, with_page=True) as desk:
+        desk.submit = submit
+        desk.study()
+    assert name in capsys.readouterr().err
+    assert name in (tmp_path / "st/report.html").read_text("utf-8")

@@ -68,6 +68,7 @@ def test_only_a_run_that_reads_a_missing_file_loses_its_pair_unless_both_are_in_
     assert "1 of 4 pairs are left out" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_one_seed_with_two_versions_of_a_loss_is_compared():
     runs = []
     for scale in (1, 2):
@@ -79,6 +80,7 @@ def test_one_seed_with_two_versions_of_a_loss_is_compared():
     assert "duplicates" not in text
 
 
+@pytest.mark.slow
 def test_weights_keep_their_identity_and_their_history_in_any_place():
     train("first")
     for name in ("a.safetensors", "b.safetensors", "c.pt"):

@@ -23,7 +23,10 @@ from semraft.metrics import Ratio
 from semraft.models.network import FlowNetwork
 from semraft.models.state_dicts import unwrap_state_dict
 from semraft.results.analysis.conclusion import describe_evidence, describe_relation
+from semraft.results.analysis.inputs import training_set_name
 from semraft.results.analysis.records import Comparison
+from semraft.results.analysis.runs import Run
+from semraft.runs.data_records import training_records
 from semraft.sample import Estimate, Flow, FlowSample, Image, Mask
 from semraft.storage.output_folder import OutputFolder, written_before
 from semraft.video.sequence.writers.outputs import PairOutput, write_files
@@ -131,3 +134,12 @@ def read_pickled_pack(name: str, sparse: frozenset[str], *arguments: Any) -> Sam
     """Call `read_packed_part` for a pickled dataset, which did not store `provides` before release 0.6.0."""
     *provides, pair, choose = arguments
     return read_packed_part(name, sparse, frozenset().union(*provides), pair, choose)
+
+
+def training_data(runs: Sequence[Run]) -> dict[str, dict[str, str]]:
+    """Return the distinct fingerprints of each training dataset, with the first run that has each one."""
+    found: dict[str, dict[str, str]] = {}
+    for run in runs:
+        for name, record in training_records(run.environment.get("data", {})).items():
+            found.setdefault(training_set_name(run, name), {}).setdefault(str(record.fingerprint), run.name)
+    return found

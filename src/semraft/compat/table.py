@@ -116,6 +116,10 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "added": "semraft.data.checks.alignment_errors:added",
         "measure": "semraft.data.checks.alignment_errors:measure",
     },
+    "semraft.results.analysis.comparability": {
+        "training_data": "semraft.compat.retired:training_data",
+        "training_set_name": "semraft.results.analysis.inputs:training_set_name",
+    },
     "semraft.data.checks.check": {"MOST_MOVING_FRAC": "MAX_MOVING_FRAC", "MOST_NAMED": "MAX_NAMED"},
     "semraft.data.datasets.own_files": {
         "CHOICES": "semraft.compat.retired:CHOICES",

@@ -104,16 +104,14 @@ def score(
         if held_out and split == "test":
             warn(f"{option('split')} has no effect with {option('held_out')}, which selects the pairs")
         required = required_roles_of(sources if held_out else ())
-        options = world, shapes, label_table
+        how = world, shapes, label_table
         with recording_opened_files(files.exist and not is_built_in(dataset_name)) as opened:
             dataset = open_dataset(
-                dataset_name, root, "train" if held_out else split, *options, required=required
+                dataset_name, root, "train" if held_out else split, *how, required=required
             )
         files.require_writable(opened)
         if held_out and holds_out_of_both_splits(sources):
-            dataset = merge_splits(
-                dataset, open_dataset(dataset_name, root, "val", *options, required=required)
-            )
+            dataset = merge_splits(dataset, open_dataset(dataset_name, root, "val", *how, required=required))
         refuse_problems(dataset, damaged, missing)
         if label_table is None:
             refuse_doubtful_table(dataset)

@@ -4,11 +4,13 @@ import hashlib
 import importlib
 import importlib.util
 import os
+import pickle
 import re
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from importlib.machinery import ModuleSpec
+from itertools import combinations
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -118,6 +120,13 @@ def import_plugin(source: PluginSource, what: str = "importing the plugin") -> P
                 return plugin
         _imported[name] = _import(name, path, what)
         return _imported[name][0]
+
+
+def require_distinct_neighbors(names: Sequence[str]) -> None:
+    """Raise a PicklingError if pickle, which knows a module by its name, would confuse these plugins."""
+    for one, other in combinations([name for name in names if name in _imported], 2):
+        for module in _imported[one][1].clashes_with(_imported[other][1]):
+            raise pickle.PicklingError(f"{one} and {other} each have their own module {module}")
 
 
 def _import(name: str, path: Path, what: str) -> tuple[Plugin, Neighborhood]:

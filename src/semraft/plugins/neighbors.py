@@ -72,6 +72,12 @@ class Neighborhood:
         """Return whether all files are as they were read."""
         return all(file.is_file() and file.read_bytes() == source for file, source in self._sources.items())
 
+    def clashes_with(self, other: "Neighborhood") -> list[str]:
+        """Return the names under which two plugins have imported different modules."""
+        return [
+            name for name, module in self._modules.items() if other._modules.get(name, module) is not module
+        ]
+
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:

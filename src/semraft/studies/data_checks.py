@@ -173,7 +173,7 @@ def _require_same_samples(study: Study, opened: dict[str, _Data]) -> None:
 
 def _check_validation(study: Study, new: Collection[str], opened: dict[str, _Data], has_begun: bool) -> None:
     """Refuse a new study that lacks the roots of all its validation sets, and warn of any other gap."""
-    warnings = set()
+    warnings: set[str] = set()
     for variant in new:
         config = study.variants[variant].data
         try:

@@ -26,6 +26,7 @@ from semraft.results.analysis.inputs import (
 from semraft.results.analysis.runs import Run, have_same_truth, load_run
 from semraft.results.analysis.study_file import WITHIN_STUDY
 from semraft.runs.directory import CONFIG, ENVIRONMENT
+from semraft.studies.inputs import InputsChanged
 from semraft.studies.job import Job
 from semraft.studies.study import Study, protocol_changes, settings_of
 
@@ -150,7 +151,7 @@ def _same_protocol(job: Job, run: Run, wanted: Mapping[str, Any]) -> None:
 
 
 def _refuse_other_data(runs: Sequence[Run]) -> None:
-    """Raise ValueError if two runs found different data under the same dataset name."""
+    """Raise InputsChanged if two runs found different data under the same dataset name."""
     found = training_differences(runs)
     splits = dict.fromkeys(split for run in runs for split in run.environment["data"]["validation"])
     for split in splits:
@@ -163,10 +164,10 @@ def _refuse_other_data(runs: Sequence[Run]) -> None:
         if what.kind == "ground truth":
             place = f"{name} ({what.role} of {what.pair})"
             fault = f"{one.name} and {other.name} found different ground truth in {place}"
-        raise ValueError(f"{fault}: {_advice(one, other)}")
+        raise InputsChanged(f"{fault}: {_advice(one, other)}")
     for split, (one, other) in product(splits, combinations(runs, 2)):
         if not have_same_truth([one, other], split):
-            raise ValueError(
+            raise InputsChanged(
                 f"{one.name} and {other.name} found different ground truth in {split}: {_advice(one, other)}"
             )
 

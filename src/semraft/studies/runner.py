@@ -57,7 +57,7 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
     with _reporting_changes(study, folder):
         extensions, inputs = _check_request(study, folder, variants, execution, copies, is_start)
     _warn_of_absent_references(study, variants, started_variants(folder))
-    with lock_study(folder, variants, study_gpus(study)):
+    with lock_study(folder, variants, study_gpus(study)), _reporting_changes(study, folder):
         jobs = prepare(study, folder, variants, extensions)
         record_inputs(folder, inputs)
         if given.start and not variants.isdisjoint(study.continuing):

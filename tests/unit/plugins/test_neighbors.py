@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import semraft
-from semraft.plugins.loading import import_plugin
+from semraft.plugins.loading import import_plugin, require_distinct_neighbors
 from semraft.storage.user_code import changed_files
 
 ADD_CORE = "import os, sys\nsys.path.append(os.path.join(os.path.dirname(__file__), 'core'))\n"
@@ -57,6 +57,8 @@ def test_each_plugin_gets_its_own_neighbor(layout, is_taken):
     plugins = [import_plugin(write_plugin(name, layout, value)) for name, value in (("a", 1), ("b", 2))]
     assert [plugin.module.value() for plugin in 2 * plugins] == [1, 2, 1, 2]
     assert not is_taken or sys.modules["beside"] is of_script
+    with pytest.raises(pickle.PicklingError, match="beside"):
+        require_distinct_neighbors([plugin.name for plugin in plugins])
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)

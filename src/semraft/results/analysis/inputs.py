@@ -32,10 +32,15 @@ def training_differences(runs: Sequence[Run]) -> dict[str, DataDifference]:
     """Return a difference for each training set that has one."""
     by_name: dict[str, list[tuple[Run, DataRecord]]] = {}
     for run in runs:
-        limit = run.config.get("data.train_pairs")
         for name, record in training_records(run.environment.get("data", {})).items():
-            by_name.setdefault(f"{name} ({limit} pairs)" if limit else name, []).append((run, record))
+            by_name.setdefault(training_set_name(run, name), []).append((run, record))
     return {name: found for name, records in by_name.items() if (found := _first_difference(records))}
+
+
+def training_set_name(run: Run, name: str) -> str:
+    """Return the name of a training dataset, with the number of pairs if the run limits it."""
+    pairs = run.config.get("data.train_pairs")
+    return f"{name} ({pairs} pairs)" if pairs else name
 
 
 def validation_difference(runs: Sequence[Run], split: str) -> DataDifference | None:

@@ -50,7 +50,7 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
     named after its recipe, followed by the differing settings if a recipe was run with several. If one seed
     was run with several versions of a plugin or of the initial weights, each version is a variant.
     """
-    named = {}
+    named: dict[str, list[Run]] = {}
     for name, group in _by_settings(runs).items():
         repeated = ((one, other) for one, other in combinations(group, 2) if one.seed == other.seed)
         if any(any(version_differences(*pair)) for pair in repeated):

@@ -27,7 +27,7 @@ from semraft.inference.identity.networks import NetworkIdentity
 from semraft.models.kernel_choice import prefers_plain, use_kernels
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, option, warn
-from semraft.plugins.loading import import_plugin
+from semraft.plugins.loading import import_plugin, require_distinct_neighbors
 from semraft.plugins.registry import active_plugins
 from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.identity import JobKey
@@ -91,16 +91,17 @@ def pack_method(method: Method) -> PackedMethod:
         ValueError: The network holds something that cannot be serialized.
     """
     network = method.network
+    plugins = [plugin.name for plugin in active_plugins()]
+    networks = [network] if method.against is None else [network, method.against.network]
+    plugins += [record["name"] for one in networks if (record := getattr(one, "plugin", None))]
     content = io.BytesIO()
     try:
+        require_distinct_neighbors(plugins)
         # Unlike pickle, cloudpickle includes the classes of the user's script or notebook.
         torch.save((network, method.against), content, pickle_module=cloudpickle)
     except (TypeError, RuntimeError, AttributeError, pickle.PicklingError) as error:
         remedy = f"omit {option('ray')}" if method.options.ray else f"pass {option('jobs', 1)}"
         raise ValueError(f"the network cannot be sent to another process ({error}): {remedy}") from error
-    plugins = [plugin.name for plugin in active_plugins()]
-    networks = [network] if method.against is None else [network, method.against.network]
-    plugins += [record["name"] for one in networks if (record := getattr(one, "plugin", None))]
     script = Path(getattr(sys.modules["__main__"], "__file__", None) or "").resolve()
     return PackedMethod(
         network=content.getvalue(),
