@@ -134,6 +134,8 @@ class Hints:
     """The predicted motion of each labeled object, starting with object 1."""
     incomplete: frozenset[int] = frozenset()
     """The labeled objects whose masks may be incomplete, because they were detected or propagated."""
+    dropped: Region | None = None
+    """The pixels of labels that are not passed as objects. They leave holes in the boxes that they cover."""
     classes: tuple[str, ...] = ()
     """The name of each labeled object's class, starting with object 1. It is empty if they have none."""
     cars: CarMemory | None = None
@@ -154,6 +156,7 @@ class Hints:
             intrinsics=None if self.intrinsics is None else pixel_map @ self.intrinsics,
             fixed=None if self.fixed is None else warp(self.fixed),
             veiled=None if self.veiled is None else warp(self.veiled),
+            dropped=None if self.dropped is None else warp(self.dropped),
             road=self.road and replace(self.road, camera=self.road.camera.warped(pixel_map)),
             bodies=tuple(one and one._replace(intrinsics=pixel_map @ one.intrinsics) for one in self.bodies),
         )

@@ -5,7 +5,7 @@ import numpy as np
 
 from semraft.inference.scene.affinities import Affinities, spread
 from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.matching import NEUTRAL_COST, Box, ImagePair, Map, Positions, Region, length
+from semraft.inference.scene.matching import NEUTRAL_COST, ImagePair, Map, Positions, Region, length
 from semraft.inference.scene.objects import object_masks
 
 MIN_FILLED_FRAC = 0.97
@@ -17,21 +17,24 @@ PRIOR_WEIGHT = 0.1
 """The weight of the position prior, in units of the matching cost."""
 
 
-def is_box(objects: ObjectIds, box: Box, mask: Region) -> bool:
+def _is_box(labeled: Region, mask: Region) -> bool:
     """Return whether the label that has this mask within its bounding box is itself a box."""
-    if (objects[box] > 0).mean() < MIN_FILLED_FRAC:
+    if labeled.mean() < MIN_FILLED_FRAC:
         return False
     # In a row of cars, the neighbors of a mask fill its bounding box too.
     contour = np.vstack(cv2.findContours(mask.astype(np.uint8), cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_NONE)[0])
     return bool(np.diff(contour[:, 0], axis=0).all(axis=1).sum() <= MAX_DIAGONAL_FRAC * len(contour))
 
 
-def rate_boxes(objects: ObjectIds) -> tuple[Region, Map]:
-    """Return the points of the boxes, and how likely each is on its object, from 1 in the middle to -1."""
+def rate_boxes(objects: ObjectIds, labeled: Region) -> tuple[Region, Map]:
+    """Return the points of the boxes, and how likely each is on its object, from 1 in the middle to -1.
+
+    `labeled` marks all labels, including the parts that were removed from `objects`.
+    """
     boxed = np.zeros(objects.shape, bool)
     prior = np.ones(objects.shape, np.float32)
     for box, mask in object_masks(objects):
-        if is_box(objects, box, mask):
+        if _is_box(labeled[box], mask):
             y, x = (np.abs(np.linspace(-1, 1, side + 2)[1:-1]) ** 3 for side in mask.shape)
             # An object that the image's border cuts reaches that border.
             for distance, part, side in zip((y, x), box, objects.shape, strict=True):

@@ -56,6 +56,8 @@ class Proposals(NamedTuple):
     has_object_motion: Region
     hulls: Region
     """The convex hulls of the matches of discovered objects."""
+    boxed: Region
+    """The points of the labels that are boxes."""
     behind: Region
     """The background inside the labels that are boxes, which is not part of `objects`."""
     added: Region
@@ -92,7 +94,8 @@ def propose(
         ids[(4 * np.bincount(ids.ravel()) < options.min_object_pixels)[ids]] = 0
 
     # The static scene continues behind the outline of a box, but the box is excluded from the fits.
-    boxed, prior = rate_boxes(ids)
+    labeled = nowhere if objects is None else objects[HALF] > 0
+    boxed, prior = rate_boxes(ids, labeled if hints.dropped is None else labeled | hints.dropped[HALF])
     matches = find_matches(pair, given, dis, ids * ~boxed, fixed, options.min_texture)
     matches = matches._replace(voters=matches.voters & ~boxed)
     geometry = estimate_two_view(pair, matches.targets, matches.voters, hints, options)
@@ -109,12 +112,13 @@ def propose(
         is_road_known,
         has_object_motion=nowhere,
         hulls=nowhere,
+        boxed=boxed,
         behind=nowhere,
         added=nowhere,
     )
     rated = SideTask(_rate_background, found)
     if options.object_motion and ids.any():
-        found = _add_labeled_objects(found, matches._replace(objects=ids), boxed, prior, hints, options)
+        found = _add_labeled_objects(found, matches._replace(objects=ids), prior, hints, options)
     if options.object_motion and options.unlabeled_objects and geometry.motion is not None:
         found = _add_unlabeled_objects(found, matches.targets, fixed)
     return found._replace(rated=rated.result()), flow
@@ -144,11 +148,12 @@ def _propose_background(
 
 
 def _add_labeled_objects(
-    found: Proposals, matches: Matches, boxed: Region, prior: Map, hints: Hints, options: SceneOptions
+    found: Proposals, matches: Matches, prior: Map, hints: Hints, options: SceneOptions
 ) -> Proposals:
     """Give each label its motions, and leave the background in a box to the static scene."""
     pair = found.pair
     static = found.candidates.static
+    boxed = found.boxed
     behind = found.behind
     incomplete = hints.incomplete - set(np.unique(found.objects[boxed]).tolist())
     if incomplete:

@@ -106,7 +106,7 @@ def _place_objects(inverse_depth: Map, moving: Region, sources: DepthSources) ->
     if sources.objects is None or not sources.readings or not sources.distance_m:
         return
     ids = resize_mask(sources.objects.ids, moving.shape)
-    is_core = rate_boxes(ids)[1] > -0.5
+    is_core = rate_boxes(ids, ids > 0)[1] > -0.5
     to_frame = scaling(ids.shape, sources.objects.ids.shape)
     for box, mask in object_masks(ids):
         reading = sources.readings[ids[box][mask][0] - 1]

@@ -8,7 +8,6 @@ from semraft.geometry.car_state import KnownCar
 from semraft.geometry.sizes import resize_flow, resize_mask
 from semraft.geometry.types import Hints
 from semraft.inference.objects.labeling.class_names import CAR, common_class
-from semraft.inference.scene.boxes import is_box
 from semraft.inference.scene.cars.estimate import estimate_car
 from semraft.inference.scene.cars.hypotheses import advance, propose_poses
 from semraft.inference.scene.cars.outline import Label
@@ -16,7 +15,7 @@ from semraft.inference.scene.cars.painting import Canvas, paint_background, pain
 from semraft.inference.scene.cars.summary import CarFlow
 from semraft.inference.scene.cars.view import find_view
 from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.matching import HALF, Positions, length
+from semraft.inference.scene.matching import HALF, Positions, Region, length
 from semraft.inference.scene.objects import object_masks
 from semraft.inference.scene.proposals import Proposals
 from semraft.inference.scene.selection import Selection
@@ -46,7 +45,7 @@ def shape_cars(
     ids = np.where(proposals.behind, resize_mask(objects, pair.size)[HALF], proposals.objects)
     old = np.ascontiguousarray(resize_flow(flow, pair.size)[HALF].transpose(2, 0, 1))
     classes = dict(enumerate(map(common_class, hints.classes), start=1))
-    near = _find_near_cars(ids, old, classes)
+    near = _find_near_cars(ids, proposals.boxed, old, classes)
     labels = sorted(near, key=lambda label: -np.count_nonzero(label.mask))[:MAX_CARS]
     labels.sort(key=lambda label: label.box[0].stop)
     known = hints.cars.recall() if hints.cars and labels else {}
@@ -58,9 +57,10 @@ def shape_cars(
         if car is not None and car.uncertainty < MAX_UNCERTAINTY:
             cars.append(car)
     if hints.cars:
-        hints.cars.remember(
-            {car.label.number: KnownCar(advance(view, car.state), car.support) for car in cars}
-        )
+        # A car that enters the image has not been seen whole, and its track would keep a wrong first fit.
+        seen = [car for car in cars if car.label.number in known or not any(car.label.at_border[:2])]
+        later = {car.label.number: KnownCar(advance(view, car.state), car.support) for car in seen}
+        hints.cars.remember(later)
 
     proposals = proposals._replace(objects=proposals.objects.copy(), behind=proposals.behind.copy())
     trust = float(np.median(selection.given_share[::16, ::16]))
@@ -75,7 +75,9 @@ def shape_cars(
     return proposals
 
 
-def _find_near_cars(ids: ObjectIds, flow: Positions, classes: dict[int, int]) -> Iterator[Label]:
+def _find_near_cars(
+    ids: ObjectIds, boxed: Region, flow: Positions, classes: dict[int, int]
+) -> Iterator[Label]:
     """Yield the large and fast objects that are cars or have no known class."""
     found = {int(ids[box][mask][0]): (box, mask) for box, mask in object_masks(ids)}
     bottoms = np.full(max(found, default=0) + 1, -2)
@@ -86,4 +88,4 @@ def _find_near_cars(ids: ObjectIds, flow: Positions, classes: dict[int, int]) ->
         if (length(flow[:, *box])[mask] > MIN_FLOW_PX).mean() > 0.1:
             is_nearer = bottoms >= bottoms[number] - 1
             is_nearer[number] = False
-            yield Label(number, box, ids == number, is_nearer.take(ids), is_box(ids, box, mask))
+            yield Label(number, box, ids == number, is_nearer.take(ids), bool(boxed[box][mask].any()))

@@ -314,7 +314,8 @@ class Steps:
         bodies = tuple(one.body for one in task.readings)
         cars = TrackedCars(task)
         _, hints = split_objects(objects, step.hints)
-        hints = replace(hints, bodies=bodies, incomplete=task.incomplete, cars=cars)
+        dropped = None if objects is None or ids is None else objects.ids != ids
+        hints = replace(hints, bodies=bodies, incomplete=task.incomplete, dropped=dropped, cars=cars)
         keep: Keep = "all" if keeps_all else "last"
         found = estimate_pair(
             self.network,
