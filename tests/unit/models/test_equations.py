@@ -72,7 +72,9 @@ def test_only_plain_kernels_call_the_unedited_equations(kernels):
     assert called & layers == (layers if kernels == "plain" else set())
 
 
-@pytest.mark.parametrize("name", EDITS)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=() if "GRU" in name else pytest.mark.extended) for name in EDITS]
+)
 def test_an_edit_takes_effect_with_the_default_kernels(name, tmp_path, monkeypatch, caplog):
     _, arch, old, new = EDITS[name]
     model = build(arch)
