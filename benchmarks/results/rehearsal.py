@@ -1,13 +1,19 @@
-"""Summarize the original study's run at its full length, and test `--when-worse` on a copy of it.
+r"""Summarize a small run with the original study's schedule, and test `--when-worse` on a copy of it.
 
     python -m benchmarks.results.rehearsal summarize RUN --root VIPER
     python -m benchmarks.results.rehearsal harm RUN COPY --when-worse stop
 
-docs/how-to/run-the-original-study.md has the commands that train RUN, and the results.
+These commands train RUN in about seven hours on one core of a Xeon. They keep the original run's faults, its
+100,000 steps, its optimizer, its loss ratio and its 45 epochs:
+
+    semraft data synthesize long/viper --layout viper --train 4444 --val 100 --size 96 160
+    semraft data synthesize long/kitti --layout kitti --train 20 --val 0 --size 96 160 --seed 1
+    semraft study run viper --only as-it-was --seeds 0 --jobs 1 --data.root long --weights raft-small.pth \
+        --data.crop 64 64 --data.augment.eraser-size-px 10 20 --optim.batch 2 --num-updates 2 \
+        --validation-updates 2 --model.recompute nothing --data.workers 0 --out long/study
 """
 
 import json
-import math
 import shutil
 from dataclasses import replace
 from functools import partial
@@ -35,11 +41,6 @@ from semraft.training import loop
 from semraft.training.state import link_checkpoint
 
 DOCS = Path(__file__).parents[2] / "docs"
-PANELS = {
-    "epe_px": "validation EPE, px",
-    "share_pct": "V1's share of the gradient, %",
-    "activation": "largest activation",
-}
 ACTIVATION_PAIRS = 20
 
 
@@ -68,7 +69,7 @@ def by_interval(lines: Series, name: str, steps: list[int]) -> list[np.ndarray]:
 
 
 def summarize(run: Path, /, root: Path) -> None:
-    """Write the run's curves to docs/results/rehearsal.json, and plot them."""
+    """Write the run's curves to docs/results/rehearsal.json."""
     record = read_record(run)
     steps, epe_px = (values.tolist() for values in record.validation["viper-val"].finite("epe"))
     dataset = semraft.open_dataset("viper", root, split="val")
@@ -87,34 +88,6 @@ def summarize(run: Path, /, root: Path) -> None:
     }
     rounded = {name: np.round(values, 4).tolist() for name, values in curves.items()}
     (DOCS / "results" / "rehearsal.json").write_text(json.dumps(rounded, indent=1) + "\n", "utf-8")
-    (DOCS / "pictures" / "rehearsal.svg").write_text(plot(rounded), "utf-8")
-
-
-def plot(curves: dict[str, list[float]]) -> str:
-    """Draw one panel for each of PANELS. A dashed line marks where the original runs began to diverge."""
-    parts = ['<rect width="810" height="230" fill="white"/>']
-    for place, (name, title) in enumerate(PANELS.items()):
-        values = curves[name]
-        left = 40 + 270 * place
-        unit = 10 ** math.floor(math.log10(max(values)))
-        top = math.ceil(max(values) / unit) * unit
-        parts.append(f'<text x="{left}" y="18" font-weight="bold">{title}</text>')
-        for fraction in (0, 0.5, 1):
-            y = 190 - 160 * fraction
-            x = left + 200 * fraction
-            parts.append(f'<path d="M{left} {y}h200" stroke="#ddd"/>')
-            parts.append(f'<text x="{left - 6}" y="{y + 4}" text-anchor="end">{top * fraction:g}</text>')
-            parts.append(f'<text x="{x}" y="207" text-anchor="middle">{100_000 * fraction:,.0f}</text>')
-        parts.append(f'<text x="{left + 100}" y="224" text-anchor="middle">step</text>')
-        parts.append(f'<path d="M{left + 110} 30v160" stroke="#888" stroke-dasharray="4"/>')
-        points = " ".join(
-            f"{left + step / 500:.1f},{190 - 160 * value / top:.1f}"
-            for step, value in zip(curves["step"][-len(values) :], values, strict=True)
-        )
-        parts.append(f'<polyline points="{points}" fill="none" stroke="#0072b2" stroke-width="2"/>')
-    font = 'font-family="sans-serif" font-size="12"'
-    head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 810 230" {font}>'
-    return "\n".join([head, *parts, "</svg>\n"])
 
 
 def harm(

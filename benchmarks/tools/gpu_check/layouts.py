@@ -2,6 +2,7 @@
 
 The split flow has six channels, so the ConvGRU of RAFT large reads 260. Tensor cores work on multiples of 8.
 torch's instance norm returns contiguous tensors, although the convolutions around it are channels_last.
+The alternatives are 264 channels, and a feature encoder that is all contiguous or all channels_last.
 """
 
 import copy
