@@ -4,7 +4,7 @@
 
 `cpu` measures the CPU time of scoring, loading and statistics, checks that their results are bit-identical,
 and estimates the hours of a run from them. `thread` times the statistics between steps that only wait, and
-needs two cores. Those that a GPU would compute run on a few pixels there, and the others at full size.
+needs Linux and two cores. Those that a GPU would compute run on a few pixels, and the others at full size.
 `weights` compares the results of a short run. The data is synthetic, and comes from the page cache.
 """
 
@@ -107,9 +107,12 @@ def main() -> None:
             compare_cpu(workers)
         if "thread" in options.parts:
             for version, worker in zip((RELEASE, "now"), workers, strict=True):
-                wall_s, cpu_s = ask(worker, "between_launches", options.steps)
-                share = f"{100 * wall_s / (STEP_S + wall_s):.1f} % of its time on statistics"
-                print(f"{version}: the training thread spends {share}, and computes for {1e3 * cpu_s:.2f} ms")
+                wall_s, cpu_s, queued_s = ask(worker, "between_launches", options.steps)
+                share, unqueued = (f"{own / (STEP_S + own):.2%}" for own in (wall_s, wall_s - queued_s))
+                print(
+                    f"{version}: statistics take {share} of the training thread's time, or {unqueued} "
+                    f"without its waits for a core, and {1e3 * cpu_s:.2f} ms of CPU time per step"
+                )
         if "weights" in options.parts:
             old, new = (ask(worker, "weights", 4) for worker in workers)
             print(f"the weights and metrics.jsonl are bit-identical: {old == new}")

@@ -7,6 +7,7 @@
 import hashlib
 import itertools
 import json
+import os
 import sys
 import tempfile
 import time
@@ -38,6 +39,7 @@ from semraft.training.step_result import StepResult
 from semraft.training.window_metrics import batch_metrics
 
 STEP_S = 0.125
+SCHEDULER = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
 ON_THE_DEVICE = {
     monitor: ("batch_statistics", "flow_statistics"),
     gradient_stats: ("refinement_statistics", "floors"),
@@ -129,14 +131,20 @@ class WaitingStep:
         )
 
 
+def read_clocks() -> np.ndarray:
+    """Return the wall time, and the time for which this thread has computed and has waited for a core."""
+    queued_s = int(os.pread(SCHEDULER, 100, 0).split()[1]) / 1e9
+    return np.array([time.monotonic(), time.thread_time(), queued_s])
+
+
 def adding_time(method, spent_s: np.ndarray):
-    """Wrap a method that takes a step's result, so that it adds its wall and CPU time to `spent_s`."""
+    """Wrap a method that takes a step's result, so that it adds its times to `spent_s`."""
 
     def call(self, result, batch):
-        started_s = np.array([time.monotonic(), time.thread_time()])
+        started_s = read_clocks()
         found = method(self, result, batch)
         if result.step > 1:  # The statistics of the first step compile kernels.
-            spent_s[:] += np.array([time.monotonic(), time.thread_time()]) - started_s
+            spent_s[:] += read_clocks() - started_s
         return found
 
     return call
@@ -197,13 +205,13 @@ class Host:
             return self.between_steps(steps)
 
     def between_steps(self, steps: int):
-        """Return the wall time and the CPU time that the training thread spends on statistics, per step."""
+        """Return the times of `read_clocks` that the training thread spends on statistics, per step."""
 
         def ready_batches(*_):
             yield from itertools.repeat(self.loaded)
 
         step = WaitingStep(self.prediction, steps)
-        spent_s = np.zeros(2)
+        spent_s = np.zeros(3)
         with tempfile.TemporaryDirectory() as run, suppress(TrainingFailed), ExitStack() as held:
             for owner, name in (
                 (monitor.Monitor, "observe"),

@@ -51,9 +51,10 @@ def in_a_copy(finished, tmp_path, monkeypatch):
 
 
 def contents():
-    """Read the run's files, except for the lock and the verdict, which each session derives again."""
+    """Read the run's files, except for the lock, the verdict and the times, which each session updates."""
     files = (path for path in sorted(RUN.rglob("*")) if path.is_file())
-    return {path: path.read_bytes() for path in files if path.name not in ("training.lock", "verdict.json")}
+    updated = ("training.lock", "verdict.json", "times.json")
+    return {path: path.read_bytes() for path in files if path.name not in updated}
 
 
 @pytest.mark.parametrize(

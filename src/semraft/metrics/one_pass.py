@@ -121,7 +121,8 @@ def _has_kernel(flows: Sequence[np.ndarray], valid: np.ndarray, maps: Sequence[n
     """Return whether the kernels may take these arrays. They check no index."""
     return (
         not needs_plain()
-        and (valid.dtype, valid.ndim) == (bool, 2)
+        and valid.dtype == bool
+        and valid.ndim == 2
         and all(flow.dtype == np.float32 and flow.shape == (*valid.shape, 2) for flow in flows)
         and all(part.dtype in (bool, np.uint8) and part.shape == valid.shape for part in maps)
     )

@@ -20,6 +20,7 @@ from semraft.cli import main, stop
 from semraft.config import changed
 from semraft.engine.tasks import Slot
 from semraft.notices import SemraftWarning
+from semraft.runs.times import write_times
 from semraft.studies import job as job_module
 from semraft.studies import progress, runner
 from semraft.studies.experiments.catalog import STUDIES
@@ -78,6 +79,19 @@ def test_a_broken_gpu_is_named_and_replaced(run_on, capsys):
     assert run_on("broken,1", "--only", "base", "--seeds", "0", "1", "--jobs", "1") == 0
     assert listed("tried") == [("base-seed0", "1"), ("base-seed0", "broken"), ("base-seed1", "1")]
     assert "GPU broken cannot be used: ECC error" in capsys.readouterr().err
+
+
+def test_a_study_says_once_that_its_runs_wait_for_data(run_on, capsys, monkeypatch):
+    command = job_module.training_command
+
+    def waiting(job):
+        job.run.mkdir(parents=True, exist_ok=True)
+        write_times(job.run, {"seconds": {}, "notice": "training waits"})
+        return command(job)
+
+    monkeypatch.setattr(job_module, "training_command", waiting)
+    assert run_on("0", "--only", "base", "--seeds", "0", "1", "--jobs", "1") == 0
+    assert capsys.readouterr().err.count(": training waits") == 1
 
 
 def test_a_batch_that_is_too_large_retires_no_gpu(run_on, capsys):

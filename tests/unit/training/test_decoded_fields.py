@@ -4,15 +4,22 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+import torch
 
 import semraft
 from semraft.cli.main import run
 from semraft.config import DataConfig, changed, parse_term
+from semraft.config.recipes import RECIPES
 from semraft.data.chosen_fields import only_fields
-from semraft.data.loader import training_sample
+from semraft.data.loader import training_batches, training_sample
 from semraft.data.synthetic.world.export import synthesize
-from semraft.training import loop
+from semraft.losses.objective import objective
+from semraft.losses.terms import TERMS
+from semraft.training import loop, run_data
+from semraft.training.decoded_fields import for_training
 from semraft.training.read_fields import source_roles
+from semraft.training.state import initial_state
+from semraft.training.step import predict
 from tests.unit.training.test_loop import CONFIG, last
 
 
@@ -33,6 +40,26 @@ def test_each_field_can_be_read_alone(tmp_path: Path, name: str, is_packed: bool
         expected, found = (training_sample(number, 0, [one], [1.0], config).sample for one in (whole, part))
         for kept in ("image1", "image2", "flow", "valid", field):
             assert np.array_equal(getattr(found, kept), getattr(expected, kept))
+
+
+@pytest.mark.extended
+@torch.no_grad()
+def test_no_term_depends_on_a_field_that_is_left_out() -> None:
+    base = changed(CONFIG, model={"heads": ("occlusion", "decoder")})
+    state = initial_state(base, torch.device("cpu"))
+    state.has_auxiliary_passes = True
+    of_recipes = [term for recipe in RECIPES.values() for term in recipe.config.loss.terms]
+    terms = [*(parse_term(f"{name}:1") for name in TERMS), *of_recipes]
+    for term in {(term.name, term.mask, term.labels, term.where): term for term in terms}.values():
+        config = changed(base, loss={"terms": (term,)})
+        whole, weights = run_data.checked_training_data(config)
+        totals = []
+        for datasets in (whole, for_training(whole, config)):
+            batch, _ = next(training_batches(datasets, weights, config.data, 0, config.optim))
+            totals.append(
+                objective(predict(state, batch, config), batch, config.loss, {term.name: 1.0}).total
+            )
+        assert totals[0] == totals[1], term
 
 
 def test_a_run_with_v1_never_decodes_instance_maps(tmp_path: Path) -> None:

@@ -133,6 +133,8 @@ def test_from_the_command_line(
     assert found["clock"] == "wall time on the CPU"
     assert set(found["parts"]) == {*BASE, "matching", "semantic-v1"}
     assert found["step_s"] > found["base_s"] > 0
+    assert list(found["run"]) == ["data", "step", "statistics", "validation", "checkpoints"]
+    assert sum(part["share_pct"] for part in found["run"].values()) == pytest.approx(100)
     assert not list(tmp_path.iterdir())
     for arguments, says in (
         (["--resume", "run", "--profile"], "use --from RUN"),
