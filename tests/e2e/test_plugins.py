@@ -122,7 +122,7 @@ def test_a_custom_network_is_trained_resumed_evaluated_and_reported(call):
     health = json.loads(Path("parts/health.jsonl").read_text("utf-8").splitlines()[-1])
     assert health["share_pct_length"] > 0
     assert -1 <= health["cosine_length_network"] <= 1
-    assert health["floor_length"] != health["value_length"]
+    assert "floor_length" not in health  # Its plain mean includes the sky, which has no ground truth.
     call("report parts --plugin mine.py")
     assert "length_loss" in Path("report.html").read_text("utf-8")
     assert "parts" in call("diagnose parts")
@@ -219,7 +219,7 @@ def assert_reported(call, plugin, line, named):
     parts = "--model.arch mynet --loss.terms length:1 --data.train shifted --data.validation shifted"
     output = call(f"train world-base {SHORT} {parts} --output run --plugin mine.py", 2)
     *notices, error = output.splitlines()
-    assert all("is_pretrained" in notice for notice in notices)
+    assert all("is_pretrained" in notice or "--data.world" in notice for notice in notices)
     assert f"mine.py:{line}: " in error
     assert named in error
     assert not Path("run").exists()
