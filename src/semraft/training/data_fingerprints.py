@@ -48,11 +48,11 @@ def use_of(config: RunConfig | None, dataset: FlowDataset, part: Literal["train"
         needed, read = deciding_fields(config), scored_fields(config)
     else:
         needed = read = frozenset() if dataset.name in config.data.pictures_only else trained_fields(config)
-    if not any("moving1" in dataset.roles_of(pair) for pair in dataset.pairs):
-        read -= {"moving1"}  # The files from which it would be computed are then not read either.
+    present = set().union(*map(dataset.roles_of, dataset.pairs))
+    read |= source_roles(read & present, dataset.name)
     # A plugin's reader may compute any field from any of its files.
     optional = frozenset(OPTIONAL_FIELDS if is_built_in(dataset.name) else ())
-    return Use(source_roles(needed, dataset.name), optional - source_roles(read, dataset.name))
+    return Use(source_roles(needed, dataset.name), optional - read)
 
 
 def read_files(

@@ -5,9 +5,11 @@ import shutil
 import pytest
 
 from semraft.cli.main import run
-from semraft.config import WorldConfig
+from semraft.config import RunConfig, WorldConfig
 from semraft.data import open_dataset
 from semraft.data.incomplete import describe_incomplete
+from semraft.training.data_changes import require_same_data
+from semraft.training.run_data import data_record
 
 
 @pytest.fixture(scope="module")
@@ -38,3 +40,16 @@ def test_a_pair_stays_without_the_fields_of_its_missing_file(lost, split, comple
     strict = open_dataset(*arguments, may_be_empty=True, required=lost)
     assert strict.pairs == whole.pairs[1:]
     assert f"1 of {len(whole)} pairs are left out" in next(describe_incomplete(strict))
+
+
+@pytest.mark.parametrize(("archive", "role"), [("instance", "moving1"), ("class", "labels1")])
+@pytest.mark.filterwarnings("ignore::semraft.notices.SemraftWarning")
+def test_a_baseline_resumes_and_names_the_scored_files_that_are_gone(archive, role, complete, tmp_path):
+    def opened(root):
+        train, val = (open_dataset("virtual-kitti", root, split, WorldConfig()) for split in ("train", "val"))
+        return [train], {"val": (val, (0,))}
+
+    recorded = data_record(*opened(complete), [], RunConfig())["data"]
+    root = shutil.copytree(complete, tmp_path / "data", ignore=shutil.ignore_patterns(f"{archive}Seg*"))
+    (warning,) = require_same_data(recorded, *opened(root), "refuse", config=RunConfig())
+    assert role in warning
