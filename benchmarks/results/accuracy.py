@@ -33,7 +33,7 @@ import semraft
 from semraft import runtime
 from semraft.data.frames import Cut
 from semraft.evaluation.validate import PADDED_BELOW
-from semraft.inference.objects.sources import objects_of_sample
+from semraft.inference.objects.sources import instances_of_sample
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.scene.dense import opencv_flow
 from semraft.sample import Flow, FlowSample
@@ -112,13 +112,13 @@ def static_streets(options: argparse.Namespace) -> Table:
 def traffic(options: argparse.Namespace) -> Table:
     """Score inputs of rising quality on KITTI 2015, before and after the refinement."""
     samples = kitti_samples(options.data)
-    from_dis = [dis, load_method(**FAST), load_method(find_objects=objects_of_sample, **FAST)]
-    from_network = [load_method(finish="none"), load_method(), load_method(find_objects=objects_of_sample)]
+    from_dis = [dis, load_method(**FAST), load_method(find_objects=instances_of_sample, **FAST)]
+    from_network = [load_method(finish="none"), load_method(), load_method(find_objects=instances_of_sample)]
     rows = [
         ["DIS (`--fast`)", *score_methods(from_dis, samples)],
         ["the included weights", *score_methods(from_network, samples)],
     ]
-    labels = [objects_of_sample(sample) for sample in samples]
+    labels = [instances_of_sample(sample) for sample in samples]
     public = list(map(load_method(options.data / PUBLIC), samples))
     for name, factor in {"`raft-small.pth`": 1, "a quarter of its error": 0.25, "ground truth": 0}.items():
         given = [scale_error(flow, sample, factor) for flow, sample in zip(public, samples, strict=True)]

@@ -40,9 +40,9 @@ from semraft import runtime
 from semraft.data.datasets.kitti_raw import IMAGES, RawDrive
 from semraft.data.frames import Cut
 from semraft.data.lidar import transform
-from semraft.inference.objects import InputFrames, Instances, open_objects
+from semraft.inference.objects import InputFrames, open_objects
 from semraft.inference.objects.instances import box_overlaps
-from semraft.inference.objects.sources import objects_of_sample
+from semraft.inference.objects.sources import instances_of_sample
 from semraft.sample import FlowSample
 from semraft.video.sequence.calibration.automatic import find_camera
 from semraft.video.sequence.stream import StreamResult
@@ -265,7 +265,7 @@ def kitti(options: argparse.Namespace) -> None:
     """Score single pairs of KITTI 2015 with their labels."""
     samples = scene_geometry.kitti_samples(options.data)
     flows = [
-        semraft.predict(semraft.load(), one.image1, one.image2, objects=Instances(objects_of_sample(one)))
+        semraft.predict(semraft.load(), one.image1, one.image2, objects=instances_of_sample(one))
         for one in samples
     ]
     print(f"\n{len(samples)} pairs of KITTI 2015 with labels: {scene_geometry.cell(flows, samples)}")

@@ -33,7 +33,7 @@ from scipy import stats
 import semraft
 from semraft import SceneOptions, runtime
 from semraft.inference.finishing import run_network, run_short_pass
-from semraft.inference.objects.sources import objects_of_sample
+from semraft.inference.objects.sources import instances_of_sample
 from semraft.inference.scene.dense import opencv_flow
 from semraft.inference.settings import resolve_settings
 from semraft.sample import FlowSample
@@ -181,7 +181,7 @@ def ablation(options: argparse.Namespace) -> None:
     for stage in ["none", *(field.name for field in fields(SceneOptions) if field.type is bool)]:
         chosen, cells = SceneOptions(**({} if stage == "none" else {stage: False})), []
         for samples, flows in sets:
-            labels = [objects_of_sample(sample) for sample in samples]
+            labels = [instances_of_sample(sample) for sample in samples]
             results = [refined(flows, samples, ids, chosen) for ids in (None, labels)]
             cells += [cell(result, samples) for result in results]
         print_row(f"`{stage}`", *cells)

@@ -103,9 +103,16 @@ def _refine(
             refined = _add_subpixel_detail(image1, image2, selection, proposals, keeps_given=flow is not None)
     if proposals.is_road_known:
         _restore_road(refined, proposals, hints.veiled, objects)
+    # The marks do not use the shapes, because an oncoming car also fits as a nearer car that is parked.
+    targets = proposals.pair.targets_of(resize_flow(refined, small))
+    moving = np.zeros(targets.shape[1:], bool)
+    if proposals.geometry.motion is not None:
+        moving = find_moving(proposals, targets, selection.moving)
     if objects is not None and options.object_motion and options.near_objects and options.car_shape:
         proposals = shape_cars(refined, proposals, selection, objects, hints)
-    return _describe(refined, proposals, selection, objects)
+        targets = proposals.pair.targets_of(resize_flow(refined, small))
+        moving &= ~proposals.behind
+    return _describe(refined, targets, moving, proposals, selection, objects)
 
 
 def _add_subpixel_detail(
@@ -137,16 +144,19 @@ def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objec
     cv2.copyTo(road_flow.result(), is_road.view(np.uint8), flow)
 
 
-def _describe(flow: Flow, proposals: Proposals, selection: Selection, objects: ObjectIds | None) -> Scene:
-    """Compute the moving mask and the depth from the final flow, and return both at the flow's size."""
+def _describe(
+    flow: Flow,
+    targets: Positions,
+    moving: Region,
+    proposals: Proposals,
+    selection: Selection,
+    objects: ObjectIds | None,
+) -> Scene:
+    """Compute the depth from the final flow's targets, and return the scene at the flow's size."""
     pair = proposals.pair
     geometry = proposals.geometry
     size = flow.shape[:2]
-    targets = pair.targets_of(resize_flow(flow, pair.size))
     confidence = SideTask(_from_half_grid, selection.confidence, pair, size)
-    moving = np.zeros(pair.texture.shape, bool)
-    if geometry.motion is not None:
-        moving = find_moving(proposals, targets, selection.moving)
     parallax = static_parallax(proposals, targets, moving)
     inverse_depth = SideTask(_from_half_grid, parallax, pair, size) if geometry.status == "driving" else None
     static_flow = _flow_to(geometry.camera.targets(parallax), pair, size) if geometry.motion else flow.copy()

@@ -11,17 +11,17 @@ from semraft.inference.scene.cars.outline import Label, trace_outline
 from semraft.inference.scene.cars.patch import Patch, PointMatches, cut_patch, match_corners, sample_flow
 from semraft.inference.scene.cars.speed import search_speed, start_motions
 from semraft.inference.scene.cars.summary import CarFlow, summarize_fit
-from semraft.inference.scene.cars.view import View
+from semraft.inference.scene.cars.view import RoadView
 from semraft.inference.scene.matching import ImagePair, Positions
 
 MAX_MISFIT = 2.5
 """The limit on `fit.measure_misfit` for an object that is labeled as a car."""
-MAX_UNNAMED_MISFIT = 0.8
+MAX_UNNAMED_MISFIT = 1.3
 """The limit for an object without a class."""
-WELL_MATCHED = 40.0
+WELL_MATCHED = 60.0
 """With less total weight of its matches, a car's flow may be far off, so its speed is searched."""
-CLEAR_GAIN = 1.3
-"""The factor by which that weight must rise for a start to be better, or for another round to follow."""
+START_GAIN, ROUND_GAIN = 2.0, 1.4
+"""The factors by which that weight must rise for the search to be preferred, and for another round."""
 MAX_ROUNDS = 3
 
 
@@ -41,7 +41,7 @@ MATCHES = Effort(4, 3, 10.0)
 
 
 def estimate_car(
-    pair: ImagePair, view: View, label: Label, flow: Positions, poses: list[Hypothesis], is_named: bool
+    pair: ImagePair, view: RoadView, label: Label, flow: Positions, poses: list[Hypothesis], is_named: bool
 ) -> CarFlow | None:
     """Fit a car to a label, starting from the flow of the half grid. Return None if the label fits no car.
 
@@ -70,41 +70,40 @@ def estimate_car(
         corners = _match_along(view, patch, cars[0].state)
         matches = fit.weigh_matches(view, label, _join(corners, dense), cars[0])
         cars = _improve(view, cars, outline, matches, MATCHES)
-        if not _is_clearly_better(corners, earlier):
+        if corners.weights.sum() <= ROUND_GAIN * earlier.weights.sum():
             break
     of_corners = fit.MatchTerm(*(array[..., : len(corners.weights)] for array in matches))
     return summarize_fit(view, patch, label, cars, of_corners)
 
 
 def _improve(
-    view: View, cars: list[Hypothesis], outline: fit.OutlineTerm, matches: fit.MatchTerm, effort: Effort
+    view: RoadView, cars: list[Hypothesis], outline: fit.OutlineTerm, matches: fit.MatchTerm, effort: Effort
 ) -> list[Hypothesis]:
     cars = fit.fit_hypotheses(view, cars, outline, matches, effort.iterations)
     return [car for car in cars[: effort.max_count] if car.cost <= cars[0].cost + effort.max_excess]
 
 
 def _match_first(
-    view: View, patch: Patch, label: Label, flow: Positions, poses: list[Hypothesis]
+    view: RoadView, patch: Patch, label: Label, flow: Positions, poses: list[Hypothesis]
 ) -> tuple[PointMatches, PointMatches]:
     """Return the matches of the corners and samples of the dense flow, which a better start devalues."""
     corners = match_corners(patch, flow)
     dense = sample_flow(patch, label, flow)
     for pose in poses[:2]:
-        if corners.weights.sum() < WELL_MATCHED:
+        weights = fit.weigh_matches(view, label, corners, pose).weights
+        if weights.sum() < WELL_MATCHED:
             searched = _match_along(view, patch, search_speed(view, pose.state, patch))
-            if _is_clearly_better(searched, corners):
+            if fit.weigh_matches(view, label, searched, pose).weights.sum() > START_GAIN * (
+                weights.sum() + 1
+            ):
                 corners = searched
                 dense = dense._replace(weights=dense.weights / 10)
     return corners, dense
 
 
-def _match_along(view: View, patch: Patch, state: State) -> PointMatches:
+def _match_along(view: RoadView, patch: Patch, state: State) -> PointMatches:
     targets = view.surface(state, view.rays(patch.grid.reshape(2, -1))).targets
     return match_corners(patch, targets.reshape(patch.grid.shape) - patch.grid)
-
-
-def _is_clearly_better(new: PointMatches, old: PointMatches) -> bool:
-    return bool(new.weights.sum() > CLEAR_GAIN * old.weights.sum() + 2)
 
 
 def _join(first: PointMatches, second: PointMatches) -> PointMatches:

@@ -12,11 +12,11 @@ import numpy as np
 from jaxtyping import Float32
 
 from semraft.geometry import car_state as at
-from semraft.inference.scene.cars.hypotheses import Hypothesis, guess_distance, rate_direction
+from semraft.inference.scene.cars.hypotheses import Hypothesis, guess_distance, rate_state
 from semraft.inference.scene.cars.outline import Label, Outline
 from semraft.inference.scene.cars.patch import PointMatches
 from semraft.inference.scene.cars.shape import build_faces
-from semraft.inference.scene.cars.view import Rays, View
+from semraft.inference.scene.cars.view import Rays, RoadView
 from semraft.ops.kernels.cpu.car_fit_numba import fit_state
 
 OUTLINE_STD_M = 0.03
@@ -55,7 +55,7 @@ class MatchTerm(NamedTuple):
 NO_MATCHES = MatchTerm(*(np.zeros(shape, np.float32) for shape in ((3, 0), (2, 0), (2, 2, 0), (0,))))
 
 
-def weigh_outline(view: View, label: Label, outline: Outline) -> OutlineTerm:
+def weigh_outline(view: RoadView, label: Label, outline: Outline) -> OutlineTerm:
     """Give an outline its errors. The shape may extend beyond the cut parts at no cost."""
     count = len(outline.is_cut)
     std_m = OUTLINE_STD_M + guess_distance(view, label) / view.focal_px
@@ -64,7 +64,7 @@ def weigh_outline(view: View, label: Label, outline: Outline) -> OutlineTerm:
     return OutlineTerm(view.rays(outline.pixels.reshape(2, -1)), precisions.astype(np.float32), weights)
 
 
-def weigh_matches(view: View, label: Label, matches: PointMatches, best: Hypothesis) -> MatchTerm:
+def weigh_matches(view: RoadView, label: Label, matches: PointMatches, best: Hypothesis) -> MatchTerm:
     """Give matches their errors, which are larger in the direction in which a dent would move them."""
     rays = view.rays(matches.pixels)
     surface = view.surface(best.state, rays)
@@ -81,7 +81,7 @@ def weigh_matches(view: View, label: Label, matches: PointMatches, best: Hypothe
 
 
 def fit_hypotheses(
-    view: View, hypotheses: list[Hypothesis], outline: OutlineTerm, matches: MatchTerm, iterations: int
+    view: RoadView, hypotheses: list[Hypothesis], outline: OutlineTerm, matches: MatchTerm, iterations: int
 ) -> list[Hypothesis]:
     """Improve the state of each hypothesis, and sort them from the most to the least probable."""
     terms = tuple(build_faces()), view.projection, tuple(outline), tuple(matches)
@@ -90,14 +90,15 @@ def fit_hypotheses(
         state = one.state.copy()
         lower = np.eye(at.SIZE)
         cost = fit_state(state, one.mean, one.std, *terms, iterations, lower)
-        cost += np.log(lower.diagonal()).sum() + one.penalty + rate_direction(state)
+        cost += np.log(lower.diagonal()).sum() + one.penalty + rate_state(state)
         fitted.append(one._replace(state=state, cost=float(cost) if cost < np.inf else np.inf, lower=lower))
     return sorted(fitted, key=attrgetter("cost"))
 
 
-def measure_misfit(view: View, best: Hypothesis, outline: OutlineTerm) -> float:
-    """Return the mean Cauchy cost of the visible outline. It is about 0.3 for a car's mask."""
+def measure_misfit(view: RoadView, best: Hypothesis, outline: OutlineTerm) -> float:
+    """Return the cost of a pose per measurement of its visible outline. It is about 0.4 for a car's mask."""
     inside, outside = outline.precisions
     gaps_m = view.surface(best.state, outline.rays).gaps_m.reshape(len(inside), -1).min(axis=1)
     costs = np.log1p((gaps_m * np.where(gaps_m > 0, outside, inside)) ** 2)
-    return float(costs.sum() / max(np.count_nonzero(inside), 1))
+    prior = (((best.state - best.mean) / best.std) ** 2).sum() + rate_state(best.state)
+    return float(costs.sum() / max(np.count_nonzero(inside), 1) + prior / outline.weights.sum())

@@ -1,5 +1,6 @@
 """What is known of a car before its fit, as a few Gaussian priors on its state."""
 
+import math
 from typing import NamedTuple
 
 import numpy as np
@@ -9,7 +10,7 @@ from semraft.geometry import car_state as at
 from semraft.geometry.car_state import KnownCar, State
 from semraft.inference.scene.cars.outline import Label
 from semraft.inference.scene.cars.shape import DIMENSIONS_M
-from semraft.inference.scene.cars.view import View
+from semraft.inference.scene.cars.view import RoadView
 
 CAMERA_HEIGHT_M, CAMERA_HEIGHT_STD_M = 1.55, 0.3
 ALONG_STD_RAD, ACROSS_STD_RAD = 0.07, 0.4
@@ -33,6 +34,9 @@ MOVING_PENALTY = 2.0
 REVERSE_PENALTY = 4.0
 REVERSE_M = 0.2
 """The backward motion per pair that gets all of its penalty."""
+TOUCH_PENALTY = 100.0
+CLEARANCE_M = 1.2, 2.5
+"""The least distance of the camera beside or before a car's middle. From its surface, any outline fits."""
 ROW_BONUS = 4.0
 ROW_M = 5.0
 """A heading gets that bonus if it is parallel to a car within this distance."""
@@ -54,7 +58,7 @@ class Hypothesis(NamedTuple):
     """The Cholesky factor of the state's inverse covariance, in units of `std`."""
 
 
-def guess_distance(view: View, label: Label) -> float:
+def guess_distance(view: RoadView, label: Label) -> float:
     """Return the rough depth of a car's middle in meters, from the height of its label."""
     left, top, right, bottom = label.edges
     distance_m = DIMENSIONS_M["height of the roof"][0] * view.focal_px / (bottom - top + 2) + 1
@@ -65,7 +69,9 @@ def guess_distance(view: View, label: Label) -> float:
     return min(distance_m, CAMERA_HEIGHT_M / slope + 2) if view.travel and slope > 0 else distance_m
 
 
-def propose_poses(view: View, label: Label, known: KnownCar | None, others: list[State]) -> list[Hypothesis]:
+def propose_poses(
+    view: RoadView, label: Label, known: KnownCar | None, others: list[State]
+) -> list[Hypothesis]:
     """Return parked cars with several headings. A track takes the place of those across the road.
 
     Args:
@@ -129,12 +135,15 @@ def let_move(parked: Hypothesis) -> Hypothesis:
     return parked._replace(mean=with_entry(parked.mean, at.SPEED, parked.known.state[at.SPEED]), std=std)
 
 
-def rate_direction(state: State) -> float:
-    """Return the penalty of a car that drives backward."""
-    return float(REVERSE_PENALTY * min(max(-state[at.SPEED] / REVERSE_M, 0), 1))
+def rate_state(state: State) -> float:
+    """Return the penalties of a car that drives backward, and of one that touches the camera's vehicle."""
+    x, _, z, _, heading_rad = state[: at.HEADING + 1].tolist()
+    cos, sin = math.cos(heading_rad), math.sin(heading_rad)
+    touches = abs(cos * x - sin * z) < CLEARANCE_M[0] and abs(sin * x + cos * z) < CLEARANCE_M[1]
+    return TOUCH_PENALTY * touches + REVERSE_PENALTY * min(max(-float(state[at.SPEED]) / REVERSE_M, 0), 1)
 
 
-def advance(view: View, state: State) -> State:
+def advance(view: RoadView, state: State) -> State:
     """Predict a car's state in the next pair."""
     position = state[at.POSITION, None].astype(np.float32)
     turn = view.to_rays @ view.projection

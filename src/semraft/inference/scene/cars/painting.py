@@ -9,13 +9,13 @@ from semraft.geometry import car_state as at
 from semraft.geometry.sizes import scaling
 from semraft.inference.scene.cars.shape import DIMENSIONS_M, HALF_WIDTH_M
 from semraft.inference.scene.cars.summary import CarFlow, outlier_limit
-from semraft.inference.scene.cars.view import View
+from semraft.inference.scene.cars.view import RoadView
 from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.scene.matching import Box, Map, Positions, Region, length, local_mean
 from semraft.inference.scene.proposals import Proposals
 from semraft.sample import Flow
 
-KEPT_STDS = 0.4
+KEPT_STDS = 0.3
 """The earlier flow is moved only until it lies within this many standard deviations of the shape's."""
 MASK_REACH_M = 0.15
 """A mask takes the car's flow up to this distance outside the shape, as on mirrors and wheels."""
@@ -81,7 +81,7 @@ def paint_car(canvas: Canvas, car: CarFlow) -> Region:
     return np.asarray(is_car)
 
 
-def paint_shadow(canvas: Canvas, view: View, car: CarFlow) -> None:
+def paint_shadow(canvas: Canvas, view: RoadView, car: CarFlow) -> None:
     """Give the road's flow to the ground around a moving car, where the flow has followed its shadow."""
     if not view.travel or abs(car.state[at.SPEED]) < MIN_SHADOW_SPEED_M:
         return

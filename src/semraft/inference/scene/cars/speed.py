@@ -6,7 +6,7 @@ from semraft.geometry import car_state as at
 from semraft.geometry.car_state import State
 from semraft.inference.scene.cars.hypotheses import Hypothesis, let_move, with_entry
 from semraft.inference.scene.cars.patch import Patch, PointMatches
-from semraft.inference.scene.cars.view import View
+from semraft.inference.scene.cars.view import RoadView
 from semraft.inference.scene.matching import sample
 
 PARKED_STDS, MOVING_STDS = 2.0, 7.0
@@ -16,7 +16,7 @@ SPEEDS_M = np.linspace(-MAX_SPEED_M, MAX_SPEED_M, 201, dtype=np.float32)
 """The motions per pair that the search tries."""
 
 
-def start_motions(view: View, pose: Hypothesis, matches: PointMatches) -> list[Hypothesis]:
+def start_motions(view: RoadView, pose: Hypothesis, matches: PointMatches) -> list[Hypothesis]:
     """Return a pose as a parked car, as a moving car or as both, with the median motion of the matches."""
     rays = view.rays(matches.pixels)
     _, moved, directions = view.transform(pose.state, rays * view.surface(pose.state, rays).depths_m)
@@ -48,7 +48,7 @@ def _weighted_median(values: np.ndarray, weights: np.ndarray) -> float:
     return float(values[order[totals.searchsorted(totals[-1] / 2)]])
 
 
-def search_speed(view: View, state: State, patch: Patch) -> State:
+def search_speed(view: RoadView, state: State, patch: Patch) -> State:
     """Find the speed at which the car looks most like image 2, without using any flow."""
     pixels = np.vstack([sample(axis, patch.corners.T[:, None]) for axis in patch.pixels])
     rays = view.rays(pixels)

@@ -15,7 +15,7 @@ from semraft.inference.scene.cars.painting import Canvas, paint_background, pain
 from semraft.inference.scene.cars.summary import CarFlow
 from semraft.inference.scene.cars.view import find_view
 from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.matching import HALF, Positions, Region, length
+from semraft.inference.scene.matching import HALF, NEUTRAL_COST, Positions, length
 from semraft.inference.scene.objects import object_masks
 from semraft.inference.scene.proposals import Proposals
 from semraft.inference.scene.selection import Selection
@@ -24,7 +24,9 @@ from semraft.sample import IGNORE_LABEL, Flow
 MIN_PIXELS = 3500
 MIN_FLOW_PX = 12.0
 """A car is near if it has `MIN_PIXELS`, and a tenth of them move this far. Other cars gain nothing."""
-MAX_CARS = 6
+MIN_UNMATCHED_FRAC = 0.4
+"""A car with so many poor matches may be fast although its flow, which follows its reflections, is not."""
+MAX_CARS = 8
 MAX_UNCERTAINTY = 0.9
 """A car with a more uncertain fit keeps its flow."""
 
@@ -45,7 +47,7 @@ def shape_cars(
     ids = np.where(proposals.behind, resize_mask(objects, pair.size)[HALF], proposals.objects)
     old = np.ascontiguousarray(resize_flow(flow, pair.size)[HALF].transpose(2, 0, 1))
     classes = dict(enumerate(map(common_class, hints.classes), start=1))
-    near = _find_near_cars(ids, proposals.boxed, old, classes)
+    near = _find_near_cars(proposals, ids, old, classes)
     labels = sorted(near, key=lambda label: -np.count_nonzero(label.mask))[:MAX_CARS]
     labels.sort(key=lambda label: label.box[0].stop)
     known = hints.cars.recall() if hints.cars and labels else {}
@@ -76,7 +78,7 @@ def shape_cars(
 
 
 def _find_near_cars(
-    ids: ObjectIds, boxed: Region, flow: Positions, classes: dict[int, int]
+    proposals: Proposals, ids: ObjectIds, flow: Positions, classes: dict[int, int]
 ) -> Iterator[Label]:
     """Yield the large and fast objects that are cars or have no known class."""
     found = {int(ids[box][mask][0]): (box, mask) for box, mask in object_masks(ids)}
@@ -85,7 +87,11 @@ def _find_near_cars(
     for number, (box, mask) in found.items():
         if classes.get(number, IGNORE_LABEL) not in (CAR, IGNORE_LABEL) or 4 * mask.sum() < MIN_PIXELS:
             continue
-        if (length(flow[:, *box])[mask] > MIN_FLOW_PX).mean() > 0.1:
+        is_fast = (length(flow[:, *box])[mask] > MIN_FLOW_PX).mean() > 0.1
+        costs = proposals.pair.local_cost(proposals.pair.pixels[:, *box] + flow[:, *box], box=box)
+        if is_fast or (costs[mask] > NEUTRAL_COST).mean() > MIN_UNMATCHED_FRAC:
             is_nearer = bottoms >= bottoms[number] - 1
             is_nearer[number] = False
-            yield Label(number, box, ids == number, is_nearer.take(ids), bool(boxed[box][mask].any()))
+            yield Label(
+                number, box, ids == number, is_nearer.take(ids), bool(proposals.boxed[box][mask].any())
+            )

@@ -10,7 +10,7 @@ from semraft.inference.scene.cars.fit import RELIEF_STD_M, MatchTerm
 from semraft.inference.scene.cars.hypotheses import Hypothesis
 from semraft.inference.scene.cars.outline import Label
 from semraft.inference.scene.cars.patch import Patch, resize_planes
-from semraft.inference.scene.cars.view import View
+from semraft.inference.scene.cars.view import RoadView
 from semraft.inference.scene.matching import Box, Map, Positions
 
 TEMPERATURE = 2.0
@@ -46,7 +46,7 @@ def outlier_limit(flow: np.ndarray) -> np.ndarray:
 
 
 def summarize_fit(
-    view: View, patch: Patch, label: Label, cars: list[Hypothesis], corners: MatchTerm
+    view: RoadView, patch: Patch, label: Label, cars: list[Hypothesis], corners: MatchTerm
 ) -> CarFlow:
     """Average the flows of the hypotheses, which are sorted by their cost."""
     pixels = patch.grid.reshape(2, -1)

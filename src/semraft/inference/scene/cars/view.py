@@ -36,7 +36,7 @@ class Surface(NamedTuple):
         return self.faces >= build_faces().first_of_cabin
 
 
-class View(NamedTuple):
+class RoadView(NamedTuple):
     """The camera of a pair, relative to the road."""
 
     to_rays: Matrix
@@ -70,7 +70,7 @@ class View(NamedTuple):
         return both[:3], both[3:], maps[:-1, 3:, 3:]
 
 
-def find_view(camera: CameraMotion, road: Map | None) -> View | None:
+def find_view(camera: CameraMotion, road: Map | None) -> RoadView | None:
     """Combine the camera's motion with the road's parallax. Return None if it moves mainly up or down."""
     down = np.array([0.0, 1, 0])
     forward = np.array([0.0, 0, 1])
@@ -89,7 +89,7 @@ def find_view(camera: CameraMotion, road: Map | None) -> View | None:
         return None
     right /= np.linalg.norm(right)
     axes = np.array([right, np.cross(forward, right), forward])
-    return View(
+    return RoadView(
         to_rays=axes @ np.linalg.inv(camera.intrinsics),
         projection=camera.intrinsics @ camera.rotation @ axes.T,
         focal_px=float(camera.intrinsics[1, 1]),
