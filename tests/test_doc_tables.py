@@ -9,8 +9,11 @@ from benchmarks.tools.write_tables import MARKED, PAGES, build_tables, fill_page
 from semraft.inference.revision import METHOD_REVISION
 
 WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")]
-OF_A_NAMED_RELEASE = {"held-out"}
-"""These pairs are kept out of development, so the pages name the release that was scored on them."""
+WITHOUT_LABELS = {"adaptation", "held-out", "other-cameras", "sequences", "static-streets", "streams"}
+UNLABELED_REVISION = 11
+"""The last change of the flow without labels, which tests/golden/test_unlabeled_flow.py guards."""
+OF_A_NAMED_RELEASE = {"decoder-objects"}
+"""The page of such a table names the release that was scored."""
 
 
 @pytest.mark.parametrize("page", WITH_TABLES, ids=lambda page: page.name)
@@ -25,7 +28,11 @@ def test_every_table_is_marked_on_one_page():
 
 
 def test_the_scores_belong_to_the_present_method():
-    stale = {name for name, table in load_tables().items() if table.method_revision != METHOD_REVISION}
+    stale = {
+        name
+        for name, table in load_tables().items()
+        if table.method_revision < (UNLABELED_REVISION if name in WITHOUT_LABELS else METHOD_REVISION)
+    }
     assert stale == OF_A_NAMED_RELEASE, "measure them with the commands in benchmarks/README.md"
 
 

@@ -48,10 +48,6 @@ def dis(sample: FlowSample) -> Flow:
     return opencv_flow(sample.image1, sample.image2)
 
 
-def detect(sample: FlowSample) -> object:
-    return semraft.label(sample.image1)
-
-
 def load_method(
     weights: str | Path = "small",
     find_objects: Callable[[FlowSample], object] | None = None,
@@ -91,7 +87,6 @@ def static_streets(options: argparse.Namespace) -> Table:
         "`raft-small.pth`": load_method(options.data / PUBLIC),
         "`--fast`": load_method(**FAST),
         "the default": load_method(),
-        "`--objects detect`": load_method(find_objects=detect),
     }
     of_pairs = {name: np.zeros((len(samples), 2)) for name in methods}
     times_s = {name: [] for name in methods}
@@ -101,10 +96,9 @@ def static_streets(options: argparse.Namespace) -> Table:
             flow = method(sample)
             times_s[name].append(time.process_time() - started_s)
             of_pairs[name][number] = scores([flow], [sample])[0]
-    for name in ("`--fast`", "`--objects detect`"):
-        changes = (of_pairs[name] - of_pairs["the default"])[:, 1]
-        low, high = stats.ttest_1samp(changes, 0).confidence_interval()
-        print(f"{name} changes the mean Fl by {changes.mean():+.2f} points ({low:+.2f} to {high:+.2f}).")
+    changes = (of_pairs["`--fast`"] - of_pairs["the default"])[:, 1]
+    low, high = stats.ttest_1samp(changes, 0).confidence_interval()
+    print(f"`--fast` changes the mean Fl by {changes.mean():+.2f} points ({low:+.2f} to {high:+.2f}).")
     rows = [[name, *pool_scores(of_pairs[name], samples), np.median(times_s[name])] for name in methods]
     return Table({"method": "", "EPE": ".2f", "Fl": ".1f", "CPU seconds per pair": ".2f"}, rows)
 

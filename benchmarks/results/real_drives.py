@@ -4,7 +4,8 @@
     python -m benchmarks.results.real_drives docs/results/real_drives.json
 
 The file holds, by variant, seed and pair, the outliers and the valid pixels of each of REGIONS. Objects are
-the people and vehicles in KITTI 2015's own labels.
+the people and vehicles in KITTI 2015's own labels, and near cars are the pixels of its cars that move
+by 15 px. The first command prints `table`, and with `--regions` it prints `table_of_regions`.
 
 These commands run the study, in three to seven CPU minutes per run. `day` is a folder of KITTI raw with the
 drives `a` and `b`.
@@ -22,6 +23,9 @@ drives `a` and `b`.
 The stored runs used the drives 0013 and 0009. Only every fourth frame was model-labelled, by DETR and SAM 2,
 and the labels were carried along the flow in between.
 
+docs/results/real_drives_refined.json holds the runs of `--only refined,refined-labels`, whose labeled targets
+come from `adapt --objects detect`.
+
 docs/results/real_drives_objects.json holds the runs of `--only refined-labels,refined-objects`. Their targets
 come from the second `adapt` command with `--objects detect`. In their table, the column "with labels" is the
 variant with `class-weight`.
@@ -32,14 +36,17 @@ import json
 from pathlib import Path
 
 import numpy as np
+from benchmarks.results.tables import Table
 from scipy import special
 
+from semraft.inference.objects.labeling.class_names import CAR
 from semraft.metrics import evaluate_flow
 from semraft.ops.classes import THINGS
 from semraft.results.analysis.statistics import Sums, crossed_interval, half_width
 from semraft.studies.experiments.real_drives import REAL_DRIVES
 
-REGIONS = ("nine pairs", "objects", "the rest")
+REGIONS = ("nine pairs", "objects", "the rest", "near cars")
+NEAR_FLOW_PX = 15
 START = "before training"
 Results = dict[str, list[dict[str, list[list[int]]]]]
 
@@ -52,12 +59,14 @@ def count_outliers(run: Path) -> dict[str, list[list[int]]]:
         flow, truth, valid = pair["flow"].astype("f4"), pair["flow_gt"].astype("f4"), pair["valid"]
         labeled = "labels1" in pair
         things = np.isin(pair["labels1"], THINGS) if labeled else valid
+        cars = (pair["labels1"] == CAR) if labeled else ~valid
+        near = cars & (np.linalg.norm(truth, axis=2) >= NEAR_FLOW_PX)
         counts[f"{path.parent.name}/{path.stem}"] = [
             [
                 round(evaluate_flow(flow, truth, mask)["fl"] * mask.sum() / 100) if mask.any() else 0,
                 int(mask.sum()),
             ]
-            for mask in (valid, valid & things & labeled, valid & ~things)
+            for mask in (valid, valid & things & labeled, valid & ~things, valid & near)
         ]
     return counts
 
@@ -89,8 +98,10 @@ def table(results: Results) -> str:
         lines.append(f"| {START} | {fl[START]} | | | | |")
     for name, control in {"lidar-v1": "lidar", **REAL_DRIVES.against}.items():
         if name in sums and control in sums:
-            found = crossed_interval(sums[name], sums[control], np.eye(len(REGIONS)), fewest_scenes=2)
-            overall, objects, _ = (
+            found = crossed_interval(
+                sums[name], sums[control], np.eye(sums[name][0].shape[-1]), fewest_scenes=2
+            )
+            overall, objects, *_ = (
                 f"{mean:+.2f} ({low:+.2f} to {high:+.2f})" for mean, low, high in zip(*found[:3], strict=True)
             )
             # This difference on the nine pairs would be significant in four studies out of five.
@@ -101,16 +112,29 @@ def table(results: Results) -> str:
     return "\n".join(lines)
 
 
+def table_of_regions(results: Results) -> str:
+    """Format the Fl in each region for the two variants that learn from the refined flow."""
+    start, plain, labeled = (sums_of(results[name]) for name in (START, "refined", "refined-labels"))
+    found = crossed_interval(labeled, plain, np.eye(len(REGIONS)), fewest_scenes=2)
+    differences = [
+        f"{mean:+.2f} ({low:+.2f} to {high:+.2f})" for mean, low, high in zip(*found[:3], strict=True)
+    ]
+    means = [np.divide(*one.over_scenes()).mean(axis=0) for one in (start, plain, labeled)]
+    columns = dict.fromkeys(["Fl, %", START, "without labels", "with labels", "difference"], ".1f")
+    return Table(columns, list(zip(REGIONS, *means, differences, strict=True))).to_markdown()
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("source", type=Path, help="the study's folder, or a file that --json wrote")
     parser.add_argument("--json", type=Path)
+    parser.add_argument("--regions", action="store_true")
     arguments = parser.parse_args()
     source = arguments.source
     results = read_study(source) if source.is_dir() else json.loads(source.read_text())
     if arguments.json:
         arguments.json.write_text(json.dumps(results, separators=(",", ":")) + "\n")
-    print(table(results))
+    print(table_of_regions(results) if arguments.regions else table(results))
 
 
 if __name__ == "__main__":

@@ -13,17 +13,20 @@ import tempfile
 from contextlib import chdir
 from itertools import islice
 from pathlib import Path
+from unittest import mock
 
 import av
 import cv2
 import numpy as np
 from benchmarks.tools.footage import Footage, Motion, drive
+from benchmarks.tools.rendered_car import render_car
 from benchmarks.tools.wheel_check import find_commands
 
 import semraft
 from semraft.cli.main import run
 from semraft.inference.objects.sources import objects_of_sample
 from semraft.inference.scene import Hints, SceneOptions
+from semraft.inference.scene.cars import stage
 from semraft.inference.scene.dense import opencv_flow
 from semraft.inference.scene.proposals import propose
 from semraft.sample import FlowSample
@@ -165,6 +168,33 @@ def overlay(frame: int) -> None:
     save("overlay.jpg", tiles, 2, 720)
 
 
+def car() -> None:
+    """Show the fit of a car's shape to a rendered car that leaves the image."""
+    first, second = (render_car(frame, -3.0, 6.9, np.pi, 0.9, (376, 1000)) for frame in (0, 1))
+    arguments = first.image, second.image, None, first.objects()
+    without = semraft.estimate_scene(*arguments, options=SceneOptions(car_shape=False))
+    with mock.patch.object(stage, "paint_shadow", wraps=stage.paint_shadow) as painted:
+        shaped = semraft.estimate_scene(*arguments)
+    _, view, fitted = painted.call_args.args
+    surface = view.surface(fitted.state, view.rays(np.indices(first.mask.shape)[::-1].reshape(2, -1)))
+    faces = ((surface.faces + 1) * (surface.gaps_m < 0)).reshape(first.mask.shape).astype(np.uint8)
+    edges = cv2.morphologyEx(faces, cv2.MORPH_GRADIENT, np.ones((2, 2))) > 0
+    tiles = {
+        "image 1": first.image,
+        "image 2": second.image,
+        "the fitted shape": np.where(edges[..., None], np.uint8([255, 230, 0]), first.image),
+    }
+    flows = {
+        "ground truth": first.flow,
+        "with the mask's outline": without.flow,
+        "with the shape": shaped.flow,
+    }
+    for name, flow in flows.items():
+        lengths = cv2.convertScaleAbs(np.linalg.norm(flow, axis=2), alpha=1.1)
+        tiles[f"length of the flow: {name}"] = cv2.applyColorMap(lengths, cv2.COLORMAP_TURBO)[..., ::-1]
+    save("car.jpg", {name: tile[150:, :TILE_PX] for name, tile in tiles.items()}, 3)
+
+
 def first_screen(report: Path) -> None:
     """Take a screenshot of a report at 1280 x 800 pixels."""
     with tempfile.TemporaryDirectory() as folder:
@@ -186,6 +216,7 @@ def main() -> None:
     parser.add_argument("--report", type=Path)
     options = parser.parse_args()
     comparison()
+    car()
     stages(7)
     failure(0)
     overlay(32)

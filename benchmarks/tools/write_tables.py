@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 from benchmarks.results import streets
-from benchmarks.results.tables import Cell, Table, load_tables
+from benchmarks.results.tables import Table, load_tables
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
@@ -19,36 +19,9 @@ MARKED = re.compile(r"^(<!-- table: (?P<name>\S+) -->)\n(?:\|.*\n|\n)*(<!-- end 
 
 
 def build_headline(stored: dict[str, Table]) -> Table:
-    """Set the scores on the pairs that guided the design beside the scores on held-out pairs."""
-    static = stored["static-streets"]
-    traffic = stored["traffic"]
+    """Repeat the held-out scores in the README's words."""
     held_out = stored["held-out"]
-    in_traffic = {
-        "DIS": traffic.get_cell("DIS (`--fast`)", "as given: Fl"),
-        "`raft-small.pth`": traffic.get_cell("`raft-small.pth`", "as given: Fl"),
-        "`--fast`": traffic.get_cell("DIS (`--fast`)", "refined: Fl"),
-        "the default": traffic.get_cell("the included weights", "refined: Fl"),
-    }
-    methods = list(in_traffic)
-
-    def of_static(title: str, column: str, number_format: str) -> list[Cell]:
-        return [
-            title,
-            static.release,
-            *(format(static.get_cell(name, column), number_format) for name in methods),
-        ]
-
-    def of_held_out(pairs: str) -> list[Cell]:
-        return [f"**{pairs}**", held_out.release, *(held_out.get_cell(pairs, name) for name in methods)]
-
-    rows = [
-        of_static("KITTI 2012, 64 pairs that guided the design", "Fl", ".1f"),
-        of_held_out("KITTI 2012, 130 held-out pairs"),
-        ["KITTI 2015, 6 pairs that guided the design", traffic.release, *in_traffic.values()],
-        of_held_out("KITTI 2015, 5 held-out pairs"),
-        of_static("*CPU seconds per pair*", "CPU seconds per pair", ".2f"),
-    ]
-    return Table(dict.fromkeys(["outliers, %", "release", *methods], ".1f"), rows)
+    return Table(dict.fromkeys(["outliers, %", *list(held_out.columns)[1:]], ".1f"), held_out.rows)
 
 
 def build_tables() -> dict[str, Table]:

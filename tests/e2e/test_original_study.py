@@ -32,6 +32,7 @@ QUICKER = shlex.split(
     "--data.validation-pairs 1 --saved-pairs 0 --device cpu --precision float32"
 )
 COMMANDS = commands_of(PAGE)
+STREETS = ["study", "run", "streets"]
 FIRST_TOY = next(place for place, words in enumerate(COMMANDS) if "toy/viper" in words)
 
 
@@ -117,8 +118,20 @@ def test_every_command_has_a_toy_variant():
         return words[: {"study": 3 if words[1] == "run" else 2, "train": 2, "data": 2}.get(words[0], 1)]
 
     toys = [kind(words) for words in COMMANDS[FIRST_TOY:]]
+    toys.append(kind(STREETS))
     studies = [words for words in commands_of(DOCS.parent / "README.md") if words[:2] == ["study", "run"]]
     assert [words for words in COMMANDS[:FIRST_TOY] + studies if kind(words) not in toys] == []
+
+
+def test_the_readme_s_study_for_a_cpu_runs(toy, tmp_path, monkeypatch):
+    kitti = shutil.copytree(toy / "kitti", tmp_path / "kitti2012")
+    (kitti / "training/image_2").rename(kitti / "training/colored_0")
+    run_jobs_in_this_process(monkeypatch)
+    monkeypatch.setitem(STUDIES, "streets", shrink(STUDIES["streets"]))
+    inputs = ["--weights", str(toy.parent / "tiny.pth"), "--data.root", f"kitti-2012={kitti}"]
+    smaller = ["--only", "base,v1", "--data.world.size", "64", "96", *QUICKER]
+    assert main.run([*STREETS, *inputs, *smaller, "--out", str(tmp_path / "study")]) == 0
+    assert read(tmp_path / "study/summary.json")["variants"] == {"base": [0], "v1": [0]}
 
 
 def test_the_study_is_complete_and_has_the_curves_of_kitti(toy):

@@ -146,7 +146,7 @@ class _Names:
         scene = self.scenes.get(folded)
         stem = folded.removesuffix(PurePosixPath(folded).suffix)
         is_image = folded.endswith(IMAGES)
-        found = (is_scene and scene) or self.exact.get(name) or self.ids.get(folded) or scene
+        found = (scene if is_scene else None) or self.exact.get(name) or self.ids.get(folded) or scene
         found = found or (self.ids.get(stem) if is_image else None)
         frames = self.first_frames(name)
         return found or (next(iter(frames.values())) if len(frames) == 1 else set())

@@ -29,7 +29,6 @@ SIZE = 22
 
 POSITION = slice(X, Z + 1)
 MOTION = slice(SLIP, ROLL_RATE + 1)
-DIMENSIONS = slice(FIRST_DIMENSION, SIZE)
 
 
 class KnownCar(NamedTuple):

@@ -5,6 +5,7 @@ matched. But cars have nearly one shape. `stage` runs these steps for each car:
 
 1. `outline` and `patch` measure the label's outline and match its corners.
 2. `fit` finds the pose, the dimensions and the motion of the `shape`, starting from several `hypotheses`.
-3. `estimate` lets the matches correct the fitted flow, and computes its uncertainty.
+   `estimate` repeats the matching and the fit in turn.
+3. `summary` lets the matches correct the fitted flow, and computes its uncertainty.
 4. `painting` replaces the car's flow if that uncertainty is small.
 """

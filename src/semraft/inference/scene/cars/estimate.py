@@ -1,4 +1,4 @@
-"""The flow of one car: matching and fitting in turn, the correction by the matches, and the uncertainty."""
+"""The flow of one car: its corners are matched and its shape is fitted in turn."""
 
 from typing import NamedTuple
 
@@ -72,6 +72,8 @@ def estimate_car(
         cars = _improve(view, cars, outline, matches, MATCHES)
         if corners.weights.sum() <= ROUND_GAIN * earlier.weights.sum():
             break
+    if cars[0].cost == np.inf:
+        return None
     of_corners = fit.MatchTerm(*(array[..., : len(corners.weights)] for array in matches))
     return summarize_fit(view, patch, label, cars, of_corners)
 

@@ -140,7 +140,8 @@ def rate_state(state: State) -> float:
     x, _, z, _, heading_rad = state[: at.HEADING + 1].tolist()
     cos, sin = math.cos(heading_rad), math.sin(heading_rad)
     touches = abs(cos * x - sin * z) < CLEARANCE_M[0] and abs(sin * x + cos * z) < CLEARANCE_M[1]
-    return TOUCH_PENALTY * touches + REVERSE_PENALTY * min(max(-float(state[at.SPEED]) / REVERSE_M, 0), 1)
+    reverses = min(max(-state[at.SPEED] / REVERSE_M, 0), 1)
+    return float(TOUCH_PENALTY * touches + REVERSE_PENALTY * reverses)
 
 
 def advance(view: RoadView, state: State) -> State:

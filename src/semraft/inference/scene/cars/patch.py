@@ -124,4 +124,5 @@ def _normalize(gray: Gray) -> Gray:
     """Remove the local brightness and contrast, which change as the reflections move."""
     values = gray.astype(np.float32)
     detail = values - local_mean(values, 15)
-    return (128 + 48 * detail / np.sqrt(local_mean(detail * detail, 15) + 9)).clip(0, 255).astype(np.uint8)
+    relative = detail / np.sqrt(local_mean(detail * detail, 15) + 9)
+    return np.asarray((128 + 48 * relative).clip(0, 255), np.uint8)

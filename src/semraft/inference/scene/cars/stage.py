@@ -41,7 +41,7 @@ def shape_cars(
     """
     pair = proposals.pair
     camera = proposals.geometry.motion
-    view = camera and find_view(camera, proposals.geometry.road)
+    view = None if camera is None else find_view(camera, proposals.geometry.road)
     if view is None:
         return proposals
     ids = np.where(proposals.behind, resize_mask(objects, pair.size)[HALF], proposals.objects)

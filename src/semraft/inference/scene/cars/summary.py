@@ -32,7 +32,9 @@ class CarFlow(NamedTuple):
     box: Box
     flow: Positions
     gaps_m: Map
+    """How far each point lies outside the shape's outline."""
     std_px: Map
+    """The standard deviation of the flow."""
     state: State
     support: float
     """The total weight of the matches that agree with the fit."""
@@ -82,7 +84,7 @@ def summarize_fit(
         support += CARRIED_FRAC * cars[0].known.support
     mask = label.mask[patch.box]
     area_m2 = float(4 * mask.sum() * (np.median(best.depths_m) / view.focal_px) ** 2)
-    inflation = 1 + (CHANCE_SUPPORT / (support + 0.1)) ** 2 + (AMBIGUOUS_M2 / area_m2) ** 4
+    inflation = 1 + (CHANCE_SUPPORT / (support + 0.1)) ** 2 + (AMBIGUOUS_M2 / max(area_m2, 0.01)) ** 4
     std_px = np.sqrt((of_state + of_choice + of_relief) * inflation)
 
     gaps_m = best.gaps_m[on_grid]
