@@ -10,8 +10,6 @@ NAME_vehicles.csv (frame, left, top, right, bottom). Times are CPU times on one 
 In a KITTI traffic jam from Udacity's SFND_3D_Object_Tracking, the time to collision with the car ahead has a
 median error of 7 % and a maximum error of 25 %. The ground truth was computed from lidar by a program that is
 not included.
-
-In release 0.9.0 or earlier, `--without-rigid-bodies` doubled the Fl on moving vehicles with `detect`.
 """
 
 import argparse
@@ -155,8 +153,9 @@ def drives(options: argparse.Namespace) -> None:
         samples = {number: pairs[number] for number in range(0, len(pairs), 2)}
         with_vehicles = semraft.open_dataset("kitti-raw-moving", folder)
         vehicles = {number: with_vehicles[number] for number in samples}
+        ratios = []
         for name in options.labels:
-            figures, scores, ratios = defaultdict(list), [], []
+            figures, scores = defaultdict(list), []
             for result in follow(frames, str(file) if name == "boxes" else name, ratios):
                 if result.frame in samples:
                     scores += list(scene_geometry.scores([result.flow], [samples[result.frame]]))
@@ -164,7 +163,7 @@ def drives(options: argparse.Namespace) -> None:
                 score_objects(result.objects, truths[result.frame], figures)
             column = summarize_objects(figures)
             column["Fl on the static scene, %"] = np.mean(scores, axis=0)[1]
-            column["CPU time"] = ratios[0]
+            column["CPU time, relative to the drive's first column"] = ratios[-1] / ratios[0]
             columns[f"{folder.name.split('_')[-2]}: {name}"] = column
     rows = [[measure, *(one[measure] for one in columns.values())] for measure in column]
     report_table("moving-objects", Table(dict.fromkeys(["measure", *columns], ".1f"), rows), options.store)
