@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable
 from dataclasses import replace
+from importlib import import_module
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -284,6 +285,7 @@ def test_every_experiment_is_a_command_that_works(
 
         return note
 
+    import_module("semraft.data.checks.own_splits")  # A later import would keep the stand-in for good.
     for name, result in (
         ("training.loop.train", None),
         ("evaluation.evaluate_command.score", {}),
