@@ -92,12 +92,14 @@ def test_no_output_folder_replaces_an_input_or_a_record(call, home):
 
 
 @holds_for(call for call in CALLS if call.entry.changes)
-def test_a_changed_input_gives_a_refusal_or_a_fresh_result(call, home, expected):
+def test_a_changed_input_gives_a_refusal_or_a_fresh_result(call, home, expected, capfd):
     for change in call.entry.changes:
         home.restore(call.command)
         change()
         repeated = call.send()
-        if repeated.code not in call.entry.exit_codes:
+        # A finished study has nothing to refuse, so it keeps its results and reports the change.
+        is_reported = "the results belong to the earlier data" in capfd.readouterr().err
+        if is_reported or repeated.code not in call.entry.exit_codes:
             assert repeated.outcome == expected.outcome, change.__name__
             continue
         home.restore()

@@ -21,4 +21,4 @@ def test_the_flow_without_labels_is_unchanged(request):
             found[f"{motion}, {name}"] = flow[12::24, 20::40].astype(float).round(4).ravel().tolist()
     for name, stored in golden_value("unlabeled_flow.json", found, request).items():
         change_px = np.median(np.abs(np.subtract(found[name], stored)))
-        assert change_px < 0.003, f"{name}: {ADVICE}"
+        assert change_px < 0.001, f"{name}: {ADVICE}"

@@ -126,7 +126,7 @@ def test_flow_files_are_matched_to_the_frames_of_a_pack(tmp_path):
     objects = open_sample_objects(
         str(root / "training/obj_map"), dataset, torch.device("cpu"), semraft.ObjectOptions()
     )
-    assert objects[0](dataset[0]).max() == 1
+    assert objects[0](dataset[0]).count == 1
 
 
 def test_an_origin_serves_the_programs_of_all_releases():
