@@ -25,6 +25,8 @@ from semraft.video.sequence.jobs.resume import _to_array
 from semraft.video.sequence.pairs.tasks import Handover
 from tests.helpers import REAL_DATA, needs_real_data
 
+pytestmark = pytest.mark.extended  # The kernels of the fit take seconds to compile.
+
 ONCOMING = -3.0, 7.0, np.pi, 0.7
 PARKED = 3.0, 6.3, 0.0, 0.0
 CROSSING = 1.0, 6.5, -np.pi / 2, 0.6
@@ -160,14 +162,12 @@ def test_an_uncertain_fit_leaves_the_flow_unchanged(fits):
     assert fits[0].uncertainty > stage.MAX_UNCERTAINTY
 
 
-@pytest.mark.extended
 def test_a_reduced_image_gets_the_shape_at_its_full_size():
     large = *ONCOMING, (2 * SIZE[0] + 1, 2 * SIZE[1] + 3)
     frame = render_car(0, *large)
     assert outliers(refine(large, frame.objects(), SceneOptions(max_pixels=100_000)).flow, frame) < 8
 
 
-@pytest.mark.extended
 def test_a_track_keeps_its_car_while_it_leaves_the_image(monkeypatch):
     frames = [render_car(number, -2.8, 7.6, np.pi, 0.3) for number in range(7)]
 
@@ -181,7 +181,6 @@ def test_a_track_keeps_its_car_while_it_leaves_the_image(monkeypatch):
     assert with_track < 0.75 * score_last_pair()
 
 
-@pytest.mark.extended
 def test_a_sample_names_the_classes_of_its_objects():
     sample = semraft.open_dataset("world", split="val", size=(64, 96))[0]
     ids = np.zeros((64, 96), np.int32)
@@ -192,7 +191,6 @@ def test_a_sample_names_the_classes_of_its_objects():
     assert found.classes == ("large_vehicle", "car")
 
 
-@pytest.mark.extended
 def test_the_class_reaches_the_geometry_from_predict_and_evaluate(fits, tmp_path):
     first, second = (render_car(frame, *ONCOMING) for frame in (0, 1))
     for name, frame in (("a", first), ("b", second)):
@@ -210,7 +208,6 @@ def test_the_class_reaches_the_geometry_from_predict_and_evaluate(fits, tmp_path
         assert len(fits) == count
 
 
-@pytest.mark.extended
 def test_the_progress_of_a_job_holds_its_cars():
     cars = {7: at.KnownCar(np.linspace(0, 1, at.SIZE), 12.5)}
     stored = msgspec.msgpack.encode(Handover(cars=cars), enc_hook=from_array)
@@ -220,7 +217,6 @@ def test_the_progress_of_a_job_holds_its_cars():
 
 
 @needs_real_data
-@pytest.mark.extended
 def test_labels_remove_a_third_of_the_outliers_on_kitti():
     dataset = semraft.open_dataset("kitti", REAL_DATA / "kitti2015_pairs", "val")
     plain, labeled = (
