@@ -2,7 +2,7 @@
 
     python -m benchmarks.results.cars --data FOLDER [--parts pairs hard drives world] [--store]
 
-A near car has 4,000 pixels and a median true flow of 15 px. Its pixels are those of its mask, also where
+A near car has 4,000 pixels and a median true flow of 15 px. It is scored on its mask, also where
 the prediction gets only its box. Detection downloads two models, and its results are kept in `--cache`.
 """
 

@@ -10,7 +10,7 @@ from semraft.sample import OPTIONAL_FIELDS, FlowDataset, Pair
 def keep_incomplete(dataset: FlowDataset, required: Collection[str]) -> FlowDataset:
     """Add the pairs to a newly indexed dataset that lack only optional files whose roles are not `required`.
 
-    The dataset no longer provides those fields, but a pair that has their files keeps them.
+    The result does not provide those fields, but a pair that has their files keeps them.
     """
     dispensable = set(OPTIONAL_FIELDS).difference(required)
     pairs = []

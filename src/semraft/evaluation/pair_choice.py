@@ -46,7 +46,7 @@ def holds_out_of_both_splits(checkpoints: Sequence[str]) -> bool:
 
 
 def required_roles_of(checkpoints: Sequence[str]) -> Collection[str]:
-    """Return the roles that a pair needed to be among those of which the checkpoints' runs held some out."""
+    """Return the roles that the checkpoints' runs required of a pair before they split their data."""
     recorded = [stage["required"] for stage in _last_runs(checkpoints) if "required" in stage]
     roles = {role for required in recorded for role in (*required["train"], *required["validation"])}
     return roles if recorded else OPTIONAL_FIELDS

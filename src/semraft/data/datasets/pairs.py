@@ -199,7 +199,9 @@ def make_dataset(
         sparse: Whether the ground-truth flow is sparse.
         label_table: The table of the ids or colors in the label files.
     """
-    listed, pairs, problems = [], [], []
+    listed = []
+    pairs = []
+    problems = []
     for pair in candidates:
         sizes = {role: listing(path.parent).get(path.name) for role, path in pair.files.items()}
         for role, size in sizes.items():

@@ -83,7 +83,7 @@ def _count_surplus_cells(path: Path, lines: Sequence[str], header: Header) -> in
 
 
 def _have_row_names(rows: Sequence[Sequence[str]], header: Header) -> bool:
-    """Return whether each row has its own number before that of its frame, as R writes it without a title."""
+    """Return whether an untitled row number precedes the frame number, as in the tables that R writes."""
     if len(rows[0]) != len(header.cells) + 1:
         return False
     if not all(cells[0] == str(number) and cells[1].isdecimal() for number, cells in enumerate(rows, 1)):

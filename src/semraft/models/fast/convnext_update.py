@@ -51,7 +51,7 @@ class FastConvNeXtBlock(nn.Module):
     to_hidden: Convolution
 
     def _equations(self, x: Tensor) -> Tensor:
-        raise NotImplementedError
+        raise NotImplementedError  # The subclass in `models` holds the equations.
 
     def prepare(self, like: Float[Tensor, "B _ h w"]) -> BlockConstants | None:
         """Prepare the weights for all iterations of a pair, or return None if the layers must be called."""

@@ -114,7 +114,7 @@ class FastResidualBlock(nn.Module):
     shortcut: nn.Module
 
     def _equations(self, x: Tensor) -> Tensor:
-        raise NotImplementedError
+        raise NotImplementedError  # The subclass in `models` holds the equations.
 
     def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D h w"]:
         if runs_as_written(type(self)._equations):
@@ -138,7 +138,7 @@ class FastBottleneckBlock(nn.Module):
     shortcut: nn.Module
 
     def _equations(self, x: Tensor) -> Tensor:
-        raise NotImplementedError
+        raise NotImplementedError  # The subclass in `models` holds the equations.
 
     def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D h w"]:
         if runs_as_written(type(self)._equations):
@@ -158,7 +158,7 @@ class FastEncoder(nn.Module):
     project: nn.Conv2d
 
     def _equations(self, image: Tensor) -> Tensor:
-        raise NotImplementedError
+        raise NotImplementedError  # The subclass in `models` holds the equations.
 
     def forward(self, image: Float[Tensor, "B _ H W"]) -> Float[Tensor, "B C h w"]:
         if runs_as_written(type(self)._equations):

@@ -55,7 +55,7 @@ class FastMotionEncoder(nn.Module):
     merge: nn.Conv2d
 
     def _equations(self, correlation: Tensor, flow: Tensor) -> Tensor:
-        raise NotImplementedError
+        raise NotImplementedError  # The subclass in `models` holds the equations.
 
     def forward(
         self, correlation: Float[Tensor, "B D h w"], flow: Float[Tensor, "B 2 h w"], kernels: Kernels
@@ -108,7 +108,7 @@ class FastConvGRU(nn.Module):
     candidate: nn.Conv2d
 
     def _equations(self, hidden: Tensor, context: Tensor, motion: Tensor) -> Tensor:
-        raise NotImplementedError
+        raise NotImplementedError  # The subclass in `models` holds the equations.
 
     def prepare(self, context: Float[Tensor, "B C h w"]) -> GateConstants | Tensor:
         """Compute the constants of a pair. If the layers must be called, that is the context itself."""

@@ -20,8 +20,10 @@ MAX_UNNAMED_MISFIT = 1.3
 """The limit for an object without a class."""
 WELL_MATCHED = 60.0
 """With less total weight of its matches, a car's flow may be far off, so its speed is searched."""
-START_GAIN, ROUND_GAIN = 2.0, 1.4
-"""The factors by which that weight must rise for the search to be preferred, and for another round."""
+START_GAIN = 2.0
+"""The factor by which that weight must rise for the search to be preferred."""
+ROUND_GAIN = 1.4
+"""The factor by which it must rise for another round of matching to follow."""
 MAX_ROUNDS = 3
 
 

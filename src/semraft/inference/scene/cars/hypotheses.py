@@ -23,8 +23,11 @@ TRAVEL_STD_FRAC, TRAVEL_STD_PER_M = 0.08, 0.008
 PARKED_STD = 0.01, 0.01, 0.01, 0.0005, 0.0005, 0.0005
 """The spread of `car_state.MOTION` for a parked car, which absorbs the error of the camera's motion."""
 MOVING_STD = 0.03, 0.015, 1.5, 0.003, 0.015, 0.003
-KNOWN_POSITION_STD_M, KNOWN_HEADING_STD_RAD, KNOWN_SPEED_STD_M = 0.15, 0.04, 0.1
-"""The errors of a track's prediction."""
+
+# These are the errors of a track's prediction.
+KNOWN_POSITION_STD_M = 0.15
+KNOWN_HEADING_STD_RAD = 0.04
+KNOWN_SPEED_STD_M = 0.1
 KNOWN_SHAPE_FRAC = 0.4
 """The fraction of the spread of the dimensions and the lens that remains for a tracked car."""
 
