@@ -12,7 +12,7 @@ import torch
 from tqdm import tqdm
 
 from semraft import distributed, runtime
-from semraft.config import RunConfig, changed, load_config, to_json
+from semraft.config import RunConfig, load_config, to_json
 from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.distributed import TrainingStopped, by_all
 from semraft.evaluation.training_overlap import scene_records
@@ -27,19 +27,18 @@ from semraft.ops.class_lists import class_records, has_other_ids
 from semraft.plugins.records import recorded_plugins, require_parts
 from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.runs import directory
-from semraft.runs.checkpoints import LAST, checkpoint_name
 from semraft.runs.find import own_weights_file
 from semraft.runs.lock import LOCK, lock_run
 from semraft.runs.schema import Environment, RunData
 from semraft.runs.study_layout import study_of
 from semraft.storage.hashes import file_sha256
 from semraft.storage.records import read_json
-from semraft.system.quoting import shell_command
 from semraft.training import run_data
 from semraft.training.clearml_tracker import ClearMLSession, check_credentials
 from semraft.training.data_changes import record_changes, require_same_data
 from semraft.training.decoded_fields import for_training, for_validation
 from semraft.training.decoder_classes import label_warnings, settle_classes
+from semraft.training.extended_runs import keep_planned_weights, record_extension, require_finished_extension
 from semraft.training.gradient_checks import try_shares
 from semraft.training.gradient_sums import NoShare
 from semraft.training.head_training import head_warnings, record_frame_height
@@ -52,14 +51,13 @@ from semraft.training.recovery import keep_start
 from semraft.training.refused_files import read_refused_files
 from semraft.training.release import rules_of_run
 from semraft.training.required_roles import roles_of_run
-from semraft.training.resuming import has_finished, restore_last_checkpoint
+from semraft.training.resuming import restore_last_checkpoint
 from semraft.training.run_timer import Feeding, RunTimer
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
 from semraft.training.shared_batch_norm import share_batch_norm
 from semraft.training.state import (
     TrainingState,
     initial_state,
-    link_checkpoint,
     resolve_config,
     resumed_model,
 )
@@ -179,7 +177,7 @@ def _prepare(
     if resume:
         state.restore(run, device, leads=False)
         state.forget_terms(term.name for term in asked.loss.terms if term not in config.loss.terms)
-        _require_finished_extension(run, asked, state.step)
+        require_finished_extension(run, asked, state.step)
     training = settle_classes(state, config, training, resume, processes.is_main)
     training = [run_data.with_rules(dataset, rules) for dataset in training]
     validation = {
@@ -245,8 +243,8 @@ def _begin(
             state.truncate_records(run)
             record_plugin_changes(run, state, config)
             record_changes(run, prepared.changes, prepared.validation, config)
-            _keep_planned_weights(run, asked, state.step)
-            _record_extension(run, asked, device, processes)
+            keep_planned_weights(run, asked, state.step)
+            record_extension(run, asked, device, processes)
         else:
             _write_run(run, config, prepared.record)
         state._history = json.dumps(history_of_run(run))
@@ -347,63 +345,3 @@ def _record_classes(run: Path, state: TrainingState) -> None:
     if has_other_ids(get_class_list(state.model)) and path.exists():
         record = read_json(path, dict) | {"classes": class_records(get_class_list(state.model))}
         directory.write_text(path, json.dumps(record, indent=2))
-
-
-def _require_finished_extension(run: Path, config: RunConfig, step: int) -> None:
-    """Reject an extension while the last one is unfinished: a requeued command would extend the run twice."""
-    known = load_config(run / directory.CONFIG)
-    if config.optim.restarts == known.optim.restarts:
-        return
-    planned, recorded = known.optim.steps, read_json(run / directory.ENVIRONMENT, Environment)
-    if step < planned and any(entry["steps"] <= planned for entry in recorded.get("extensions", [])):
-        raise ValueError(
-            f"{run} is at step {step} of an extension to {planned}: finish it first with "
-            f"`{shell_command('semraft', 'train', '--resume', run)}`"
-        )
-
-
-def _keep_planned_weights(run: Path, config: RunConfig, step: int) -> None:
-    """Name last.pt after its step if an extension would otherwise replace the only copy of a run's result."""
-    is_extended = step < config.optim.steps and config.optim.ends_cycle(step)
-    is_named = (run / directory.CHECKPOINTS / checkpoint_name(step)).exists()
-    if is_extended and not is_named and has_finished(run, step):
-        link_checkpoint(run / LAST, checkpoint_name(step))
-
-
-def _record_extension(
-    run: Path, config: RunConfig, device: torch.device, processes: distributed.Processes
-) -> None:
-    """Record the plan of an extended run. Nothing is written if `config` adds no learning-rate cycle.
-
-    The earlier plan stays in `optim.restarts`. environment.json gets an entry under `extensions` with the
-    time, the steps, the versions and the hardware. config.json is written last, so an interrupted command
-    leaves the run unextended and can be repeated.
-    """
-    known, environment = load_config(run / directory.CONFIG), run / directory.ENVIRONMENT
-    if config.optim.restarts == known.optim.restarts:
-        return
-    planned, recorded = known.optim.steps, read_json(environment, Environment)
-    before = [entry for entry in recorded.get("extensions", []) if entry["steps"] <= planned]
-    entry = {"after_step": planned, "steps": config.optim.steps}
-    entry |= runtime.environment_record(device, config.precision, processes)
-    directory.write_text(environment, json.dumps({**recorded, "extensions": [*before, entry]}, indent=2))
-    study = study_of(run)
-    if study:  # The study compares the micro-batches of its planned steps.
-        config = changed(config, optim={"micro_batch": known.optim.micro_batch})
-    directory.write_text(run / directory.CONFIG, to_json(config))
-    rollbacks = read_rollbacks(run)
-    optim = apply_rollbacks(config, rollbacks).optim
-    peak = optim.cycles[-1].peak
-    rate = f"{peak:g}"
-    if optim.head_lr:
-        rate += f" ({peak * optim.head_lr / optim.learning_rate:g} for the heads)"
-    lowered = ", lowered by the run's rollbacks" if rollbacks else ""
-    inform(
-        f"{run} is extended from {planned} to {config.optim.steps} steps: after step {planned} the learning "
-        f"rate rises again, to {rate}{lowered}"
-    )
-    if study:
-        inform(
-            f"the study {study} keeps comparing the scores of its planned step; `semraft study run` with "
-            f"{option('extend')} extends all its runs"
-        )

@@ -1,0 +1,81 @@
+"""The checks and records of a run that is extended beyond its planned steps."""
+
+import json
+from pathlib import Path
+
+import torch
+
+from semraft import distributed, runtime
+from semraft.config import RunConfig, changed, load_config, to_json
+from semraft.notices import inform, option
+from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
+from semraft.runs import directory
+from semraft.runs.checkpoints import LAST, checkpoint_name
+from semraft.runs.schema import Environment
+from semraft.runs.study_layout import study_of
+from semraft.storage.records import read_json
+from semraft.system.quoting import shell_command
+from semraft.training.resuming import has_finished
+from semraft.training.state import (
+    link_checkpoint,
+)
+
+
+def require_finished_extension(run: Path, config: RunConfig, step: int) -> None:
+    """Reject an extension while the last one is unfinished: a requeued command would extend the run twice."""
+    known = load_config(run / directory.CONFIG)
+    if config.optim.restarts == known.optim.restarts:
+        return
+    planned, recorded = known.optim.steps, read_json(run / directory.ENVIRONMENT, Environment)
+    if step < planned and any(entry["steps"] <= planned for entry in recorded.get("extensions", [])):
+        raise ValueError(
+            f"{run} is at step {step} of an extension to {planned}: finish it first with "
+            f"`{shell_command('semraft', 'train', '--resume', run)}`"
+        )
+
+
+def keep_planned_weights(run: Path, config: RunConfig, step: int) -> None:
+    """Name last.pt after its step if an extension would otherwise replace the only copy of a run's result."""
+    is_extended = step < config.optim.steps and config.optim.ends_cycle(step)
+    is_named = (run / directory.CHECKPOINTS / checkpoint_name(step)).exists()
+    if is_extended and not is_named and has_finished(run, step):
+        link_checkpoint(run / LAST, checkpoint_name(step))
+
+
+def record_extension(
+    run: Path, config: RunConfig, device: torch.device, processes: distributed.Processes
+) -> None:
+    """Record the plan of an extended run. Nothing is written if `config` adds no learning-rate cycle.
+
+    The earlier plan stays in `optim.restarts`. environment.json gets an entry under `extensions` with the
+    time, the steps, the versions and the hardware. config.json is written last, so an interrupted command
+    leaves the run unextended and can be repeated.
+    """
+    known, environment = load_config(run / directory.CONFIG), run / directory.ENVIRONMENT
+    if config.optim.restarts == known.optim.restarts:
+        return
+    planned, recorded = known.optim.steps, read_json(environment, Environment)
+    before = [entry for entry in recorded.get("extensions", []) if entry["steps"] <= planned]
+    entry = {"after_step": planned, "steps": config.optim.steps}
+    entry |= runtime.environment_record(device, config.precision, processes)
+    directory.write_text(environment, json.dumps({**recorded, "extensions": [*before, entry]}, indent=2))
+    study = study_of(run)
+    if study:  # The study compares the micro-batches of its planned steps.
+        config = changed(config, optim={"micro_batch": known.optim.micro_batch})
+    directory.write_text(run / directory.CONFIG, to_json(config))
+    rollbacks = read_rollbacks(run)
+    optim = apply_rollbacks(config, rollbacks).optim
+    peak = optim.cycles[-1].peak
+    rate = f"{peak:g}"
+    if optim.head_lr:
+        rate += f" ({peak * optim.head_lr / optim.learning_rate:g} for the heads)"
+    lowered = ", lowered by the run's rollbacks" if rollbacks else ""
+    inform(
+        f"{run} is extended from {planned} to {config.optim.steps} steps: after step {planned} the learning "
+        f"rate rises again, to {rate}{lowered}"
+    )
+    if study:
+        inform(
+            f"the study {study} keeps comparing the scores of its planned step; `semraft study run` with "
+            f"{option('extend')} extends all its runs"
+        )
