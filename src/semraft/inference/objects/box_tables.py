@@ -62,11 +62,11 @@ def read_box_table(path: Path, lines: Sequence[str], header: Header) -> Detectio
     content = read_named_rows(path, _named_rows(path, lines, widened), TABLE)
     if not surplus:
         return content
-    doubt = (
+    warning = (
         f"the rows have {len(widened.cells)} cells, but the header has {len(header.cells)} columns, so the "
         f"cells after {header.cells[-1]!r} are not used: if other cells lack a title, give each column one"
     )
-    return content._replace(doubt="; ".join(filter(None, (doubt, content.doubt))))
+    return content._replace(warning="; ".join(filter(None, (warning, content.warning))))
 
 
 def _count_surplus_cells(path: Path, lines: Sequence[str], header: Header) -> int:
@@ -121,13 +121,13 @@ def read_named_rows(path: Path, rows: Iterable[NamedRow], kind: str) -> Detectio
                     sourced.append(SourcedRow(place, source, frame, track))
             except (ValueError, TypeError, KeyError) as error:
                 raise ValueError(f"{place}: {explain(error)}") from error
-        doubt = check_one_sequence(sourced)
+        warning = check_one_sequence(sourced)
     if not frames:
         return DetectionFile("", {None: []})
     unknown = (title for title in row if keyword(title) not in (*KNOWN_TITLES, *_NESTED))
     unused = tuple(unknown) if None in frames and "box" not in row else ()
     has_plain_xy = columns.keys() >= {"x", "width"}
-    return DetectionFile(kind, frames, has_plain_xy=has_plain_xy, unused=unused, doubt=doubt)
+    return DetectionFile(kind, frames, has_plain_xy=has_plain_xy, unused=unused, warning=warning)
 
 
 def _named_rows(path: Path, lines: Sequence[str], header: Header) -> Iterator[NamedRow]:

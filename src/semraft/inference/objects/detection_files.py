@@ -70,15 +70,15 @@ class DetectionFiles:
         self.images: set[str] = set()
         """The names that stand for images which a file lists, and not for the file itself."""
         unused: dict[str, None] = {}
-        doubt = ""
+        warning = ""
         empty, shared, tally = list[str](), list[str](), Counter[str]()
         are_rows, first_number, plain = False, None, []
         for file in files:
             content, stem = self._read(file), file.relative_to(folder).with_suffix("").as_posix()
             self.formats[content.format] = None
             unused |= dict.fromkeys(content.unused)
-            if content.doubt and not doubt:
-                doubt = f"{file}: {content.doubt}"
+            if content.warning and not warning:
+                warning = f"{file}: {content.warning}"
             # Among files of one image each, the file's own name is more reliable than a copied column.
             is_of_one = len(files) > 1 and len(content.frames) == 1 and content.format in (TABLE, LIST)
             for key, found in content.frames.items():
@@ -118,8 +118,8 @@ class DetectionFiles:
         self.has_scores = tally["scored"] > 0
         self.has_tracks = "labelme" not in self.formats or tally["untracked"] <= MAX_UNGROUPED_FRAC * total
         self.has_usable_ids = self.has_tracks and tally["tracked"] > 0
-        if doubt:
-            warn(doubt)
+        if warning:
+            warn(warning)
         if len(files) == 1:
             report_unknown(files[0], unused, ("frame", "filename"))
         if empty:

@@ -76,7 +76,7 @@ class DetectionFile(NamedTuple):
     """The image file that a file of Labelme holds, in base64."""
     unused: tuple[str, ...] = ()
     """The unknown columns of a table without frames. One of them may have been meant to hold the frames."""
-    doubt: str = ""
+    warning: str = ""
     """Why the rows may be misread. It is reported once for a set of files."""
 
 
