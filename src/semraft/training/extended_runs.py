@@ -16,9 +16,7 @@ from semraft.runs.study_layout import study_of
 from semraft.storage.records import read_json
 from semraft.system.quoting import shell_command
 from semraft.training.resuming import has_finished
-from semraft.training.state import (
-    link_checkpoint,
-)
+from semraft.training.state import link_checkpoint
 
 
 def require_finished_extension(run: Path, config: RunConfig, step: int) -> None:
