@@ -12,8 +12,6 @@ WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")
 WITHOUT_LABELS = {"adaptation", "held-out", "other-cameras", "sequences", "static-streets", "streams"}
 UNLABELED_REVISION = 11
 """The last change of the flow without labels, which tests/golden/test_unlabeled_flow.py guards."""
-OF_A_NAMED_RELEASE = {"decoder-objects"}
-"""The page of such a table names the release that was scored."""
 
 
 @pytest.mark.parametrize("page", WITH_TABLES, ids=lambda page: page.name)
@@ -33,7 +31,7 @@ def test_the_scores_belong_to_the_present_method():
         for name, table in load_tables().items()
         if table.method_revision < (UNLABELED_REVISION if name in WITHOUT_LABELS else METHOD_REVISION)
     }
-    assert stale == OF_A_NAMED_RELEASE, "measure them with the commands in benchmarks/README.md"
+    assert not stale, "measure them with the commands in benchmarks/README.md"
 
 
 def test_stored_scores_replace_only_the_marked_table(tmp_path, monkeypatch):

@@ -5,10 +5,7 @@
 benchmarks/README.md describes FOLDER. KITTI's pixels are pooled, as in `semraft evaluate`, and the other
 scores are means over pairs. Detection downloads two models.
 
-The part `adaptation` trains two networks in the folder `--runs`. The part `decoder-objects` reads two runs
-from that folder, which this command trains for the recipes `camvid` and `camvid-backbone`:
-
-    semraft train RECIPE --data.root FOLDER/camvid --weights FOLDER/weights/raft-small.pth --out runs/RECIPE
+The part `adaptation` trains two networks in the folder `--runs`.
 """
 
 import argparse
@@ -39,7 +36,6 @@ from semraft.inference.scene.dense import opencv_flow
 from semraft.sample import Flow, FlowSample
 
 PUBLIC = "weights/raft-small.pth"
-RIGID = {"finish": "rigid"}
 FAST = {"finish": "rigid", "fast": True}
 Method = Callable[[FlowSample], Flow]
 
@@ -144,23 +140,6 @@ def other_cameras(options: argparse.Namespace) -> Table:
     return Table({"dataset": "", "pairs": "d"} | score_columns(*methods), rows)
 
 
-def decoder_objects(options: argparse.Namespace) -> Table:
-    """Score the refinement on KITTI 2015 with objects from each source. All rows refine the same flows."""
-    dataset = semraft.open_dataset("kitti", options.data / "kitti2015_pairs", "val")
-    sources = {
-        "the decoder of `camvid`": ("camvid", "decoder"),
-        "the decoder of `camvid-backbone`": ("camvid-backbone", "decoder"),
-        "`--objects detect`": ("camvid", "detect"),
-    }
-    rows = []
-    for name, (run, objects) in sources.items():
-        results = [
-            semraft.evaluate(options.runs / run, dataset, objects=objects, **way) for way in (RIGID, FAST)
-        ]
-        rows.append([name, *(result.metrics[metric] for result in results for metric in ("epe", "fl"))])
-    return Table({"objects": ""} | score_columns("`--finish rigid`", "`--fast`"), rows)
-
-
 def adaptation(options: argparse.Namespace) -> Table:
     """Adapt the public weights to two drives, and score the networks on KITTI's own ground truth."""
     public = options.data / PUBLIC
@@ -194,7 +173,6 @@ PARTS = {
     "static-streets": static_streets,
     "traffic": traffic,
     "other-cameras": other_cameras,
-    "decoder-objects": decoder_objects,
     "adaptation": adaptation,
 }
 

@@ -10,8 +10,7 @@ runs and the runs with an injected fault, so that any prefix is a fair sample. W
 the procedural world, and `--draws` selects one of four independent samples of settings.
 
 Finished runs are not repeated, so the same command resumes an interrupted measurement. `--minutes 0` only
-applies the current rules to the stored runs. The command writes FOLDER/faults.json and prints the table of
-docs/reference/diagnosis.md.
+applies the current rules to the stored runs. The command writes FOLDER/faults.json and prints the rates.
 """
 
 import json
@@ -382,7 +381,7 @@ def main(options: Options) -> None:
 
 
 def print_table(rows: list[dict[str, Any]], kinds: list[tuple[Fault, int]]) -> None:
-    """Print the table of docs/reference/diagnosis.md for the finished runs."""
+    """Print a table of the rates for the finished runs."""
     print("| kind | runs | flagged | right cause first | step within 10% | wrong results |")
     print("| --- | --- | --- | --- | --- | --- |")
     for fault, count in kinds:
