@@ -5,6 +5,7 @@
 Each environment has no development tools and cannot import this checkout. The check needs a package index.
 """
 
+import json
 import os
 import re
 import shlex
@@ -25,6 +26,7 @@ SMALL = (
 )
 TRAIN = f"train world-semantic-v1 --out run {SMALL}"
 STUDY = f"study run boundaries.py --out study --seeds 0 1 {SMALL}"
+WITH_BOXES = "predict drive.mp4 --objects boxes.json --frames 0 6 --out boxes --formats npy objects"
 VERSIONS = textwrap.dedent("""
     import importlib.resources, platform, torch
     assert (importlib.resources.files("semraft") / "py.typed").is_file()
@@ -66,10 +68,18 @@ def build(place: Path) -> Path:
     return built
 
 
+def write_boxes(labels: Path, boxes: Path) -> None:
+    """Copy a COCO file without its masks."""
+    document = json.loads(labels.read_text(encoding="utf-8"))
+    for annotation in document["annotations"]:
+        del annotation["segmentation"]
+    boxes.write_text(json.dumps(document), encoding="utf-8")
+
+
 def check(python: str, url: str, wheel: Path) -> str:
     """Install semraft from a URL, train, run the manual's study and drive, and return a table row.
 
-    The extras are only resolved, from the wheel.
+    The drive is predicted with masks and with boxes. The extras are only resolved, from the wheel.
     """
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
     with tempfile.TemporaryDirectory() as place:
@@ -95,6 +105,10 @@ def check(python: str, url: str, wheel: Path) -> str:
         for arguments in [TRAIN.split(), STUDY.split(), *find_commands("docs/drives.md", "data synthesize")]:
             run(str(programs / "semraft"), *arguments)
         assert Path(place, "study", "report.html").is_file(), "the study wrote no report"
+        write_boxes(Path(place, "drive.labels.json"), Path(place, "boxes.json"))
+        run(str(programs / "semraft"), *WITH_BOXES.split())
+        objects = Path(place, "boxes", "drive_objects.csv").read_text(encoding="utf-8")
+        assert ",car," in objects, "no box became a car"
         run(str(programs / "python"), "-c", find_block("docs/how-to/video.md", "semraft.Stream"))
         run(*install, "--dry-run", f"{wheel}[{EXTRAS}]")
         written = ", ".join(sorted({path.suffix for path in Path(place, "flow").glob("[!.]*")}))
