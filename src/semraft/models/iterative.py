@@ -1,6 +1,6 @@
 """The base class of iterative flow networks, with the forward pass, the padding and the heads."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import Any, Literal
@@ -71,6 +71,7 @@ class IterativeNetwork(NetworkWithHeads):
     batches_frames = False
     refines_from_both_images = True
     own_arch = ""
+    _altered_upsampling: Callable[[Tensor, Tensor], Tensor] | None = None  # See `--altered half-softmax`.
 
     def __init__(
         self, arch: str = "", correlation: CorrelationKind = "auto", recompute: Recompute = "nothing"

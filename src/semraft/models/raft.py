@@ -132,7 +132,7 @@ class RAFT(IterativeNetwork):
         """Upsample values from 1/8 to full resolution, with the same mask for all channels."""
         if self.mask_head is None:
             return upsample_bilinear(cells)
-        return upsample_convex(cells, self.mask_head(hidden, kernels))
+        return (self._altered_upsampling or upsample_convex)(cells, self.mask_head(hidden, kernels))
 
     def _call_own_refine(self, pair: EncodedPair) -> Iterator[Refinement] | None:
         if type(self) is RAFT and "refine" not in self.__dict__ and "refine" not in self._modules:

@@ -101,7 +101,7 @@ class SeaRAFT(IterativeNetwork):
                 yield Refinement(pixels[:, :2], pixels[:, 2:6], pixels[:, 6] if len(parts) > 2 else None)
 
     def _upsample(self, cells: Tensor, hidden: Tensor, kernels: Kernels) -> Tensor:
-        return upsample_convex(cells, self.mask_head(hidden, kernels))
+        return (self._altered_upsampling or upsample_convex)(cells, self.mask_head(hidden, kernels))
 
     def _feature_channels(self) -> int:
         return output_channels(self.feature_encoder) or super()._feature_channels()

@@ -3,6 +3,7 @@
 from semraft.config import RunConfig, changed, with_terms
 from semraft.config.recipes import OBJECT_WEIGHT, ORIGINAL_V1, RECIPES
 from semraft.studies.experiments.faults.altered_recipes import with_original_bugs
+from semraft.studies.experiments.faults.fault_config import HALF_SOFTMAX
 from semraft.studies.experiments.objects import objects_and_control
 from semraft.studies.study import START, Study
 
@@ -74,19 +75,33 @@ def with_v1_and_control(base: RunConfig) -> dict[str, RunConfig]:
     }
 
 
+def with_v1_and_half_softmax(base: RunConfig) -> dict[str, RunConfig]:
+    """Return a base and the base with V1, each also with the original code's softmax (docs/divergence.md)."""
+    sound = {"base": base, "v1": with_terms(base, ORIGINAL_V1)}
+    altered = (*base.altered, HALF_SOFTMAX)
+    return sound | {f"{name}-{HALF_SOFTMAX}": changed(one, altered=altered) for name, one in sound.items()}
+
+
 _ON_VIPER = with_v1_and_control(_BASE) | {"v1": _V1}  # These runs record the recipe viper-v1.
 _ON_OBJECTS = objects_and_control(_BASE) | {"objects": RECIPES["viper-objects"].config}
+_IN_HALF = {name: config for name, config in with_v1_and_half_softmax(_BASE).items() if config.altered}
 
 VIPER = Study(
     name="viper",
     about="base, V1 and V1 without labels on VIPER; a GPU day per run",
     question="Does the semantic loss V1 improve RAFT's flow on VIPER, and do its labels help?",
-    variants={**_ON_VIPER, "as-it-was-base": _BASE_AS_IT_WAS, "as-it-was": _V1_AS_IT_WAS, **_ON_OBJECTS},
+    variants={
+        **_ON_VIPER,
+        "as-it-was-base": _BASE_AS_IT_WAS,
+        "as-it-was": _V1_AS_IT_WAS,
+        **_ON_OBJECTS,
+        **_IN_HALF,
+    },
     base="base",
     seeds=SEEDS,
     may_differ=("loss", "altered"),
-    against={"as-it-was": "as-it-was-base"},
-    optional=("as-it-was-base", "as-it-was", *_ON_OBJECTS),
+    against={"as-it-was": "as-it-was-base", "v1-half-softmax": "v1"},
+    optional=("as-it-was-base", "as-it-was", *_ON_OBJECTS, *_IN_HALF),
 )
 
 _DEMO_BASE = changed(

@@ -1,6 +1,7 @@
 """The training loop with injected faults or with the bugs of the original study's code."""
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -17,8 +18,13 @@ from semraft.models.sea_raft import SeaRAFT
 from semraft.notices import option, warn
 from semraft.sample import FlowBatch
 from semraft.studies.experiments.faults.as_it_was import objective_as_it_was, resize_as_it_was
-from semraft.studies.experiments.faults.fault_config import FaultConfig, fault_of
+from semraft.studies.experiments.faults.fault_config import HALF_SOFTMAX, FaultConfig, fault_of
 from semraft.studies.experiments.faults.faulty_batches import faulty_batches
+from semraft.studies.experiments.faults.half_softmax import (
+    require_convex_upsampling,
+    upsample_with_half_softmax,
+    upsampling_with,
+)
 from semraft.training import loop
 from semraft.training.state import TrainingState
 from semraft.training.step import training_step
@@ -30,7 +36,7 @@ OF_WHOLE_BATCH = {"broadcast-flow-mask", "v1-broadcast-mask", "v1-mean-all"}
 """The alterations whose losses cannot be computed from micro-batches."""
 
 
-def train(config: RunConfig, run: Path, *arguments: Any) -> Path:
+def train(config: RunConfig, run: Path, resume: bool = False, *arguments: Any) -> Path:
     """Run `training.loop.train` with the alterations in `config.altered`.
 
     Raises:
@@ -56,6 +62,8 @@ def train(config: RunConfig, run: Path, *arguments: Any) -> Path:
             f"{option('altered', of_batch[0])} is defined on the whole batch: remove "
             f"{option('optim.micro_batch')}"
         )
+    if HALF_SOFTMAX in altered and not resume:  # The initial weights of a begun run may be gone.
+        require_convex_upsampling(config.model)
     if fault.step > config.optim.steps:
         warn(
             f"the fault {fault.kind} starts at step {fault.step}, but the run ends at step "
@@ -64,6 +72,7 @@ def train(config: RunConfig, run: Path, *arguments: Any) -> Path:
     return loop.train(
         config,
         run,
+        resume,
         *arguments,
         draw_seed=draw_seed(config),
         open_batches=partial(faulty_batches, fault, resized=partial(resize_as_it_was, altered)),
@@ -86,9 +95,11 @@ def altered_step(
     own_ending: Callable[[], StopReason] = lambda: StopReason.NONE,
 ) -> StepResult:
     """Run `training_step` with the run's alterations."""
-    losses = partial(objective_as_it_was, altered) if altered else None
+    losses = partial(objective_as_it_was, altered) if altered - {HALF_SOFTMAX} else None
     config = inject(fault, config, state)
-    return training_step(state, batch, config, separate_terms, own_ending, losses)
+    is_half = HALF_SOFTMAX in altered
+    with upsampling_with(state.model, upsample_with_half_softmax) if is_half else nullcontext():
+        return training_step(state, batch, config, separate_terms, own_ending, losses)
 
 
 def inject(fault: FaultConfig, config: RunConfig, state: TrainingState) -> RunConfig:

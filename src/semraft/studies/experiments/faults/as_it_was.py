@@ -1,4 +1,4 @@
-"""The resizing, masking and averaging of the original study's code, bugs included (docs/side-studies.md)."""
+"""The resizing, masking and averaging of the original study's code, bugs included (docs/divergence.md)."""
 
 import dataclasses
 from collections.abc import Mapping

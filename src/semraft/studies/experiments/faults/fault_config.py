@@ -28,6 +28,7 @@ FAULTS: dict[Fault, str] = {
 }
 """The effect of each fault on training."""
 
+HALF_SOFTMAX = "half-softmax"
 AS_IT_WAS = {
     "fixed-draws": "sample order and augmentation use seed 0, regardless of the run's seed",
     "as-zero": "resizing interpolates unknown flow as 0 px, and partly known pixels count as valid",
@@ -36,8 +37,9 @@ AS_IT_WAS = {
     "broadcast-flow-mask": "the flow loss masks each sample with the mask of every sample of the batch",
     "v1-broadcast-mask": "V1 masks each sample with the same-label mask of every sample of the batch",
     "v1-mean-all": "V1 is averaged over all pixels",
+    HALF_SOFTMAX: "the softmax of the convex upsampling is computed in float16",
 }
-"""The behavior of the original study's code that each alteration reproduces (docs/side-studies.md)."""
+"""The behavior of the original study's code that each alteration reproduces (docs/divergence.md)."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
