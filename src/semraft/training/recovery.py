@@ -17,6 +17,7 @@ from semraft.results.diagnosis.rollback import (
     sound_checkpoints,
 )
 from semraft.results.diagnosis.symptoms import Finding
+from semraft.results.diagnosis.upsampling import COLLAPSE
 from semraft.runs import directory
 from semraft.runs.checkpoints import BEST, LAST, UNTRAINED, numbered_checkpoints
 from semraft.runs.scores import best_score, read_scores
@@ -56,6 +57,9 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
     """Roll back the run's files and return "", or return the reason why the run must stop."""
     run, config = monitor.run, monitor.config
     what = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
+    if cause.name == COLLAPSE:  # A lower rate would only delay it.
+        monitor.judge(stopped=True)
+        return f"stopped at step {step} because of {option('when_worse', config.when_worse)}: {what}"
     checkpoints, before = sound_checkpoints(run), read_rollbacks(run)
     rollback = plan(config, cause, step, checkpoints) if config.when_worse in GOES_BACK else None
     if rollback is None or len(before) == MAX_ROLLBACKS:

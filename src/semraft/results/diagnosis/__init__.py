@@ -19,6 +19,8 @@ Each cause is considered after certain symptoms:
 - `hasty-start` (a short warm-up): `inactive-context`.
 - `term-too-heavy`, `dead-term`: a symptom of a term, or any symptom if a term has 45% of the gradient.
 
+A collapsed upsampling explains the symptoms that follow it, so it rules out these causes.
+
 A cause is ruled out only if the run has enough data to show it and every fact contradicts it. Otherwise it is
 reported as not checked.
 """

@@ -10,6 +10,7 @@ from semraft.results.diagnosis.commands import check_command, evaluate_command
 from semraft.results.diagnosis.evidence import LARGE_UPDATE_FRAC
 from semraft.results.diagnosis.invariants import Invariant
 from semraft.results.diagnosis.record import Record
+from semraft.results.diagnosis.upsampling import COLLAPSE, TOP_LOGIT, upsampling_collapse
 from semraft.results.diagnosis.zero_flow import largest_update, update_limit
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.quoting import shell_command
@@ -94,6 +95,12 @@ CAUSES: dict[str, Cause] = {
         ("l1_px", "flow_loss", "total_loss", "loss.normalize"),
         invariants.normalization,
     ),
+    COLLAPSE: Cause(
+        "A softmax in half precision drives the logits of the convex upsampling up, until one neighbor gets "
+        "all the weight and the flow consists of blocks.",
+        (TOP_LOGIT, "upsampling_", "precision"),
+        upsampling_collapse,
+    ),
     "term-too-heavy": Cause(
         "A loss term dominates the gradient, so the flow follows the term instead of the ground truth.",
         TERM,
@@ -172,6 +179,11 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
             suffix, options = "float32", ["--precision", "float32"]
             if cause == "skipped-steps":
                 settles = "If no steps are skipped in float32, the range of float16 was the cause."
+        case "upsampling-collapse":
+            kept = [name for name in config.altered if name != "half-softmax"]
+            suffix, options = "float32", ["--precision", "float32"]
+            options += ["--altered", *kept] if config.altered else []
+            settles = "If the logits stay small with a softmax in float32, its rounding was the cause."
         case "learning-rate" if len(acting) and acting[-1] > 0 and acting[-1] != 1:
             suffix, options = _at_rate(rate / float(acting[-1]))
             settles = "This compensates for the wrong rate. If the error stays low, the rate was the cause."

@@ -14,6 +14,7 @@ from semraft.results.diagnosis.evidence import Fact
 from semraft.results.diagnosis.record import Record
 from semraft.results.diagnosis.run_diff import Comparison
 from semraft.results.diagnosis.symptoms import LEARNT_FRAC, MIN_LINES, Finding, last_healthy_step
+from semraft.results.diagnosis.upsampling import COLLAPSE, has_collapsed
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.results.diagnosis.zero_flow import zero_flow_curves
 
@@ -60,9 +61,13 @@ def ranked_causes(
         run: The run directory, which the suggested commands refer to.
         against: The comparison with a healthy run.
     """
+    collapses = [cause for cause in verdict.causes if cause.name == COLLAPSE and has_collapsed(record)]
+    is_explained = any(_timing(record, collapse, verdict).supports for collapse in collapses)
 
     def ranked(name: str, facts: Iterable[Fact], term: str = "", is_broken: bool = False) -> RankedCause:
         known = list(facts)
+        if is_explained and not is_broken and name != "dead-term" and any(fact.supports for fact in known):
+            known = [Fact("the collapse of the upsampling explains the symptoms", False)]
         if against and any(fact.supports for fact in known):
             known += _comparison_facts(name, against, term)
         command, settles = experiment(name, record, run, term)
@@ -98,7 +103,8 @@ def _invariants(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fa
             yield name, [Fact(found.evidence, True), _timing(record, found, verdict)], "", True
         else:
             holds = cause.check(record)
-            yield name, [Fact(holds.text, False)] if holds and holds.is_conclusive else [], "", False
+            is_clear = holds and holds.is_conclusive and holds.first_step is None
+            yield name, [Fact(holds.text, False)] if holds and is_clear else [], "", False
 
 
 def _timing(record: Record, cause: Finding, verdict: Verdict) -> Fact:

@@ -7,6 +7,7 @@ from pathlib import Path
 from semraft.config import RunConfig
 from semraft.results.diagnosis.record import read_whole_lines
 from semraft.results.diagnosis.symptoms import Finding, last_healthy_step
+from semraft.results.diagnosis.upsampling import COLLAPSE
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.runs.checkpoints import numbered_checkpoints
 from semraft.runs.directory import ROLLBACKS
@@ -81,6 +82,8 @@ def acted_on(config: RunConfig, verdict: Verdict) -> Finding | None:
         if is_acted_on(config, cause) and not cause.is_lasting_rise:
             return cause
     rise = next((symptom for symptom in verdict.symptoms if symptom.is_lasting_rise), None)
+    if rise and (collapses := [cause for cause in verdict.causes if cause.name == COLLAPSE]):
+        return collapses[0]
     if rise and (suspect := _find_suspect(config, verdict)):
         # The rise keeps its dates, because a term may have been biased from the start without doing harm.
         evidence = f"{rise.evidence}; the likely cause is {suspect.name}: {suspect.evidence}"

@@ -12,6 +12,7 @@ from semraft.results.diagnosis.head_symptoms import HEAD_SYMPTOMS
 from semraft.results.diagnosis.invariants import heavy_term
 from semraft.results.diagnosis.record import Record, by_cycle
 from semraft.results.diagnosis.symptoms import SYMPTOMS, Finding
+from semraft.results.diagnosis.upsampling import COLLAPSE
 from semraft.results.diagnosis.validation_symptoms import VALIDATION_SYMPTOMS
 from semraft.results.diagnosis.zero_flow import no_better_than_zero, oversized_updates
 from semraft.runs.directory import ENVIRONMENT, VERDICT, write_text
@@ -20,6 +21,9 @@ from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import read_json
 
 State = Literal["healthy", "worse", "diverged", "stopped"]
+
+SATURATING = ("oversized-updates", "learning-rate", "half-overflow", "term-too-heavy")
+"""The causes that can saturate the mask of the upsampling although its softmax is exact."""
 
 
 @accepts_old_pickles
@@ -67,7 +71,7 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
     causes = (*sorted(broken, key=by_step), *sorted(heavy_term(record), key=by_step)) or symptoms
     # Oversized updates come first, because they also violate invariants from some later step on.
     oversized = [symptom for symptom in symptoms if symptom.name == "oversized-updates"]
-    causes = tuple(dict.fromkeys([*oversized, *causes]))
+    causes = _settle_collapse(tuple(dict.fromkeys([*oversized, *causes])))
     state: State = "worse" if causes else "healthy"
     if any(symptom.name == "non-finite" for symptom in symptoms):
         state = "diverged"
@@ -75,6 +79,20 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
         state = "stopped"
     first_step = causes[0].first_step if causes else None
     return Verdict(state=state, first_step=first_step, causes=causes, symptoms=symptoms)
+
+
+def _settle_collapse(causes: tuple[Finding, ...]) -> tuple[Finding, ...]:
+    """Keep either a collapse of the upsampling or the causes that compete with it.
+
+    Large updates and a dominant term can saturate the mask too, and are the cause if they came first.
+    Otherwise the terms are cleared, because V1 is biased by design and a smaller weight is not the remedy.
+    """
+    collapse = next((found for found in causes if found.name == COLLAPSE), None)
+    if collapse is None:
+        return causes
+    if any(found.name in SATURATING and found.first_step <= collapse.first_step for found in causes):
+        return tuple(found for found in causes if found is not collapse)
+    return tuple(found for found in causes if not found.term)
 
 
 def write_verdict(run: Path, verdict: Verdict, rollbacks: Sequence[str] = ()) -> None:

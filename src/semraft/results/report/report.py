@@ -51,6 +51,7 @@ from semraft.results.report.tables import HEAD_METRICS, Table, describe_heads, t
 from semraft.results.report.terminal import final_table
 from semraft.results.report.text_layout import unbroken
 from semraft.results.report.time_shares import time_rows
+from semraft.results.report.upsampling_chart import logit_chart
 from semraft.runs.directory import CHECKPOINTS, scalar_name
 from semraft.runs.find import find_runs
 from semraft.system.quoting import shell_command
@@ -152,6 +153,9 @@ def write_page(runs: Sequence[Run], numbers: Summary, out: Path, scored: Sequenc
     if step := numbers.get("step"):
         marks.append(Mark(step, "the step of this report", INITIAL_COLOR))
     trades = list(trade_plot.trade_plots(found, numbers["base"]))
+    main_charts = list(_main_charts(groups, found, marks, scored))[: MAIN_CHARTS - bool(trades)]
+    if logits := logit_chart(groups, marks):
+        main_charts[1:] = [logits]
     values: dict[str, Any] = {
         "setting": short_setting,
         "metric_label": metric_label,
@@ -193,7 +197,7 @@ def write_page(runs: Sequence[Run], numbers: Summary, out: Path, scored: Sequenc
         "validation": [
             (table.split, list(_validation_charts(groups, table, marks, scored))) for table in found
         ],
-        "main_charts": list(_main_charts(groups, found, marks, scored))[: MAIN_CHARTS - bool(trades)],
+        "main_charts": main_charts,
         "head_scores": list(describe_heads(found)),
         "floors": list(loss_floors(groups)),
         "histories": list(step_histories(numbers, marks)),

@@ -22,6 +22,7 @@ from semraft.system.quoting import shell_command
 from semraft.training.monitor import gradient_stats
 from semraft.training.monitor.backlog import Backlog, postponed
 from semraft.training.monitor.gradient_stats import ActivationRanges, has_statistics
+from semraft.training.monitor.mask_samples import MaskSamples
 from semraft.training.monitor.step_stats import (
     StepStatistics,
     UpdateReader,
@@ -71,6 +72,7 @@ class Monitor:
 
     def __post_init__(self, step: int) -> None:
         self.ranges = ActivationRanges(self.model)
+        self._masks = MaskSamples(self.model)
         self._reader: RecordReader | None = None
         self._named_causes: set[str] = set()
         self._unreported: deque[Verdict] = deque()
@@ -92,7 +94,7 @@ class Monitor:
         """Record the statistics of the step that has just finished, and periodically update the verdict."""
         started = time.perf_counter()
         is_done, ranges = result.ending is not StopReason.NOT_FINITE, self.ranges.take()
-        self._record_step(result, batch, ranges)
+        self._record_step(result, batch, ranges | self._masks.take())
         if is_done and has_statistics(self.config, result.step):
             self._record_gradients(result, batch, ranges)
         if not is_done or result.step % line_every(self.config) == 0:
@@ -155,6 +157,7 @@ class Monitor:
     def close(self) -> None:
         """Remove the monitor's hooks from the model, and end its thread."""
         self.ranges.close()
+        self._masks.close()
         self.backlog.close()
 
     def _prepare(self, step: int) -> None:
