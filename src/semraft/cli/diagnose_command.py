@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import tyro
 from tyro.conf import Positional
 
+from semraft.cli import fast_imports
 from semraft.cli.options import Json
 from semraft.outputs.checks import require_writable_text
 
@@ -16,21 +17,51 @@ if TYPE_CHECKING:
 
 
 def diagnose(
-    run: Positional[Path],
+    paths: Positional[Annotated[tuple[str, ...], tyro.conf.arg(metavar="RUN|CHECKPOINT ...")]],
     /,
     against: Annotated[Path | None, tyro.conf.arg(metavar="RUN")] = None,
     out: Annotated[Path | None, tyro.conf.arg(metavar="FILE.html")] = None,
     json: Json = False,
     checks: bool = False,
+    images: Annotated[tuple[Path, Path] | None, tyro.conf.arg(metavar="FIRST SECOND")] = None,
 ) -> int:
     """Report whether a run is healthy. If it is not, show the likely cause and a command that tests it.
 
+    Checkpoints, also those of other training code, are checked for a collapse of their upsampling.
+
     Args:
-        run: A run folder, finished or not. For a study or a folder of runs, one line per run is printed.
+        paths: A run folder, finished or not, or one or more checkpoints. For a study or a folder of runs, one
+            line per run is printed.
         against: A healthy run to compare with, ideally with the same seed.
         out: The HTML page to write. Default: RUN/diagnosis.html.
         checks: Also list the causes that were ruled out and the causes that could not be checked.
+        images: Two frames on which the checkpoints are measured. Default: synthetic frames.
     """
+    if not paths:
+        raise ValueError("pass the folder of a run, or one or more checkpoints")
+    if len(paths) > 1 or _names_weights(paths[0]):
+        if against or out or checks:
+            raise ValueError("--against, --out and --checks need the folder of one run: remove them")
+        with fast_imports():
+            from semraft.cli.diagnose_checkpoints import diagnose_checkpoints
+        return diagnose_checkpoints(paths, images, json)
+    if images is not None:
+        raise ValueError(f"--images is for checkpoints: pass a file of {Path(paths[0], 'checkpoints')}")
+    return _diagnose_runs(Path(paths[0]), against, out, json, checks)
+
+
+def _names_weights(name: str) -> bool:
+    """Return whether an argument is a file, or a name that `semraft weights` lists and that no folder has."""
+    from semraft.shipped import shipped_names
+    from semraft.shipped.public import find_downloadable
+
+    if Path(name).exists():
+        return not Path(name).is_dir()
+    return name in shipped_names() or find_downloadable(name) is not None
+
+
+def _diagnose_runs(run: Path, against: Path | None, out: Path | None, json: bool, checks: bool) -> int:
+    """Diagnose a run, or every run of a folder."""
     from semraft.results.report.diagnosis_section import as_text
     from semraft.runs.find import find_runs
 

@@ -13,10 +13,10 @@ PLUGIN_HELP = (
     "                  option can be repeated."
 )
 PLUGIN_COMMANDS = (
-    *("train", "study run", "evaluate", "predict", "submit", "convert"),
+    *("train", "study run", "evaluate", "predict", "submit", "convert", "diagnose"),
     *("data check", "data pack", "losses", "datasets", "architectures"),
 )
-"""The commands on which a plugin has an effect. `report` and `diagnose` read files and need no plugin."""
+"""The commands on which a plugin has an effect. `diagnose` needs one only for a plugin's checkpoint."""
 
 
 def split_plugins(arguments: Sequence[str]) -> tuple[list[str], list[str]]:

@@ -1,0 +1,64 @@
+"""Measurement of the convex upsampling of any checkpoint, which shows whether it has collapsed."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from semraft.config import WorldConfig
+from semraft.data.synthetic.world import world_dataset
+from semraft.models.kernel_choice import use_kernels
+from semraft.models.network import FlowNetwork
+from semraft.models.update import MaskHead
+from semraft.ops.upsampling_stats import sample_logits, upsampling_statistics
+from semraft.results.diagnosis.upsampling import COLLAPSED_WEIGHT, MEAN_LOGIT, TOP_LOGIT, TOP_WEIGHT
+from semraft.sample import Image
+
+SYNTHETIC_SIZE = (192, 384)
+SYNTHETIC_PAIRS = 3
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Upsampling:
+    """The means over all pixels of the figures that a run records of its upsampling."""
+
+    top_logit: float
+    mean_logit: float
+    top_weight: float
+
+    @property
+    def is_collapsed(self) -> bool:
+        """Whether one neighbor gets nearly all the weight. Large logits alone are no collapse."""
+        return self.top_weight > COLLAPSED_WEIGHT
+
+
+def synthetic_pairs() -> list[tuple[Image, Image]]:
+    """Render a few pairs of the procedural world."""
+    world = world_dataset.index(WorldConfig(size=SYNTHETIC_SIZE), "val")
+    return [(pair.image1, pair.image2) for pair in map(world.__getitem__, range(SYNTHETIC_PAIRS))]
+
+
+@torch.no_grad()
+def measure_upsampling(model: FlowNetwork, pairs: Sequence[tuple[Image, Image]]) -> Upsampling | None:
+    """Measure the mask of a network's last iteration in float32, or return None if it has no `MaskHead`.
+
+    Raises:
+        ValueError: The logits are not finite, or the network cannot run on these images.
+    """
+    head = getattr(model, "mask_head", None)
+    if not isinstance(head, MaskHead):
+        return None
+    samples: list[Tensor] = []
+    hook = head.register_forward_hook(lambda _, inputs, mask: samples.append(sample_logits(mask)))
+    # Compiling the kernels would take longer than these few passes.
+    with hook, use_kernels("plain"):
+        for pair in pairs:
+            image1, image2 = (torch.tensor(np.moveaxis(image, -1, 0)[None]).float() for image in pair)
+            model.eval()(image1, image2, keep="last")
+    logits = torch.cat(samples, dim=1)
+    if not logits.isfinite().all():
+        raise ValueError("the logits of its upsampling are not finite: use an earlier checkpoint")
+    found = {name: value.item() for name, value in upsampling_statistics(logits).items()}
+    return Upsampling(top_logit=found[TOP_LOGIT], mean_logit=found[MEAN_LOGIT], top_weight=found[TOP_WEIGHT])
