@@ -137,8 +137,23 @@ def test_two_processes_go_back_together(tmp_path: Path) -> None:
 @pytest.mark.parametrize("fault", FAULTS)
 def test_every_fault_recipe_is_found(fault: str, tmp_path: Path) -> None:
     run = tmp_path / "run"
-    semraft("train", f"fault-{fault}", "--output", str(run), check=False)
+    done = semraft("train", f"fault-{fault}", "--output", str(run), check=False)
     found = verdict(run)
     planted = fault_of(json.loads((run / "config.json").read_text("utf-8"))["altered"]).step
     assert found["causes"][0]["name"] == NAMED.get(fault, fault)
     assert found["first_step"] == pytest.approx(planted, rel=0.1)
+    assert "upsampling-collapse" not in done.stderr + json.dumps(found)
+
+
+@pytest.mark.slow
+def test_v1_and_a_softmax_in_float16_collapse_the_upsampling(tmp_path):
+    study = Path(__file__).parents[2] / "benchmarks/results/collapse.py"
+    options = ["--only", "v1,v1-half-softmax", "--seeds", "1", "--out", str(tmp_path / "study")]
+    semraft("study", "run", str(study), *options)
+    sound, half = (tmp_path / "study/runs" / f"{name}-seed1" for name in ("v1", "v1-half-softmax"))
+    assert verdict(sound)["state"] == "healthy"
+    assert [cause["name"] for cause in verdict(half)["causes"]] == ["upsampling-collapse"]
+    sound_px, half_px = (
+        [line["epe"] for line in lines(run) if line["split"] == "panned-val"][-1] for run in (sound, half)
+    )
+    assert half_px > 1.1 * sound_px

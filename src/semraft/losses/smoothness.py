@@ -67,6 +67,10 @@ def semantic_smoothness_v1(
     in both frames at the same coordinates. The study used that condition in place of an occlusion mask,
     although it does not detect occlusion. It is kept so that the loss equals the study's.
 
+    Under mixed precision, compute the softmax of your network's convex upsampling in float32, with
+    `mask.float().softmax(...)`. This loss reacts to the rounding of a softmax in half precision, which can
+    make the upsampling collapse late in training (docs/divergence.md). semraft's networks already do this.
+
     Args:
         flows: One flow (B, 2, H, W) in pixels, or a list or stack with one flow per iteration.
         labels1: Class ids (B, H, W) of frame 1.

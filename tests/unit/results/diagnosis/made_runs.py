@@ -51,6 +51,9 @@ def pulse(changes: Mapping[str, float] | None = None, onset: int = ONSET, noise:
             "false_still_samples": 0.0,
             "between_classes_frac": 0.01,
             "correlation_abs_max": 8.0,
+            "upsampling_top_logit": 2.0,
+            "upsampling_mean_logit": 0.1,
+            "upsampling_top_weight": 0.4,
         }
         if step >= onset:
             line |= {name: line[name] * times for name, times in (changes or {}).items() if name in line}

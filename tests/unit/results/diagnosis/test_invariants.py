@@ -27,6 +27,9 @@ LINE = {
     "l1_px": 3.0,
     "trusted_frac": 0.25,
     "batch_norm_sum": 12.5,
+    "upsampling_top_logit": 2.0,
+    "upsampling_mean_logit": 0.1,
+    "upsampling_top_weight": 0.45,
 }
 ONCE = {
     "rate_ratio": 0.97,
@@ -54,6 +57,7 @@ NUMBERS = {
     "normalization": ["1.000"],
     "no-flow-truth": ["25.0%"],
     "batch-norm": ["12.5"],
+    "upsampling-collapse": ["0.45"],
 }
 """The numbers that the text of each check must state, in order."""
 FROZEN = replace(CONFIG, model=ModelConfig(batch_norm="freeze"))
