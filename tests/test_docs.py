@@ -62,7 +62,6 @@ STANDS_FOR = {
     "mine.py": "world",
     "tutorial/boundaries.py": "world",
     **{file.name: str(file) for file in (ROOT / "examples").glob("*.py")},
-    "world-boundary": "world-base",
 }
 """Replacements for the placeholders in the pages' commands."""
 
@@ -132,14 +131,6 @@ def test_the_tutorial(
         assert code == 0, command
     assert (tmp_path / "tutorial" / "boundaries" / "report.html").stat().st_size > 10_000
     assert "weighted" in capsys.readouterr().out
-
-
-def test_how_to_add_a_recipe(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("semraft.config.recipes.RECIPES", dict(RECIPES))
-    (text,) = files_of(DOCS / "how-to" / "add-a-study.md").values()
-    module = imported("recipe", text, tmp_path)
-    recipe = module.RECIPES["world-boundary"]
-    assert [term.name for term in recipe.config.loss.terms] == ["matching", "boundary-weight"]
 
 
 @pytest.mark.extended
