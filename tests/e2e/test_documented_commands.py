@@ -65,7 +65,7 @@ def done_on_less(command: list[str]) -> list[str]:
         pytest.param("check-data.md", marks=pytest.mark.extended),
         pytest.param("train-on-public-data.md", marks=pytest.mark.extended),
         pytest.param("../reliability.md", marks=pytest.mark.extended),
-        pytest.param("diagnose.md", marks=pytest.mark.extended),
+        pytest.param("../reference/diagnosis.md", marks=pytest.mark.extended),
         pytest.param("submit.md", marks=pytest.mark.extended),
         pytest.param("../weights.md", marks=pytest.mark.slow),
     ],
@@ -82,7 +82,7 @@ def test_the_commands_of_a_page_run(
     if page == "submit.md":
         Path("runs/mine/checkpoints").mkdir(parents=True)
         shutil.copy("mine.pth", "runs/mine/checkpoints/best.pt")
-    if page in ("../reliability.md", "diagnose.md"):
+    if page in ("../reliability.md", "../reference/diagnosis.md"):
         needed = ("viper-baseline-seed0", "suspect", "one-that-went-well")
         begin = done_on_less(shlex.split("train viper-baseline --model.arch tiny --data.root /data/viper"))
         for run in needed[:1] if page == "../reliability.md" else needed[1:]:
