@@ -123,7 +123,9 @@ def test_the_tutorial(
     for name, content in files_of(page).items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(content)
-    for command in commands_of(page):
+    demo, *commands = commands_of(page)
+    assert demo == ["demo"]  # It takes minutes, and has its own tests.
+    for command in commands:
         try:
             code = main.run(command)
         except SystemExit as ended:  # --help
