@@ -10,7 +10,7 @@ import re
 import sys
 from pathlib import Path
 
-from benchmarks.results import streets
+from benchmarks.results import collapse_tables, streets
 from benchmarks.results.tables import Table, load_tables
 
 ROOT = Path(__file__).parents[2]
@@ -28,7 +28,7 @@ def build_tables() -> dict[str, Table]:
     """Return all tables of the pages, by name."""
     stored = load_tables()
     of_the_study = streets.build_tables(streets.read_results(ROOT / "docs/results/streets.json"))
-    return stored | of_the_study | {"headline": build_headline(stored)}
+    return stored | of_the_study | collapse_tables.build_tables() | {"headline": build_headline(stored)}
 
 
 def fill_page(text: str, tables: dict[str, Table]) -> str:

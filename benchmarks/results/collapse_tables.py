@@ -1,0 +1,115 @@
+"""Store the curves of the study `collapse`, and build the tables of docs/divergence.md.
+
+semraft study run benchmarks/results/collapse.py
+python -m benchmarks.results.collapse_tables studies/collapse
+python -m benchmarks.tools.write_tables
+"""
+
+import argparse
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from benchmarks.results.tables import Table
+
+from semraft.results.diagnosis.record import Record, read_record, until_step
+from semraft.results.diagnosis.upsampling import COLLAPSE, COLLAPSED_WEIGHT, TOP_LOGIT, TOP_WEIGHT
+from semraft.results.diagnosis.verdict import judge
+from semraft.training.monitor.monitor import is_judged
+
+RESULTS = Path(__file__).parents[2] / "docs" / "results"
+VARIANTS = {
+    "base": "base, float32",
+    "v1": "V1, float32",
+    "base-half-softmax": "base, float16",
+    "v1-half-softmax": "V1, float16",
+}
+SPLITS = {"training": "panned-train", "validation": "panned-val"}
+Run = dict[str, Any]
+
+
+def find_warning(record: Record) -> int | None:
+    """Return the step after which a run's monitor first names the collapse."""
+    judged = (step for step in range(1, record.last_step + 1) if is_judged(step, record.config))
+    for step in judged:
+        if COLLAPSE in [cause.name for cause in judge(until_step(record, step)).causes]:
+            return step
+    return None
+
+
+def read_run(study: Path, variant: str, seed: int) -> Run:
+    """Read the errors and the upsampling's figures of a run at each validation."""
+    record = read_record(study / "runs" / f"{variant}-seed{seed}")
+    run: Run = {"variant": variant, "seed": seed, "warned_at": find_warning(record)}
+    for name, split in SPLITS.items():
+        steps, errors_px = record.validation[split].finite("epe")
+        run["steps"] = steps.tolist()
+        run[name] = errors_px.round(4).tolist()
+    for name in (TOP_LOGIT, TOP_WEIGHT):
+        _, values = record.pulse.finite(name)
+        run[name] = values.round(3).tolist()
+    return run
+
+
+def format_range(values: Sequence[float], number_format: str) -> str:
+    ends = dict.fromkeys(format(end(values), number_format) for end in (min, max))
+    return " to ".join(ends)
+
+
+def build_study_table(runs: Sequence[Run]) -> Table:
+    """Give the range over the seeds of each figure at the end of the runs."""
+    figures = {"training": ".2f", "validation": ".2f", TOP_LOGIT: ".1f", TOP_WEIGHT: ".2f"}
+    rows = []
+    for variant, title in VARIANTS.items():
+        own = [run for run in runs if run["variant"] == variant]
+        cells = [format_range([run[name][-1] for run in own], form) for name, form in figures.items()]
+        rows.append([title, *cells, f"{sum(run['warned_at'] is not None for run in own)} of {len(own)}"])
+    columns = ("loss and softmax", "training EPE, px", "validation EPE, px", "top logit", "top weight")
+    return Table(dict.fromkeys([*columns, "runs with a warning"], ""), rows)
+
+
+def build_head_table(runs: Sequence[Run]) -> Table:
+    """Describe the end of each run of benchmarks/results/mask_head.py."""
+    rows = []
+    for run in runs:
+        settings = run["settings"]
+        first, *_, last = run["curve"]
+        is_collapsed = last[TOP_WEIGHT] > COLLAPSED_WEIGHT
+        rows.append(
+            [
+                *(settings[name] for name in ("batch", "pan_px", "rate")),
+                last["step"] * settings["rate"],
+                *(f"{first[name]:.2f} to {last[name]:.2f}" for name in ("epe", TOP_LOGIT, TOP_WEIGHT)),
+                "yes" if is_collapsed else "no",
+            ]
+        )
+    settings = {"batch": "d", "pan, px": "g", "learning rate": "g", "summed rate": ".1f"}
+    figures = ("held-out EPE, px", "top logit", "top weight", "collapsed")
+    return Table(settings | dict.fromkeys(figures, ""), rows)
+
+
+def load(name: str) -> list[Run]:
+    """Read the stored runs of `collapse` or `mask_head`."""
+    runs: list[Run] = json.loads((RESULTS / f"{name}.json").read_text("utf-8"))
+    return runs
+
+
+def build_tables() -> dict[str, Table]:
+    """Return the tables of docs/divergence.md, by name."""
+    return {"collapse": build_study_table(load("collapse")), "mask-head": build_head_table(load("mask_head"))}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("study", type=Path)
+    study = parser.parse_args().study
+    seeds = json.loads((study / "study.json").read_text("utf-8"))["seeds"]
+    runs = [read_run(study, variant, seed) for variant in VARIANTS for seed in seeds]
+    lines = ",\n".join(map(json.dumps, runs))
+    (RESULTS / "collapse.json").write_text(f"[\n{lines}\n]\n", "utf-8")
+    print(build_study_table(runs).to_markdown())
+
+
+if __name__ == "__main__":
+    main()
