@@ -2,6 +2,7 @@
 
 import os
 import re
+import sys
 import warnings
 from collections.abc import Iterator
 from pathlib import Path
@@ -127,6 +128,21 @@ def as_command() -> Iterator[None]:
 
     with command_messages():
         yield
+
+
+@pytest.fixture
+def own_imports(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Restore `sys.path` after a test, and forget the modules that it has imported from its folder."""
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    before = set(sys.modules)
+    yield
+    new = {name: getattr(sys.modules[name], "__spec__", None) for name in sys.modules.keys() - before}
+    places = {
+        name: spec.origin or [*(spec.submodule_search_locations or ())] for name, spec in new.items() if spec
+    }
+    for name, place in places.items():
+        if tmp_path.name in str(place):
+            del sys.modules[name]
 
 
 @pytest.fixture

@@ -12,6 +12,8 @@ WRITERS = {
     "objects": "write_objects.py",
     "checksums": "write_checksums.py",
     "requests": "write_requests.py",
+    "histories": "write_histories.py",
+    "cars": "write_cars.py",
 }
 """The script that writes each kind of files."""
 

@@ -23,8 +23,9 @@ RELEASES = (
     "afe0309e",
     "0bb8fdbc",
     "9d6a8887",
+    "ee03b355",
 )
-"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.10.0."""
+"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.11.0."""
 SOURCES = ROOT / "build" / "releases"
 """Where their source code is unpacked. The path is fixed so that Numba finds its compiled kernels again."""
 

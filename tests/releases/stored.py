@@ -27,8 +27,16 @@ SLOW = {
     ("9d6a8887", "classes"),
     ("9d6a8887", "objects"),
     ("9d6a8887", "checksums"),
+    ("9d6a8887", "training"),
+    ("9d6a8887", "prediction"),
+    ("ee03b355", "classes"),
+    ("ee03b355", "objects"),
+    ("ee03b355", "checksums"),
+    ("ee03b355", "requests"),
+    ("ee03b355", "cars"),
 }
-"""The files that only `make test-all` opens. CI opens the same kind from a neighboring release."""
+"""The files that only `make test-all` opens. CI opens the same kind from a neighboring release,
+except for the jobs with cars, whose kernels take minutes to compile."""
 
 
 def files_of(kind, releases=RELEASES):

@@ -76,9 +76,10 @@ def _find_initial_weights(run: Path, weights: str, sha256: str | None) -> str:
 def _read_history(file: Path) -> list[Stage]:
     content = read_tensors(file)
     text = content.get(HISTORY) if isinstance(content, Mapping) and "semraft" in content else None
-    return (
-        validate_schema(file, parse_json(file, text.encode()), list[Stage]) if isinstance(text, str) else []
-    )
+    if not isinstance(text, str):
+        return []
+    stages = validate_schema(file, parse_json(file, text.encode()), list)
+    return [validate_schema(file, stage, Stage) for stage in stages]
 
 
 def data_of(stage: Stage) -> DataConfig | None:
