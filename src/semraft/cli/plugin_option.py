@@ -1,11 +1,14 @@
 """The option `--plugin`, which every command accepts."""
 
+import os
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 
 from semraft.cli import fast_imports
 from semraft.cli.command_help import HELP_FLAGS
 from semraft.plugins.registry import use_plugins
+from semraft.runs.device_log import DEVICE_LOG
 
 PLUGIN_HELP = (
     "--plugin FILE.py  Import a file or module whose dicts TERMS, DATASETS or\n"
@@ -46,6 +49,8 @@ def command_plugins(command: str, plugins: Sequence[str], options: Sequence[str]
         return
     with ExitStack() as stack:
         if plugins:
+            if DEVICE_LOG in os.environ and os.getcwd() not in sys.path:
+                sys.path.append(os.getcwd())  # A study's job may have started without it, with `python -P`.
             with fast_imports():
                 stack.enter_context(use_plugins(plugins))
         yield

@@ -12,7 +12,8 @@ from semraft.data.datasets.pairs import read_whole
 from semraft.data.stills import has_one_frame
 from semraft.notices import option
 from semraft.plugins.class_ids import without_stale_ids, without_unused_classes
-from semraft.plugins.loading import Plugin, import_plugin
+from semraft.plugins.folders import ADDED_FOLDERS
+from semraft.plugins.loading import Plugin, import_in_worker
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, FlowSample, Pair
 from semraft.storage.user_code import PluginError, locate, report_errors
 from semraft.system.workers import PackedFunction
@@ -105,13 +106,20 @@ class _DatasetFunction:
         # therefore opens the dataset again.
         plugin, where = self.index.plugin, (self.index.name, self.root, self.split, self.field)
         if plugin.module.__name__ != "__main__" and hasattr(plugin.module, "__file__"):
-            return _reopen, (plugin.name, *where)
+            return _reopen, (plugin.name, *where, ADDED_FOLDERS.copy())
         # The worker must not run the user's script, and cannot run a notebook.
         return _reopen_packed, (PackedFunction(self.index.index), plugin.file, *where)
 
 
-def _reopen(source: str, name: str, root: Path | None, split: str, field: str) -> Any:
-    plugin = import_plugin(source)
+def _reopen(
+    source: str,
+    name: str,
+    root: Path | None,
+    split: str,
+    field: str,
+    folders: dict[Path, list[str]] | None = None,
+) -> Any:
+    plugin = import_in_worker(source, folders or {})
     return getattr(PluginIndex(plugin, name, plugin.parts["DATASETS"][name])(root, split), field)
 
 

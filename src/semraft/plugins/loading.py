@@ -7,16 +7,19 @@ import os
 import pickle
 import re
 import sys
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+import threading
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from importlib.machinery import ModuleSpec
-from itertools import combinations
+from itertools import permutations
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 from semraft.notices import option, warn
-from semraft.plugins.neighbors import IMPORT_LOCK, Neighborhood
+from semraft.plugins.folders import ADDED_FOLDERS
+from semraft.plugins.neighbors import Neighborhood
+from semraft.plugins.plugin_code import PluginCode
 from semraft.storage.paths import PathName, user_path
 from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, report_errors
 
@@ -41,8 +44,18 @@ class Plugin:
     """The loss terms, datasets and architectures that the plugin defines, before validation."""
     spec: ModuleSpec | None = None
     """The module's `__spec__` when the parts were read. Reloading the module replaces it."""
-    code: dict[str, str] = field(default_factory=dict)
-    """The result of `Neighborhood.digests` when the plugin was imported."""
+    sources: PluginCode | None = None
+    """The version of its files that was imported."""
+
+    @property
+    def code(self) -> dict[str, str]:
+        """The digest of each of its files. A function that adds a folder and imports from it adds some."""
+        return self.sources.digests() if self.sources else {}
+
+    @property
+    def is_current(self) -> bool:
+        """Whether its files are as they were imported."""
+        return not (self.sources and self.sources.outdated_files())
 
     def record(self, parts: list[str]) -> PluginRecord:
         """Return the record of the plugin for a run or a network that uses these parts."""
@@ -58,11 +71,13 @@ class Plugin:
         return _find_line(self.file, rf"^{kind}\b", rf"""["']{re.escape(str(name))}["']\s*[:\]]""")
 
 
-REGISTRY_LOCK = IMPORT_LOCK
+REGISTRY_LOCK = threading.RLock()
 """The lock for every change of the registries, which all threads share."""
 
-_imported: dict[str, tuple[Plugin, Neighborhood]] = {}
+_imported: dict[str, Plugin] = {}
 """Plugins by name. A file runs once per process unless it or a neighbor changes."""
+_neighborhoods: dict[str, Neighborhood] = {}
+"""The modules of each file's last run, even if that has failed."""
 
 
 def as_sources(plugins: Plugins) -> list[PluginSource]:
@@ -79,8 +94,7 @@ def is_file_name(source: PathName) -> bool:
 def import_plugin(source: PluginSource, what: str = "importing the plugin") -> Plugin:
     """Import a plugin without activating it.
 
-    A file imports its neighbors from its own folder. That folder, or the working directory for a module name,
-    is also appended to `sys.path`, where pickle finds it in another process.
+    The folder of a file, or the working directory for a module name, is appended to `sys.path`.
 
     Args:
         what: The subject of the error message if the import fails.
@@ -91,8 +105,7 @@ def import_plugin(source: PluginSource, what: str = "importing the plugin") -> P
     if isinstance(source, ModuleType):
         file = getattr(source, "__file__", None)
         name = file if file and source.__name__ == "__main__" else source.__name__
-        neighborhood = Neighborhood(Path(file).resolve(), source.__package__ or "") if file else None
-        return _plugin_of(source, name, neighborhood, {})
+        return _plugin_of(source, name, _read_module(source, Path(file)) if file else None, {})
     if is_file_name(source):
         path = user_path(source).resolve()
         if not path.is_file():
@@ -109,39 +122,52 @@ def import_plugin(source: PluginSource, what: str = "importing the plugin") -> P
     if not is_file_name(name):
         path = _find_module(name, what)
     with REGISTRY_LOCK:
-        if name in _imported:
-            plugin, neighborhood = _imported[name]
+        if plugin := _imported.get(name):
             is_reloaded = plugin.spec is not plugin.module.__spec__
-            if not is_reloaded and neighborhood.is_current():
+            if not is_reloaded and plugin.is_current:
                 return plugin
             if not is_reloaded and not is_file_name(name):  # Python imports a module only once.
                 remedy = f"reload the module {name}, or pass the file's path"
                 warn(f"{path} has changed since it was imported: {remedy}")
                 return plugin
         _imported[name] = _import(name, path, what)
-        return _imported[name][0]
+        return _imported[name]
+
+
+def import_in_worker(source: str, added_folders: Mapping[Path, list[str]]) -> Plugin:
+    """Import a plugin in a process that has inherited its caller's `sys.path`, given its ADDED_FOLDERS."""
+    for file, folders in added_folders.items():
+        ADDED_FOLDERS.setdefault(file, list(folders))
+    return import_plugin(source)
 
 
 def require_distinct_neighbors(names: Sequence[str]) -> None:
     """Raise a PicklingError if pickle, which knows a module by its name, would confuse these plugins."""
-    for one, other in combinations([name for name in names if name in _imported], 2):
-        for module in _imported[one][1].clashes_with(_imported[other][1]):
-            raise pickle.PicklingError(f"{one} and {other} each have their own module {module}")
+    for one, other in permutations([name for name in dict.fromkeys(names) if name in _neighborhoods], 2):
+        for family in _neighborhoods[one].namesakes.families.values():
+            for module in sorted(family.keys() & _neighborhoods[other].specs.keys()):
+                raise pickle.PicklingError(f"{one} and {other} each have their own module {module}")
 
 
-def _import(name: str, path: Path, what: str) -> tuple[Plugin, Neighborhood]:
+def _import(name: str, path: Path, what: str) -> Plugin:
     before = {kind: dict(registry) for kind, registry in registries().items()}
     try:
         with report_errors(CodeLocation(str(path)), what):
             if is_file_name(name):
-                neighborhood = Neighborhood(path)
-                module = _run_file(neighborhood)
+                module, sources = _run_file(path)
             else:
                 module = importlib.import_module(name)
-                neighborhood = Neighborhood(path.resolve(), module.__package__ or "")
+                sources = _read_module(module, path)
     finally:
         added = _undo_additions(before)
-    return _plugin_of(module, name, neighborhood, added), neighborhood
+    return _plugin_of(module, name, sources, added)
+
+
+def _read_module(module: ModuleType, file: Path) -> PluginCode:
+    """Read the code of a plugin that Python has imported by itself."""
+    sources = PluginCode(file.resolve(), module.__package__ or "")
+    sources.follow_imports(sources.file, module.__package__ or "")
+    return sources
 
 
 def registries() -> dict[str, dict[str, Any]]:
@@ -165,11 +191,10 @@ def _undo_additions(before: dict[str, dict[str, Any]]) -> dict[str, dict[str, An
 
 
 def _plugin_of(
-    module: ModuleType, name: str, neighborhood: Neighborhood | None, added: dict[str, dict[str, Any]]
+    module: ModuleType, name: str, sources: PluginCode | None, added: dict[str, dict[str, Any]]
 ) -> Plugin:
-    sha256 = _digest(neighborhood.file) if neighborhood else ""
-    code = neighborhood.digests() if neighborhood else {}
-    plugin = Plugin(name=name, sha256=sha256, module=module, parts={}, spec=module.__spec__, code=code)
+    sha256 = _digest(sources.file) if sources else ""
+    plugin = Plugin(name=name, sha256=sha256, module=module, parts={}, spec=module.__spec__, sources=sources)
     for kind, registry in registries().items():
         own = getattr(module, kind, {})
         if hasattr(module, "study") and not _holds_parts(own):
@@ -196,14 +221,19 @@ def _find_module(name: str, what: str) -> Path:
     return Path(spec.origin)
 
 
-def _run_file(neighborhood: Neighborhood) -> ModuleType:
+def _run_file(path: Path, may_repeat: bool = True) -> tuple[ModuleType, PluginCode]:
     """Run a file as a module whose name is the same in every process and clashes with no other module."""
-    path = neighborhood.file
+    for name, earlier in _neighborhoods.items():
+        if name == str(path) or earlier.code.outdated_files():
+            earlier.forget_modules()
     module = ModuleType(f"semraft_plugin_{hashlib.sha256(bytes(path)).hexdigest()[:12]}")
     module.__file__ = str(path)
     sys.modules[module.__name__] = module  # Dataclasses and pickle look modules up by name.
-    neighborhood.run(module, path)
-    return module
+    _neighborhoods[str(path)] = neighborhood = Neighborhood(path)
+    neighborhood.run(module)
+    if may_repeat and neighborhood.code.stale:  # The script has imported an earlier version of a neighbor.
+        return _run_file(path, may_repeat=False)
+    return module, neighborhood.code
 
 
 def _digest(path: Path) -> str:

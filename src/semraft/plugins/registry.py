@@ -16,7 +16,7 @@ from semraft.plugins.loading import (
     import_plugin,
     registries,
 )
-from semraft.storage.user_code import PluginError
+from semraft.storage.user_code import PluginError, changed_files
 
 _NAME = re.compile(r"[a-z][\w-]*")
 """The form of a part's name. Commas, colons and equal signs separate values on the command line."""
@@ -83,7 +83,7 @@ def _activated(plugin: Plugin) -> Iterator[Plugin]:
         activation = _active[plugin.file]
         activation.users += 1
     try:
-        if activation.plugin.code != plugin.code:
+        if changed_files(activation.plugin.record([]), plugin.record([])):
             warn(
                 f"{plugin.file} has changed, but its earlier code is used until the call that loaded it ends"
             )

@@ -1,55 +1,29 @@
-"""What a Python file's syntax shows: the modules that it imports, and a digest of its statements."""
+"""The imports that a Python file's syntax shows."""
 
 import ast
-import hashlib
 import importlib.util
-import warnings
-from collections.abc import Iterator
 from contextlib import suppress
 from functools import lru_cache
 
-
-def imported_names(source: bytes, package: str) -> Iterator[str]:
-    """Yield the absolute name of everything that a module of `package` imports, also inside functions."""
-    for node in ast.walk(_parse(source)):
-        if isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names)
-        elif isinstance(node, ast.ImportFrom):
-            with suppress(ImportError):  # Running the statement reports it.
-                module = importlib.util.resolve_name("." * node.level + (node.module or ""), package)
-                yield from (f"{module}.{alias.name}" for alias in node.names)
+from semraft.storage.code_digests import parse_source
 
 
 @lru_cache(maxsize=256)
-def code_digest(source: bytes) -> str:
-    """Compute a digest that ignores comments, docstrings, formatting, and the definition of a study."""
-    statements = [statement for statement in _parse(source).body if not _defines_study(statement)]
-    return hashlib.sha256(ascii(_plain(statements)).encode()).hexdigest()[:16]
+def imported_names(source: bytes, package: str) -> tuple[str, ...]:
+    """Return the absolute name of everything that a module of `package` imports, also inside functions."""
+    names: list[str] = []
+    for node in ast.walk(parse_source(source)):
+        if isinstance(node, ast.Import):
+            names += [alias.name for alias in node.names]
+        elif isinstance(node, ast.ImportFrom):
+            with suppress(ImportError):  # Running the statement reports it.
+                module = importlib.util.resolve_name("." * node.level + (node.module or ""), package)
+                names += [f"{module}.{alias.name}" for alias in node.names]
+    return tuple(names)
 
 
-def _parse(source: bytes) -> ast.Module:
-    """Parse a file. Its warnings and errors are reported only if it is imported."""
-    with warnings.catch_warnings(action="ignore"), suppress(SyntaxError, ValueError):
-        return ast.parse(source)
-    return ast.Module(body=[], type_ignores=[])
-
-
-def _defines_study(statement: ast.stmt) -> bool:
-    match statement:
-        case ast.Assign(targets=[ast.Name(id="study")], value=ast.Call(func=ast.Name(id="Study"))):
-            return True
-    return False
-
-
-def _plain(node: object) -> object:
-    """Convert a syntax tree to lists. Empty fields are omitted, because new versions of Python add some."""
-    if isinstance(node, ast.AST):
-        fields = [(name, _plain(value)) for name, value in ast.iter_fields(node) if value not in (None, [])]
-        return [type(node).__name__, *fields]
-    if isinstance(node, list):
-        return [_plain(item) for item in node if not _is_docstring(item)]
-    return node
-
-
-def _is_docstring(node: object) -> bool:
-    return isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
+def imports_in_function(source: bytes) -> bool:
+    """Return whether a file has an import statement that may run after the file itself."""
+    nodes = ast.walk(parse_source(source))
+    functions = (node for node in nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef))
+    return any(isinstance(node, ast.Import | ast.ImportFrom) for one in functions for node in ast.walk(one))

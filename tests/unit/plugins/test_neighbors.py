@@ -11,6 +11,8 @@ import semraft
 from semraft.plugins.loading import import_plugin, require_distinct_neighbors
 from semraft.storage.user_code import changed_files
 
+pytestmark = pytest.mark.usefixtures("in_own_folder")
+
 ADD_CORE = "import os, sys\nsys.path.append(os.path.join(os.path.dirname(__file__), 'core'))\n"
 LAYOUTS = {
     "module": ("from beside import VALUE\nvalue = lambda: VALUE", "beside.py"),
@@ -23,15 +25,6 @@ LAYOUTS = {
     "plain folder": ("import beside.inner\nvalue = lambda: beside.inner.VALUE", "beside/inner.py"),
     "added folder": (f"{ADD_CORE}from beside import VALUE\nvalue = lambda: VALUE", "core/beside.py"),
 }
-
-
-@pytest.fixture(autouse=True)
-def own_imports(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(sys, "path", [str(tmp_path), *sys.path])
-    yield
-    for name in [name for name in sys.modules if name.startswith("beside")]:
-        del sys.modules[name]
 
 
 def write(path, text):

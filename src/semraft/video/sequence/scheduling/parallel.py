@@ -27,7 +27,8 @@ from semraft.inference.identity.networks import NetworkIdentity
 from semraft.models.kernel_choice import prefers_plain, use_kernels
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, option, warn
-from semraft.plugins.loading import import_plugin, require_distinct_neighbors
+from semraft.plugins.folders import ADDED_FOLDERS
+from semraft.plugins.loading import import_in_worker, require_distinct_neighbors
 from semraft.plugins.registry import active_plugins
 from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.identity import JobKey
@@ -59,6 +60,8 @@ class PackedMethod(NamedTuple):
     """The plugins that define classes of the network."""
     has_plain_kernels: bool
     is_command_line: bool
+    added_folders: bytes = pickle.dumps({})
+    """The pickled ADDED_FOLDERS."""
 
 
 @dataclass(frozen=True)
@@ -110,6 +113,7 @@ def pack_method(method: Method) -> PackedMethod:
         plugins=tuple(name for name in plugins if Path(name).resolve() != script),
         has_plain_kernels=prefers_plain(reference_tensor(network).device),
         is_command_line=notices.is_command_line,
+        added_folders=pickle.dumps(ADDED_FOLDERS),
     )
 
 
@@ -251,7 +255,9 @@ def _predict_here(task: VideoTask, packed: PackedMethod) -> JobResult | OSError 
     journal = Journal(task.journal)
     with journal.capture(), use_kernels("plain" if packed.has_plain_kernels else "auto"):
         try:
-            network, against = _unpack_network(packed.network, packed.plugins, task.device)
+            network, against = _unpack_network(
+                packed.network, packed.plugins, packed.added_folders, task.device
+            )
             options = replace(packed.options, jobs=task.jobs, ray="")
             method = Method(network, packed.identity, options, options.resolve_outputs(network), against)
             result = predict_recording(method, task.recording, journal, in_slot=True)
@@ -269,7 +275,7 @@ def _predict_here(task: VideoTask, packed: PackedMethod) -> JobResult | OSError 
 
 @lru_cache(maxsize=1)
 def _unpack_network(
-    content: bytes, plugins: tuple[str, ...], device: str
+    content: bytes, plugins: tuple[str, ...], added_folders: bytes, device: str
 ) -> tuple[FlowNetwork, Against | None]:
     """Prepare a worker for its first task."""
     # The libraries were imported before the process got its share of the cores.
@@ -280,7 +286,7 @@ def _unpack_network(
     runtime.keep_freed_memory()
     runtime.bound_kernel_caches()
     for plugin in plugins:
-        import_plugin(plugin)
+        import_in_worker(plugin, pickle.loads(added_folders))
     network, against = torch.load(io.BytesIO(content), map_location="cpu", weights_only=False)
     try:
         place = runtime.choose_device(device)
