@@ -25,6 +25,7 @@ pytestmark = [files_of("histories", RELEASES[11:]), pytest.mark.usefixtures("in_
 def test_weights_recognize_their_training_scenes_also_after_a_conversion(weights):
     training, validation = (semraft.open_dataset("files", "yard", split) for split in ("train", "val"))
     run(f"convert {weights} again.safetensors")
+    assert SCENES[0].encode() not in Path("again.safetensors").read_bytes()
     for file in (weights, "again.safetensors"):
         assert "2 of the 2 scored pairs" in training_overlap(file, training, Path("yard"))
         assert not training_overlap(file, validation, Path("yard"))

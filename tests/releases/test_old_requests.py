@@ -46,6 +46,13 @@ def test_a_run_from_a_file_of_weights_resumes_and_continues_its_curves(capsys):
     assert [point.step for point in curves.Scalars(loss)] == [1, 2]
 
 
+def test_a_run_on_some_archives_of_viper_resumes_with_a_warning_unless_it_loses_a_file(capsys):
+    run("train --resume on-viper")
+    assert "have images and no flow" in capsys.readouterr().err
+    min(Path("viper/train/img/001").iterdir()).unlink()
+    run("train --resume on-viper --extend 1", exit_code=2)
+
+
 def test_the_checkpoint_of_a_rollback_is_read():
     start = min(Path("stopped/checkpoints").glob("sound-*.pt"))
     assert fingerprint_of(semraft.load(start)) == fingerprint_of(semraft.load("start.safetensors"))

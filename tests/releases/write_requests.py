@@ -49,6 +49,15 @@ def write_runs() -> None:
         write_classes.write_study("tuned.py", STUDY_FILE)
 
 
+def write_partial_viper() -> None:
+    """Write a stopped run on a VIPER whose second sequence has no flow, which 0.10.0 did not notice."""
+    run("data synthesize viper --layout viper --train 2 --val 1 --size 64 72")
+    shutil.rmtree("viper/train/flow/002")
+    missing = "refuse" if semraft.__version__ == "0.10.0" else "skip"
+    options = f"--data.train viper --data.validation viper --data.root viper --data.missing {missing}"
+    write_files.run_and_stop(f"{TRAIN} {options} --output on-viper")
+
+
 def write_unfinished_pack() -> None:
     """Write a pack that is interrupted after its last pair."""
     with patch("semraft.data.files.packed._remove_outdated", side_effect=KeyboardInterrupt):
@@ -99,6 +108,7 @@ def write_requests() -> None:
     write_checksums.write_yard()
     write_files.write_frames()
     write_runs()
+    write_partial_viper()
     write_unfinished_pack()
     write_job()
     write_decimal_jobs()

@@ -1,9 +1,10 @@
 """The rules by which earlier releases read data and trained, which their runs and studies keep."""
 
 import re
+from dataclasses import replace
 from typing import NamedTuple
 
-from semraft.config import RunConfig, changed
+from semraft.config import DataConfig, RunConfig, changed
 
 
 class ReleaseRules(NamedTuple):
@@ -26,6 +27,12 @@ class ReleaseRules(NamedTuple):
     """Up to 0.8.0, another network scaled the weight of a plugin's term that has `weights_flow_loss`."""
     compares_names: bool = False
     """Up to 0.9.0, the training pairs were selected by their ids and paths, and not by their real files."""
+    overlooks_sequences: bool = False
+    """Up to 0.10.0, a sequence with images and no flow did not count as missing files."""
+
+    def tolerate_missing(self, data: DataConfig) -> DataConfig:
+        """Return the settings for opening the data. The run's own record still reveals a lost file."""
+        return replace(data, missing="skip") if self.overlooks_sequences else data
 
     def resolve(self, config: RunConfig) -> RunConfig:
         """Resolve each `auto` that meant something else in this release."""
@@ -53,4 +60,5 @@ def rules_of_release(release: str) -> ReleaseRules:
         scores_common_classes=number < (0, 9),
         compares_names=number < (0, 10),
         scales_plugin_weighting=number < (0, 9),
+        overlooks_sequences=number < (0, 11),
     )

@@ -9,8 +9,11 @@ import os
 from collections.abc import Iterable
 from pathlib import Path
 
+from semraft.data.files.locate import fold_name
+from semraft.runs.schema import TrainedScenes
 from semraft.sample import FlowDataset, Pair
 from semraft.sample.datasets import frame_files
+from semraft.storage.hashes import digest_name
 from semraft.storage.pack_layout import unpacked_name
 
 PairIdentity = tuple[str, ...]
@@ -62,3 +65,8 @@ def _resolve_folder(folder: Path) -> tuple[Path, set[str]]:
     except OSError:  # A folder may allow opening its files without allowing to list them.
         links = set()
     return Path(os.path.realpath(folder)), links
+
+
+def scene_digests(record: TrainedScenes) -> set[str]:
+    """Return the digests of the folded names of a run's scenes, whether it has recorded names or digests."""
+    return {*record.get("scene_digests", ()), *(digest_name(fold_name(scene)) for scene in record["scenes"])}

@@ -9,7 +9,7 @@ from semraft.config.data import SAME_FOLDER, parse_roots
 from semraft.data import MADE, kind_of, open_dataset
 from semraft.data.files.locate import fold_name
 from semraft.data.held_out import part_of_split
-from semraft.data.identity import Identities
+from semraft.data.identity import Identities, scene_digests
 from semraft.data.merged_splits import merge_splits
 from semraft.data.subsets import limit_pairs
 from semraft.models.training_history import UNREADABLE, data_of, history_of
@@ -17,6 +17,7 @@ from semraft.notices import option
 from semraft.runs.schema import Stage, TrainedScenes
 from semraft.sample import FlowDataset
 from semraft.sample.datasets import frame_files
+from semraft.storage.hashes import digest_name
 from semraft.storage.paths import user_path
 
 SINGLE_SPLIT = (
@@ -71,7 +72,8 @@ def training_overlap(
         except UNREADABLE as error:
             return f"{trained} on {dataset.name}, and perhaps on the scored pairs, which is unknown: {error}"
         for record in records:
-            named = scored.intersection(map(fold_name, record["scenes"]))
+            digests = scene_digests(record)
+            named = {scene for scene in scored if digest_name(scene) in digests}
             same = set() if named == scored else _scenes_of_same_pairs(data, record, dataset, root)
             if not (shared := named | (same & scored)):
                 continue

@@ -13,13 +13,14 @@ from jaxtyping import Float32, UInt8
 from torch import Tensor
 
 from semraft.config.tensor_names import Layout
+from semraft.export.private_names import portable_history, portable_plugin, portable_tensors
 from semraft.inference.loading import load
 from semraft.inference.network import run_model
 from semraft.models.custom import CustomNetwork
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.layouts import revert
 from semraft.models.network import FlowNetwork, copy_network, get_architecture, get_flow_loss
-from semraft.models.training_history import HISTORY, portable_history
+from semraft.models.training_history import HISTORY
 from semraft.models.weights import CHECKPOINT_VERSION, inference_settings
 from semraft.notices import inform, option
 from semraft.ops.classes import CLASSES
@@ -100,7 +101,7 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         raise ValueError(f"{out}: the extension selects the format and must be one of {', '.join(ENDINGS)}")
     tensors = {
         name: value.clone(memory_format=torch.contiguous_format)
-        for name, value in in_layout(model, layout).items()
+        for name, value in portable_tensors(in_layout(model, layout)).items()
     }
     updates = model.validation_updates
     own = _predict_made_pair(model, updates)
@@ -116,7 +117,8 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
     if model.predicts_mixtures:
         notes["flow_loss"] = get_flow_loss(model)
     if model.plugin:
-        notes["plugins"] = json.dumps([model.plugin]) if out.suffix == ".safetensors" else [model.plugin]
+        plugins = [portable_plugin(model.plugin)]
+        notes["plugins"] = json.dumps(plugins) if out.suffix == ".safetensors" else plugins
     if untrained := list(model.untrained_heads):
         notes["untrained_heads"] = json.dumps(untrained) if out.suffix == ".safetensors" else untrained
     if history := portable_history(model.source):

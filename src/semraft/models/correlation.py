@@ -10,7 +10,7 @@ the product of 256-channel features overflows and coordinates are off by whole p
 """
 
 from collections.abc import Callable
-from functools import cache
+from functools import cache, partial
 from importlib import import_module
 from types import ModuleType
 from typing import Literal
@@ -21,7 +21,7 @@ from torch import Tensor
 from torch.nn import functional as F
 
 from semraft.config import CorrelationKind
-from semraft.models.fast.correlation import kernel_lookup
+from semraft.models.fast.correlation import kernel_lookup, with_gradient_of_points
 from semraft.models.fast.equations import has_fast_path, is_edited
 from semraft.models.kernel_choice import describe_error, kernels_work, prefers_plain, reject_kernels
 from semraft.models.memory import volumes_fit
@@ -112,7 +112,7 @@ def make_lookup(
     num_updates: int,
     kind: CorrelationKind = "auto",
 ) -> Lookup:
-    """Create the correlation lookup for two feature maps. Gradients flow to the features.
+    """Create the correlation lookup for two feature maps. Gradients flow to the features and the points.
 
     Args:
         features1: Features of frame 1, in float32 or float64.
@@ -138,7 +138,10 @@ def make_lookup(
         return lambda points: lookup(volumes, points, radius)
     on_demand = choose(kind, features1, num_updates) == "on-demand"
     # Pooling the features of frame 2 is equivalent to pooling the volume.
-    return kernel_lookup(kernels, features1, pool_pyramid(features2, levels), radius, on_demand)
+    fast = kernel_lookup(kernels, features1, pool_pyramid(features2, levels), radius, on_demand)
+    return with_gradient_of_points(
+        fast, partial(pyramid, features1, features2, levels), partial(lookup, radius=radius)
+    )
 
 
 def choose(

@@ -1,6 +1,5 @@
 """What some weights were trained on, from the records of their run or from their own file."""
 
-import json
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import asdict, replace
@@ -85,15 +84,3 @@ def _read_history(file: Path) -> list[Stage]:
 def data_of(stage: Stage) -> DataConfig | None:
     """Return the data settings of a stage, if it is a run."""
     return validate_schema(Path(stage["weights"]), stage["data"], DataConfig) if "data" in stage else None
-
-
-def portable_history(weights: str) -> str:
-    """Return the value of HISTORY for a file that may be published: it names none of the user's folders."""
-    stages = history_of(weights)
-    for number, stage in enumerate(stages):
-        stage["weights"] = Path(stage["weights"]).name if number else ""
-        if "data" in stage:
-            stage["data"] |= {"root": "", "split": ""}
-        for record in stage.get("trained_scenes", []):
-            record["root"] = ""
-    return json.dumps(stages) if stages else ""

@@ -28,6 +28,7 @@ from semraft.models.tensor_files import read_tensors
 from semraft.notices import option
 from semraft.runs.find import resolve_checkpoint
 from semraft.shipped import card, is_shipped, weights_file
+from semraft.storage.hashes import digest_name
 from semraft.storage.records import DamagedFile, validate_schema
 from semraft.storage.user_code import PluginError, PluginRecord
 from semraft.storage.versions import FORMAT_VERSIONS, check_format_version
@@ -127,7 +128,7 @@ def _new_backbone(model: IterativeNetwork, config: ModelConfig) -> Backbone | No
         return None
     if model.decoder is None:
         return load_backbone(config.backbone)
-    if model.backbone is None or model.backbone.name != config.backbone:
+    if model.backbone is None or digest_name(model.backbone.name) != digest_name(config.backbone):
         raise ValueError(
             f"the decoder of {config.weights} was not built with {option('model.backbone', config.backbone)}"
             ": to train a new decoder, remove it with `semraft convert --drop-heads`"

@@ -2,3 +2,6 @@
 
 `kernels` holds the compiled CPU and GPU code of these operations, of the networks and of scene geometry.
 """
+
+# A notebook may edit a file after its import, so the sources that runs record are read with the first import.
+from semraft.storage import own_code  # noqa: F401

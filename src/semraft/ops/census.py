@@ -31,7 +31,7 @@ def census_difference(
     The soft sign of a neighbor is t = d / sqrt(d^2 + 0.9^2), where d is its difference from the center in
     gray levels of 0..255 (constants from Jonschkowski et al., ECCV 2020). The result is the mean of (t1 -
     t2)^2 / (0.1 + (t1 - t2)^2) over the neighbors (Meister et al., AAAI 2018). It is differentiable with
-    respect to `grey2`, which may hold several images per image in `grey1`. The outermost three rows and
+    respect to both images, and `grey2` may hold several per image in `grey1`. The outermost three rows and
     columns have incomplete patches and must be masked out with `complete_patch_mask`.
     """
     return _soft_hamming(grey1, grey2.reshape(-1, *grey1.shape)).view_as(grey2)
@@ -57,12 +57,20 @@ class _CensusDifference(torch.autograd.Function):
 
     @staticmethod
     @first_order("the loss census has no second derivative")
-    def backward(ctx: Any, gradient: Float[Tensor, "t B H W"]) -> tuple[None, Float[Tensor, "t B H W"]]:
+    def backward(
+        ctx: Any, gradient: Float[Tensor, "t B H W"]
+    ) -> tuple[Tensor | None, Float[Tensor, "t B H W"]]:
         grey1, grey2 = ctx.saved_tensors
+        of_grey1 = None
+        if ctx.needs_input_grad[0]:  # The difference is symmetric in its two images.
+            pairs = zip(grey2, gradient, strict=True)
+            of_grey1 = torch.cat([_slopes(image, grey1[None], slope[None]) for image, slope in pairs]).sum(
+                dim=0
+            )
         if has_cpu_kernel(grey2):
-            return None, census_numba.slopes(grey1, grey2, gradient)
+            return of_grey1, census_numba.slopes(grey1, grey2, gradient)
         parts = zip(*(torch.split(images, _at_once(grey1)) for images in (grey2, gradient)), strict=True)
-        return None, torch.cat([_slopes(grey1, *part) for part in parts])
+        return of_grey1, torch.cat([_slopes(grey1, *part) for part in parts])
 
 
 _soft_hamming: Callable[..., Tensor] = _CensusDifference.apply

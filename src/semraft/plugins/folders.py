@@ -113,7 +113,8 @@ def is_site_folder(folder: str) -> bool:
     """Return whether a folder belongs to the standard library, or is one into which pip installs."""
     path = Path(folder)
     is_standard = path.is_relative_to(folder_of(sysconfig.get_path("stdlib")))
-    return is_standard or not {"site-packages", "dist-packages", "DLLs"}.isdisjoint(path.parts)
+    has_site_name = not {"site-packages", "dist-packages", "DLLs"}.isdisjoint(path.parts)
+    return is_standard or has_site_name or any(path.glob("*.dist-info"))
 
 
 @cache

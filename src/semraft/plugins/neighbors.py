@@ -87,7 +87,8 @@ class Neighborhood:
                 self._share(name, spec)
             own = None if "." in name or name in ("semraft", file.stem) else folders.find_own(name, sys.path)
             if own and own.origin and root_of(name, spec) not in folders.own:
-                warn(f"{own.origin} is not imported, because Python finds {spec.origin} first: rename it")
+                first = spec.origin if spec.has_location else f"its own module {name}"
+                warn(f"{own.origin} is not imported, because Python finds {first} first: rename it")
 
     def _share(self, name: str, spec: ModuleSpec) -> None:
         """Record a neighbor that other code has imported."""

@@ -3,7 +3,7 @@
 A record is plain data. It is used to tell the user which plugin to pass, and is never imported.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from semraft.config import RunConfig
@@ -11,7 +11,8 @@ from semraft.config.data import parse_mixture
 from semraft.plugins.loading import KINDS, registries
 from semraft.plugins.registry import active_plugins
 from semraft.runs.directory import ENVIRONMENT
-from semraft.runs.schema import Environment
+from semraft.runs.schema import Environment, edits_of
+from semraft.storage.own_code import differing_files
 from semraft.storage.records import read_json
 from semraft.storage.user_code import PluginRecord, describe_change, describe_missing, plugin_options
 
@@ -69,3 +70,9 @@ def require_parts(config: RunConfig, recorded: Sequence[PluginRecord] = ()) -> N
 def describe_changes(config: RunConfig, recorded: Sequence[PluginRecord]) -> list[str]:
     """Return one line for each plugin of a run whose code differs from the last recorded version."""
     return [line for plugin in used_plugins(config) if (line := describe_change(plugin, recorded))]
+
+
+def describe_new_edits(edits: Mapping[str, str], environment: Environment) -> list[str]:
+    """Return a line if the edits of semraft's networks and losses differ from a run's last ones."""
+    files = differing_files(edits, edits_of(environment)[-1]["files"])
+    return [f"semraft's code has changed since training (the code of {', '.join(files)})"] if files else []

@@ -4,6 +4,7 @@ The files may have additional keys, for example from other versions. The schema 
 """
 
 import re
+from collections.abc import Mapping
 from typing import Annotated, Any, NotRequired, Required, TypedDict
 
 import msgspec
@@ -125,6 +126,8 @@ class TrainedScenes(TypedDict):
 
     root: str
     scenes: list[str]
+    scene_digests: NotRequired[list[str]]
+    """The `digest_name` of each folded name. Converted weights have these instead of `root` and `scenes`."""
 
 
 class Stage(TypedDict, total=False):
@@ -182,6 +185,14 @@ class ExtensionEntry(TypedDict):
     started: str
 
 
+class CodeEdits(TypedDict):
+    """The edits of semraft's networks and losses with which a run has trained from some step on."""
+
+    after_step: Count
+    files: dict[str, str]
+    """The result of `find_edits`."""
+
+
 class Environment(TypedDict, total=False):
     """The parts of environment.json that semraft reads back."""
 
@@ -200,6 +211,14 @@ class Environment(TypedDict, total=False):
     """The stages of the initial weights, from the last to the first."""
     release: str
     """The release whose rules the run follows, if its study began with another one than the run."""
+    edits: list[CodeEdits]
+    terms_without_gradient: list[str]
+    """The terms that had a value, but no gradient, in the trial before the first step."""
+
+
+def edits_of(environment: Mapping[str, Any]) -> list[CodeEdits]:
+    """Return each version of a run's code. A run of a release without this record counts as unedited."""
+    return list(environment.get("edits") or [CodeEdits(after_step=0, files={})])
 
 
 class VerdictCause(TypedDict):
@@ -215,6 +234,7 @@ class VerdictFile(TypedDict, total=False):
     state: Required[str]
     first_step: int | None
     causes: list[VerdictCause] | None
+    symptoms: list[VerdictCause] | None
     rollbacks: list[str]
     notes: list[str]
 

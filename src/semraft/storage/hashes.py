@@ -1,8 +1,10 @@
-"""Hashes of the contents of files."""
+"""Hashes of the contents of files, and of names."""
 
 import hashlib
 from collections.abc import Iterable
 from pathlib import Path
+
+_DIGESTED = "sha256:"
 
 
 def file_sha256(path: Path) -> str:
@@ -22,3 +24,10 @@ def hash_file(path: Path) -> bytes:
 def digest_files(paths: Iterable[Path]) -> str:
     """Return a hash of the contents of files. A file that cannot be read counts as empty."""
     return hashlib.sha256(b"".join(hash_file(path) + b"/" for path in paths)).hexdigest()[:16]
+
+
+def digest_name(name: str) -> str:
+    """Return a text by which a name can be recognized without being revealed. A digest stays as it is."""
+    if name.startswith(_DIGESTED):
+        return name
+    return _DIGESTED + hashlib.sha256(name.encode(errors="surrogatepass")).hexdigest()[:16]

@@ -10,6 +10,7 @@ from typing import NamedTuple, NotRequired, TypedDict
 
 from semraft import notices
 from semraft.notices import option
+from semraft.storage.hashes import digest_name
 from semraft.system.quoting import shell_command
 
 OWN_FILE = "."
@@ -38,7 +39,8 @@ def changed_files(plugin: PluginRecord, other: PluginRecord) -> list[str]:
     A file that only one version imports does not count, because the file that imports it differs too.
     """
     code, other_code = plugin.get("code", {}), other.get("code", {})
-    files = [file for file, digest in code.items() if other_code.get(file, digest) != digest]
+    digests = {digest_name(file): digest for file, digest in other_code.items()}  # As in converted weights.
+    files = [file for file, digest in code.items() if digests.get(digest_name(file), digest) != digest]
     if not (code and other_code) and plugin["sha256"] != other["sha256"]:
         files = [OWN_FILE]
     return [_printable(PureWindowsPath(plugin["name"]).name if file == OWN_FILE else file) for file in files]

@@ -102,6 +102,7 @@ def _open_variants(
 
 def _open(config: DataConfig, rules: ReleaseRules, required: RequiredRoles) -> _Data | Exception:
     try:
+        config = rules.tolerate_missing(config)
         training, _ = run_data.training_data(config, rules.shares_frames, rules.compares_names, required)
         validation, left_out = run_data.validation_data(config, required)
     except (ValueError, OSError) as error:

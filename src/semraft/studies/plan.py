@@ -3,6 +3,7 @@
 import os
 import sys
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from operator import attrgetter
 from pathlib import Path
@@ -11,12 +12,15 @@ from typing import Any
 from semraft.config import LossConfig, RunConfig, changed, load_config, to_json
 from semraft.config.resumable import RESUMABLE_FIELDS
 from semraft.notices import option, warn
-from semraft.plugins.records import describe_changes, recorded_plugins, require_parts
+from semraft.plugins.records import describe_changes, describe_new_edits, recorded_plugins, require_parts
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.study_file import INITIAL, STUDY, start_of
 from semraft.results.analysis.study_runs import shared_extensions
-from semraft.runs.directory import has_results, write_text
+from semraft.runs.directory import ENVIRONMENT, has_results, write_text
+from semraft.runs.schema import Environment
+from semraft.storage.own_code import find_edits
+from semraft.storage.records import read_json
 from semraft.studies.folder import started_runs, started_variants, store_study, stored_extensions
 from semraft.studies.job import Job, clear_initial_scores, if_idle, is_running
 from semraft.studies.precision import clear_other_precisions, with_first_precision
@@ -72,10 +76,13 @@ def resolve_plugins(study: Study, folder: Path) -> Study:
 
 
 def plugin_changes(study: Study, folder: Path) -> list[str]:
-    """Describe the active plugins whose code has changed since a run of the study last trained."""
+    """Describe the plugins and the files of semraft that have changed since a run of the study trained."""
     changes = set()
+    edits = find_edits()
     for job in jobs_of(study, folder):
         changes.update(describe_changes(study.variants[job.variant], recorded_plugins(job.run)))
+        with suppress(FileNotFoundError):  # The run has not begun.
+            changes.update(describe_new_edits(edits, read_json(job.run / ENVIRONMENT, Environment)))
     return sorted(changes)
 
 

@@ -1,4 +1,4 @@
-"""Trial passes that find the losses whose gradient is not finite, or cannot be weighted by a share."""
+"""Trial passes that find the losses whose gradient is missing, not finite, or unfit for a share."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -9,10 +9,11 @@ from torch import nn
 
 from semraft.config import RunConfig
 from semraft.losses.auxiliary_term import PASSES
+from semraft.losses.matching import MATCHING
 from semraft.losses.objective import Objective
 from semraft.losses.shares import FLOW, gradients_of, never_acting, require_shared_parameters
 from semraft.losses.terms import TERMS
-from semraft.notices import option
+from semraft.notices import option, warn
 from semraft.sample import FlowBatch
 from semraft.training.micro_batches import explaining_full_memory, split_batch
 from semraft.training.state import TrainingState
@@ -41,6 +42,34 @@ def trial_pass(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Ite
 def has_finite_gradient(model: nn.Module) -> bool:
     """Return whether the gradients that the parameters hold are finite."""
     return all(one.grad.isfinite().all() for one in model.parameters() if one.grad is not None)
+
+
+def terms_on_frozen_encoder(config: RunConfig) -> list[str]:
+    """Return the weighted terms that read only the features of a frozen encoder, as a recipe's may."""
+    weighted = [chosen.name for chosen in config.loss.terms if chosen.weight]
+    return [name for name in weighted if "features" in config.model.freeze and TERMS[name] is MATCHING]
+
+
+def find_terms_without_gradient(state: TrainingState, losses: Objective, config: RunConfig) -> list[str]:
+    """Warn of each weighted term that is not zero and reaches no trained parameter, and list these terms."""
+    trained = [parameter for parameter in state.model.parameters() if parameter.requires_grad]
+    names = []
+    for chosen in config.loss.terms:
+        values = losses.values[TERMS[chosen.name].scalar]
+        if not (chosen.weight or chosen.share) or not values.any():  # A batch may lack the term's pixels.
+            continue
+        is_inseparable = values.requires_grad and not state.can_separate_terms
+        if is_inseparable or chosen.name in terms_on_frozen_encoder(config):  # These have their own warnings.
+            continue
+        # The loss scale keeps a small gradient from vanishing in float16.
+        gradients = gradients_of(state.scaler.scale(values.sum()), trained)
+        if not any(gradient.any() for gradient in gradients if gradient is not None):
+            names.append(chosen.name)
+            warn(
+                f"loss term {chosen.name!r} has no gradient on the batch of step {state.step + 1}, so it "
+                "trains nothing: compute it from outputs that are not frozen, without detach, argmax or NumPy"
+            )
+    return names
 
 
 def describe_singular_loss(state: TrainingState, batch: FlowBatch, config: RunConfig) -> str:

@@ -19,7 +19,7 @@ from semraft.training.open_session import open_session
 from semraft.training.refused_files import record_refused_file
 from semraft.training.session import OpenBatches
 from semraft.training.step import training_step
-from semraft.training.step_result import StepResult
+from semraft.training.step_result import StepResult, copy_result
 
 
 def train(
@@ -63,6 +63,11 @@ def train(
     if validate_only:  # The validation below replaces the usual one, which saves no pairs.
         config = replace(config, validate_start=False)
     until_s = clock() + 60 * max_minutes
+    has_own_loop = step is not training_step or open_batches is not training_batches
+
+    def is_late() -> bool:
+        return clock() >= until_s
+
     with ExitStack() as held:
         held.enter_context(use_kernels(config.kernels))
         held.enter_context(runtime.deterministic_algorithms(config.deterministic))
@@ -72,16 +77,21 @@ def train(
         held.enter_context(record_refused_file(run))
         while True:
             with open_session(
-                config, run, resume, device, processes, lambda: clock() >= until_s, open_batches, draw_seed
+                config, run, resume, device, processes, is_late, open_batches, draw_seed, has_own_loop
             ) as session:
                 if validate_only:
                     session.validate(keep_pairs=True)
                     return run
+                # A CUDA graph overwrites its outputs in the next step, while the statistics still read them.
+                needs_copies = has_own_loop or bool(session.state.plugins)
+                session.monitor.copies_gradients = needs_copies
                 for batch in session.batches():
                     state = session.state
                     separates = separates_terms(session.config, state.step + 1)
                     result = step(state, batch, session.config, separates, session.own_ending)
                     with session.timer.timing("statistics"):
+                        if needs_copies:
+                            result = copy_result(result)
                         session.monitor.observe(result, batch)
                         if session.roll_back_if_needed(result, batch):
                             break

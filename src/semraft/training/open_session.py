@@ -3,7 +3,7 @@
 import json
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -24,28 +24,30 @@ from semraft.models.network import get_architecture, get_class_list
 from semraft.models.training_history import history_of, history_of_run
 from semraft.notices import inform, option, warn
 from semraft.ops.class_lists import class_records, has_other_ids
-from semraft.plugins.records import recorded_plugins, require_parts
+from semraft.plugins.records import recorded_plugins, require_parts, used_plugins
 from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.runs import directory
 from semraft.runs.find import own_weights_file
 from semraft.runs.lock import LOCK, lock_run
-from semraft.runs.schema import Environment, RunData
+from semraft.runs.schema import CodeEdits, Environment, RunData
 from semraft.runs.study_layout import study_of
 from semraft.storage.hashes import file_sha256
+from semraft.storage.own_code import find_edits
 from semraft.storage.records import read_json
 from semraft.training import run_data
 from semraft.training.clearml_tracker import ClearMLSession, check_credentials
+from semraft.training.code_changes import record_code_changes
 from semraft.training.data_changes import record_changes, require_same_data
 from semraft.training.decoded_fields import for_training, for_validation
 from semraft.training.decoder_classes import label_warnings, settle_classes
 from semraft.training.extended_runs import keep_planned_weights, record_extension, require_finished_extension
-from semraft.training.gradient_checks import try_shares
+from semraft.training.gradient_checks import terms_on_frozen_encoder, try_shares
 from semraft.training.gradient_sums import NoShare
 from semraft.training.head_training import head_warnings, record_frame_height
 from semraft.training.initial_weights import tensors_digest, weights_without_heads
 from semraft.training.monitor.backlog import Backlog
 from semraft.training.monitor.monitor import Monitor
-from semraft.training.plugin_checks import record_plugin_changes, try_plugin_parts, try_validation_pair
+from semraft.training.plugin_checks import try_plugin_parts, try_validation_pair
 from semraft.training.provenance import fingerprints
 from semraft.training.recovery import keep_start
 from semraft.training.refused_files import read_refused_files
@@ -74,8 +76,13 @@ def open_session(
     is_late: Callable[[], bool],
     open_batches: OpenBatches,
     draw_seed: int | None,
+    has_own_loop: bool = False,
 ) -> Iterator[Session]:
-    """Open a new or resumed run for training. See `loop.train` for the arguments."""
+    """Open a new or resumed run for training. See `loop.train` for the other arguments.
+
+    Args:
+        has_own_loop: Whether the caller's code runs the steps or opens the loader. It gets all fields.
+    """
     with ExitStack() as held:
         is_locked = processes.is_main and (resume or (run / LOCK).exists())
         with by_all(processes):
@@ -84,10 +91,13 @@ def open_session(
             if resume and processes.is_main:
                 restore_last_checkpoint(run)
         with by_all(processes):
-            prepared = _prepare(asked, run, resume, device, processes, open_batches, draw_seed, held)
+            prepared = _prepare(
+                asked, run, resume, device, processes, open_batches, draw_seed, has_own_loop, held
+            )
         with by_all(processes):
             if prepared.first is not None:
-                try_plugin_parts(prepared.state, prepared.first.batch, prepared.config)
+                dead = try_plugin_parts(prepared.state, prepared.first.batch, prepared.config)
+                prepared = replace(prepared, without_gradient=dead)
                 try_shares(prepared.state, prepared.first.batch, prepared.config)
                 try_validation_pair(prepared.state, prepared.validation, prepared.config)
         with by_all(processes):  # Nothing is written until every process has passed its checks.
@@ -128,6 +138,8 @@ class _Prepared:
     """The content of environment.json for a new run. None for a resumed run and in all other processes."""
     changes: list[str]
     """The changes of its data with which a run resumes."""
+    without_gradient: list[str] = field(default_factory=list)
+    """The terms that had no gradient in the trial."""
 
 
 def _prepare(
@@ -138,6 +150,7 @@ def _prepare(
     processes: distributed.Processes,
     open_batches: OpenBatches,
     draw_seed: int | None,
+    has_own_loop: bool,
     held: ExitStack,
 ) -> _Prepared:
     """Read the data, the weights and the first batch, and run every check that can reject the run.
@@ -147,10 +160,13 @@ def _prepare(
     rules = rules_of_run(run, resume)
     config = _checked_config(rules.resolve(asked), run, resume, device, processes.is_main)
     required = roles_of_run(run, config, resume)
+    tolerant = replace(config, data=rules.tolerate_missing(config.data))
     training, weights = run_data.checked_training_data(
-        config, rules.shares_frames, rules.compares_names, required
+        tolerant, rules.shares_frames, rules.compares_names, required
     )
-    validation, left_out = run_data.checked_validation_data(config, required)
+    validation, left_out = run_data.checked_validation_data(tolerant, required)
+    if tolerant != config:
+        run_data.warn_of_missing([*training, *(dataset for dataset, _ in validation.values())])
     recorded: RunData = {}
     if resume and (run / directory.ENVIRONMENT).exists():
         recorded = read_json(run / directory.ENVIRONMENT, Environment).get("data", {})
@@ -199,7 +215,8 @@ def _prepare(
         record["data"]["trained_scenes"] = scene_records(config.data, training)
         record["warnings"] += label_warnings(config, training)
         _add_setup(record, config, state, validation)
-    training = for_training(training, config)
+    if not has_own_loop:
+        training = for_training(training, config)
     validation = for_validation(validation, config)
     # From here on a signal must stop the session cleanly, because loader workers must be shut down.
     is_asked = held.enter_context(asked_to_stop(processes))
@@ -237,16 +254,18 @@ def _begin(
     state = prepared.state
     tracker = None
     clearml = None
+    # A function may have imported further files in the trial.
+    state.plugins = used_plugins(replace(config, loss=asked.loss))
     if processes.is_main:
         inform(runtime.describe_device(device, config.precision, processes, prepared.feeding.workers))
         if prepared.record is None:
             state.truncate_records(run)
-            record_plugin_changes(run, state, config)
+            record_code_changes(run, state, config, prepared.without_gradient)
             record_changes(run, prepared.changes, prepared.validation, config)
             keep_planned_weights(run, asked, state.step)
             record_extension(run, asked, device, processes)
         else:
-            _write_run(run, config, prepared.record)
+            _write_run(run, config, prepared.record | _describe_code(state, prepared.without_gradient))
         state._history = json.dumps(history_of_run(run))
         if prepared.record is not None:
             keep_start(state, run, config)
@@ -313,21 +332,30 @@ def _checked_config(
 def _add_setup(
     record: dict[str, Any], config: RunConfig, state: TrainingState, validation: Validation
 ) -> None:
-    """Add the plugins and the warnings about the network to the content of a new environment.json."""
+    """Add the terms on labels and the warnings about the network to the content of a new environment.json."""
     if idle := never_acting(config.loss, config.optim.steps):
         measured = f"its share is measured first, and the run has {config.optim.steps} steps"
         warn(f"{' and '.join(idle)} never acts: {measured}")
     record["warnings"] += weight_warnings(config, state.model, validation)
     record["warnings"] += head_warnings(config, state.model)
+    for name in terms_on_frozen_encoder(config):
+        frozen = option("model.freeze", "features")
+        record["warnings"].append(f"loss term {name!r} has no gradient with {frozen}, so it trains nothing")
     if not get_architecture(state.model).builder:
         record["warnings"].append(
             f"network {state.model.arch!r} is not RAFT: the checks of correlation_abs_max, hidden_abs_max "
             "and inactive_context_pct are skipped"
         )
     if state.plugins:
-        record["plugins"] = state.plugins
         names = [chosen.name for chosen in config.loss.terms]
         record["label_terms"] = [name for name in names if {"labels1", "labels2"} & {*TERMS[name].needs}]
+
+
+def _describe_code(state: TrainingState, without_gradient: list[str]) -> dict[str, Any]:
+    """Return the entries of a new environment.json on the code that has run in the trial."""
+    edits = [CodeEdits(after_step=0, files=find_edits())]
+    record: dict[str, Any] = {"plugins": state.plugins} if state.plugins else {}
+    return record | {"edits": edits, "terms_without_gradient": without_gradient}
 
 
 def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:

@@ -1,9 +1,7 @@
-"""Checks of plugins in training: a trial pass before the first step, and changes since the run started."""
+"""Checks of plugins in training: a trial pass before the first step."""
 
-import json
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 
 import torch
 
@@ -17,15 +15,14 @@ from semraft.models.custom import CustomNetwork
 from semraft.models.network import reference_tensor
 from semraft.notices import option, warn
 from semraft.plugins.loading import KINDS
-from semraft.plugins.records import describe_changes
-from semraft.runs import directory
-from semraft.runs.schema import Environment
 from semraft.sample import FlowBatch, Prediction, join_predictions
-from semraft.storage.records import DamagedFile, read_json
+from semraft.storage.own_code import find_edits
+from semraft.storage.records import DamagedFile
 from semraft.storage.user_code import CodeLocation, PluginError, report_errors
 from semraft.training.gradient_checks import (
     EPSILON_ADVICE,
     describe_singular_loss,
+    find_terms_without_gradient,
     has_finite_gradient,
     trial_pass,
 )
@@ -35,6 +32,7 @@ from semraft.training.micro_batches import (
     part_of_losses,
     split_batch,
 )
+from semraft.training.read_fields import has_custom_terms
 from semraft.training.state import TrainingState
 from semraft.training.step import loss_function_of, predict, seeded_step
 
@@ -42,22 +40,25 @@ ROUNDING = 1e-4
 """The relative difference between two sums in float32 that still counts as rounding."""
 
 
-def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) -> None:
-    """Run a forward and a backward pass that change nothing, if the run uses a plugin's network or term.
+def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) -> list[str]:
+    """Run a forward and a backward pass that change nothing, if a user has written the network or a term.
 
     A mistake in a plugin is then reported before the run's folder is written.
+
+    Returns:
+        The terms that have a value but no gradient. Each gets a warning.
 
     Raises:
         PluginError: A part of a plugin failed, or the trained flow or the loss has no finite gradient.
         ValueError: A loss term needs an output that the network does not return.
     """
-    if all(part.startswith("dataset") for plugin in state.plugins for part in plugin["parts"]):
-        return
     model = state.model
+    if all(part.startswith("dataset") for plugin in state.plugins for part in plugin["parts"]):
+        return _try_own_terms(state, batch, config)
     where = model.location if isinstance(model, CustomNetwork) else CodeLocation(state.plugins[0]["name"])
     parts = split_batch(batch, config.optim)
     with trial_pass(state, batch, config):
-        _try_backward(state, parts[0], config, where)
+        without_gradient = _try_backward(state, parts[0], config, where)
         is_broken = torch.tensor(float(not has_finite_gradient(model)), device=batch.image1.device)
     if largest_over_processes(is_broken) and (culprit := describe_singular_loss(state, batch, config)):
         problem = f"the gradient of {culprit} is not finite on the batch of step {state.step + 1}"
@@ -67,14 +68,28 @@ def try_plugin_parts(state: TrainingState, batch: FlowBatch, config: RunConfig) 
     if len(parts) > 1:
         with trial_pass(state, batch, config):
             _compare_micro_batches(state, batch, config)
+    return without_gradient
 
 
-def _try_backward(state: TrainingState, batch: FlowBatch, config: RunConfig, where: CodeLocation) -> None:
-    """Compute the gradient of the total loss, and find out whether the terms can be separated."""
+def _try_own_terms(state: TrainingState, batch: FlowBatch, config: RunConfig) -> list[str]:
+    """Check the gradients of the terms of a run without plugins, unless they are the published ones."""
+    if not config.loss.terms or not (has_custom_terms(config) or find_edits()):
+        return []
+    part = split_batch(batch, config.optim)[0]
+    with trial_pass(state, batch, config):
+        losses = loss_function_of(config)(predict(state, part, config), part, config.loss)
+        return find_terms_without_gradient(state, losses, config)
+
+
+def _try_backward(
+    state: TrainingState, batch: FlowBatch, config: RunConfig, where: CodeLocation
+) -> list[str]:
+    """Find out whether the terms can be separated, and return those without a gradient."""
     model = state.model
     prediction = predict(state, batch, config)
     _require_outputs(prediction, model.arch, config)
-    total = loss_function_of(config)(prediction, batch, config.loss).total
+    losses = loss_function_of(config)(prediction, batch, config.loss)
+    total = losses.total
     is_custom = isinstance(model, CustomNetwork)
     if not config.model.has_frozen_flow and not prediction.flow.requires_grad:
         raise PluginError(f"{where}: the flow of network {model.arch!r} has no gradient: is it detached?")
@@ -87,6 +102,7 @@ def _try_backward(state: TrainingState, batch: FlowBatch, config: RunConfig, whe
         gradients_of(total, [parameter for parameter in model.parameters() if parameter.requires_grad])
     except Exception:  # An error that has another cause recurs in the backward pass.
         state.can_separate_terms = False
+    without_gradient = find_terms_without_gradient(state, losses, config)
     with report_errors(where, f"the backward pass of {'the network or ' * is_custom}a loss term"):
         torch.autograd.backward(total)
     if not state.can_separate_terms:
@@ -97,6 +113,7 @@ def _try_backward(state: TrainingState, batch: FlowBatch, config: RunConfig, whe
         if config.loss.has_surgery or any(chosen.share is not None for chosen in config.loss.terms):
             raise PluginError(f"{problem}, or use plain weights for the terms")
         warn(f"{problem}. The run records no statistics of these gradients")
+    return without_gradient
 
 
 def try_validation_pair(state: TrainingState, validation: Validation, config: RunConfig) -> None:
@@ -161,19 +178,3 @@ def _require_outputs(prediction: Prediction, arch: str, config: RunConfig) -> No
                 f"loss term {chosen.name!r} needs {' and '.join(missing)}, which network {arch!r} does not "
                 f"return: set {option('loss.terms')} without it, or return a Prediction with these fields"
             )
-
-
-def record_plugin_changes(run: Path, state: TrainingState, config: RunConfig) -> None:
-    """Report the plugins of a resumed run that have changed, and add them to its environment.json."""
-    path = run / directory.ENVIRONMENT
-    if not state.plugins or not path.exists():
-        return
-    environment = read_json(path, Environment)
-    recorded = environment.get("plugins", [])
-    changes = [f"{line} after step {state.step}" for line in describe_changes(config, recorded)]
-    for change in changes:
-        warn(change)
-    if changes:
-        environment["plugins"] = recorded + state.plugins
-        environment["warnings"] = environment.get("warnings", []) + changes
-        directory.write_text(path, json.dumps(environment, indent=2))

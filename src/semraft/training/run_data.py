@@ -34,7 +34,7 @@ from semraft.models.custom import CUSTOM_ARCHITECTURES
 from semraft.models.heads import given_by
 from semraft.notices import option, warn
 from semraft.runs.schema import TRAIN_SUFFIX, RequiredRoles, RunData, condition_of
-from semraft.sample import FlowDataset
+from semraft.sample import DamagedFile, FlowDataset
 from semraft.training.data_fingerprints import (
     Use,
     fingerprint,
@@ -202,6 +202,15 @@ def validation_data(config: DataConfig, required: RequiredRoles = ALL_ROLES) -> 
             draw = validation_draw(dataset, config.validation_pairs, config.draw_seed)
         drawn[_split_name(name)] = dataset, draw
     return drawn, left_out
+
+
+def warn_of_missing(datasets: Sequence[FlowDataset]) -> None:
+    """Give a run that `ReleaseRules.tolerate_missing` lets continue a warning instead of its refusal."""
+    for dataset in datasets:
+        try:
+            refuse_problems(dataset, "skip", "refuse", "data.")
+        except DamagedFile as error:
+            warn(f"{error}. The run skips them, as the release did with which it began")
 
 
 def _split_name(dataset: str) -> str:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 import torch
+from torch.utils.checkpoint import checkpoint
 
 from semraft.models import convnext_update, correlation, encoder, update
 from semraft.models.fast import equations
@@ -117,3 +118,21 @@ def test_the_manual_edits_lines_that_exist():
     page = (root / "docs/how-to/change-the-network.md").read_text("utf-8")
     edits = re.findall(r'```diff title="(.+)"\n-(.+\n)', page)
     assert [(root / file).read_text("utf-8").count(line) for file, line in edits] == [1, 1]
+
+
+@pytest.mark.parametrize("kind", ["all-pairs", "on-demand"])
+def test_points_that_need_a_gradient_get_it_also_inside_checkpoints(kind, generator):
+    def gradients(dtype):
+        inputs = [one.to(dtype).requires_grad_() for one in drawn]
+        look_up = correlation.make_lookup(*inputs[:2], 2, 1, 3, kind if dtype == torch.float32 else "auto")
+        points = inputs[2].detach()
+        for _ in range(3):
+            points = inputs[2] + checkpoint(look_up, points, use_reentrant=False)[:, 3:5]
+        return torch.autograd.grad(points.square().sum(), inputs)
+
+    drawn = [
+        *torch.randn(2, 2, 4, 6, 8, generator=generator),
+        5 * torch.rand(2, 2, 6, 8, generator=generator),
+    ]
+    for fast, plain in zip(gradients(torch.float32), gradients(torch.float64), strict=True):
+        assert (fast - plain).norm() < 1e-3 * plain.norm()

@@ -96,6 +96,7 @@ def in_layout(has_script):
         del sys.modules[name]
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore:.*is not imported")
 def test_random_layouts_give_the_files_of_plain_python(tmp_path, monkeypatch):
     files = set()

@@ -121,6 +121,9 @@ def time_files(
     origins: dict[Path, float] = {}
     steps: list[float] = []
     source = ""
+    numbers: dict[Path, set[int]] = {}
+    for frame in (frame for pairs in sequences for pair in pairs for frame in pair):
+        numbers.setdefault(frame.path.parent, set()).add(frame.number)
     for pairs in filter(None, sequences):
         frames = list(dict.fromkeys(frame for pair in pairs for frame in pair))
         step = median_low(other.number - one.number for one, other in pairs)
@@ -128,7 +131,7 @@ def time_files(
         if frames_per_s:
             clock = _stated_times(frames, set(pairs), step, frames_per_s)
         else:
-            clock = _listed_times(frames) or _named_times(frames, step)
+            clock = _listed_times(frames, numbers[frames[0].path.parent]) or _named_times(frames, step)
         if clock is None:
             continue
         paths = [frame.path for frame in frames]
@@ -150,13 +153,19 @@ def _stated_times(
     return _SequenceTimes(seconds, 0.0, option("frames_per_s"))
 
 
-def _listed_times(frames: Sequence[NumberedFrame]) -> _SequenceTimes | None:
-    """Read the frames' times from one of `TIME_LISTS`, in seconds or as dates."""
+def _listed_times(frames: Sequence[NumberedFrame], numbers: set[int]) -> _SequenceTimes | None:
+    """Read the frames' times from one of `TIME_LISTS`, in seconds or as dates.
+
+    Args:
+        numbers: The numbers of all frames in their folder. If the list has just enough lines for their range,
+            it starts with the first of them, which FFmpeg numbers 1.
+    """
     folder = frames[0].path.absolute().parent
     for path in (place / name for place in (folder, folder.parent) for name in TIME_LISTS):
         try:
-            lines = path.read_text(encoding="utf-8-sig").splitlines()
-            lines = [lines[frame.number].strip() for frame in frames]
+            lines = path.read_text(encoding="utf-8-sig").rstrip().splitlines()
+            first = min(numbers) if max(numbers) - min(numbers) + 1 == len(lines) else 0
+            lines = [lines[frame.number - first].strip() for frame in frames]
             if ":" in lines[0]:
                 dates = np.array(lines, "datetime64[ns]")
                 origin_s = int(dates[0].astype(np.int64)) / 10**9

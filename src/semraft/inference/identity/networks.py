@@ -16,6 +16,7 @@ from semraft.models.network import FlowNetwork
 from semraft.models.tensor_files import digest_of
 from semraft.models.weights import load_model
 from semraft.storage.hashes import digest_files
+from semraft.storage.own_code import OF_NETWORKS, find_edits
 
 
 class NetworkIdentity(NamedTuple):
@@ -33,6 +34,8 @@ class NetworkIdentity(NamedTuple):
     """A digest of the attributes and the source files of the modules that the user has written."""
     user_parts: str
     """The result of `digest_user_parts`. It is separate because stored jobs hold the other digests."""
+    edits: tuple[tuple[str, str], ...] = ()
+    """The items of `find_edits` for the code of semraft's networks."""
 
 
 def identify_network(network: FlowNetwork) -> NetworkIdentity:
@@ -58,6 +61,7 @@ def identify_network(network: FlowNetwork) -> NetworkIdentity:
         code=digest_files(sorted(sources)),
         own_code=digest(own_attributes, digest_files(own_sources)),
         user_parts=digest_user_parts(network),
+        edits=tuple(find_edits(OF_NETWORKS).items()),
     )
 
 

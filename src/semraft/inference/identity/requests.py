@@ -23,6 +23,8 @@ from semraft.storage.paths import user_path
 Request = dict[str, Any]
 USER_PARTS = "network code or settings"
 """The entry for `NetworkIdentity.user_parts`."""
+EDITS = "edits of semraft's networks"
+"""The entry for `NetworkIdentity.edits`."""
 
 
 def as_stored(request: Request) -> Request:
@@ -32,7 +34,7 @@ def as_stored(request: Request) -> Request:
 
 def network_entries(identity: NetworkIdentity) -> Request:
     """Describe a network without the versions of the libraries and without the device."""
-    return {"weights": identity.weights, USER_PARTS: identity.user_parts}
+    return {"weights": identity.weights, USER_PARTS: identity.user_parts, EDITS: dict(identity.edits)}
 
 
 def object_entries(objects: str, options: ObjectOptions, source: ObjectSource | None) -> dict[str, str]:
@@ -60,6 +62,7 @@ def digest_frames(files: Iterable[Path]) -> str:
 
 def find_changes(recorded: Request, wanted: Request) -> list[str]:
     """Return the names of the entries that differ, among those that were recorded."""
+    recorded = {EDITS: {}} | recorded  # The results of a release without this entry count as unedited.
     return [name for name, value in wanted.items() if recorded.get(name, value) != value]
 
 

@@ -2,12 +2,14 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cache
 from types import ModuleType
 from typing import Any
 
 import torch
 from torch import Tensor
 
+from semraft.notices import inform
 from semraft.ops.kernels.conv2d import in_fast_format
 from semraft.ops.kernels.first_order import kernel_backward
 
@@ -29,6 +31,32 @@ def kernel_lookup(
         return in_fast_format(windows.view(batch, height, width, -1).permute(0, 3, 1, 2))
 
     return look_up
+
+
+def with_gradient_of_points(
+    fast: Callable[[Tensor], Tensor],
+    build_volumes: Callable[[], list[Tensor]],
+    plain: Callable[[list[Tensor], Tensor], Tensor],
+) -> Callable[[Tensor], Tensor]:
+    """Return a lookup that uses the plain one for points that need a gradient, which the kernels lack."""
+    volumes: list[Tensor] = []
+
+    def look_up(points: Tensor) -> Tensor:
+        if not (points.requires_grad and torch.is_grad_enabled()):
+            return fast(points)
+        if not volumes:
+            _report_plain_lookup()
+            # All iterations share the volumes, so the checkpoint of one iteration must not drop their inputs.
+            with torch.autograd.graph.saved_tensors_hooks(Tensor.detach, Tensor.detach):
+                volumes.extend(build_volumes())
+        return plain(volumes, points)
+
+    return look_up
+
+
+@cache
+def _report_plain_lookup() -> None:
+    inform("the lookup's points need a gradient, so the plain lookup runs, which stores the whole volume")
 
 
 @dataclass

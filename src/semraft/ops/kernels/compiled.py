@@ -23,6 +23,7 @@ from numba.core import event
 from torch import Tensor
 
 from semraft.notices import inform, warn
+from semraft.ops.kernels.cache_stamps import digest_imports
 from semraft.ops.kernels.side_tasks import map_side_by_side, split_rows
 from semraft.ops.kernels.switch import needs_plain
 from semraft.storage.paths import user_path
@@ -33,13 +34,18 @@ REORDERED_SUMS = {"reassoc", "contract", "nsz"}
 
 
 def _decorator(**options: Any) -> Callable[[Callable[..., Any]], Any]:
-    """Return `njit` with these options. It removes the tests' type checks, which Numba cannot compile.
-
-    Numba's cache does not notice a change of the options, so delete the cached kernels after one.
-    """
+    """Return `njit` with these options. It removes the tests' type checks, which Numba cannot compile."""
     # No kernel is called through a C pointer, and its wrapper would lengthen the compilation.
     options["no_cfunc_wrapper"] = True
-    return lambda func: njit(**options)(inspect.unwrap(func))
+
+    def decorate(function: Callable[..., Any]) -> Any:
+        dispatcher: Any = njit(**options)(inspect.unwrap(function))
+        # Numba has no public way to name further sources. With NUMBA_DISABLE_JIT, there is no cache.
+        if index := getattr(getattr(dispatcher, "_cache", None), "_cache_file", None):
+            index._source_stamp = index._source_stamp, digest_imports(function.__module__)
+        return dispatcher
+
+    return decorate
 
 
 kernel = _decorator(cache=True, nogil=True, fastmath=REORDERED_SUMS, error_model="numpy")

@@ -131,6 +131,10 @@ def _shared_between_seeds(run: Run, earlier: Run) -> Iterator[str]:
     # A plugin's function may load pretrained weights, which are the same for every seed.
     parts = [part for plugin in run.environment.get("plugins", []) for part in plugin["parts"]]
     is_custom = f"architecture {run.config.get('model.arch')}" in parts
+    # With one pair, all seeds have the same order. Without augmentation, they have the same batches too.
+    pairs = [dataset.get("pairs") for dataset in run.environment.get("data", {}).get("train", [])]
+    if pairs == [1] and run.fingerprints != earlier.fingerprints:
+        return
     for name, meaning in FINGERPRINTS.items():
         given = name == "initial_weights" and (run.config.get("model.weights") or is_custom)
         own = run.fingerprints.get(name)

@@ -9,6 +9,7 @@ from semraft.results.analysis.steps import at_step
 from semraft.results.diagnosis.record import read_record, until_step
 from semraft.results.diagnosis.rollback import read_rollbacks
 from semraft.results.diagnosis.verdict import judge
+from semraft.runs.schema import edits_of
 from semraft.storage.records import DamagedFile
 
 
@@ -28,7 +29,7 @@ def as_validated_at(run: Run, step: int) -> Run:
 
 def without_later_records(run: Run, step: int) -> Run:
     """Remove the curves, the skipped samples, the extensions and the symptoms that follow a step."""
-    run = _without_later_plugins(run, step)
+    run = _without_later_edits(_without_later_plugins(run, step), step)
     extensions = [entry for entry in run.environment.get("extensions", []) if entry["after_step"] < step]
     if extensions != run.environment.get("extensions", []):
         schedule = schedule_before(run, len(extensions))
@@ -55,6 +56,18 @@ def _without_later_plugins(run: Run, step: int) -> Run:
         plugins = run.environment.get("plugins", [])
         first = {part: plugin for plugin in reversed(plugins) for part in plugin["parts"]}
         kept["plugins"] = [plugin for plugin in plugins if plugin in first.values()]
+    return replace(run, environment=run.environment | kept)
+
+
+def _without_later_edits(run: Run, step: int) -> Run:
+    """Remove the edits of semraft with which a run was resumed later, and their warnings."""
+    first, *others = edits_of(run.environment)
+    later = [entry for entry in others if entry["after_step"] >= step]
+    if not later:
+        return run
+    dated = tuple(f") after step {entry['after_step']}" for entry in later)
+    warnings = [text for text in run.environment.get("warnings", []) if not text.endswith(dated)]
+    kept = {"edits": [first, *(entry for entry in others if entry not in later)], "warnings": warnings}
     return replace(run, environment=run.environment | kept)
 
 

@@ -1,4 +1,4 @@
-"""The differences between what runs have read: their data, their initial weights and their plugins' code."""
+"""The differences between what runs have read: their data, their initial weights and their code."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -14,7 +14,9 @@ from semraft.runs.data_records import (
     training_records,
     validation_record,
 )
+from semraft.runs.schema import edits_of
 from semraft.runs.study_layout import JOBS, read_inputs, study_of
+from semraft.storage.own_code import differing_files
 from semraft.storage.paths import absolute_path
 from semraft.storage.user_code import PluginRecord, changed_files
 
@@ -120,9 +122,26 @@ def version_differences(one: Run, other: Run) -> Iterator[str]:
     weights = one.config.get("model.weights")
     if weights == other.config.get("model.weights") and _have_same_tensors(one, other) is False:
         yield f"the initial weights {weights}"
+    for plugin, its in _same_plugins(one, other):
+        yield from (f"the plugin file {file}" for file in changed_files(plugin, its))
+    yield from (f"semraft's file {file}" for file in _edited_files(one, other))
+
+
+def have_other_code(one: Run, other: Run) -> bool:
+    """Return whether two runs surely differ in their code. Up to 0.10.0, a plugin's comments counted too."""
+    pairs = (pair for pair in _same_plugins(one, other) if all(plugin.get("code") for plugin in pair))
+    return any(changed_files(*pair) for pair in pairs) or any(_edited_files(one, other))
+
+
+def _same_plugins(one: Run, other: Run) -> Iterator[tuple[PluginRecord, PluginRecord]]:
     for plugin, its in product(_plugins(one), _plugins(other)):
         if plugin["name"] == its["name"] or set(plugin["parts"]) & set(its["parts"]):
-            yield from (f"the plugin file {file}" for file in changed_files(plugin, its))
+            yield plugin, its
+
+
+def _edited_files(one: Run, other: Run) -> Iterator[str]:
+    for edits, its in product(edits_of(one.environment), edits_of(other.environment)):
+        yield from differing_files(edits["files"], its["files"])
 
 
 def _plugins(run: Run) -> list[PluginRecord]:

@@ -276,6 +276,8 @@ class Summary(TypedDict):
     by_step: list[StepResult]
     controls: list[ControlResult]
     versions: NotRequired[list[str]]
-    """A sentence for each plugin file and file of initial weights that differs between the runs."""
+    """A sentence for each file of code or of initial weights that differs between the runs."""
     changes: NotRequired[list[str]]
     """How the files of a study differed from those of its runs at its last command."""
+    dead_terms: NotRequired[list[str]]
+    """A line for each run and each of its loss terms that trains nothing."""

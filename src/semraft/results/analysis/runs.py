@@ -246,6 +246,12 @@ def health_of(run: Run) -> Health:
     return Health(run.name, state, min((step for _, step, _ in broken), default=None), tuple(causes))
 
 
+def describe_dead_terms(run: Run) -> list[str]:
+    """Return the evidence of each loss term that the run's verdict finds without a gradient."""
+    symptoms = run.verdict.get("symptoms") or ()
+    return [symptom.get("evidence", "") for symptom in symptoms if symptom["name"] == "dead-term"]
+
+
 def broken_losses(run: Run) -> Iterable[tuple[str, int, int]]:
     """Yield each training loss that was not finite, with the first such step and the number of such steps."""
     logged = run.logged.get("train", {})

@@ -33,7 +33,7 @@ from semraft.results.analysis.metric_names import require_deciding_metric, weigh
 from semraft.results.analysis.outcome import find_outcomes
 from semraft.results.analysis.paired_effects import compare_variant
 from semraft.results.analysis.records import Comparison, Summary, ValidationSet
-from semraft.results.analysis.runs import Run, complete_objects, health_of, load_run
+from semraft.results.analysis.runs import Run, complete_objects, describe_dead_terms, health_of, load_run
 from semraft.results.analysis.steps import compare_each_step, require_step, validated_steps
 from semraft.results.analysis.study_file import (
     DEFAULT_METRIC,
@@ -233,6 +233,7 @@ def compare(
         "by_step": list(compare_each_step(paired, references, _with_same_pairs(runs, list(splits)), metric)),
         "controls": [test.to_json() for test in tests],
         "versions": list(describe_versions(runs).values()),
+        "dead_terms": [f"{run.name}: {text}" for run in runs for text in describe_dead_terms(run)],
     }
     for result, outcome in zip(numbers["verdict"]["results"], outcomes, strict=True):
         pairing = pairings[outcome.variant]

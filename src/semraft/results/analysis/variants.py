@@ -15,6 +15,7 @@ from semraft.config.resumable import PLACES, RESUMABLE_FIELDS
 from semraft.metrics import ALL, METRICS, Metric, metric_name, split_metric_name
 from semraft.results.analysis.inputs import (
     group_versions,
+    have_other_code,
     have_same_validation,
     version_differences,
 )
@@ -48,13 +49,17 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
 
     If the run directories are called NAME-seedK, as in a study, the variant is called NAME. Otherwise it is
     named after its recipe, followed by the differing settings if a recipe was run with several. If one seed
-    was run with several versions of a plugin or of the initial weights, each version is a variant.
+    was run with several versions of a plugin or of the initial weights, each version is a variant. So is
+    each version of the code among different seeds, where the first keeps the name that a study refers to.
     """
     named: dict[str, list[Run]] = {}
     for name, group in _by_settings(runs).items():
         repeated = ((one, other) for one, other in combinations(group, 2) if one.seed == other.seed)
         if any(any(version_differences(*pair)) for pair in repeated):
             named |= {f"{name} version={n}": own for n, own in enumerate(group_versions(group), 1)}
+        elif any(have_other_code(*pair) for pair in combinations(group, 2)):
+            named[name], *others = group_versions(group)
+            named |= {f"{name} version={n}": own for n, own in enumerate(others, 2)}
         else:
             named[name] = group
     return named

@@ -11,10 +11,10 @@ import numpy as np
 from jaxtyping import Bool, Float64, Int64
 
 from semraft.config import RunConfig, load_config
-from semraft.runs.directory import CONFIG, HEALTH, METRICS, PULSE
-from semraft.runs.schema import MetricsLine, StepLine
+from semraft.runs.directory import CONFIG, ENVIRONMENT, HEALTH, METRICS, PULSE
+from semraft.runs.schema import Environment, MetricsLine, StepLine
 from semraft.storage.pickles import accepts_old_pickles
-from semraft.storage.records import DamagedFile, lines_of
+from semraft.storage.records import DamagedFile, lines_of, read_json
 
 Line = dict[str, Any]
 """One line of a .jsonl file, with the key `step` and named values."""
@@ -73,6 +73,8 @@ class Record:
     """The metrics of each validation set."""
     begin: int = 0
     """The step after which the record begins. It is above 0 for a later cycle of an extended run."""
+    without_gradient: tuple[str, ...] = ()
+    """The terms that had a value, but no gradient, in the trial before the first step."""
 
     @property
     def last_step(self) -> int:
@@ -102,6 +104,7 @@ def by_cycle(record: Record) -> Iterator[Record]:
             health=record.health.between(begin + 1, end),
             validation={split: found.between(begin, end) for split, found in record.validation.items()},
             begin=begin,
+            without_gradient=record.without_gradient,
         )
 
 
@@ -115,6 +118,7 @@ def until_step(record: Record, step: int) -> Record:
         pulse=record.pulse.between(0, step),
         health=record.health.between(0, step),
         validation={split: found.between(0, step) for split, found in record.validation.items()},
+        without_gradient=record.without_gradient,
     )
 
 
@@ -163,7 +167,13 @@ class RecordReader:
         if not (run / CONFIG).is_file():
             raise ValueError(f"{run} is not a run: it has no {CONFIG}")
         self._run, self._read_bytes = run, Counter[str]()
-        self._record = Record(config=load_config(run / CONFIG), pulse=series(()), health=series(()))
+        environment = read_json(run / ENVIRONMENT, Environment) if (run / ENVIRONMENT).is_file() else {}
+        self._record = Record(
+            config=load_config(run / CONFIG),
+            pulse=series(()),
+            health=series(()),
+            without_gradient=tuple(environment.get("terms_without_gradient", ())),
+        )
 
     def read(self) -> Record:
         """Return the record so far. A missing file counts as empty."""
@@ -173,8 +183,8 @@ class RecordReader:
         for split in dict.fromkeys(line["split"] for line in scored):
             new = series(line for line in scored if line["split"] == split)
             validation[split] = validation[split] + new if split in validation else new
-        self._record = Record(
-            config=known.config,
+        self._record = replace(
+            known,
             pulse=known.pulse + series(self._new(PULSE, StepLine)),
             health=known.health + series(self._new(HEALTH, StepLine)),
             validation=validation,

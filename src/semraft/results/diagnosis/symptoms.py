@@ -195,24 +195,51 @@ def conflict(record: Record) -> Iterator[Finding]:
             yield Finding("gradient-conflict", int(steps[lines.start]), evidence, term)
 
 
+ZERO_NORM = 1e-12
+
+
 def dead_term(record: Record) -> Iterator[Finding]:
-    """Detect a weighted term whose gradient has become 0 and has stayed so for longer than by chance."""
+    """Detect a weighted term that has lost its gradient, or that has never had one."""
     for term in (chosen.name for chosen in record.config.loss.terms):
-        if term == "occlusion" and "warp-occlusion" in record.config.model.heads:
-            continue  # This head passes no gradient to the flow network, on which the norm is measured.
-        steps, norm = record.health.known(f"gradient_norm_{term}")
-        is_zero = norm < 1e-12
-        place = int(np.flatnonzero(~is_zero).max(initial=-1)) + 1
-        count = len(steps) - place
-        if count < AGAIN:
-            continue
-        # A batch without the term's classes or without ground truth gives no gradient either.
-        until = int(steps[place - 1]) if place else record.last_step
-        _, values = record.pulse.between(0, until).known(f"value_{term}")
-        empty_fracs = [empty.mean() for empty in (is_zero[:place], values == 0) if not empty.all()]
-        if max(empty_fracs, default=0) ** count < FALSE_ALARM:
-            evidence = f"the gradient of {term} is 0 in {count} consecutive measurements"
-            yield Finding("dead-term", int(steps[place]), evidence, term)
+        if found := _find_lost_gradient(record, term) or _find_absent_gradient(record, term):
+            yield found
+
+
+def _find_lost_gradient(record: Record, term: str) -> Finding | None:
+    """Detect a gradient that has become 0 and has stayed so for longer than by chance."""
+    if term == "occlusion" and "warp-occlusion" in record.config.model.heads:
+        return None  # This head passes no gradient to the flow network, on which the norm is measured.
+    steps, norm = record.health.known(f"gradient_norm_{term}")
+    is_zero = norm < ZERO_NORM
+    place = int(np.flatnonzero(~is_zero).max(initial=-1)) + 1
+    count = len(steps) - place
+    if count < AGAIN:
+        return None
+    # A batch without the term's classes or without ground truth gives no gradient either.
+    until = int(steps[place - 1]) if place else record.last_step
+    _, values = record.pulse.between(0, until).known(f"value_{term}")
+    empty_fracs = [empty.mean() for empty in (is_zero[:place], values == 0) if not empty.all()]
+    if max(empty_fracs, default=0) ** count >= FALSE_ALARM:
+        return None
+    evidence = f"the gradient of {term} is 0 in {count} consecutive measurements"
+    return Finding("dead-term", int(steps[place]), evidence, term)
+
+
+def _find_absent_gradient(record: Record, term: str) -> Finding | None:
+    """Detect a term that has trained nothing in a finished run, which may be too short for measurements."""
+    steps = record.config.optim.steps
+    is_finished = steps - record.last_step <= steps // 1000  # A line of pulse.jsonl covers that many steps.
+    _, norm = record.health.known(f"gradient_norm_{term}")
+    _, values, weights = record.pulse.known(f"value_{term}", f"weight_{term}")
+    if record.begin or not is_finished or not weights.any() or (norm >= ZERO_NORM).any():
+        return None
+    if term in record.without_gradient:
+        evidence = f"{term} had no gradient on the first batch, and none was measured later"
+    elif not values.any():
+        evidence = f"{term} was 0 in every step, so it had no gradient: check its class ids and its mask"
+    else:
+        return None
+    return Finding("dead-term", 1, evidence, term)
 
 
 INACTIVE_PCT, INACTIVE_MORE_PCT = 50.0, 20.0

@@ -16,7 +16,7 @@ from semraft.results.analysis.inputs import (
 )
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Summary
-from semraft.results.analysis.runs import Run, broken_losses, have_same_truth, health_of
+from semraft.results.analysis.runs import Run, broken_losses, describe_dead_terms, have_same_truth, health_of
 from semraft.results.analysis.variants import covers_same_pixels, variants
 from semraft.runs.data_records import validation_record
 
@@ -131,6 +131,7 @@ def _about_one(run: Run) -> Iterable[str]:
         since = "" if health.first_step is None else f" since step {health.first_step}"
         likely = f", likely cause: {health.causes[0].name}" if health.causes else ""
         yield f"the run is {health.state}{since}{likely} (see `semraft diagnose`)."
+    yield from (f"a loss term trains nothing: {text}." for text in describe_dead_terms(run))
     yield from (f"{text}." for text in run.verdict.get("rollbacks", []))
     if not run.splits:
         yield "no validation yet."

@@ -68,6 +68,8 @@ class Monitor:
     """The writer of the run's metrics, or None on ranks that do not write."""
     verdict: Verdict | None = field(default=None, init=False)
     backlog: Backlog = field(default_factory=Backlog)
+    copies_gradients: bool = False
+    """Whether the next step may overwrite the parameters' gradients instead of replacing them."""
 
     def __post_init__(self, step: int) -> None:
         self.ranges = ActivationRanges(self.model)
@@ -181,7 +183,7 @@ class Monitor:
             return
         of_update: Callable[[], StepStatistics] = dict
         if result.ending is not StopReason.NOT_FINITE:
-            of_update = self._updates.read(result.gradients.norm, config, result.step)
+            of_update = self._updates.read(result.gradients.norm, config, result.step, self.copies_gradients)
         values: StepStatistics = {}
         self.statistics.append(values)
 

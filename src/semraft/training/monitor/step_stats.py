@@ -115,7 +115,9 @@ class UpdateReader:
         self._parameters = list(model.parameters())
         self._norms = [one for one in model.modules() if isinstance(one, nn.BatchNorm2d | nn.SyncBatchNorm)]
 
-    def read(self, gradient_norm: Tensor, config: RunConfig, step: int) -> Callable[[], StepStatistics]:
+    def read(
+        self, gradient_norm: Tensor, config: RunConfig, step: int, copies_gradients: bool = False
+    ) -> Callable[[], StepStatistics]:
         """Keep what the next step changes, and return a function that computes `update_statistics`."""
         state = next(iter(self._optimizer.state.values()), None)
         seen = torch.zeros(()) if state is None else state["step"].clone()
@@ -123,6 +125,8 @@ class UpdateReader:
         gradients = None
         if config.optim.clip_norm and step % CLIPPED_EVERY == 0:  # Each step has new gradient tensors.
             gradients = [parameter.grad for parameter in self._parameters if parameter.grad is not None]
+            if copies_gradients:
+                gradients = [gradient.clone() for gradient in gradients]
         means = [mean for norm in self._norms if (mean := norm.running_mean) is not None]
         copied_means = torch.cat(means) if means else None
 

@@ -155,6 +155,13 @@ def test_the_list_of_times_beside_kitti_frames_is_read(tmp_path, name, style):
     assert_times(open_pairs([folder], frames_per_s=5.0).pairs, [0, 0.2, 0.4])
 
 
+@pytest.mark.parametrize("first", [0, 1, 50])
+def test_a_list_with_a_line_for_each_frame_starts_at_the_first_frame(tmp_path, first):
+    folder = write_files(tmp_path / "data", [f"{first + n:06}" for n in (0, 1, 2, 4, 5)])
+    (folder / "times.txt").write_text("1\n1.1\n1.21\n1.3\n1.4\n1.52\n\n", "utf-8")
+    assert [pair.duration_s for pair in frame_pairs([folder]).pairs] == pytest.approx([0.1, 0.11, 0.12])
+
+
 @pytest.mark.parametrize(
     "encoder",
     [

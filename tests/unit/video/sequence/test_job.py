@@ -33,6 +33,7 @@ from semraft.video.sequence.options import StreamOptions
 from semraft.video.sequence.pairs import steps
 from semraft.video.sequence.writers import outputs, overlay, tables
 from tests.unit.data.frames.clips import FLOW_PX, frame, write_clip
+from tests.unit.storage.test_own_code import edit_source
 from tests.unit.video.drive.test_drive import film
 from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
 
@@ -238,6 +239,25 @@ def test_a_finished_job_stays_finished_after_an_upgrade(pan, tmp_path, monkeypat
         assert count_calls() == 0
     assert contents(out) == before
     assert [count_calls(restart=True), count_calls()] == [4, 0]
+
+
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
+@pytest.mark.parametrize("version", [semraft.__version__, "9.0"])
+def test_a_finished_job_notices_an_edit_of_the_networks_but_not_of_a_loss(
+    pan, tmp_path, monkeypatch, version
+):
+    def count_calls():
+        network.calls.clear()
+        semraft.predict_files(network, pan, tmp_path / "out")
+        return len(network.calls)
+
+    network = Shift()
+    count_calls()
+    monkeypatch.setattr(semraft, "__version__", version)
+    edit_source(monkeypatch, "losses/smoothness.py")
+    assert count_calls() == 0
+    edit_source(monkeypatch, "models/correlation.py")
+    assert [count_calls(), count_calls()] == [4, 0]
 
 
 @pytest.mark.parametrize("change", ["option", "weights", "frames", "file", "unfinished"])

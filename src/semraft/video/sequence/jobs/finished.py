@@ -87,6 +87,8 @@ def find_finished(
                 maker = "semraft {} (method {}, torch {})".format(*versions_of(stored))
                 return FinishedJob(key, progress, maker, is_certain=True)
             continue
+        if identity.edits:
+            continue
         finished_s = (folder / PROGRESS).stat().st_mtime
         if older := match_older_job(key, stored, finished_s, now, identity, clip, options, settings, source):
             job = FinishedJob(key, progress, f"semraft {older.version}", older.is_certain)

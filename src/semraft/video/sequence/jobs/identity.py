@@ -10,7 +10,7 @@ import torch
 import semraft
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import NetworkIdentity
-from semraft.inference.identity.requests import USER_PARTS, Request, as_stored
+from semraft.inference.identity.requests import EDITS, USER_PARTS, Request, as_stored
 from semraft.inference.objects import ObjectSource
 from semraft.inference.objects.file_source import FileSource
 from semraft.inference.revision import METHOD_REVISION
@@ -68,7 +68,7 @@ def describe_job(
         "track": None if clip.found.video is None else clip.found.video.track,
     }
     calibration = "" if options.stated_lenses else digest_calibration(clip)
-    others = {USER_PARTS: identity.user_parts, "calibration": calibration}
+    others = {USER_PARTS: identity.user_parts, "calibration": calibration, EDITS: dict(identity.edits)}
     request = {
         **frames,
         **others,
