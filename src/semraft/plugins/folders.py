@@ -14,6 +14,8 @@ from pathlib import Path
 ADDED_FOLDERS: dict[Path, list[str]] = {}
 """The folders that each plugin's file has put on `sys.path`. A worker gets them together with that path."""
 _seen_path: list[str] = []
+_first_paths: dict[Path, set[str]] = {}
+"""The folders of `sys.path` when each plugin's file first ran."""
 
 
 class Folders:
@@ -26,6 +28,7 @@ class Folders:
     def __init__(self, file: Path, package: str = "") -> None:
         self._file = file
         self.own = {str(file.parents[len(package.split(".")) if package else 0])}
+        self._newer: set[str] = set()
 
     @contextmanager
     def adding_again(self) -> Iterator[None]:
@@ -36,6 +39,9 @@ class Folders:
                 sys.path.remove(entries[0])
                 removed.append(folder)
         ADDED_FOLDERS[self._file] = []
+        present = set(map(folder_of, _entries(sys.path)))
+        # An edit must not swap a neighbor for a module of a folder that has joined the path since.
+        self._newer = present - _first_paths.setdefault(self._file, present)
         _seen_path[:] = sys.path
         try:
             yield
@@ -60,7 +66,7 @@ class Folders:
     def rivals(self) -> set[str]:
         """Return the folders that this plugin's folders precede: the working directory and other plugins'."""
         others = {folder for file, added in ADDED_FOLDERS.copy().items() for folder in (file.parent, *added)}
-        folders = {folder_of(""), *map(str, others)} - self.own - _linked_folders()
+        folders = {folder_of(""), *map(str, others), *self._newer} - self.own - _linked_folders()
         return {folder for folder in folders if not is_site_folder(folder)}
 
     def search_path(self, name: str, path: Iterable[str]) -> list[str]:
@@ -104,8 +110,8 @@ def folder_of(entry: str, levels_up: int = 0) -> str:
 
 def root_of(name: str, spec: ModuleSpec) -> str | None:
     """Return the folder of `sys.path` in which a module was found, or None if it has no file or folder."""
-    places = list(spec.submodule_search_locations or ()) or [spec.has_location and spec.origin]
-    return folder_of(places[0], name.count(".") + 1) if isinstance(places[0], str) else None
+    place = next(iter(spec.submodule_search_locations or ()), spec.origin if spec.has_location else None)
+    return folder_of(place, name.count(".") + 1) if isinstance(place, str) else None
 
 
 @cache
@@ -130,4 +136,6 @@ def _entries(path: Iterable[object]) -> list[str]:
     return [entry for entry in path if isinstance(entry, str)]  # Python ignores a `Path`.
 
 
-_real_path = cache(os.path.realpath)
+@cache
+def _real_path(path: str) -> str:
+    return os.path.realpath(path)

@@ -34,7 +34,8 @@ class Neighborhood:
         self.namesakes = Namesakes(self.code)
         self.specs: dict[str, ModuleSpec] = {}
         """The neighbors that were imported for the plugin, or that it shares with other code."""
-        self._shared: set[str] = set()
+        self.shared: set[str] = set()
+        """The neighbors that other code has imported, or may import before the plugin's functions do."""
 
     def run(self, module: ModuleType) -> None:
         """Run the plugin's file as the body of a module."""
@@ -64,15 +65,20 @@ class Neighborhood:
     def forget_modules(self) -> None:
         """Remove the plugin's modules from `sys.modules`, and the shared ones that an edit affects."""
         outdated = self.code.outdated_files()
-        for name, spec in sorted(self.specs.items()):
-            is_affected = name not in self._shared or file_of(spec) in outdated
-            if is_affected and getattr(sys.modules.get(name), "__spec__", None) is spec:
+        for name in sorted({*self.specs, *self.shared}):
+            if (spec := getattr(sys.modules.get(name), "__spec__", None)) is None:
+                continue
+            is_affected = file_of(spec) in outdated if name in self.shared else spec is self.specs[name]
+            if is_affected:
                 for member in family_of(name):
                     del sys.modules[member]
                 package, _, child = name.rpartition(".")
                 getattr(sys.modules.get(package), "__dict__", {}).pop(child, None)
             elif spec.loader_state is self:
                 spec.loader_state = None
+        for name in self.shared:  # A later import of these names is current.
+            self.specs.pop(name, None)
+        self.shared.clear()
 
     def _record(self) -> None:
         """Read the neighbors, including those that functions will import, and warn of the hidden ones."""
@@ -82,8 +88,7 @@ class Neighborhood:
         for spec in list(self.specs.values()):  # `import_module` names a module in no statement.
             found |= self.code.follow_imports(file_of(spec), spec.parent or "", self.prepare)
         for name, spec in found.items():
-            is_imported = name in sys.modules and spec.has_location
-            if is_imported and name not in self.specs and folders.is_users(name, spec):
+            if spec.has_location and name not in self.specs and folders.is_users(name, spec):
                 self._share(name, spec)
             own = None if "." in name or name in ("semraft", file.stem) else folders.find_own(name, sys.path)
             if own and own.origin and root_of(name, spec) not in folders.own:
@@ -91,9 +96,11 @@ class Neighborhood:
                 warn(f"{own.origin} is not imported, because Python finds {first} first: rename it")
 
     def _share(self, name: str, spec: ModuleSpec) -> None:
-        """Record a neighbor that other code has imported."""
+        """Record a neighbor that the plugin has not imported itself."""
+        self.shared.add(name)
+        if name not in sys.modules:
+            return
         self.specs[name] = spec
-        self._shared.add(name)
         if spec.loader_state is None and _was_edited_after_import(spec):
             self.code.stale.add(file_of(spec))
         if not isinstance(spec.loader, _Loader):
@@ -123,6 +130,7 @@ class _Finder:
             return next(filter(None, (finder.find_spec(name, path) for finder in later)), None)
         if spec is not None and folders.is_users(name, spec):
             plugin.specs[name] = spec
+            plugin.shared.discard(name)
             spec.loader_state = plugin
             if isinstance(spec.loader, SourceFileLoader):
                 spec.loader = _Loader(name, spec.loader.path)

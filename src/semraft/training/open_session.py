@@ -97,9 +97,9 @@ def open_session(
         with by_all(processes):
             if prepared.first is not None:
                 dead = try_plugin_parts(prepared.state, prepared.first.batch, prepared.config)
-                prepared = replace(prepared, without_gradient=dead)
                 try_shares(prepared.state, prepared.first.batch, prepared.config)
                 try_validation_pair(prepared.state, prepared.validation, prepared.config)
+                prepared = replace(prepared, without_gradient=dead)
         with by_all(processes):  # Nothing is written until every process has passed its checks.
             if processes.is_main and not is_locked:
                 held.enter_context(lock_run(run))

@@ -54,6 +54,15 @@ def test_an_edit_between_the_scripts_import_and_the_first_use_takes_effect(monke
     assert import_plugin(write("fork/plugin.py", "from fork_net import VALUE")).module.VALUE == 2
 
 
+def test_an_edit_takes_effect_if_the_script_imports_the_neighbor_before_a_function_does():
+    write_fork(1)
+    file = write("fork/plugin.py", "def value():\n    from fork_net import VALUE\n    return VALUE")
+    import_plugin(file)
+    importlib.import_module("fork_net")
+    write_fork(2)
+    assert import_plugin(file).module.value() == 2
+
+
 def test_an_edit_reaches_both_plugins_that_share_a_neighbor():
     plugins = [write(f"{name}/plugin.py", f"{GUARD}from fork_net import VALUE") for name in ("a", "b")]
     for value in (1, 2):

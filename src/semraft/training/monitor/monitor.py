@@ -74,7 +74,7 @@ class Monitor:
     def __post_init__(self, step: int) -> None:
         self.ranges = ActivationRanges(self.model)
         self._reader: RecordReader | None = None
-        self._named_causes: set[str] = set()
+        self._named_causes: set[tuple[str, str]] = set()
         self._unreported: deque[Verdict] = deque()
         self._first_step = step + 1
         self._began_s, self._spent_s = time.perf_counter(), 0.0
@@ -133,9 +133,9 @@ class Monitor:
             self._warn_of(self._unreported.popleft())
 
     def _warn_of(self, verdict: Verdict) -> None:
-        for cause in verdict.causes:
-            if cause.name not in self._named_causes:
-                self._named_causes.add(cause.name)
+        for cause in (*verdict.causes, *verdict.symptoms_named("dead-term")):
+            if (cause.name, cause.term) not in self._named_causes:
+                self._named_causes.add((cause.name, cause.term))
                 what = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
                 warn(f"{what} ({shell_command('semraft', 'diagnose', self.run)})")
                 asked = self.config.when_worse
