@@ -69,12 +69,14 @@ class Monitor:
     """The writer of the run's metrics, or None on ranks that do not write."""
     verdict: Verdict | None = field(default=None, init=False)
     backlog: Backlog = field(default_factory=Backlog)
+    copies_gradients: bool = False
+    """Whether the next step may overwrite the parameters' gradients instead of replacing them."""
 
     def __post_init__(self, step: int) -> None:
         self.ranges = ActivationRanges(self.model)
         self._masks = MaskSamples(self.model)
         self._reader: RecordReader | None = None
-        self._named_causes: set[str] = set()
+        self._named_causes: set[tuple[str, str]] = set()
         self._unreported: deque[Verdict] = deque()
         self._first_step = step + 1
         self._began_s, self._spent_s = time.perf_counter(), 0.0
@@ -133,9 +135,9 @@ class Monitor:
             self._warn_of(self._unreported.popleft())
 
     def _warn_of(self, verdict: Verdict) -> None:
-        for cause in verdict.causes:
-            if cause.name not in self._named_causes:
-                self._named_causes.add(cause.name)
+        for cause in (*verdict.causes, *verdict.symptoms_named("dead-term")):
+            if (cause.name, cause.term) not in self._named_causes:
+                self._named_causes.add((cause.name, cause.term))
                 what = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
                 warn(f"{what} ({shell_command('semraft', 'diagnose', self.run)})")
                 asked = self.config.when_worse
@@ -184,7 +186,7 @@ class Monitor:
             return
         of_update: Callable[[], StepStatistics] = dict
         if result.ending is not StopReason.NOT_FINITE:
-            of_update = self._updates.read(result.gradients.norm, config, result.step)
+            of_update = self._updates.read(result.gradients.norm, config, result.step, self.copies_gradients)
         values: StepStatistics = {}
         self.statistics.append(values)
 
