@@ -20,7 +20,9 @@ from semraft.evaluation.validate import Validation
 from semraft.extras import install_command
 from semraft.losses.shares import never_acting
 from semraft.losses.terms import TERMS
-from semraft.models.network import get_architecture, get_class_list
+from semraft.models.network import get_class_list
+from semraft.models.raft import RAFT
+from semraft.models.sea_raft import SeaRAFT
 from semraft.models.training_history import history_of, history_of_run
 from semraft.notices import inform, option, warn
 from semraft.ops.class_lists import class_records, has_other_ids
@@ -341,7 +343,7 @@ def _add_setup(
     for name in terms_on_frozen_encoder(config):
         frozen = option("model.freeze", "features")
         record["warnings"].append(f"loss term {name!r} has no gradient with {frozen}, so it trains nothing")
-    if not get_architecture(state.model).builder:
+    if not isinstance(state.model, RAFT | SeaRAFT):
         record["warnings"].append(
             f"network {state.model.arch!r} is not RAFT: the checks of correlation_abs_max, hidden_abs_max "
             "and inactive_context_pct are skipped"
