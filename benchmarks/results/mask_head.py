@@ -1,10 +1,10 @@
 """Test whether V1 and `half-softmax` collapse a mask head with the original study's batch and crop.
 
-    python -m benchmarks.results.mask_head FOLDER --store
-    python -m benchmarks.results.mask_head FOLDER --batch 1 --pan-px 60 --store
+    python -m benchmarks.results.mask_head FOLDER --weights raft-small.pth --store
+    python -m benchmarks.results.mask_head FOLDER --weights raft-small.pth --batch 1 --pan-px 60 --store
 
-Only a head of RAFT large's width is trained, on the hidden states and the coarse flow of the included RAFT
-small in the procedural world. FOLDER keeps these. The learning rate is constant, and the run ends when the
+Only a head of RAFT large's width is trained, on the hidden states and the coarse flow of a RAFT small in
+the procedural world. FOLDER keeps these. The learning rate is constant, and the run ends when the
 sum of its rates equals the original study's at step 55,000, or when the weights have collapsed.
 `--store` adds the curves to docs/results/mask_head.json, and docs/divergence.md has the conclusions.
 """
@@ -54,9 +54,9 @@ class Crop(NamedTuple):
 
 
 @torch.no_grad()
-def compute_crops(split: str, scenes: int) -> list[Crop]:
-    """Run the included network on two crops of each scene, and keep what it would upsample."""
-    network = semraft.load("small").eval()
+def compute_crops(weights: str, split: str, scenes: int) -> list[Crop]:
+    """Run a RAFT small on two crops of each scene, and keep what it would upsample."""
+    network = semraft.load(weights).eval()
     states = []
     network.update_block.register_forward_hook(lambda _, inputs, outputs: states.append((inputs, outputs)))
     world = semraft.open_dataset("world", split=split, size=FRAME)
@@ -112,38 +112,37 @@ def score(head: MaskHead, crops: Sequence[Crop]) -> dict[str, float]:
     return {name: round(value.item(), 4) for name, value in found.items()}
 
 
-def prepare(folder: Path) -> tuple[list[Crop], list[Crop], MaskHead]:
+def prepare(folder: Path, weights: str) -> tuple[list[Crop], list[Crop], MaskHead]:
     """Return the training crops, the held-out crops, and a head that has learned in float32 without V1."""
     torch.manual_seed(0)
     head = MaskHead(96, 256)
     file = folder / "prepared.pt"
     if not file.exists():
-        training = compute_crops("train", TRAINING_SCENES)
-        held_out = compute_crops("val", HELD_OUT_SCENES)
+        training = compute_crops(weights, "train", TRAINING_SCENES)
+        held_out = compute_crops(weights, "val", HELD_OUT_SCENES)
         optimizer = torch.optim.AdamW(head.parameters())
         for step in range(WARM_UP_STEPS):
             optimizer.param_groups[0]["lr"] = 3e-3 * (1 - step / WARM_UP_STEPS)
             take_step(head, optimizer, [training[torch.randint(len(training), ())]], upsample_convex, v1=0)
         folder.mkdir(parents=True, exist_ok=True)
         torch.save(([*map(tuple, training)], [*map(tuple, held_out)], head.state_dict()), file)
-    training, held_out, weights = torch.load(file, mmap=True)
-    head.load_state_dict(weights)
+    training, held_out, state = torch.load(file, mmap=True)
+    head.load_state_dict(state)
     return [Crop(*crop) for crop in training], [Crop(*crop) for crop in held_out], head
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("folder", type=Path)
+    parser.add_argument("--weights", required=True, help="the RAFT small whose states a new FOLDER gets")
     parser.add_argument("--rate", type=float, default=2e-3, help="the learning rate")
     parser.add_argument("--batch", type=int, default=STUDY.optim.batch)
     parser.add_argument("--pan-px", type=float, default=0.0, help="the deviation of an added, random pan")
-    parser.add_argument("--softmax", choices=("float16", "float32"), default="float16")
     parser.add_argument("--store", action="store_true")
     options = parser.parse_args()
     keep_freed_memory()
     torch.set_flush_denormal(True)  # Collapsed weights would otherwise be slow to compute.
-    training, held_out, head = prepare(options.folder)
-    upsample = upsample_with_half_softmax if options.softmax == "float16" else upsample_convex
+    training, held_out, head = prepare(options.folder, options.weights)
     optimizer = torch.optim.AdamW(head.parameters(), options.rate, weight_decay=STUDY.optim.weight_decay)
     steps = math.ceil(SUMMED_RATE / options.rate / SCORES) * SCORES
     motion_px = torch.cat([crop.truth.norm(dim=1)[crop.valid] for crop in training]).mean().item()
@@ -157,9 +156,10 @@ def main() -> None:
             if step == steps or curve[-1][TOP_WEIGHT] > COLLAPSED_WEIGHT:
                 break
         drawn = torch.randint(len(training), (options.batch,)).tolist()
-        take_step(head, optimizer, [with_pan(training[at], options.pan_px) for at in drawn], upsample, v1=1)
+        batch = [with_pan(training[at], options.pan_px) for at in drawn]
+        take_step(head, optimizer, batch, upsample_with_half_softmax, v1=1)
     if options.store:
-        settings = {name: getattr(options, name) for name in ("rate", "batch", "pan_px", "softmax")}
+        settings = {name: getattr(options, name) for name in ("rate", "batch", "pan_px")}
         stored = json.loads(RESULTS.read_text("utf-8")) if RESULTS.exists() else []
         runs = [run for run in stored if run["settings"] != settings]
         minutes = round((time.process_time() - began_s) / 60, 1)

@@ -49,9 +49,9 @@ def draw_flows(panels: list[Axes], study: Path, number: int) -> None:
         network = semraft.load(file, plugins=[collapse.__file__])
         flows[f"{when} the collapse, at step {step}"] = semraft.predict(network, pair.image1, pair.image2)
     center = np.median(pair.flow[CLOSE_UP], axis=(0, 1))
-    max_px = np.percentile(np.linalg.norm(pair.flow[CLOSE_UP] - center, axis=-1), 95)
+    max_px = max(np.linalg.norm(flow[CLOSE_UP] - center, axis=-1).max() for flow in flows.values())
     for axes, (title, flow) in zip(panels, flows.items(), strict=True):
-        axes.imshow(semraft.flow_to_image((flow - center)[CLOSE_UP], max_px), interpolation="nearest")
+        axes.imshow(semraft.flow_to_image((flow - center)[CLOSE_UP], max_px=max_px), interpolation="nearest")
         axes.set_title(title, fontsize=10)
         axes.set_axis_off()
 
