@@ -20,7 +20,7 @@ REMEDY = "convert the mask to float32 before its softmax: mask.float().softmax(.
 COLLAPSED_WEIGHT = 0.9
 """The mean of each pixel's largest weight above which the flow consists of blocks. Bilinear weights have
 0.56."""
-MIN_RISE = 2.0
+MIN_RISE = 1.2
 MIN_RISE_FRAC = 0.5
 """In a runaway, the mean logit rises by MIN_RISE and by this fraction of the earlier top logit, because the
 size of healthy logits differs between networks."""
@@ -41,6 +41,8 @@ def upsampling_collapse(record: Record) -> Check | None:
     if runaway is None and collapse is None:
         text = f"the upsampling's largest weight averages at most {weight.max():.2f}, without a runaway"
         return Check(text, is_conclusive=len(steps) >= MIN_LINES)
+    if runaway is None and mean[collapse] < mean[0]:
+        return None  # Large updates saturate the mask too, but a rounded softmax never lowers the logits.
     parts = []
     if runaway is not None:
         before = earlier[runaway]

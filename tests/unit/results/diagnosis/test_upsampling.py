@@ -73,7 +73,7 @@ def test_a_long_run_is_stopped_only_once_its_error_has_risen():
     ("mean_logit", "spread"),
     [
         pytest.param(lambda step: 500.0 + step % 7, 2.0, id="large"),
-        pytest.param(lambda step: 0.1 * step, 2.0, id="growing slowly"),
+        pytest.param(lambda step: 0.05 * step, 2.0, id="growing slowly"),
         pytest.param(lambda step: -runaway(step), 2.0, id="falling"),
         pytest.param(lambda step: 5.0 * (step > ONSET), 40.0, id="small beside the top logit"),
     ],
@@ -85,6 +85,10 @@ def test_other_logits_are_no_finding(mean_logit, spread):
 def test_weights_that_were_collapsed_from_the_start_are_named():
     (cause,) = judge(made(with_logits(pulse(), lambda step: 900.0, collapse_step=0))).causes
     assert cause.name == NAME
+
+
+def test_weights_that_saturate_while_the_logits_fall_are_not_blamed_on_the_softmax():
+    assert not judge(made(with_logits(pulse(), lambda step: -runaway(step), ONSET))).causes
 
 
 def test_a_wrong_learning_rate_that_came_first_keeps_the_blame():
