@@ -58,6 +58,7 @@ def evaluate(
     json: PathName = "",
     per_sample: PathName = "",
     classes: ScoredClasses = "auto",
+    car_shape: bool = True,
 ) -> Any:
     """Score networks, classical methods or flow files on a dataset, as `semraft evaluate` does.
 
@@ -99,6 +100,7 @@ def evaluate(
         per_sample: Write one row per pair to this CSV file.
         classes: The classes on which a decoder is scored. "auto" matches its classes with the dataset's
             classes, and "common" converts both to the twelve common classes.
+        car_shape: Give each near car among the objects the flow of a car's shape.
 
     Returns:
         An `Evaluation`, whose `metrics` holds the pooled scores, such as "epe" in pixels and "fl" in percent,
@@ -153,6 +155,7 @@ def evaluate(
             progress=progress,
             classes=classes,
             files=files,
+            car_shape=car_shape,
         )
     first = next(iter(results.values()))
     if first.skipped and isinstance(dataset, str):

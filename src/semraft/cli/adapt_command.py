@@ -17,7 +17,7 @@ from semraft.cli.camera_options import (
     Intrinsics,
     Track,
 )
-from semraft.cli.frame_options import Every, FrameRange, ObjectFlags, object_options, video_cut
+from semraft.cli.frame_options import CarShape, Every, FrameRange, ObjectFlags, object_options, video_cut
 from semraft.cli.options import Device, LabelTable
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
 from semraft.system.quoting import shell_command
@@ -49,6 +49,7 @@ def adapt(
     camera_height: CameraHeight = None,
     frames_per_s: FramesPerS = None,
     track: Track = None,
+    car_shape: CarShape = True,
 ) -> None:
     """Fine-tune a network on your drives, without ground truth.
 
@@ -95,6 +96,7 @@ def adapt(
         camera_height=camera_height,
         frames_per_s=frames_per_s,
         track=track,
+        car_shape=car_shape,
     )
     if result.held_out_fl is None or result.synthetic_fl is None:
         print(f"targets: {out / TARGETS}")

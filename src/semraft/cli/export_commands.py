@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 
 from tyro.conf import FlagCreatePairsOff, Positional, arg
 
-from semraft.cli.frame_options import ObjectFlags, Objects, object_options
+from semraft.cli.frame_options import CarShape, ObjectFlags, Objects, object_options
 from semraft.cli.options import Arch, Device, Finish, Kernels, LabelTable, MaxSide, NumUpdates, Weights
 from semraft.config.data import require
 from semraft.config.label_models import DETECTOR, MASK_MODEL, LabelModel, MaskModel, ObjectReading
@@ -117,6 +117,7 @@ def submit(
     mask_model: MaskModel = MASK_MODEL,
     reading: ObjectFlags = ObjectReading(),
     kernels: Kernels = "auto",
+    car_shape: CarShape = True,
 ) -> None:
     """Predict the flow of a benchmark's test frames and write it in the format of its server.
 
@@ -145,7 +146,12 @@ def submit(
     call = benchmark, network, root, out, num_updates, start, partial
     with use_kernels(kernels):
         count = write_submission(
-            *call, finish=finish, objects=objects, object_options=options, max_side=max_side
+            *call,
+            finish=finish,
+            objects=objects,
+            object_options=options,
+            max_side=max_side,
+            car_shape=car_shape,
         )
     print(f"submission: {out} ({count} files) for {identify_benchmark(benchmark, root)}")
     if packer := packing_command(benchmark, out):

@@ -37,6 +37,13 @@ Fast = Annotated[
         "are not rigid. On driving scenes this is several times as fast and nearly as accurate."
     ),
 ]
+CarShape = Annotated[
+    bool,
+    arg(
+        help="Each near car among --objects gets the flow of a car's shape. --no-car-shape uses only the "
+        "objects' outlines."
+    ),
+]
 ObjectFlags = Annotated[ObjectReading, arg(name="")]
 
 

@@ -8,7 +8,7 @@ import tyro
 from tyro.conf import Positional
 
 from semraft.cli import fast_imports
-from semraft.cli.frame_options import Fast, ObjectFlags, object_options
+from semraft.cli.frame_options import CarShape, Fast, ObjectFlags, object_options
 from semraft.cli.options import (
     Arch,
     DatasetName,
@@ -59,6 +59,7 @@ def evaluate(
     reading: ObjectFlags = ObjectReading(),
     kernels: Kernels = "auto",
     classes: ScoredClasses = "auto",
+    car_shape: CarShape = True,
 ) -> None:
     """Score checkpoints, classical methods or existing flow files on a dataset.
 
@@ -129,6 +130,7 @@ def evaluate(
             max_side=max_side,
             classes=classes,
             files=files,
+            car_shape=car_shape,
         )
     if per_sample == STANDARD_OUTPUT:  # The rows do not hold the table's warnings.
         print(evaluate_command.table(evaluations), file=sys.stderr)

@@ -23,6 +23,7 @@ from semraft.cli.camera_options import (
 )
 from semraft.cli.frame_options import (
     MAX_LINES,
+    CarShape,
     Every,
     Fast,
     FrameRange,
@@ -112,6 +113,7 @@ def predict(
     ray: Annotated[str, arg(metavar="ADDRESS")] = "",
     against: Annotated[str, arg(metavar="WEIGHTS")] = "",
     average_classes: bool = True,
+    car_shape: CarShape = True,
 ) -> int:
     """Predict the flow of two images, a folder of frames, or videos.
 
@@ -168,6 +170,7 @@ def predict(
             max_side=max_side,
             independent=independent,
             average_classes=average_classes,
+            car_shape=car_shape,
             **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera),
             field_of_view=field_of_view,
             fisheye=fisheye,

@@ -50,7 +50,7 @@ ADVANCED = {
     "video": ("track", "chapters", "independent", "average-classes"),
     "objects": (
         *("object-classes", "min-score", "model", "mask-model", "detect-every"),
-        *("objects-format", "objects-start", "objects-step", "label-table"),
+        *("objects-format", "objects-start", "objects-step", "label-table", "car-shape"),
     ),
     "camera": ("intrinsics", "field-of-view", "fisheye", "mask"),
 }

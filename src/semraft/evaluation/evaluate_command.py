@@ -80,6 +80,7 @@ def score(
     progress: bool = True,
     classes: ScoredClasses = "auto",
     files: ScoreFiles = NO_FILES,
+    car_shape: bool = True,
 ) -> dict[str, Evaluation]:
     """Score networks, baselines and a folder of flow files on the same pairs, and list the skipped pairs.
 
@@ -153,7 +154,12 @@ def score(
             option("objects") if objects else "",
         )
         own[name] = resolve_settings(
-            network, *options, fast=fast, needs_geometry=needs_geometry, max_side=max_side
+            network,
+            *options,
+            fast=fast,
+            needs_geometry=needs_geometry,
+            max_side=max_side,
+            car_shape=car_shape,
         )
     if not networks:
         _warn_of_network_options(num_updates, precision, start, fast, max_side)
@@ -181,12 +187,12 @@ def score(
     for name, method in methods.items():
         if name not in networks:
             predict = baseline(str(method), dataset, indices, damaged)
-            evaluations[name] = score_other_method(scored, predict, finish, source)
+            evaluations[name] = score_other_method(scored, predict, finish, source, car_shape)
             continue
         network, used = networks[name], settings[name]
         its_objects = decoders.get(name, source)
         predict = predictor_with(network, used, its_objects)
-        evaluation = score_with_finish(scored, predict, used.finish, its_objects)
+        evaluation = score_with_finish(scored, predict, used.finish, its_objects, car_shape)
         scenes = [row["scene"] for row in evaluation.per_sample]
         evaluations[name] = replace(
             evaluation,
@@ -203,7 +209,7 @@ def score(
         )
     if of_files is not None:  # The folder may have the same name as a baseline.
         name = f"{flow}/" if str(flow) in evaluations else str(flow)
-        evaluations[name] = score_other_method(scored, of_files, finish, source)
+        evaluations[name] = score_other_method(scored, of_files, finish, source, car_shape)
     return evaluations
 
 

@@ -11,6 +11,7 @@ import torch
 
 from semraft.config.label_models import warn_of_untracked, warn_of_unused
 from semraft.evaluation.evaluate import Evaluation, Predict
+from semraft.geometry.types import SceneOptions
 from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.finishing import apply_finish, split_objects
 from semraft.inference.objects import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
@@ -61,15 +62,18 @@ def open_sample_objects(
     )
     warn_of_untracked(source.skipped, paths.values())
     # A model takes seconds for each frame, and several checkpoints are scored on the same frames.
-    compressed: dict[str, tuple[bytes, tuple[str, ...] | None]] = {}
+    compressed: dict[str, tuple[bytes, Instances]] = {}
 
     def objects_of(sample: FlowSample) -> Instances:
         if sample.id not in compressed:
             found = source.instances(paths[sample.id], sample.image1)
-            compressed[sample.id] = zlib.compress(found.ids.tobytes(), 1), found.classes
-        content, classes = compressed[sample.id]
+            compressed[sample.id] = (
+                zlib.compress(found.ids.tobytes(), 1),
+                replace(found, ids=np.zeros((0, 0), np.int32)),
+            )
+        content, details = compressed[sample.id]
         ids = np.frombuffer(bytearray(zlib.decompress(content)), np.int32)
-        return Instances(ids.reshape(sample.valid.shape), classes)
+        return replace(details, ids=ids.reshape(sample.valid.shape))
 
     return SampleObjects(objects_of, source.description, source)
 
@@ -85,7 +89,11 @@ def decoder_objects(network: FlowNetwork, settings: Settings, options: ObjectOpt
 
 
 def score_with_finish(
-    score: Callable[[Predict], Evaluation], predict: Predict, finish: Finish, objects: SampleObjects | None
+    score: Callable[[Predict], Evaluation],
+    predict: Predict,
+    finish: Finish,
+    objects: SampleObjects | None,
+    car_shape: bool = True,
 ) -> Evaluation:
     """Score a predictor that does its own post-processing, and record the objects and the unrefined pairs."""
     unrefined: list[str] = []
@@ -100,11 +108,16 @@ def score_with_finish(
     result = score(counted)
     if objects and objects.source:
         objects.source.finish()
-    return replace(result, finish=finish, objects=objects and objects.description, unrefined=tuple(unrefined))
+    description = objects and objects.description + ("" if car_shape else ", without a car's shape")
+    return replace(result, finish=finish, objects=description, unrefined=tuple(unrefined))
 
 
 def score_other_method(
-    score: Callable[[Predict], Evaluation], predict: Predict, finish: Finish, objects: SampleObjects | None
+    score: Callable[[Predict], Evaluation],
+    predict: Predict,
+    finish: Finish,
+    objects: SampleObjects | None,
+    car_shape: bool = True,
 ) -> Evaluation:
     """Score a baseline or flow files. Their flow is post-processed only on request."""
     chosen = resolve_finish(finish, "none", option("objects") if objects else "")
@@ -117,10 +130,11 @@ def score_other_method(
         known = np.isfinite(flow).all(axis=2, keepdims=True)
         complete = np.where(known, flow, np.float32(0))
         ids, hints = split_objects(objects and objects.objects_of(sample))
+        options = SceneOptions(car_shape=car_shape)
         found = apply_finish(
-            sample.image1, sample.image2, Estimate(flows=[complete]), complete, chosen, ids, hints
+            sample.image1, sample.image2, Estimate(flows=[complete]), complete, chosen, ids, hints, options
         )
         # A pixel without flow in its file still counts as an error.
         return replace(found, flows=[np.where(known, found.flows[-1], flow)])
 
-    return score_with_finish(score, finished, chosen, objects)
+    return score_with_finish(score, finished, chosen, objects, car_shape)

@@ -72,6 +72,7 @@ def write_submission(
     objects: str = "",
     object_options: ObjectOptions = ObjectOptions(),
     max_side: int | None = None,
+    car_shape: bool = True,
 ) -> int:
     """Predict the flow of a benchmark's test frames, write the files, and return their number.
 
@@ -88,6 +89,7 @@ def write_submission(
         finish: The post-processing, as for `predict`.
         objects: "detect", "decoder", or the files of the objects. It implies the finish "rigid".
         max_side: The working resolution, as for `predict`.
+        car_shape: Give each near car among the objects the flow of a car's shape.
 
     Raises:
         ValueError: If the test set is incomplete, `out` is of the wrong kind or holds another submission,
@@ -106,7 +108,9 @@ def write_submission(
     followed = _find_warm_starts(benchmark, model, wanted) if start == "previous" else {}
     cold_start: NamedStart = model.validation_start if start == "previous" else start
     finish = resolve_finish(finish, model.validation_finish, option("objects") if objects else "")
-    settings = resolve_settings(model, num_updates, start=cold_start, finish=finish, max_side=max_side)
+    settings = resolve_settings(
+        model, num_updates, start=cold_start, finish=finish, max_side=max_side, car_shape=car_shape
+    )
     source = None
     if objects:
         every = dict.fromkeys(path for pair in wanted for path in (pair.image1, pair.image2))
@@ -144,6 +148,7 @@ def write_submission(
             finish=finish,
             max_side=max_side,
             objects=source.instances(image1, frame1) if source else None,
+            car_shape=car_shape,
         )
         if not np.isfinite(flow).all():
             raise ValueError(f"the flow of {image1} is NaN or infinite: these weights have diverged")

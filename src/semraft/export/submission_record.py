@@ -36,6 +36,7 @@ def method_entries(model: FlowNetwork, settings: Settings, is_warm: bool) -> Req
             "start": "previous" if is_warm else settings.start,
             "finish": settings.finish,
             "max_side": settings.max_side,
+            **({} if settings.car_shape else {"car_shape": False}),  # Earlier releases lack this entry.
         },
         "settings of the weights": [model.validation_precision, settings.start, settings.network_pixels],
         "number of iterations": "short pass" if settings.short_pass else "full",

@@ -140,6 +140,10 @@ class Hints:
     """The name of each labeled object's class, starting with object 1. It is empty if they have none."""
     cars: CarMemory | None = None
     """The fitted cars of a sequence."""
+    regions: frozenset[int] = frozenset()
+    """The labeled objects that are connected regions of a class, and so may hold several instances."""
+    possible_cars: frozenset[int] = frozenset()
+    """The labeled objects that a duplicate detection or an earlier frame has called a car."""
 
     def cropped(self, rows: slice, columns: slice) -> "Hints":
         """Return the hints for a part of the images."""

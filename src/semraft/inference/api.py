@@ -55,6 +55,7 @@ def predict(
     objects: AnyObjects = None,
     fast: bool = False,
     max_side: int | None = None,
+    car_shape: bool = True,
 ) -> Any:
     """Predict the flow from image1 to image2, in pixels.
 
@@ -85,6 +86,7 @@ def predict(
         fast: Refine the flow of OpenCV's DIS instead of the network's. The network runs only if the scene is
             not rigid. This implies the finish "rigid".
         max_side: Reduce larger images to this longer side, in pixels. The flow is scaled back to their size.
+        car_shape: Give each near car among the objects the flow of a car's shape.
 
     Returns:
         A float32 array (H, W, 2). If image1 is a tensor, a tensor (2, H, W) or (B, 2, H, W) on its device.
@@ -125,6 +127,7 @@ def predict(
             fast=fast,
             max_side=max_side,
             outputs=(),
+            car_shape=car_shape,
         ).flows[0]
         for images, initial, ids in zip(pairs, starts, per_pair, strict=True)
     ]
@@ -187,7 +190,12 @@ def segment(
 
 
 def refine_flow(
-    image1: AnyImage, image2: AnyImage, flow: np.ndarray | torch.Tensor, objects: AnyObjects = None
+    image1: AnyImage,
+    image2: AnyImage,
+    flow: np.ndarray | torch.Tensor,
+    objects: AnyObjects = None,
+    *,
+    car_shape: bool = True,
 ) -> Any:
     """Improve the flow of any method with the geometry of a driving scene and the motions of its objects.
 
@@ -198,10 +206,11 @@ def refine_flow(
         image2: The second image, of the same size.
         flow: The flow from image1 to image2 in pixels: an array (H, W, 2), or a tensor (2, H, W) or
             (B, 2, H, W).
-        objects: The objects of image1 that may move. Rough outlines are enough. It takes an image (H, W) of
-            object numbers or a mask, masks (N, H, W), boxes (N, 4) as left, top, right and bottom, the path
-            of a label file, `Instances`, or a result of supervision, Ultralytics or torchvision. A batch
-            takes a list with an entry for each pair, or a tensor (B, H, W).
+        objects: The objects of image1 that may move. It takes an image (H, W) of object numbers or classes,
+            a mask, masks (N, H, W), boxes (N, 4) as left, top, right and bottom, the path of a label file,
+            `Instances`, or a result of supervision, Ultralytics or torchvision. A batch takes a list with an
+            entry for each pair, or a tensor (B, H, W).
+        car_shape: Give each near car among the objects the flow of a car's shape.
 
     Returns:
         The refined flow in float32, of the same kind and shape as `flow`.
@@ -220,7 +229,7 @@ def refine_flow(
     flows = to_flow_arrays("flow", flow, len(pairs))
     per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs])
     refined = [
-        estimate_scene(*images, given, ids).flow
+        estimate_scene(*images, given, ids, options=SceneOptions(car_shape=car_shape)).flow
         for images, given, ids in zip(pairs, flows, per_pair, strict=True)
     ]
     if isinstance(flow, torch.Tensor):
@@ -310,6 +319,7 @@ def estimate(
     max_side: int | None = None,
     outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
     probabilities: bool = False,
+    car_shape: bool = True,
 ) -> Estimate:
     """Predict one pair of images, and return the flow together with the classes and the occlusion.
 
@@ -349,7 +359,15 @@ def estimate(
         start = _to_initial_flow(start, first.shape)
     implying = "" if objects is None else "objects"
     settings = resolve_settings(
-        network, num_updates, precision, start, finish, fast=fast, needs_geometry=implying, max_side=max_side
+        network,
+        num_updates,
+        precision,
+        start,
+        finish,
+        fast=fast,
+        needs_geometry=implying,
+        max_side=max_side,
+        car_shape=car_shape,
     )
     if _names_model(objects):
         objects = open_network_objects(network, settings, objects, None, ObjectOptions()).instances(0, first)

@@ -6,7 +6,7 @@ import numpy as np
 
 from semraft.geometry.sizes import resize_mask
 from semraft.inference.objects import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
-from semraft.inference.objects.instances import split_into_parts
+from semraft.inference.objects.instances import as_regions, split_into_parts
 from semraft.inference.objects.labeling.class_names import VEHICLES, common_class
 from semraft.inference.objects.matching import FrameKey
 from semraft.inference.objects.own_vehicle import without_own_vehicle
@@ -33,7 +33,7 @@ _GROUPS = VEHICLES, tuple(label for label in THINGS if label not in VEHICLES)
 
 
 class DecoderSource:
-    """The connected regions of people and vehicles that a decoder finds. Touching vehicles form one object.
+    """The connected regions of people and vehicles that a decoder finds. Touching vehicles form one region.
 
     Raises:
         ValueError: The network has no decoder, or an option does not apply to it.
@@ -100,7 +100,7 @@ class DecoderSource:
         is_reliable = (areas >= MIN_AREA_FRAC * ids.size) & (scores >= self._min_score)
         # The size and the speed that the geometry expects of an object follow from its common name.
         names = tuple(CLASSES[label].name for label in self._common[classes])
-        found = Instances(resize_mask(ids, image.shape), names, scores)
+        found = as_regions(Instances(resize_mask(ids, image.shape), names, scores))
         found = found.select(is_reliable & np.isin(classes, self._wanted))
         return without_own_vehicle(found, fixed)
 

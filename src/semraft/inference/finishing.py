@@ -8,7 +8,7 @@ import numpy as np
 
 from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import interpolate, reduced_size, resize, resize_flow, resize_mask, shrink
-from semraft.geometry.types import Hints, Scene
+from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.inference.classical import fuse_with_classical
 from semraft.inference.network import (
     EARLY_UPDATES,
@@ -20,6 +20,7 @@ from semraft.inference.network import (
 )
 from semraft.inference.objects.instances import Instances
 from semraft.inference.scene.bars import find_picture
+from semraft.inference.scene.carried_labels import carry_labels
 from semraft.inference.scene.dense import dense_inverse_search
 from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.scene.pipeline import refine_scene
@@ -46,12 +47,19 @@ Keep = Literal["all", "last"]
 
 
 def split_objects(objects: Instances | None, hints: Hints = Hints()) -> tuple[ObjectIds | None, Hints]:
-    """Return the instance map of some objects, and the hints with their classes."""
+    """Return the instance map of some objects, and the hints with what else is known of them."""
     if objects is None:
         return None, hints
     return objects.ids, replace(
-        hints, classes=tuple(map(str, () if objects.classes is None else objects.classes))
+        hints,
+        classes=tuple(map(str, () if objects.classes is None else objects.classes)),
+        regions=_flagged_numbers(objects.is_region),
+        possible_cars=_flagged_numbers(objects.may_be_car),
     )
+
+
+def _flagged_numbers(flags: np.ndarray | None) -> frozenset[int]:
+    return frozenset(() if flags is None else (np.flatnonzero(flags) + 1).tolist())
 
 
 def estimate_pair(
@@ -86,15 +94,18 @@ def estimate_pair(
     given1, given2 = (None if one is None else resize_mask(one, working) for one in labels)
     small_labels = given1, given2
     small_hints = hints.resized(size, working)
+    options = SceneOptions(car_shape=settings.car_shape)
     found = None
     if settings.fast:
-        scene = refine_scene(first, second, None, ids, hints=small_hints, stays_reduced=True)
+        scene = refine_scene(first, second, None, ids, options, small_hints, stays_reduced=True)
         if not scene.is_rejected:
-            back = _refine_backward(first, second, None, small_hints) if backward else None
+            back = None
+            if backward:
+                back = _refine_backward(first, second, None, scene.flow, ids, options, small_hints)
             found = with_scene(Estimate(flows=[scene.flow], backward_flow=back), scene)
     elif settings.short_pass:
         short = run_short_pass(network, first, second, settings, keep, backward, top_padding)
-        short = apply_finish(first, second, short, short.flows[-1], "rigid", ids, small_hints)
+        short = apply_finish(first, second, short, short.flows[-1], "rigid", ids, small_hints, options)
         if short.scene is not None and not short.scene.is_rejected and short.scene.reason != CLOSE_CALL:
             found = short
     if found is None:
@@ -103,7 +114,7 @@ def estimate_pair(
         )
         early = found.flows[0] if keep == "last" else found.flows[:EARLY_UPDATES][-1]
         found = replace(found, flows=found.flows[-1:]) if keep == "last" else found
-        found = apply_finish(first, second, found, early, settings.finish, ids, small_hints)
+        found = apply_finish(first, second, found, early, settings.finish, ids, small_hints, options)
     elif "occlusion" in outputs and has_occlusion_head(network):
         of_network = run_network(
             network, first, second, settings, "last", False, top_padding, small_labels, outputs
@@ -231,12 +242,13 @@ def apply_finish(
     finish: Finish,
     objects: ObjectIds | None = None,
     hints: Hints = Hints(),
+    options: SceneOptions = SceneOptions(),
 ) -> Estimate:
     """Post-process the last flow of an estimate, and its backward flow if it has one.
 
     Args:
         early: For "fused", the flow after `EARLY_UPDATES` iterations, or after the last if there are fewer.
-        objects: The objects of image 1. The backward flow is refined without them.
+        objects: The objects of image 1. For the backward flow, they are moved to image 2.
     """
     *before, last = found.flows
     back = found.backward_flow
@@ -246,14 +258,27 @@ def apply_finish(
         return replace(found, flows=[*before, last], backward_flow=back)
     if finish == "none" or not np.isfinite(last).all():  # A diverged network must not seem to work.
         return found
+    scene = refine_scene(image1, image2, last, objects, options, hints)
     if back is not None and np.isfinite(back).all():
-        found = replace(found, backward_flow=_refine_backward(image1, image2, back, hints))
-    return with_scene(found, refine_scene(image1, image2, last, objects, hints=hints))
+        back = _refine_backward(image1, image2, back, scene.flow, objects, options, hints)
+    return with_scene(replace(found, backward_flow=back), scene)
 
 
-def _refine_backward(image1: Image, image2: Image, back: Flow | None, hints: Hints) -> Flow:
-    hints = replace(hints, road=hints.road and hints.road.reversed())
-    return refine_scene(image2, image1, back, hints=hints).flow
+def _refine_backward(
+    image1: Image,
+    image2: Image,
+    back: Flow | None,
+    forward: Flow,
+    objects: ObjectIds | None,
+    options: SceneOptions,
+    hints: Hints,
+) -> Flow:
+    """Refine a backward flow, with the objects of image 1 where the refined `forward` flow takes them."""
+    # The tracks describe the forward motion, and the next pair must not get the cars of this direction.
+    hints = replace(hints, road=hints.road and hints.road.reversed(), bodies=(), dropped=None, cars=None)
+    if objects is not None:
+        objects = carry_labels(objects, resize_flow(forward, objects.shape))
+    return refine_scene(image2, image1, back, objects, options, hints).flow
 
 
 def with_scene(found: Estimate, scene: Scene) -> Estimate:

@@ -64,6 +64,8 @@ class Settings:
     """The number of pixels to which the images are reduced for the network alone."""
     short_pass: bool = False
     """Refine a short pass of the network. `num_updates` and `start` apply if the scene is not rigid."""
+    car_shape: bool = True
+    """Give each near labeled car the flow of a car's shape."""
 
 
 def resolve_settings(
@@ -76,6 +78,7 @@ def resolve_settings(
     fast: bool = False,
     needs_geometry: str = "",
     max_side: int | None = None,
+    car_shape: bool = True,
 ) -> Settings:
     """Check the options of a prediction, and replace "as-validated" by the values stored with the weights.
 
@@ -102,6 +105,7 @@ def resolve_settings(
         max_side=max_side,
         network_pixels=NETWORK_PIXELS if is_reduced else None,
         short_pass=is_reduced and is_default and not fast and has_included_weights(model),
+        car_shape=car_shape,
     )
 
 

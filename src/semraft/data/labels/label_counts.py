@@ -76,6 +76,19 @@ def count_labels(paths: Iterable[Path]) -> LabelCounts:
     )
 
 
+def count_array(samples: Integer[np.ndarray, "H W C"]) -> LabelCounts:
+    """Count the ids (one channel) or the colors (three channels) of a label image with 8 bits."""
+    values, counts = _count_values(samples)
+    is_ids = samples.shape[2] == 1
+    ids = np.zeros((3, 256), np.int64)
+    if is_ids:
+        ids[:, values[:, 0]] = counts.T
+    colors = {
+        (red, green, blue): one for (red, green, blue), one in zip(values.tolist(), counts, strict=True)
+    }
+    return LabelCounts(IdCounts(*ids), colors, {}, is_ids, (), [])
+
+
 def _count_values(
     samples: Integer[np.ndarray, "H W C"],
 ) -> tuple[Int64[np.ndarray, "N 3"], Int64[np.ndarray, "N 3"]]:

@@ -6,7 +6,7 @@ keys, so that none of these libraries is imported.
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import fields, replace
 from typing import Any
 
 import numpy as np
@@ -31,6 +31,7 @@ from semraft.inference.objects.encodings import decode_array
 from semraft.inference.objects.file_source import FileSource
 from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.matching import InputFrames
+from semraft.inference.objects.own_vehicle import MAX_COVERED_FRAC, without_windshield
 from semraft.notices import warn
 from semraft.storage.paths import user_path
 
@@ -68,11 +69,19 @@ def to_instances(objects: AnyObjects, size: Size) -> Instances:
         return source.instances(0, np.empty(size[:2], np.uint8))
     try:
         found = _convert(objects, size)
-        if found.ids.shape == size[:2]:
-            return found
-        return replace(found, ids=resize_labels(found.ids, size)).select()
+        if found.ids.shape != size[:2]:
+            found = replace(found, ids=resize_labels(found.ids, size)).select()
     except ValueError as error:
         raise ValueError(f"objects: {error}") from error
+    if isinstance(objects, Instances):
+        return found
+    found = without_windshield(found, "objects")
+    if np.count_nonzero(found.ids) > MAX_COVERED_FRAC * found.ids.size:
+        warn(
+            "objects: the labels cover most of the frame, which is unusual for traffic. Label only what may "
+            "move, as in `objects=np.isin(classes, ids_of_people_and_vehicles)` for an array of classes"
+        )
+    return found
 
 
 def to_instances_per_pair(objects: AnyObjects, sizes: Sequence[Size]) -> list[Instances | None]:
@@ -106,16 +115,14 @@ def _convert(objects: Any, size: Size) -> Instances:
         ids = objects.ids
         if ids.ndim != 2 or ids.dtype.kind not in "biu" or not 0 <= ids.min() <= ids.max() <= ids.size:
             raise ValueError("`ids` must be an integer array (H, W) that numbers the objects from 1")
-        details = objects.classes, objects.scores, objects.track_ids
-        if any(field is not None and len(field) < objects.count for field in details):
-            raise ValueError(
-                f"`classes`, `scores` and `track_ids` need an entry for each of {objects.count} objects"
-            )
+        for field in fields(Instances)[1:]:
+            if (values := getattr(objects, field.name)) is not None and len(values) < objects.count:
+                raise ValueError(f"`{field.name}` needs an entry for each of {objects.count} objects")
         return replace(objects, ids=ids.astype(np.int32, copy=False)).select()
     if isinstance(objects, list | tuple) and len(objects) == 1 and _fields(objects[0], size) is not None:
         objects = objects[0]  # Detectors return a list with a result for each image.
-    if (fields := _fields(objects, size)) is not None:
-        return _from_fields(size, **fields)
+    if (given := _fields(objects, size)) is not None:
+        return _from_fields(size, **given)
     array = _array(objects)
     if array.dtype.kind not in "biuf" or (
         array.size and not 2 <= array.ndim <= 4 and len(array.flat) not in _COLUMNS_AFTER_BOX

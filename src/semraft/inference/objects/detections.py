@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 
 from semraft.inference.objects.instances import Instances, Size, box_overlaps
-from semraft.inference.objects.labeling.class_names import is_scenery
+from semraft.inference.objects.labeling.class_names import is_car, is_scenery
 from semraft.sample import Mask
 
 MIN_SCORE = 0.25
@@ -43,6 +43,8 @@ class Detection(NamedTuple):
     """The number of the class, if the file has it beside the name."""
     shape_type: str = ""
     """For a shape of Labelme that was read as it was drawn, the meaning of the points in `outline`."""
+    may_be_car: bool = False
+    """Whether a duplicate of this detection is called a car."""
 
     @property
     def has_area(self) -> bool:
@@ -96,6 +98,17 @@ def require_ordered(reversed_boxes: int, total: int) -> None:
         )
 
 
+def mark_possible_cars(detections: Sequence[Detection]) -> list[Detection]:
+    """Mark the duplicates of cars, so that this class is not lost if only another duplicate is kept."""
+    boxes = np.array([one.box for one in detections], float).reshape(-1, 4)
+    cars = boxes[np.array([is_car(one.name) for one in detections], bool)]
+    repeats_car = (box_overlaps(boxes, cars) > DUPLICATE_OVERLAP).any(axis=1)
+    return [
+        one._replace(may_be_car=True) if repeats and not is_car(one.name) else one
+        for one, repeats in zip(detections, repeats_car, strict=True)
+    ]
+
+
 def remove_repeats(detections: list[Detection]) -> tuple[list[Detection], list[int]]:
     """Keep one of the rows that repeat a track's box. Also return the ids that several objects still share.
 
@@ -103,7 +116,7 @@ def remove_repeats(detections: list[Detection]) -> tuple[list[Detection], list[i
     """
     seen: dict[int, list[Box]] = {}
     kept = []
-    for one in detections:
+    for one in mark_possible_cars(detections):
         earlier = seen.setdefault(one.track, []) if one.track >= 0 else []
         overlaps = box_overlaps(np.array([one.box], float), np.array(earlier, float)) if earlier else 0
         if np.max(overlaps) <= DUPLICATE_OVERLAP:
@@ -187,11 +200,13 @@ def paint(detections: Sequence[Detection], size: Size) -> Instances:
         if np.count_nonzero(ids[window] == at + 1) < MIN_VISIBLE_FRAC * mask.sum():
             ids[window][mask] = at + 1
     names, tracks = tuple(found.name for found in detections), [found.track for found in detections]
+    may_be_car = np.array([found.may_be_car for found in mark_possible_cars(detections)], bool)
     return Instances(
         ids,
         names if any(names) else None,
         None if np.isnan(scores).all() else scores,
         np.array(tracks, np.int64) if max(tracks, default=-1) >= 0 else None,
+        may_be_car=may_be_car if may_be_car.any() else None,
     ).select()
 
 

@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -11,12 +10,20 @@ import numpy as np
 
 from semraft.config.data import ID_TABLES
 from semraft.config.label_models import ObjectOptions
+from semraft.data.files.channels import CHANNELS
 from semraft.data.files.pictures import read_ids
-from semraft.data.labels.label_images import count_colors, identify_classes, is_panoptic
+from semraft.data.labels.label_counts import count_array
+from semraft.data.labels.label_images import classes_of_counts, count_colors, identify_classes, is_panoptic
 from semraft.data.labels.public_classes import BDD100K_PANOPTIC_CLASSES, CITYSCAPES_CLASSES
 from semraft.data.labels.taxonomy import VIPER_CLASSES, read_source_ids, viper_instances
 from semraft.inference.objects.detections import MAX_OBJECTS
-from semraft.inference.objects.instances import Instances, number_parts, number_values, split_into_parts
+from semraft.inference.objects.instances import (
+    Instances,
+    as_regions,
+    number_parts,
+    number_values,
+    split_into_parts,
+)
 from semraft.inference.objects.masks import COLOR, Blending, fill_from_nearest, read_pixels, to_values
 from semraft.notices import option, warn
 from semraft.ops.classes import THINGS
@@ -57,13 +64,14 @@ class Encoding(NamedTuple):
         values = fill_from_nearest(values, np.isin(values, self.outlines), _outline_px(values))
         shown = values == 0 if self.background is None else ~np.isin(values, (self.background, *self.void))
         if self.is_mask:
-            return Instances(number_parts(shown))
+            return as_regions(Instances(number_parts(shown)))
         ids, found = (split_into_parts if self.are_classes else number_values)(
             np.where(shown, values + (values >= 0), 0)  # The value 0 can be an object.
         )
         found = found - (found > 0)
         names = tuple(map(str, found.tolist())) if self.are_classes and (found < COLOR).all() else None
-        return Instances(ids, names, None, found if self.are_tracks else None)
+        objects = Instances(ids, names, None, found if self.are_tracks else None)
+        return as_regions(objects) if self.are_classes else objects
 
 
 def recognize_values(
@@ -186,14 +194,50 @@ def _has_distant_parts(objects: Instances) -> bool:
 
 
 def decode_array(array: np.ndarray) -> Instances:
-    """Return the objects of an image in memory. Each number is one object, unless the image is a mask."""
+    """Return the objects of an image in memory.
+
+    Each number is one object, unless the image is a mask or holds the labels of a public dataset.
+    """
     values, is_soft = to_values(array, "levels")
     if is_soft and array.dtype.kind != "f":
         warn("objects: the values are blended along the edges, so they are read as a soft mask, not as ids")
+    if not is_soft and (known := _decode_public_labels(array, values)) is not None:
+        return known
     has_numbers = not is_soft and (array.ndim == 2 or values.max() < COLOR)
     stated = "instances" if has_numbers and not _is_mask(values, array.dtype, "objects") else "auto"
     # One image does not show whether its numbers are the same in the next frame.
-    return recognize_values([values], is_soft, "objects", stated)._replace(are_tracks=False).decode(values)
+    encoding = recognize_values([values], is_soft, "objects", stated)._replace(are_tracks=False)
+    found = encoding.decode(values)
+    if stated == "instances" and found.count <= MAX_OBJECTS and _has_distant_parts(found):
+        if np.mean(found.ids == 0) >= MIN_BACKGROUND_FRAC:  # Otherwise its coverage is reported.
+            warn(
+                "objects: a number has distant parts, so it may be a class. Pass `objects=array > 0` for "
+                "classes, or `objects=semraft.Instances(array)` if each number is one object"
+            )
+        return as_regions(found)
+    return found
+
+
+def _decode_public_labels(array: np.ndarray, values: np.ndarray) -> Instances | None:
+    """Return the people and vehicles if an array labels the whole scene as a public dataset does."""
+    if np.mean(values == 0) >= MIN_BACKGROUND_FRAC or values.min() < 0:
+        return None
+    if coding := _find_cityscapes_coding([values]):
+        return _coded(values, coding[0], _thing_names(CITYSCAPES_CLASSES))
+    if array.max() > 255:
+        return None
+    samples = np.atleast_3d(values if values.max() <= 255 else array)[..., :3].astype(np.uint8)
+    guess = classes_of_counts(count_array(samples))
+    if guess.sure == "guess":
+        return None
+    names = _thing_names(guess.classes)
+    if not guess.by_color:
+        return _regions_of_classes(samples[..., CHANNELS.index(guess.channel or "red")], names)
+    ids = np.full(values.shape, -1)
+    for entry in reversed(guess.classes):  # The first class of a color wins.
+        if entry.id in names:
+            ids[(samples == entry.color).all(axis=2)] = entry.id
+    return _regions_of_classes(ids, names)
 
 
 def _is_mask(values: np.ndarray, dtype: np.dtype, name: str) -> bool:
@@ -263,18 +307,14 @@ def _dataset_reader(
 ) -> tuple[Callable[[Path], Instances], str] | None:
     """Return the reader of a public dataset's instances or classes, or None if no dataset matches."""
     values, table = np.unique(np.concatenate([np.unique(image) for image in images])), options.label_table
-    zeros, top = np.mean([np.mean(image == 0) for image in images]), values.max()
-    cityscapes = partial(_coded, names=_thing_names(CITYSCAPES_CLASSES))
+    top = values.max()
     is_named_viper = table == "viper-ids" or "inst" in files[0].parts + absolute_path(files[0]).parts[-3:]
     if top >= COLOR and is_named_viper and is_panoptic(count_colors(files[:2])):
         things = _thing_names(VIPER_CLASSES)
         return lambda file: _coded(viper_instances(file), 1 << 16, things), "VIPER's instances"
-    if zeros < MIN_BACKGROUND_FRAC and _CITYSCAPES_ROAD * 256 in values and top < 34 * 256:
-        return lambda file: cityscapes(read_ids(file), 256), "KITTI's instances (256 x class + number)"
-    is_instance = np.isin(values // 1000, list(_thing_names(CITYSCAPES_CLASSES)))
-    has_instances = is_instance.any() or files[0].stem.endswith("_instanceIds")
-    if _CITYSCAPES_ROAD in values and has_instances and (is_instance | (values < 34)).all():
-        return lambda file: cityscapes(read_ids(file), 1000), "Cityscapes' instanceIds"
+    if coding := _find_cityscapes_coding(images, files[0].stem.endswith("_instanceIds")):
+        per_class, description = coding
+        return lambda file: _coded(read_ids(file), per_class, _thing_names(CITYSCAPES_CLASSES)), description
     if top >= 1000 and ((values == 0) | (values == MOTS_IGNORE) | np.isin(values // 1000, list(_MOTS))).all():
         return lambda file: _coded(read_ids(file), 1000, _MOTS, are_tracks=True), "MOTS instances"
     if 255 < top < COLOR:
@@ -283,13 +323,27 @@ def _dataset_reader(
     if guess.sure == "guess":
         return None
     names = _thing_names(guess.classes)
+    return lambda file: _regions_of_classes(
+        read_source_ids(file, guess.table), names
+    ), f"classes ({guess.found})"
 
-    def read_classes(file: Path) -> Instances:
-        ids = read_source_ids(file, guess.table).astype(np.int32)
-        parts, found = split_into_parts(np.where(np.isin(ids, list(names)), ids + 1, 0))
-        return Instances(parts, tuple(names[value - 1] for value in found.tolist()))
 
-    return read_classes, f"classes ({guess.found})"
+def _find_cityscapes_coding(images: Sequence[np.ndarray], is_named: bool = False) -> tuple[int, str] | None:
+    """Recognize instances with Cityscapes' classes. Return the factor of the class, and a description."""
+    values = np.unique(np.concatenate([np.unique(image) for image in images]))
+    zeros = np.mean([np.mean(image == 0) for image in images])
+    if zeros < MIN_BACKGROUND_FRAC and _CITYSCAPES_ROAD * 256 in values and values.max() < 34 * 256:
+        return 256, "KITTI's instances (256 x class + number)"
+    is_instance = np.isin(values // 1000, list(_thing_names(CITYSCAPES_CLASSES)))
+    if _CITYSCAPES_ROAD in values and (is_named or is_instance.any()) and (is_instance | (values < 34)).all():
+        return 1000, "Cityscapes' instanceIds"
+    return None
+
+
+def _regions_of_classes(ids: np.ndarray, names: dict[int, str]) -> Instances:
+    """Return the connected regions of the named classes in an image of class ids."""
+    parts, found = split_into_parts(np.where(np.isin(ids, list(names)), ids.astype(np.int32) + 1, 0))
+    return as_regions(Instances(parts, tuple(names[value - 1] for value in found.tolist())))
 
 
 def _thing_names(classes: Sequence[SourceClass]) -> dict[int, str]:
@@ -301,7 +355,7 @@ def _coded(values: np.ndarray, per_class: int, names: dict[int, str], are_tracks
     classes = np.where(values < per_class, values, values // per_class)
     ids, found = number_values(np.where(np.isin(classes, list(names)), values, 0))
     named = tuple(names[value // per_class or value] for value in found.tolist())
-    return Instances(ids, named, None, found.astype(np.int64) if are_tracks else None)
+    return Instances(ids, named, None, found.astype(np.int64) if are_tracks else None, found < per_class)
 
 
 def _is_bdd_bitmask(images: Sequence[np.ndarray]) -> bool:

@@ -27,6 +27,7 @@ from semraft.inference.objects.encodings import choose_reader, read_own_instance
 from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.masks import NotAMask, read_pixels, to_values
 from semraft.inference.objects.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
+from semraft.inference.objects.own_vehicle import MAX_COVERED_FRAC, without_windshield
 from semraft.inference.objects.text_files import NOT_XML
 from semraft.notices import option, warn
 from semraft.sample import DamagedFile, spread
@@ -117,7 +118,8 @@ class FileSource:
             self.labels, how, self.skipped = self._match(path, frames, options)
         sample, encoding = self.files.prepare(self.labels)
         sizes = {frame: _size_of(frame, frames) for frame in sample}
-        found = [self.files.read(self.labels[frame], size) for frame, size in sizes.items()]
+        self._path = path
+        found = [self._read(frame, size) for frame, size in sizes.items()]
         if isinstance(self.files, DetectionFiles):
             with naming(path):
                 check_boxes(
@@ -177,8 +179,12 @@ class FileSource:
 
     def instances(self, frame: FrameKey, image: np.ndarray) -> Instances:
         """Return the objects of a frame."""
-        names = self.labels.get(frame)
-        return self.files.read(names, image.shape) if names else Instances.empty(image.shape)
+        return self._read(frame, image.shape) if self.labels.get(frame) else Instances.empty(image.shape)
+
+    def _read(self, frame: FrameKey, size: Size) -> Instances:
+        return without_windshield(
+            self.files.read(self.labels[frame], size), f"{option('objects')} {self._path}"
+        )
 
     def finish(self) -> None:
         """Do nothing: files are checked when they are opened."""
@@ -247,7 +253,7 @@ def _check_objects(found: Sequence[Instances], source: str) -> str:
         warn(
             f"{source}: found no object, so the flow is refined without labels. Check the files, and {flags}"
         )
-    elif share > 0.5 or count > 100:
+    elif share > MAX_COVERED_FRAC or count > 100:
         warn(
             f"{source}: {count:.0f} objects cover {share:.0%} of a frame, which is unusual for traffic. "
             f"Label only what may move, or pass {option('objects_format')} or {option('object_classes')}"

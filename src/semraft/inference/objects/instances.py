@@ -1,6 +1,6 @@
 """The objects of one frame."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 import cv2
@@ -17,7 +17,7 @@ Size = tuple[int, ...]
 @accepts_old_pickles
 @dataclass(frozen=True, eq=False)
 class Instances:
-    """The objects of one frame. Entry `i` of `classes`, `scores` and `track_ids` belongs to object `i + 1`.
+    """The objects of one frame. Entry `i` of each field after `ids` belongs to object `i + 1`.
 
     Examples:
         >>> ids = np.zeros((4, 6), np.int32)
@@ -34,6 +34,10 @@ class Instances:
     """The detector's confidence in each object."""
     track_ids: np.ndarray | None = None
     """A number for each object that stays the same from frame to frame. It is negative where unknown."""
+    is_region: np.ndarray | None = None
+    """Whether each object is a connected region of a class map or a mask, which may hold several cars."""
+    may_be_car: np.ndarray | None = None
+    """Whether a duplicate detection or an earlier frame has called each object a car."""
 
     @classmethod
     def empty(cls, size: Size) -> "Instances":
@@ -71,12 +75,17 @@ class Instances:
         kept = np.flatnonzero(present if keep is None else present & keep[: len(present)])
         numbers = np.zeros(len(present) + 1, np.int32)
         numbers[kept + 1] = np.arange(1, len(kept) + 1)
+        arrays = self.scores, self.track_ids, self.is_region, self.may_be_car
         return Instances(
             self.ids.astype(np.int32) if len(kept) == len(present) else numbers[self.ids],
             None if self.classes is None else tuple(self.classes[at] for at in kept),
-            None if self.scores is None else np.asarray(self.scores)[kept],
-            None if self.track_ids is None else np.asarray(self.track_ids)[kept],
+            *(None if values is None else np.asarray(values)[kept] for values in arrays),
         )
+
+
+def as_regions(objects: Instances) -> Instances:
+    """Mark all objects as connected regions, each of which may hold several instances."""
+    return replace(objects, is_region=np.ones(objects.count, bool))
 
 
 def number_values(values: np.ndarray) -> tuple[Int32[np.ndarray, "H W"], np.ndarray]:

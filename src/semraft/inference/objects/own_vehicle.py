@@ -6,6 +6,7 @@ import numpy as np
 
 from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.labeling.class_names import VEHICLES, common_class
+from semraft.notices import warn
 from semraft.sample import Mask
 
 MAX_FIXED_FRAC = 0.5
@@ -18,6 +19,8 @@ HOOD_FRAC = 0.5
 """A hood or a dashboard spans this fraction of the frame's width."""
 HOOD_TOP_FRAC = 0.6
 """It begins below this fraction of the frame's height. A vehicle that is as near reaches higher."""
+MAX_COVERED_FRAC = 0.5
+"""Labels that cover more of the frame are unusual for traffic."""
 
 
 def without_own_vehicle(objects: Instances, fixed: Mask | None) -> Instances:
@@ -25,6 +28,20 @@ def without_own_vehicle(objects: Instances, fixed: Mask | None) -> Instances:
     named = zip(objects.boxes.tolist(), objects.classes or (), strict=True)
     is_own = [is_own_vehicle(tuple(box), name, objects.ids.shape, fixed) for box, name in named]
     return objects.select(~np.array(is_own, bool))
+
+
+def without_windshield(objects: Instances, source: str) -> Instances:
+    """Remove a user's box around the windshield, which would leave no static scene, and warn of it."""
+    if objects.classes is None or np.count_nonzero(objects.ids) <= MAX_COVERED_FRAC * objects.ids.size:
+        return objects
+    size = objects.ids.shape
+    named = zip(objects.boxes.tolist(), objects.classes, strict=False)
+    is_own = np.array([is_own_vehicle(box, name, size) for box, name in named], bool)
+    is_own &= np.bincount(objects.ids.ravel())[1:] > MAX_COVERED_FRAC * objects.ids.size
+    if not is_own.any():
+        return objects
+    warn(f"{source}: a vehicle that spans the whole frame is taken for the camera's own, and is left out")
+    return objects.select(~is_own)
 
 
 def is_own_vehicle(box: Sequence[float], name: str, size: Size, fixed: Mask | None = None) -> bool:

@@ -158,6 +158,11 @@ def open_objects(
 
 def objects_of_sample(sample: FlowSample) -> Int32[np.ndarray, "H W"]:
     """Return the people and vehicles of a sample's first frame, and its instances without a common class."""
+    return _number_objects(sample)[0]
+
+
+def _number_objects(sample: FlowSample) -> tuple[Int32[np.ndarray, "H W"], np.ndarray]:
+    """Return `objects_of_sample`, and whether each object is a class's region without an instance."""
     instances = np.zeros(sample.valid.shape, np.int64) if sample.instances1 is None else sample.instances1
     if sample.labels1 is not None:
         # Some datasets also number poles and signs, and some leave distant cars without a number.
@@ -166,15 +171,17 @@ def objects_of_sample(sample: FlowSample) -> Int32[np.ndarray, "H W"]:
         if sample.class_ids1 is not None:
             is_own_class &= sample.class_ids1 != IGNORE_LABEL
         instances = np.where(((regions > 0) | is_own_class) & (instances != 0), instances, -regions)
-    return number_values(instances)[0]
+    ids, values = number_values(instances)
+    return ids, (values < 0) & (sample.labels1 is not None)
 
 
 def instances_of_sample(sample: FlowSample) -> Instances:
     """Return `objects_of_sample` with the common class of most of each object's pixels."""
-    ids = objects_of_sample(sample)
+    ids, is_region = _number_objects(sample)
     if sample.labels1 is None:
         return Instances(ids)
     is_object = ids > 0
     counts = np.bincount(256 * ids[is_object] + sample.labels1[is_object], minlength=256 * (ids.max() + 1))
     names = {entry.id: entry.name for entry in CLASSES}
-    return Instances(ids, tuple(names.get(one, "") for one in counts.reshape(-1, 256)[1:].argmax(axis=1)))
+    classes = tuple(names.get(one, "") for one in counts.reshape(-1, 256)[1:].argmax(axis=1))
+    return Instances(ids, classes, is_region=is_region)

@@ -11,6 +11,7 @@ from semraft.geometry.body import Body
 from semraft.geometry.camera import Camera
 from semraft.geometry.derived import to_gray
 from semraft.inference.objects.instances import Instances, box_overlaps, match_greedily, number_parts
+from semraft.inference.objects.labeling.class_names import is_car
 from semraft.inference.objects.matching import FrameKey
 from semraft.inference.objects.sources import ObjectSource
 from semraft.notices import warn
@@ -46,6 +47,9 @@ class _Track(NamedTuple):
     """The affine map (2, 3) from the pixels of `mask` to those of the latest frame."""
     step: np.ndarray = np.zeros((0, 3))
     """The affine map from the latest frame to the next. It is empty unless `Tracker.expect` has set it."""
+    is_region: bool = False
+    may_be_car: bool = False
+    """Whether the object has been called a car in any frame."""
 
     @property
     def box(self) -> np.ndarray:
@@ -99,6 +103,7 @@ class Tracker:
         given = None if detections is None else detections.track_ids
         if given is not None and len(given):
             self._reserve_given_ids()
+        cars = self._list_cars()
         if given is not None and (np.asarray(given) >= 0).all():
             self.tracks = []
         if self.tracks:
@@ -106,7 +111,11 @@ class Tracker:
         self.gray = gray
         self.carried += 1
         self.outlined = set()
-        return self._paint() if detections is None else self.assign(detections.select())
+        return self._paint() if detections is None else self._assign(detections.select(), (), cars)
+
+    def _list_cars(self) -> list[int]:
+        """Return the ids of the tracks that have been called a car."""
+        return [track.number for track in self.tracks if track.may_be_car or is_car(track.name)]
 
     def _reserve_given_ids(self) -> None:
         """Leave the small ids to the labels."""
@@ -157,8 +166,9 @@ class Tracker:
         tracker = cls()
         tracker.gray, (tracker.next_id, tracker.carried, count) = state["gray"], state["counts"].tolist()
         for at in range(count):
-            values: list[Any] = [state[f"{field}_{at}"] for field in _Track._fields]
-            tracker.tracks.append(_Track._make(value if value.ndim else value.item() for value in values))
+            # The state of an earlier release lacks the last fields.
+            values: list[Any] = [state[key] for field in _Track._fields if (key := f"{field}_{at}") in state]
+            tracker.tracks.append(_Track(*(value if value.ndim else value.item() for value in values)))
         return tracker
 
     def assign(self, found: Instances, carried: Collection[int] = ()) -> Instances:
@@ -166,6 +176,9 @@ class Tracker:
 
         `carried` are the ids whose outlines were taken over from earlier frames.
         """
+        return self._assign(found, carried, self._list_cars())
+
+    def _assign(self, found: Instances, carried: Collection[int], cars: list[int]) -> Instances:
         numbers = np.full(found.count, -1) if found.track_ids is None else found.track_ids.astype(np.int64)
         boxes = np.array([track.box for track in self.tracks]).reshape(-1, 4)
         overlaps = box_overlaps(found.boxes.astype(float), boxes.clip(0, self.gray.shape[::-1] * 2))
@@ -182,15 +195,18 @@ class Tracker:
             self.next_id += 1
         missed = [track for track in self.tracks if track.number not in taken and track.misses < MAX_MISSES]
         self.tracks = [track._replace(misses=track.misses + 1) for track in missed]
+        may_be_car = np.isin(numbers, cars) | (False if found.may_be_car is None else found.may_be_car)
         for at, (left, top, right, bottom) in enumerate(found.boxes):
             name = found.classes[at] if found.classes else ""
             score = np.nan if found.scores is None else float(found.scores[at])
             mask = found.ids[top:bottom, left:right] == at + 1
             motion = np.array([[1.0, 0, left], [0, 1, top]])
-            self.tracks.append(_Track(int(numbers[at]), name, score, 0, mask, motion))
+            is_region = found.is_region is not None and bool(found.is_region[at])
+            track = _Track(int(numbers[at]), name, score, 0, mask, motion)
+            self.tracks.append(track._replace(is_region=is_region, may_be_car=bool(may_be_car[at])))
         self.carried = 0
         self.outlined = set(numbers.tolist()) - set(carried)
-        return replace(found, track_ids=numbers)
+        return replace(found, track_ids=numbers, may_be_car=may_be_car)
 
     def _paint(self) -> Instances:
         """Draw the objects of the last detections where they are now, from far to near."""
@@ -205,7 +221,12 @@ class Tracker:
         names, scores = tuple(track.name for track in tracks), np.array([track.score for track in tracks])
         numbers = np.array([track.number for track in tracks], np.int64)
         return Instances(
-            ids, names if any(names) else None, None if np.isnan(scores).all() else scores, numbers
+            ids,
+            names if any(names) else None,
+            None if np.isnan(scores).all() else scores,
+            numbers,
+            np.array([track.is_region for track in tracks], bool),
+            np.array([track.may_be_car for track in tracks], bool),
         ).select()
 
 

@@ -13,7 +13,7 @@ import numpy as np
 from semraft.inference.objects.detections import Detection, mask_detection, paint
 from semraft.inference.objects.instances import Instances, box_overlaps, match_greedily
 from semraft.inference.objects.labeling.box_masks import masks_in_tiles
-from semraft.inference.objects.labeling.class_names import VEHICLES, common_class
+from semraft.inference.objects.labeling.class_names import VEHICLES, common_class, is_car
 from semraft.inference.objects.labeling.pretrained import Pretrained
 from semraft.inference.objects.sources import ModelSource
 from semraft.inference.objects.tracker import Tracker
@@ -206,7 +206,9 @@ def _keep_outlines(
         detection = detections[partners[at]]._replace(track=number)
         is_recent = outline.is_mask and outline.age_s < MAX_MASK_AGE_S and not outline.is_cut
         if is_recent and overlaps[at, partners[at]] > GOOD_OVERLAP and not _has_changed(outline, box, width):
-            detection = shape._replace(name=detection.name, score=detection.score)
+            detection = shape._replace(
+                name=detection.name, score=detection.score, may_be_car=detection.may_be_car
+            )
             kept[number] = outline._replace(sightings=outline.sightings + 1)
         detections[partners[at]] = detection
     return detections, kept
@@ -225,7 +227,7 @@ def _vote_on_classes(
             lead = earlier.get(one.track, 0) + (1 if agrees else -1)
             votes[one.track] = int(np.clip(lead, 0, MAX_VOTES))
             if lead >= 0:
-                one = one._replace(name=names[one.track])
+                one = one._replace(name=names[one.track], may_be_car=one.may_be_car or is_car(one.name))
         voted.append(one)
     return voted, votes
 

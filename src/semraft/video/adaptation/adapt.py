@@ -90,6 +90,7 @@ def adapt(
     camera_height: float | None = None,
     frames_per_s: float | None = None,
     track: int | None = None,
+    car_shape: bool = True,
 ) -> Adaptation:
     """Fine-tune a network on drives without ground truth, as `semraft adapt` does.
 
@@ -118,6 +119,7 @@ def adapt(
         camera_height: The camera's height, as for `Stream`.
         frames_per_s: The frame rate of all drives. Default: from the times that each states.
         track: The video track, counted from 0. Default: the main track.
+        car_shape: In the targets, give each near car among the objects the flow of a car's shape.
 
     Raises:
         ValueError: The drives have too few usable pairs, or `out` holds something else.
@@ -142,6 +144,7 @@ def adapt(
         track=track,
         device=device,
         object_options=object_options or ObjectOptions(),
+        car_shape=car_shape,
         out=run,
     )
     where = runtime.choose_training_device(device)

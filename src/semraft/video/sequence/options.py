@@ -54,6 +54,7 @@ class StreamOptions:
     camera: Camera | None = None
     fisheye: bool = False
     average_classes: bool = True
+    car_shape: bool = True
 
     def __post_init__(self) -> None:
         for field in fields(self):
@@ -117,6 +118,7 @@ class StreamOptions:
             fast=self.fast,
             max_side=self.max_side,
             needs_geometry=implying[0] if implying else needs_geometry,
+            car_shape=self.car_shape,
         )
 
 

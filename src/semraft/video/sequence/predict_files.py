@@ -89,6 +89,7 @@ def predict_files(
     fisheye: bool = False,
     average_classes: bool = True,
     against: nn.Module | None = None,
+    car_shape: bool = True,
 ) -> PredictedFiles:
     """Predict the flow of two images, a folder of frames or videos, as `semraft predict` does.
 
@@ -136,6 +137,7 @@ def predict_files(
         average_classes: Average the decoder's class probabilities along the flow, as for `Stream`.
         against: A second network. The overlay and the format "comparison" then show both flows and their
             difference, and likewise the classes if both networks have a decoder.
+        car_shape: Give each near car among the objects the flow of a car's shape.
 
     Raises:
         ValueError: The input or an option is invalid, or a file that semraft did not write would be
@@ -164,6 +166,7 @@ def predict_files(
         max_side=max_side,
         independent=independent,
         average_classes=average_classes,
+        car_shape=car_shape,
         **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera),
         field_of_view=field_of_view,
         fisheye=fisheye,

@@ -115,6 +115,7 @@ class Stream:
         fisheye: `field_of_view` or `intrinsics` describes an equidistant fisheye lens.
         average_classes: Average the decoder's class probabilities along the flow, which reduces flicker.
             The average starts again at a cut, and `independent` turns it off.
+        car_shape: Give each near car among the objects the flow of a car's shape.
 
     Raises:
         ValueError: An option is invalid.
@@ -149,6 +150,7 @@ class Stream:
         camera: PathName | Camera | None = None,
         fisheye: bool = False,
         average_classes: bool = True,
+        car_shape: bool = True,
     ) -> None:
         self._detect = objects if callable(objects) else None
         uses_model = isinstance(objects, str) and objects in ("detect", "decoder")
@@ -167,6 +169,7 @@ class Stream:
             max_side=max_side,
             independent=independent,
             average_classes=average_classes,
+            car_shape=car_shape,
             **convert_camera(mask=mask, intrinsics=intrinsics, camera=camera),
             field_of_view=field_of_view,
             fisheye=fisheye,

@@ -68,6 +68,11 @@ def common_class(name: str) -> int:
     return common if common in RIGID or _QUALIFIER.match(tail) else IGNORE_LABEL
 
 
+def is_car(name: str) -> bool:
+    """Return whether a name means a car or a van. The common class `car` also takes any `vehicle`."""
+    return common_class(name) == CAR and not name.lower().strip().startswith("vehicle")
+
+
 def is_scenery(name: str) -> bool:
     """Return whether a class is known to be an area, such as the road or a region to ignore."""
     return name.lower().strip("_") in _NO_OBJECTS or common_class(name) not in (*RIGID, IGNORE_LABEL)

@@ -9,7 +9,7 @@ import torch
 from jaxtyping import Bool, Float, Int32
 
 from semraft.config.label_models import DETECTOR, MASK_MODEL
-from semraft.inference.objects.detections import Detection, is_wanted, paint
+from semraft.inference.objects.detections import Detection, is_wanted, mark_possible_cars, paint
 from semraft.inference.objects.instances import Instances, box_overlaps, number_parts, split_into_parts
 from semraft.inference.objects.labeling.box_masks import masks_of_boxes
 from semraft.inference.objects.labeling.class_names import VEHICLES, class_lookup, common_class
@@ -182,7 +182,7 @@ class Labeler:
         if self.sam is None or not boxes:
             return paint(boxes, image.shape)
         masks = masks_of_boxes(self.sam, image, np.array([one.box for one in boxes]), max_side)
-        return paint(without_duplicates(zip(boxes, masks, strict=True)), image.shape)
+        return paint(without_duplicates(zip(mark_possible_cars(boxes), masks, strict=True)), image.shape)
 
     def _predict(self, image: Image, max_side: int | None) -> Any:
         model, processor, _ = self.pretrained
@@ -195,15 +195,18 @@ class Labeler:
         """Convert an image of segments, given the model's class of each."""
         classes, ids = np.full(segments.shape, IGNORE_LABEL, np.uint8), np.zeros(segments.shape, np.int32)
         names: list[str] = []
+        are_regions: list[bool] = []
         for segment in class_of.keys() & set(np.unique(segments).tolist()):
             key, mask = class_of[segment], segments == segment
             classes[mask] = self.lookup[key]
             if key in self.wanted:
                 # A model that was trained without instances gives all objects of a class one segment.
-                parts = number_parts(mask) if list(class_of.values()).count(key) == 1 else mask
+                is_region = list(class_of.values()).count(key) == 1
+                parts = number_parts(mask) if is_region else mask
                 ids[mask] = parts[mask] + len(names)
                 names += [self.names[key]] * int(parts.max())
-        return Instances(ids, tuple(names)), classes
+                are_regions += [is_region] * int(parts.max())
+        return Instances(ids, tuple(names), is_region=np.array(are_regions, bool)), classes
 
 
 def without_duplicates(found: Iterable[tuple[Detection, Mask]]) -> list[Detection]:
@@ -220,7 +223,7 @@ def without_duplicates(found: Iterable[tuple[Detection, Mask]]) -> list[Detectio
 
 def without_overlaps(detections: list[Detection]) -> list[Detection]:
     """Keep the best of the boxes that show one object, or that cannot both be vehicles."""
-    ranked = sorted(detections, key=lambda one: -(one.score or 0))
+    ranked = sorted(mark_possible_cars(detections), key=lambda one: -(one.score or 0))
     boxes = np.array([one.box for one in ranked]).reshape(-1, 4)
     overlaps = box_overlaps(boxes, boxes)
     sizes = boxes[:, 2:] - boxes[:, :2]
