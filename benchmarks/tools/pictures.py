@@ -28,7 +28,7 @@ from semraft.inference.objects.sources import objects_of_sample
 from semraft.inference.scene import Hints, SceneOptions
 from semraft.inference.scene.cars import stage
 from semraft.inference.scene.dense import opencv_flow
-from semraft.inference.scene.proposals import propose
+from semraft.inference.scene.proposals import add_labels, propose
 from semraft.sample import FlowSample
 
 PICTURES = Path(__file__).parents[2] / "docs" / "pictures"
@@ -108,7 +108,8 @@ def stages(index: int) -> None:
     sample = render_street(index)
     images, objects = (sample.image1, sample.image2), objects_of_sample(sample)
     given = np.asarray(semraft.predict(semraft.load(), *images, finish="none"))
-    proposals, _ = propose(*images, given, objects, Hints(), SceneOptions())
+    plain, _ = propose(*images, given, objects > 0, Hints(), SceneOptions())
+    proposals = add_labels(plain, objects, Hints(), SceneOptions())
     _, _, static, road, _, near = (
         (one - proposals.pair.pixels).transpose(1, 2, 0) for one in proposals.candidates
     )

@@ -1,9 +1,10 @@
-"""Render a street with one car that has the shape that semraft assumes.
+"""Render a street with blocks, and with cars that have the shape that semraft assumes.
 
 It tests and explains the fit, but says nothing about real cars. It shares only the vertices with that fit.
 """
 
 from functools import cache
+from itertools import product
 from typing import NamedTuple
 
 import numpy as np
@@ -44,7 +45,66 @@ def _texture(points: np.ndarray) -> np.ndarray:
     return sum(ndimage.map_coordinates(_NOISE, at * scale, order=1, mode="grid-wrap") for scale in (1.3, 4))
 
 
+class Thing(NamedTuple):
+    """A car or a block that moves along its heading. Its position is that of frame 0."""
+
+    right_m: float
+    ahead_m: float
+    heading_rad: float = 0.0
+    speed_m: float = 0.0
+    block_m: tuple[float, float, float] | None = None
+    """The width, the height and the length of a block. Default: a car, whose glass mirrors distant things."""
+    color: tuple[int, int, int] = (150, 70, 60)
+    shadow_m: float = 0.0
+    """How far its shadow reaches beyond it."""
+
+    def build_solids(self) -> list[np.ndarray]:
+        if self.block_m is None:
+            return build_solids(DIMENSIONS)
+        return [np.array(list(product((-0.5, 0.5), (-1, -0.05), (-0.5, 0.5)))) * self.block_m]
+
+
 @cache
+def render_street(
+    frame: int, things: tuple[Thing, ...], size: tuple[int, int] = SIZE
+) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
+    """Return the image of one frame, its flow, and the number of the thing in each pixel."""
+    lens = centered_intrinsics(size)
+    pixels = np.dstack(np.indices(size)[::-1])
+    rays = np.dstack([pixels, np.ones(size)]) @ np.linalg.inv(lens).T
+    travel = np.array([0, 0, TRAVEL_M])
+    nearness = np.maximum(rays[..., 1] / CAMERA_HEIGHT_M, abs(rays[..., 0]) / WALL_M)
+    depths = 1 / nearness.clip(1 / (END_M - frame * TRAVEL_M))
+    street = rays * depths[..., None]
+    image = np.dstack([140 + 30 * _texture(street + frame * travel)] * 3)
+    ids = np.zeros(size, np.int32)
+    steps = np.zeros_like(rays)
+
+    for number, thing in enumerate(things, 1):
+        cos, sin = np.cos(thing.heading_rad), np.sin(thing.heading_rad)
+        axes = np.array([[cos, 0, -sin], [0, 1, 0], [sin, 0, cos]])
+        step = thing.speed_m * axes[2]
+        position = (thing.right_m, CAMERA_HEIGHT_M, thing.ahead_m) + frame * (step - travel)
+        solids = thing.build_solids()
+        if thing.shadow_m:
+            beyond_m = abs((street - position) @ axes.T) - abs(solids[0]).max(axis=0) * (1, 0, 1)
+            image[(ids == 0) & (beyond_m < (thing.shadow_m, 0.01, thing.shadow_m)).all(axis=2)] *= 0.12
+        body, *cabin = (find_entries(solid @ axes + position, rays) for solid in solids)
+        entries = np.minimum.reduce([body, *cabin])
+        mask = entries < depths
+        depths[mask] = entries[mask]
+        ids[mask] = number
+        steps[mask] = step
+        on_thing = rays[mask] * depths[mask, None] - position
+        image[mask] = thing.color + 25 * _texture(2.5 * on_thing)[:, None]
+        is_glass = mask & (entries < body)
+        image[is_glass] = (50, 70, 100) + 15 * _texture(12 * rays[is_glass])[:, None]
+
+    moved = (rays * depths[..., None] - travel + steps) @ lens.T
+    flow = moved[..., :2] / moved[..., 2:] - pixels
+    return image.clip(0, 255).astype(np.uint8), flow.astype(np.float32), ids
+
+
 def render_car(
     frame: int,
     right_m: float,
@@ -53,24 +113,6 @@ def render_car(
     speed_m: float,
     size: tuple[int, int] = SIZE,
 ) -> CarFrame:
-    """Render one frame. The car starts at this position, and its glass mirrors distant things."""
-    lens = centered_intrinsics(size)
-    pixels = np.dstack(np.indices(size)[::-1])
-    rays = np.dstack([pixels, np.ones(size)]) @ np.linalg.inv(lens).T
-    cos, sin = np.cos(heading_rad), np.sin(heading_rad)
-    axes = np.array([[cos, 0, -sin], [0, 1, 0], [sin, 0, cos]])
-    travel = np.array([0, 0, TRAVEL_M])
-    position = (right_m, CAMERA_HEIGHT_M, ahead_m) + frame * (speed_m * axes[2] - travel)
-
-    body, cabin = (find_entries(solid @ axes + position, rays) for solid in build_solids(DIMENSIONS))
-    nearness = np.maximum(rays[..., 1] / CAMERA_HEIGHT_M, abs(rays[..., 0]) / WALL_M)
-    street = 1 / nearness.clip(1 / (END_M - frame * TRAVEL_M))
-    mask = np.minimum(body, cabin) < street
-    points = rays * np.minimum.reduce([body, cabin, street])[..., None]
-
-    image = np.dstack([140 + 30 * _texture(points + frame * travel)] * 3)
-    image[mask] = (150, 70, 60) + 25 * _texture(2.5 * (points[mask] - position))[:, None]
-    image[cabin < body] = (50, 70, 100) + 15 * _texture(12 * rays[cabin < body])[:, None]
-    moved = (points - travel + mask[..., None] * speed_m * axes[2]) @ lens.T
-    flow = moved[..., :2] / moved[..., 2:] - pixels
-    return CarFrame(image.clip(0, 255).astype(np.uint8), flow.astype(np.float32), mask)
+    """Render one frame of a street with one car, which starts at this position."""
+    image, flow, ids = render_street(frame, (Thing(right_m, ahead_m, heading_rad, speed_m),), size)
+    return CarFrame(image, flow, ids > 0)

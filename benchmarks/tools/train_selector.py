@@ -35,7 +35,7 @@ from semraft.inference.scene.evidence import (
     rate_candidates,
 )
 from semraft.inference.scene.matching import HALF, length
-from semraft.inference.scene.proposals import propose
+from semraft.inference.scene.proposals import add_labels, propose
 from semraft.inference.scene.ratings import to_cells
 from semraft.inference.scene.selector import CONFIDENCE, MOVING, WEIGHTS, Selector
 
@@ -58,7 +58,10 @@ def make_example(given: selector_inputs.Input, rng: np.random.Generator) -> Exam
     sample = given.sample
     # The selector must also work with a stage turned off.
     options = SceneOptions(**({str(rng.choice(STAGES)): False} if rng.random() < 0.08 else {}))
-    proposals, _ = propose(sample.image1, sample.image2, given.flow, given.objects, given.hints, options)
+    labeled = None if given.objects is None else given.objects > 0
+    proposals, _ = propose(sample.image1, sample.image2, given.flow, labeled, given.hints, options)
+    if given.objects is not None:
+        proposals = add_labels(proposals, given.objects, given.hints, options)
     if (road := proposals.geometry.road) is not None:  # Real ground has a camber, curbs and slopes.
         relief = rng.uniform(0, 0.05) * selector_inputs.smooth_noise(rng, road.shape, 4)[..., 0]
         uneven = proposals.geometry.camera.targets((road * (1 + relief)).clip(0).astype(np.float32))

@@ -7,7 +7,7 @@ import numpy as np
 from jaxtyping import Int32
 
 from semraft.geometry.derived import once_per_frame
-from semraft.inference.scene.affinities import Affinities, find_affinities
+from semraft.inference.scene.affinities import Affinities, cut_outlines, find_affinities
 from semraft.inference.scene.matching import (
     EVERYWHERE,
     NEUTRAL_COST,
@@ -54,9 +54,10 @@ class Matches(NamedTuple):
 
 
 def find_matches(
-    pair: ImagePair, given: Positions, dis: Positions, objects: ObjectIds, fixed: Region, min_texture: float
+    pair: ImagePair, given: Positions, dis: Positions, fixed: Region, min_texture: float
 ) -> Matches:
     """Take the better of two flows at each point. DIS cannot track a pixel that leaves the image."""
+    objects = np.zeros(fixed.shape, np.int32)
     affinities = SideTask(lambda: find_affinities(smooth_colors(pair.image1), objects))
     targets = given
     cost = pair.local_cost(given)
@@ -65,12 +66,27 @@ def find_matches(
         is_better = pair.contains(given) & (other_cost < cost)
         targets = np.where(is_better, dis, given)
         cost = np.where(is_better, other_cost, cost)
-    outlines = cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8)) > 0
-    usable = ~outlines & ~dilate(fixed, 5)
+    usable = ~dilate(fixed, 5)
     trusted = usable & ~dilate(~pair.contains(targets) | (cost > MAX_TRUSTED_COST), 3)
     textured = pair.texture > min_texture
-    voters = trusted & textured & (objects == 0) & (cost < NEUTRAL_COST)
+    voters = trusted & textured & (cost < NEUTRAL_COST)
     return Matches(targets, usable, trusted, textured, voters, objects, affinities.result())
+
+
+def separate_objects(matches: Matches, objects: ObjectIds) -> Matches:
+    """Return matches that know the outlines of objects."""
+    is_inner = (
+        cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8)) == 0
+    )
+    affinities = Affinities(*map(np.copy, matches.affinities))
+    cut_outlines(affinities, objects)
+    return matches._replace(
+        usable=matches.usable & is_inner,
+        trusted=matches.trusted & is_inner,
+        voters=matches.voters & is_inner & (objects == 0),
+        objects=objects,
+        affinities=affinities,
+    )
 
 
 @once_per_frame

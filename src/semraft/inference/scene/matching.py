@@ -7,6 +7,7 @@ import numpy as np
 from jaxtyping import Float, Float32, UInt8
 
 from semraft.geometry.derived import once_per_frame, to_gray
+from semraft.geometry.sizes import scaling
 from semraft.geometry.types import Region as Region
 from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.cpu import matching_numba
@@ -125,6 +126,13 @@ def to_half_grid(image: np.ndarray) -> np.ndarray:
     pixels = np.ascontiguousarray(image).reshape(*image.shape[:2], -1)
     half = pixels.view(f"V{pixels[0, 0].nbytes}")[HALF].copy().view(image.dtype)
     return half.reshape(*half.shape[:2], *image.shape[2:])
+
+
+def from_half_grid(values: np.ndarray, pair: ImagePair, size: tuple[int, ...]) -> np.ndarray:
+    """Interpolate values on the half grid bilinearly at the pixels of an image of any size."""
+    to_grid = scaling(size, pair.size)[:2] / 2
+    flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
+    return np.asarray(cv2.warpAffine(values, to_grid, (size[1], size[0]), None, flags, cv2.BORDER_REPLICATE))
 
 
 def sharp_features(gray: Gray) -> Features:

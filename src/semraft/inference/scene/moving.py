@@ -64,7 +64,7 @@ def _is_off_the_road(
     if abs(excess) < FOOT_FRAC * expected + MOVING_PX / 2 / float(np.median(px_per_unit[box][foot])):
         return False
     # A static object also seems to float if the image border or something else hides its lowest part.
-    below = np.s_[rows.stop + 1 : rows.stop + 3, columns]
+    below = np.s_[rows.stop + 2 : rows.stop + 4, columns]  # The rows above still take on its flow.
     is_hidden = objects[below].size == 0 or (objects[below] > 0).mean() > 0.5
     is_hidden = is_hidden or np.median(parallax[below] - road[below]) > FOOT_FRAC * expected
     return excess < 0 or not is_hidden

@@ -1,6 +1,7 @@
 """The motion of each labeled object."""
 
 from collections.abc import Collection, Iterator, Sequence
+from functools import partial
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -11,7 +12,15 @@ from semraft.geometry.body import Body
 from semraft.inference.scene.completion import complete_mask
 from semraft.inference.scene.consistency import is_not_static
 from semraft.inference.scene.matches import Matches, ObjectIds
-from semraft.inference.scene.matching import Box, Features, ImagePair, Positions, Region, contrast_features
+from semraft.inference.scene.matching import (
+    MATCHED_COST,
+    Box,
+    Features,
+    ImagePair,
+    Positions,
+    Region,
+    contrast_features,
+)
 from semraft.inference.scene.object_motion import Motion, Points, align, fit_affine, search_affine, to_motion
 from semraft.inference.scene.rigid_body import NEAR_POINTS, fit_rigid_body
 from semraft.inference.scene.two_view import TwoView
@@ -116,6 +125,7 @@ def _fit_motion(
 
     They are the motion of its track, a fit to its trusted matches, a fit to all its matches, and a search
     that ignores them. The track is enough if it matches well, or if the object is stationary or is small.
+    The others are tried in turn, until the images confirm one.
     """
     pixels = pair.pixels[:, *box]
     some = _thin(pixels[:, mask])
@@ -130,10 +140,13 @@ def _fit_motion(
             return best
     targets = matches.targets[:, *box]
     parts = (part for part in (matches.trusted[box] & mask, mask) if part.sum() >= _MIN_MATCHES)
-    starts = [fit_affine(pixels[:, part], targets[:, part], _FIT_PX) for part in parts]
-    starts.append(search_affine(pair, *_to_full_grid(box, mask)))
-    motions = [align(to_motion(start, some), some, scales) for start in starts if start is not None]
-    rated += [(_mean_cost(pair, some, motion), motion) for motion in motions]
+    methods = [partial(fit_affine, pixels[:, part], targets[:, part], _FIT_PX) for part in parts]
+    for find_start in (*methods, partial(search_affine, pair, *_to_full_grid(box, mask))):
+        if (start := find_start()) is not None:
+            motion = align(to_motion(start, some), some, scales)
+            rated.append((_mean_cost(pair, some, motion), motion))
+            if rated[-1][0] < MATCHED_COST:
+                break
     return min(rated, key=itemgetter(0))[1] if rated else None
 
 

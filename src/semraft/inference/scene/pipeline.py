@@ -10,10 +10,11 @@ from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mas
 from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.inference.scene.bare_road import find_bare_road
 from semraft.inference.scene.bars import crop, find_picture
-from semraft.inference.scene.cars.stage import shape_cars
+from semraft.inference.scene.cars.stage import shape_cars, shapes_cars
 from semraft.inference.scene.dense import refine_variationally, search_roughly
+from semraft.inference.scene.labels import apply_labels
 from semraft.inference.scene.matches import ObjectIds, smooth_colors
-from semraft.inference.scene.matching import Box, ImagePair, Positions, Region, sharp_features
+from semraft.inference.scene.matching import Box, ImagePair, Positions, Region, from_half_grid, sharp_features
 from semraft.inference.scene.moving import find_moving, static_parallax
 from semraft.inference.scene.proposals import Proposals, propose
 from semraft.inference.scene.selection import Selection, select
@@ -84,12 +85,13 @@ def _refine(
     small = reduced_size(size, options.max_pixels)
     if flow is not None:  # No match lies farther away than this, and the limit keeps all products finite.
         flow = np.ascontiguousarray(flow.clip(-4 * max(size), 4 * max(size)), np.float32)
+    small_hints = hints.resized(size, small)
     proposals, start = propose(
         resize(image1, small),
         resize(image2, small),
         None if flow is None else resize_flow(flow, small),
-        None if objects is None else resize_mask(objects, small),
-        hints.resized(size, small),
+        None if objects is None else resize_mask(objects, small) > 0,
+        small_hints,
         options,
     )
     if flow is None and objects is None and proposals.is_road_known:
@@ -97,7 +99,12 @@ def _refine(
         selection = select(proposals, resize_flow(start, (small[0] // 2, small[1] // 2)), None)
         refined = np.asarray(cv2.medianBlur(selection.flow, 5))
     else:
-        selection = select(proposals, resize_flow(start, size) if flow is None else flow, objects)
+        given = resize_flow(start, size) if flow is None else flow
+        selection = select(proposals, given, None)
+        if objects is not None:
+            proposals, selection, objects = apply_labels(
+                proposals, selection, given, objects, small_hints, options
+            )
         refined = selection.flow
         if options.subpixel:
             refined = _add_subpixel_detail(image1, image2, selection, proposals, keeps_given=flow is not None)
@@ -108,7 +115,7 @@ def _refine(
     moving = np.zeros(targets.shape[1:], bool)
     if proposals.geometry.motion is not None:
         moving = find_moving(proposals, targets, selection.moving)
-    if objects is not None and options.object_motion and options.near_objects and options.car_shape:
+    if objects is not None and shapes_cars(options):
         proposals = shape_cars(refined, proposals, selection, objects, hints)
         targets = proposals.pair.targets_of(resize_flow(refined, small))
         moving &= ~proposals.behind
@@ -136,7 +143,7 @@ def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objec
     road_flow = SideTask(_flow_to, proposals.candidates.road, pair, size)
     targets = pair.targets_of(resize_flow(flow, pair.size))
     bare = find_bare_road(proposals, required(proposals.geometry.road), targets)
-    is_road = _from_half_grid(np.uint8(255) * bare, pair, size) > 50
+    is_road = from_half_grid(np.uint8(255) * bare, pair, size) > 50
     if veiled is not None:
         is_road |= resize_mask(veiled, size)
     if objects is not None:
@@ -156,15 +163,15 @@ def _describe(
     pair = proposals.pair
     geometry = proposals.geometry
     size = flow.shape[:2]
-    confidence = SideTask(_from_half_grid, selection.confidence, pair, size)
+    confidence = SideTask(from_half_grid, selection.confidence, pair, size)
     parallax = static_parallax(proposals, targets, moving)
-    inverse_depth = SideTask(_from_half_grid, parallax, pair, size) if geometry.status == "driving" else None
+    inverse_depth = SideTask(from_half_grid, parallax, pair, size) if geometry.status == "driving" else None
     static_flow = _flow_to(geometry.camera.targets(parallax), pair, size) if geometry.motion else flow.copy()
     is_unlabeled = (proposals.objects == 0) | proposals.added
     scene = Scene(
         flow=flow,
         confidence=confidence.result(),
-        moving=_from_half_grid(np.uint8(255) * (moving & is_unlabeled), pair, size) > 100,
+        moving=from_half_grid(np.uint8(255) * (moving & is_unlabeled), pair, size) > 100,
         status=geometry.status,
         reason=geometry.reason,
         has_road=geometry.road is not None,
@@ -180,18 +187,11 @@ def _describe(
     return scene
 
 
-def _from_half_grid(values: np.ndarray, pair: ImagePair, size: tuple[int, ...]) -> np.ndarray:
-    """Interpolate values on the half grid bilinearly at the pixels of an image of any size."""
-    to_grid = scaling(size, pair.size)[:2] / 2
-    flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
-    return np.asarray(cv2.warpAffine(values, to_grid, (size[1], size[0]), None, flags, cv2.BORDER_REPLICATE))
-
-
 def _flow_to(targets: Positions, pair: ImagePair, size: tuple[int, ...]) -> Flow:
     """Return the flow to the targets of the half grid, for images of any size."""
     factors = scaling(pair.size, size).diagonal()[:2, None, None].astype(np.float32)
     flow = (targets - pair.pixels) * factors
-    return np.asarray(cv2.merge([_from_half_grid(axis, pair, size) for axis in flow]))
+    return np.asarray(cv2.merge([from_half_grid(axis, pair, size) for axis in flow]))
 
 
 def _with_bars(scene: Scene, box: Box, size: tuple[int, ...]) -> Scene:

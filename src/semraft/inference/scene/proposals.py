@@ -14,16 +14,20 @@ import numpy as np
 from semraft.geometry.types import Hints, SceneOptions
 from semraft.inference.scene.affinities import Affinities, add_local_offset, cut_outlines, join_outlines
 from semraft.inference.scene.boxes import find_background, rate_boxes
+from semraft.inference.scene.consistency import is_not_static
 from semraft.inference.scene.dense import dense_inverse_search, opencv_flow
-from semraft.inference.scene.matches import Matches, ObjectIds, find_matches
-from semraft.inference.scene.matching import HALF, ImagePair, Map, Positions, Region, local_mean, prepare_pair
+from semraft.inference.scene.matches import Matches, ObjectIds, find_matches, separate_objects
+from semraft.inference.scene.matching import HALF, ImagePair, Map, Positions, Region, prepare_pair
 from semraft.inference.scene.objects import move_objects
 from semraft.inference.scene.ratings import Rating, find_cells, rate_proposal
-from semraft.inference.scene.static_scene import solve_static_scene
-from semraft.inference.scene.two_view import TwoView, estimate_two_view
-from semraft.inference.scene.unlabeled import find_unlabeled_objects
+from semraft.inference.scene.static_scene import refill_static_scene, solve_static_scene
+from semraft.inference.scene.two_view import MIN_POINTS, TwoView, estimate_two_view
+from semraft.inference.scene.unlabeled import Discovery, draw_discoveries, find_unlabeled_objects
 from semraft.ops.kernels.side_tasks import SideTask
 from semraft.sample import Flow, Image
+
+MAX_UNEXPLAINED_FRAC = 0.2
+"""The camera's motion is fitted again without the labeled objects if it misses more of the other matches."""
 
 
 class Candidates(NamedTuple):
@@ -62,19 +66,26 @@ class Proposals(NamedTuple):
     """The background inside the labels that are boxes, which is not part of `objects`."""
     added: Region
     """The points of `objects` that their labels have missed."""
+    matches: Matches
+    fixed: Region
+    """The points that are fixed to the camera, or that show mainly reflections."""
     rated: tuple[tuple[Positions, Rating], ...] = ()
     """The candidates of the background with their ratings, which are computed beside the objects."""
+    discoveries: tuple[Discovery, ...] = ()
 
 
 def propose(
     image1: Image,
     image2: Image,
     flow: Flow | None,
-    objects: ObjectIds | None,
+    labeled: Region | None,
     hints: Hints,
     options: SceneOptions,
 ) -> tuple[Proposals, Flow]:
-    """Compute all proposals, and return them with the given flow, which is DIS if `flow` is None."""
+    """Compute the proposals without labels, and return them with the given flow, or with DIS if it is None.
+
+    The pixels `labeled` matter only if they mislead the estimate of the camera's motion.
+    """
     pair = prepare_pair(image1, image2, hints.fixed)
     if flow is None:
         # Where a sequence has given the road, the other proposals correct most of what DIS gets wrong.
@@ -84,44 +95,79 @@ def propose(
         given = pair.targets_of(flow)
         dis = pair.targets_of(opencv_flow(image1, image2, start=flow)) if options.dis else given
     nowhere = np.zeros(pair.texture.shape, bool)
+    ids = np.zeros(nowhere.shape, np.int32)
+    labeled = nowhere if labeled is None else labeled[HALF]
     fixed = nowhere if hints.fixed is None else hints.fixed[HALF]
-    ids = np.zeros(fixed.shape, np.int32) if objects is None else np.where(fixed, np.int32(0), objects[HALF])
-    if (
-        hints.veiled is not None and options.road
-    ):  # Like a fixed part, a reflection is excluded from the fits.
-        fixed = fixed | (hints.veiled[HALF] & (ids == 0))
-    if objects is not None:
-        ids[(4 * np.bincount(ids.ravel()) < options.min_object_pixels)[ids]] = 0
+    if hints.veiled is not None and options.road:
+        fixed = fixed | (hints.veiled[HALF] & ~labeled)  # A reflection is excluded from the fits too.
 
-    # The static scene continues behind the outline of a box, but the box is excluded from the fits.
-    labeled = nowhere if objects is None else objects[HALF] > 0
-    boxed, prior = rate_boxes(ids, labeled if hints.dropped is None else labeled | hints.dropped[HALF])
-    matches = find_matches(pair, given, dis, ids * ~boxed, fixed, options.min_texture)
-    matches = matches._replace(voters=matches.voters & ~boxed)
+    matches = find_matches(pair, given, dis, fixed, options.min_texture)
     geometry = estimate_two_view(pair, matches.targets, matches.voters, hints, options)
+    if _is_misled(pair, geometry, matches, labeled):
+        matches = matches._replace(voters=matches.voters & ~labeled)
+        geometry = estimate_two_view(pair, matches.targets, matches.voters, hints, options)
     geometry, static, road, matched = _propose_background(pair, geometry, matches, dis, hints, options)
-    candidates = Candidates(given, dis, static, road, affine=static, near=static)
-    is_road_known = hints.road is not None and geometry.road is not None
     found = Proposals(
         pair,
         geometry,
-        candidates,
+        Candidates(given, dis, static, road, affine=static, near=static),
         ids,
         matched,
         matches.affinities,
-        is_road_known,
+        is_road_known=hints.road is not None and geometry.road is not None,
         has_object_motion=nowhere,
         hulls=nowhere,
-        boxed=boxed,
+        boxed=nowhere,
         behind=nowhere,
         added=nowhere,
+        matches=matches,
+        fixed=fixed,
     )
     rated = SideTask(_rate_background, found)
+    if options.object_motion and options.unlabeled_objects and geometry.motion is not None:
+        discoveries = find_unlabeled_objects(
+            pair, geometry, static, matches.targets, ~fixed, found.is_road_known
+        )
+        found = _add_discoveries(found, discoveries)
+    return found._replace(rated=rated.result()), flow
+
+
+def _is_misled(pair: ImagePair, geometry: TwoView, matches: Matches, labeled: Region) -> bool:
+    """Return whether labeled objects may have outvoted the background in the fit of the camera's motion.
+
+    Any other change of that fit would only move the errors of walls and hedges, by chance.
+    """
+    background = matches.voters & ~labeled
+    if not (matches.voters & labeled).any() or background.sum() < MIN_POINTS:
+        return False
+    if geometry.road is None:
+        return True
+    return bool(is_not_static(pair, geometry, matches.targets)[background].mean() > MAX_UNEXPLAINED_FRAC)
+
+
+def add_labels(plain: Proposals, objects: ObjectIds, hints: Hints, options: SceneOptions) -> Proposals:
+    """Add the motions of labeled objects to the proposals without labels, which stay unchanged."""
+    labeled = objects[HALF] > 0
+    ids = np.where(plain.fixed, np.int32(0), objects[HALF])
+    ids[(4 * np.bincount(ids.ravel()) < options.min_object_pixels)[ids]] = 0
+    boxed, prior = rate_boxes(ids, labeled if hints.dropped is None else labeled | hints.dropped[HALF])
+    matches = separate_objects(plain.matches, ids * ~boxed)  # The scene continues behind a box's outline.
+    static, matched = plain.candidates.static, plain.matched
+    if options.static_scene:
+        static, matched = refill_static_scene(plain.geometry, static, matched, matches)
+    found = plain._replace(
+        candidates=plain.candidates._replace(static=static, affine=static, near=static),
+        objects=ids,
+        matched=matched,
+        affinities=matches.affinities,
+        has_object_motion=np.zeros_like(boxed),
+        boxed=boxed,
+    )
     if options.object_motion and ids.any():
         found = _add_labeled_objects(found, matches._replace(objects=ids), prior, hints, options)
-    if options.object_motion and options.unlabeled_objects and geometry.motion is not None:
-        found = _add_unlabeled_objects(found, matches.targets, fixed)
-    return found._replace(rated=rated.result()), flow
+    # The discovered motion of a labeled object would spread it to the road around it.
+    others = (one for one in plain.discoveries if found.has_object_motion[one.box][one.hull].mean() < 0.5)
+    return _add_discoveries(found, tuple(others))
 
 
 def _rate_background(found: Proposals) -> tuple[tuple[Positions, Rating], ...]:
@@ -187,20 +233,14 @@ def _add_labeled_objects(
     )
 
 
-def _add_unlabeled_objects(found: Proposals, dense: Positions, fixed: Region) -> Proposals:
-    """Search for motions where neither the static scene nor a labeled object matches."""
-    pair = found.pair
+def _add_discoveries(found: Proposals, discoveries: tuple[Discovery, ...]) -> Proposals:
+    """Propose the motions of discovered objects where no labeled object has a motion."""
     before = found.candidates
     labeled = found.has_object_motion
-    explained = before.static
-    free = ~labeled & ~fixed
-    if labeled.any():
-        is_better = local_mean(pair.cost(before.near) - pair.cost(before.static), 9) < 0
-        explained = np.where(is_better, before.near, before.static)
-    moved, around, hulls = find_unlabeled_objects(
-        pair, found.geometry, explained, dense, free, found.is_road_known
-    )
+    moved, around, hulls = draw_discoveries(discoveries, before.static, ~labeled & ~found.fixed)
     affine = np.where(around, moved, before.affine)
     near = np.where(around, moved, before.near) if labeled.any() else affine
     candidates = before._replace(affine=affine, near=near)
-    return found._replace(candidates=candidates, has_object_motion=labeled | around, hulls=hulls)
+    return found._replace(
+        candidates=candidates, has_object_motion=labeled | around, hulls=hulls, discoveries=discoveries
+    )

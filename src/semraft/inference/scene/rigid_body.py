@@ -82,6 +82,6 @@ def _fit_epipole(
     weights = np.ones(len(first))
     for _ in range(8):
         epipole = np.linalg.eigh((lines.T * weights) @ lines)[1][:, 0]
-        norms = length(np.cross(first, epipole).T[:2]) + 1e-3
+        norms = length(first.T[:2] * epipole[2] - first.T[2] * epipole[:2, None]) + 1e-3
         weights = 1 / (norms**2 + (unit_px * lines @ epipole) ** 2)
     return np.asarray(to_image @ epipole, np.float32)

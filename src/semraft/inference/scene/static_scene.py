@@ -85,6 +85,28 @@ def solve_static_scene(
     return camera.targets(cv2.medianBlur(np.where(known, parallax, filled), 5)), known, road
 
 
+def refill_static_scene(
+    geometry: TwoView, static: Positions, matched: Region, matches: Matches
+) -> tuple[Positions, Region]:
+    """Interpolate the static scene again, with `matches` that know the objects' outlines.
+
+    Returns:
+        The targets and the matched points.
+    """
+    camera = geometry.camera
+    known = matched & matches.usable
+    if geometry.status != "driving" or known.sum() < MIN_KNOWN_POINTS:
+        return static, matched
+    parallax, px_per_unit = camera.parallax(static)
+    background = matches.objects == 0
+    filled = fit_local_planes(parallax, known, px_per_unit, matches.affinities, camera.epipole, geometry.road)
+    filled = filled.clip(parallax.min(), parallax.max())
+    if geometry.road is not None:
+        filled = np.where(background, np.maximum(filled, np.minimum(parallax, geometry.road)), filled)
+    known &= background | (np.abs(filled - parallax) * px_per_unit < OBJECT_RELIEF_PX)
+    return camera.targets(cv2.medianBlur(np.where(known, parallax, filled), 5)), known
+
+
 def _lower_ground(road: Map, parallax: Map, measured: Region, slope: Map, affinities: Affinities) -> Map:
     """Return the road's parallax, reduced where the matches show that the ground is lower."""
     # Much lower matches are reflections or traffic.

@@ -1,8 +1,8 @@
 """The geometry of two views: whether the scene is rigid, how the camera moves, and where the road is.
 
-A fundamental matrix, a homography and the road's plane are fitted to the matches that lie on texture. Labeled
-objects, black bars and pixels that are fixed to the camera, such as the hood, are excluded. A match that ends
-behind a fixed pixel is treated as leaving the image. No calibration is needed.
+A fundamental matrix, a homography and the road's plane are fitted to the matches that lie on texture. Black
+bars and pixels that are fixed to the camera, such as the hood, are excluded. A match that ends behind a
+fixed pixel is treated as leaving the image. No calibration is needed.
 """
 
 from typing import NamedTuple

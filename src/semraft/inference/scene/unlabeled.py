@@ -5,7 +5,8 @@ static scene in both images. Patches are matched between these regions, and matc
 motion.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 import cv2
 import numpy as np
@@ -60,6 +61,16 @@ _BAND = 16
 """The patches of image 2 are sorted within bands of this many rows, so that a block of them is compact."""
 
 
+class Discovery(NamedTuple):
+    """The motion of an object without a label, in a box of the half grid."""
+
+    box: Box
+    hull: Region
+    """The convex hull of its matches."""
+    targets: Positions
+    cost: Map
+
+
 def find_unlabeled_objects(
     pair: ImagePair,
     geometry: TwoView,
@@ -67,18 +78,14 @@ def find_unlabeled_objects(
     dense: Positions,
     free: Region,
     is_road_known: bool,
-) -> tuple[Positions, Region, Region]:
+) -> tuple[Discovery, ...]:
     """Propose affine motions where the scene has no match.
 
     Args:
-        explained: The targets of the static scene and of the labeled objects.
+        explained: The targets of the static scene.
         dense: The better of the given flow and DIS at each point.
         free: The points that may belong to an unlabeled object.
         is_road_known: Whether the road comes from a sequence, so that the sky need not be searched.
-
-    Returns:
-        The targets, the surroundings of the objects in which these are set, and the convex hulls of the
-        objects' matches.
     """
     halves = [halve_brightness(features) for features in pair.features]
     unexplained1 = pair.local_cost(explained) > NEUTRAL_COST + 1e-3
@@ -95,12 +102,23 @@ def find_unlabeled_objects(
     if geometry.status == "driving" and geometry.road is None:
         # The scene may not be a street, and repeated patterns match too, so only crossing traffic counts.
         is_new &= (np.abs(own[1]) < np.abs(own[0]) / 4) & (length(own) > _PATCH)
-    targets = explained.copy()
+    groups = _propose_motions(starts[:, is_new], ends[:, is_new])
+    return tuple(filter(None, map_side_by_side(lambda group: _fit_object(pair, dense, *group), groups)))
+
+
+def draw_discoveries(
+    discoveries: Sequence[Discovery], static: Positions, free: Region
+) -> tuple[Positions, Region, Region]:
+    """Give each free point around the discovered objects the motion that matches best.
+
+    Returns:
+        The targets, the surroundings of the objects in which these are set, and the convex hulls of the
+        objects' matches.
+    """
+    targets = static.copy()
     cost = np.full(free.shape, np.inf, np.float32)
     hulls = np.zeros_like(free)
-    groups = _propose_motions(starts[:, is_new], ends[:, is_new])
-    fitted = map_side_by_side(lambda group: _fit_object(pair, dense, *group), groups)
-    for box, hull, proposed, own_cost in filter(None, fitted):
+    for box, hull, proposed, own_cost in discoveries:
         taken = (own_cost < cost[box]) & free[box]
         np.copyto(targets[:, *box], proposed, where=taken)
         np.copyto(cost[box], own_cost, where=taken)
@@ -108,10 +126,8 @@ def find_unlabeled_objects(
     return targets, np.isfinite(cost), hulls
 
 
-def _fit_object(
-    pair: ImagePair, dense: Positions, affine: Affine, points: Points
-) -> tuple[Box, Region, Positions, Map] | None:
-    """Refine the motion of a group of matches. Return its box, and the hull, targets and cost in that box."""
+def _fit_object(pair: ImagePair, dense: Positions, affine: Affine, points: Points) -> Discovery | None:
+    """Refine the motion of a group of matches. Return None if it leads to a look-alike."""
     around = (points[..., None] + np.mgrid[-4:5:2, -4:5:2].reshape(2, 1, -1)).reshape(2, -1)
     around = around.astype(np.float32)
     box, hull = _surroundings(points / 2, pair.texture.shape)
@@ -122,7 +138,7 @@ def _fit_object(
     is_distant = np.median(length(motion.targets(points) - dense[:, y, x])) > _PATCH
     if is_distant and _is_look_alike(pair, box, targets, local_mean(cost, 5), dense[:, *box]):
         return None
-    return box, hull, targets, local_mean(cost - np.float32(HULL_BONUS) * hull, 15)
+    return Discovery(box, hull, targets, local_mean(cost - np.float32(HULL_BONUS) * hull, 15))
 
 
 def _is_look_alike(pair: ImagePair, box: Box, targets: Positions, cost: Map, dense: Positions) -> bool:

@@ -7,13 +7,17 @@ from semraft.geometry.body import Body
 from semraft.inference.scene import CameraMotion, Hints, RoadMotion, SceneOptions
 from semraft.inference.scene.matching import HALF, NEUTRAL_COST, dilate, length, prepare_pair
 from semraft.inference.scene.object_motion import search_affine
-from semraft.inference.scene.proposals import propose
+from semraft.inference.scene.proposals import add_labels, propose
 from semraft.ops.kernels.cpu import scene_numba
 from tests.unit.inference.scene.street import CAMERA_HEIGHT_M, CROSSING, LENS, street
 
 
 def proposals_of(scene, flow, objects=None, hints=Hints()):
-    return propose(scene.image1, scene.image2, flow, objects, hints, SceneOptions(dis=False))[0]
+    options = SceneOptions(dis=False)
+    plain, _ = propose(
+        scene.image1, scene.image2, flow, None if objects is None else objects > 0, hints, options
+    )
+    return plain if objects is None else add_labels(plain, objects, hints, options)
 
 
 def test_the_static_scene_is_matched_where_the_flow_is_wrong():

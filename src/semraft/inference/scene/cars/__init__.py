@@ -7,5 +7,7 @@ matched. But cars have nearly one shape. `stage` runs these steps for each car:
 2. `fit` finds the pose, the dimensions and the motion of the `shape`, starting from several `hypotheses`.
    `estimate` repeats the matching and the fit in turn.
 3. `summary` lets the matches correct the fitted flow, and computes its uncertainty.
-4. `painting` replaces the car's flow if that uncertainty is small.
+4. `painting` replaces the car's flow if that uncertainty is small, except where the matches contradict it.
+
+Before the stage, `splitting` uses the same fit to divide the regions of a class map into their cars.
 """

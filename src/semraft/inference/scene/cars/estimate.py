@@ -52,9 +52,7 @@ def estimate_car(
         is_named: Whether the label's class is a car, as opposed to unknown.
     """
     outline = fit.weigh_outline(view, label, trace_outline(pair, label))
-    wide = outline._replace(precisions=outline.precisions / 4)  # A wider cost has fewer local minima.
-    poses = _improve(view, poses, wide, fit.NO_MATCHES, ROUGH_OUTLINE)
-    poses = _improve(view, poses, outline, fit.NO_MATCHES, OUTLINE)
+    poses = fit_outline(view, poses, outline)
     if not fit.measure_misfit(view, poses[0], outline) < (MAX_MISFIT if is_named else MAX_UNNAMED_MISFIT):
         return None
     patch = cut_patch(pair, label)
@@ -64,13 +62,13 @@ def estimate_car(
     corners, dense = _match_first(view, patch, label, flow[:, *patch.box], poses)
     both = _join(corners, dense)
     cars = [car for pose in poses for car in start_motions(view, pose, both)]
-    matches = fit.weigh_matches(view, label, both, cars[0])
+    matches = fit.weigh_matches(view, both, cars[0])
     cars = _improve(view, cars, outline, matches, FIRST_MATCHES)
     cars = _improve(view, cars, outline, matches, MATCHES)
     for _ in range(MAX_ROUNDS):
         earlier = corners
         corners = _match_along(view, patch, cars[0].state)
-        matches = fit.weigh_matches(view, label, _join(corners, dense), cars[0])
+        matches = fit.weigh_matches(view, _join(corners, dense), cars[0])
         cars = _improve(view, cars, outline, matches, MATCHES)
         if corners.weights.sum() <= ROUND_GAIN * earlier.weights.sum():
             break
@@ -78,6 +76,13 @@ def estimate_car(
         return None
     of_corners = fit.MatchTerm(*(array[..., : len(corners.weights)] for array in matches))
     return summarize_fit(view, patch, label, cars, of_corners)
+
+
+def fit_outline(view: RoadView, poses: list[Hypothesis], outline: fit.OutlineTerm) -> list[Hypothesis]:
+    """Fit hypotheses to an outline, and return the probable ones with the best first."""
+    wide = outline._replace(precisions=outline.precisions / 4)  # A wider cost has fewer local minima.
+    poses = _improve(view, poses, wide, fit.NO_MATCHES, ROUGH_OUTLINE)
+    return _improve(view, poses, outline, fit.NO_MATCHES, OUTLINE)
 
 
 def _improve(
@@ -94,12 +99,10 @@ def _match_first(
     corners = match_corners(patch, flow)
     dense = sample_flow(patch, label, flow)
     for pose in poses[:2]:
-        weights = fit.weigh_matches(view, label, corners, pose).weights
+        weights = fit.weigh_matches(view, corners, pose).weights
         if weights.sum() < WELL_MATCHED:
             searched = _match_along(view, patch, search_speed(view, pose.state, patch))
-            if fit.weigh_matches(view, label, searched, pose).weights.sum() > START_GAIN * (
-                weights.sum() + 1
-            ):
+            if fit.weigh_matches(view, searched, pose).weights.sum() > START_GAIN * (weights.sum() + 1):
                 corners = searched
                 dense = dense._replace(weights=dense.weights / 10)
     return corners, dense

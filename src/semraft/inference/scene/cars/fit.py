@@ -28,9 +28,6 @@ MASK_WEIGHT, BOX_WEIGHT = 28.0, 12.0
 RELIEF_STD_M = 0.03
 """How far a car's surface differs from the shape's."""
 GLASS_WEIGHT = 0.3
-BOX_RIM_M = 0.1
-"""In a box, a match has its full weight if it lies this far inside the shape."""
-BACKGROUND_WEIGHT = 0.02
 
 
 class OutlineTerm(NamedTuple):
@@ -64,13 +61,11 @@ def weigh_outline(view: RoadView, label: Label, outline: Outline) -> OutlineTerm
     return OutlineTerm(view.rays(outline.pixels.reshape(2, -1)), precisions.astype(np.float32), weights)
 
 
-def weigh_matches(view: RoadView, label: Label, matches: PointMatches, best: Hypothesis) -> MatchTerm:
+def weigh_matches(view: RoadView, matches: PointMatches, best: Hypothesis) -> MatchTerm:
     """Give matches their errors, which are larger in the direction in which a dent would move them."""
     rays = view.rays(matches.pixels)
     surface = view.surface(best.state, rays)
     weights = matches.weights * np.where(surface.is_cabin, GLASS_WEIGHT, 1)
-    if label.is_box:
-        weights *= (-surface.gaps_m / BOX_RIM_M).clip(BACKGROUND_WEIGHT, 1)
     angle = np.arctan2(surface.relief[1], surface.relief[0])
     cos, sin = np.cos(angle), np.sin(angle)
     along_px = np.hypot(matches.std_px, RELIEF_STD_M * np.hypot(*surface.relief))

@@ -13,6 +13,8 @@ REACH_PX = 4
 """An outline within this distance of the image's border or of a nearer object may be cut by it."""
 MIN_CUT_FRAC = 0.6
 """A side of a box is cut if this fraction of it is."""
+BOX_SLACK_FRAC, BOX_MARGIN_FRAC = 0.015, 0.04
+"""The fractions of its size by which a box is expected to exceed its car on each side, and often does."""
 _OUTWARD = np.array([[0, 1, 0, -1], [-1, 0, 1, 0]])
 """The directions that leave a box through its top, right, bottom and left side."""
 
@@ -26,6 +28,19 @@ class Label(NamedTuple):
     nearer: Region
     """The other objects that may hide this one. Like `mask`, this has the size of the whole grid."""
     is_box: bool
+
+    @property
+    def core(self) -> Region:
+        """The points to match. The margin of a box may be background, which would pass for a parked car."""
+        if not self.is_box:
+            return self.mask
+        margins = (round(BOX_MARGIN_FRAC * (part.stop - part.start)) for part in self.box)
+        inner = tuple(
+            slice(part.start + by, part.stop - by) for part, by in zip(self.box, margins, strict=True)
+        )
+        core = np.zeros_like(self.mask)
+        core[inner] = self.mask[inner]
+        return core if core.any() else self.mask
 
     @property
     def edges(self) -> tuple[int, int, int, int]:
@@ -68,4 +83,6 @@ def trace_outline(pair: ImagePair, label: Label) -> Outline:
     x, y = points[:, ~is_hidden].astype(int) // 2
     is_hidden[~is_hidden] = label.nearer[y, x]
     is_cut = is_hidden.reshape(beyond.shape[1:]).any(axis=2).mean(axis=1) > MIN_CUT_FRAC
+    if label.is_box:
+        pixels = pixels - (BOX_SLACK_FRAC * _OUTWARD * [[right - left], [bottom - top]] * ~is_cut)[..., None]
     return Outline(pixels.astype(np.float32), is_cut)

@@ -8,21 +8,22 @@ import numpy as np
 from semraft.geometry import car_state as at
 from semraft.geometry.sizes import scaling
 from semraft.inference.scene.cars.shape import DIMENSIONS_M, HALF_WIDTH_M
-from semraft.inference.scene.cars.summary import CarFlow, outlier_limit
+from semraft.inference.scene.cars.summary import CarFlow
 from semraft.inference.scene.cars.view import RoadView
+from semraft.inference.scene.contradiction import find_contradicted, outlier_limit, rate_label
 from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.scene.matching import Box, Map, Positions, Region, length, local_mean
 from semraft.inference.scene.proposals import Proposals
 from semraft.sample import Flow
 
-KEPT_STDS = 0.3
+KEPT_STDS = 0.5
 """The earlier flow is moved only until it lies within this many standard deviations of the shape's."""
 MASK_REACH_M = 0.15
 """A mask takes the car's flow up to this distance outside the shape, as on mirrors and wheels."""
-BACKGROUND_M = 0.06
-"""A box shows the background from this distance outside the shape."""
+BOX_RIM_M = 0.04
+"""In a box, the shape's outline is uncertain by this distance, so its rim keeps the earlier flow."""
 GAIN_M = 0.6
-"""The outline in a box moves by this distance for each unit of matching cost that this saves."""
+"""That outline moves by this distance for each unit of matching cost that this saves."""
 MAX_GAP_M = 0.12
 """A larger distance from that outline does not count, so that the images can reveal a pole before the car."""
 TRUSTED_LIMITS = 4.0
@@ -45,39 +46,30 @@ class Canvas(NamedTuple):
     """The typical weight that the selector gave to the given flow. It is high only for a strong network."""
 
 
-def paint_background(canvas: Canvas, car: CarFlow) -> None:
-    """Give the flow of the static scene to the part of a box that lies outside its car."""
-    proposals = canvas.proposals
-    static = proposals.candidates.static[:, *car.box] - proposals.pair.pixels[:, *car.box]
-    is_outside = car.gaps_m.clip(max=MAX_GAP_M) + GAIN_M * _saved_cost(canvas, car.box, static) > BACKGROUND_M
-    is_outside &= (proposals.objects[car.box] == car.label.number) & (car.gaps_m > 0)
-    _paint(canvas, car.box, static, is_outside, car.label.number)
-    proposals.behind[car.box] |= is_outside
-    proposals.objects[car.box][is_outside] = 0
-
-
 def paint_car(canvas: Canvas, car: CarFlow) -> Region:
     """Give a car its flow, and return its points in `car.box`."""
     label = car.label
     difference = canvas.earlier[:, *car.box] - car.flow
     flow = car.flow + difference * (KEPT_STDS * car.std_px / (length(difference) + 1e-6)).clip(max=1)
+    own = label.mask[car.box]
     if not label.is_box:
         is_car = car.gaps_m < MASK_REACH_M
+        is_car &= ~_find_contradicted(canvas, car, car.box, flow, is_car & own, car.reliability)
         _paint(canvas, car.box, flow, is_car, label.number)
-        added = canvas.proposals.added[car.box] & label.mask[car.box]
-        _paint(canvas, car.box, flow, is_car & added, 0)
-        return np.asarray(is_car & label.mask[car.box])
+        _paint(canvas, car.box, flow, is_car & own & canvas.proposals.added[car.box], 0)
+        return np.asarray(is_car & own)
 
     # The car may also lie in the box of a farther object, or in the background of a nearer one.
     ids = canvas.proposals.objects[car.box]
     behind = canvas.proposals.behind[car.box]
     saved = _saved_cost(canvas, car.box, car.flow)
-    is_car = car.gaps_m.clip(-MAX_GAP_M) < GAIN_M * saved
+    is_car = (car.gaps_m + BOX_RIM_M).clip(-MAX_GAP_M) < GAIN_M * saved
     is_car &= np.where(label.nearer[car.box], behind & (saved > 0.01), behind | (ids > 0))
+    # What looks like its glass may be another object, so all matches count.
+    is_car &= ~_find_contradicted(canvas, car, car.box, flow, is_car)
     _paint(canvas, car.box, flow, is_car)
-    is_own = is_car & label.mask[car.box]
-    ids[is_own] = label.number
-    behind[is_own] = False
+    ids[is_car & own] = label.number
+    behind[is_car & own] = False
     return np.asarray(is_car)
 
 
@@ -98,10 +90,24 @@ def paint_shadow(canvas: Canvas, view: RoadView, car: CarFlow) -> None:
 
     shadow = (moved[:2] / moved[2].clip(0.1)).reshape(pixels.shape) - pixels
     road = proposals.candidates.road[:, *box] - pixels
-    follows = length(canvas.earlier[:, *box] - shadow) < length(road - shadow) - 1
-    follows &= is_near.reshape(follows.shape) & ~proposals.added[box]
+    earlier = canvas.earlier[:, *box]
+    apart_px = length(road - shadow)
+    follows = length(earlier - shadow) < apart_px - 1
+    # A flow that mixes the shadow with the road lies between them, unlike the flow of a pole or a cyclist.
+    follows &= length(earlier - shadow) + length(earlier - road) < 1.2 * apart_px + 2
+    follows &= is_near.reshape(follows.shape) & (proposals.objects[box] == 0)
+    follows &= ~_find_contradicted(canvas, car, box, road, follows)
     _paint(canvas, box, road, follows, 0)
     _paint(canvas, box, road, follows & proposals.behind[box], car.label.number)
+
+
+def _find_contradicted(
+    canvas: Canvas, car: CarFlow, box: Box, flow: Positions, region: Region, weights: Map | float = 1.0
+) -> Region:
+    credit = rate_label(car.label.mask, car.label.is_box)
+    return find_contradicted(
+        canvas.proposals.pair, box, region, flow, canvas.earlier[:, *box], credit, weights
+    )
 
 
 def _saved_cost(canvas: Canvas, box: Box, flow: Positions) -> Map:

@@ -10,6 +10,7 @@ from semraft.inference.scene.cars.outline import Label
 from semraft.inference.scene.cars.view import Pixels
 from semraft.inference.scene.corners import strongest_in_cells
 from semraft.inference.scene.matching import Box, Gray, ImagePair, Positions, local_mean, sample
+from semraft.inference.scene.patch_tracking import sample_patch, track_corners
 
 MAX_PIXELS = 50_000
 """A larger patch is reduced."""
@@ -19,9 +20,8 @@ CORNERS = 200
 MIN_STRENGTH = 0.5
 EDGE_WEIGHT = 0.05
 """A car has few true corners, so this fraction of an edge's strength counts too."""
-WINDOW_PX = 13
-GOOD_ERROR, MAX_ERROR = 7.0, 28.0
-"""The mean differences of two windows up to which a match has its full weight, and has any weight."""
+GOOD_ERROR = 7.0
+"""The mean difference of two windows up to which a match has its full weight."""
 MATCH_WEIGHT = 2.25
 MATCH_PX, MATCH_FRAC = 0.35, 0.004
 """The error of a match: a constant in pixels of the patch, and a fraction of its flow."""
@@ -63,37 +63,34 @@ def cut_patch(pair: ImagePair, label: Label) -> Patch:
     box = rows, columns
     pixels = _spread_points(box, MAX_PIXELS)
     gray = sample(pair.grays[0], pixels)
-    mask = cv2.erode(cv2.resize(label.mask[box].view(np.uint8), gray.shape[::-1]), np.ones((5, 5), np.uint8))
+    mask = cv2.erode(cv2.resize(label.core[box].view(np.uint8), gray.shape[::-1]), np.ones((5, 5), np.uint8))
     x, y = (cv2.Sobel(gray, cv2.CV_32F, axis, 1 - axis, scale=1 / 8) for axis in (1, 0))
     xx, xy, yy = (local_mean(product, 5) for product in (x * x, x * y, y * y))
     strength = ((xx * yy - xy * xy) / (xx + yy + 1e-3) + EDGE_WEIGHT * (xx + yy)) * mask
     corners, best = strongest_in_cells(strength, max(4, round((cv2.countNonZero(mask) / CORNERS) ** 0.5)))
     grid = _spread_points(box, GRID_POINTS)
-    return Patch(pair, box, pixels, grid, _normalize(gray), corners[best > MIN_STRENGTH])
+    texture = sample_patch(pair.grays[0], cv2.merge(list(pixels)))
+    return Patch(pair, box, pixels, grid, texture, corners[best > MIN_STRENGTH])
 
 
 def match_corners(patch: Patch, flow: Positions) -> PointMatches:
     """Track the corners after undoing a flow, which covers the patch at any resolution."""
     moved = patch.pixels + resize_planes(flow, patch.texture.shape)
-    second = _normalize(sample(patch.pair.grays[1], moved))
-    stop = cv2.TERM_CRITERIA_COUNT | cv2.TERM_CRITERIA_EPS, 8, 0.05
+    second = sample_patch(patch.pair.grays[1], cv2.merge(list(moved)))
     starts = patch.corners
-    ends, is_found, errors = cv2.calcOpticalFlowPyrLK(
-        patch.texture, second, starts, starts.copy(), winSize=(WINDOW_PX,) * 2, maxLevel=1, criteria=stop
-    )
+    ends, keep, errors = track_corners(patch.texture, second, starts)
     pixels = np.vstack([sample(axis, starts.T[:, None]) for axis in patch.pixels])
     targets = np.vstack([sample(axis, ends.T[:, None]) for axis in moved])
-    keep = (is_found[:, 0] > 0) & (errors[:, 0] < MAX_ERROR)
     keep &= patch.pair.contains(targets - _BORDER_PX) & patch.pair.contains(targets + _BORDER_PX)
     step_px = patch.pixels[0, 0, 1] - patch.pixels[0, 0, 0]
     std_px = MATCH_PX * step_px + MATCH_FRAC * np.hypot(*(targets - pixels))
-    weights = MATCH_WEIGHT * (GOOD_ERROR / np.maximum(errors[keep, 0], GOOD_ERROR)) ** 2
+    weights = MATCH_WEIGHT * (GOOD_ERROR / np.maximum(errors[keep], GOOD_ERROR)) ** 2
     return PointMatches(pixels[:, keep], targets[:, keep], std_px[keep], weights)
 
 
 def sample_flow(patch: Patch, label: Label, flow: Positions) -> PointMatches:
     """Return weak matches from the dense flow of the patch's box, which also covers the blank parts."""
-    inside = np.flatnonzero(label.mask[patch.box])
+    inside = np.flatnonzero(label.core[patch.box])
     golden = np.arange(1, FLOW_POINTS + 1) * 0.618034 % 1  # Equal steps could all fall into one column.
     y, x = np.divmod(inside[(golden * len(inside)).astype(int)], flow.shape[2])
     pixels = patch.pair.pixels[:, *patch.box][:, y, x]
@@ -118,11 +115,3 @@ def _spread_points(box: Box, max_count: int) -> Positions:
         for part, side_px in zip(box, sides_px, strict=True)
     )
     return np.array(np.broadcast_arrays(x, y[:, None]), np.float32, order="C")
-
-
-def _normalize(gray: Gray) -> Gray:
-    """Remove the local brightness and contrast, which change as the reflections move."""
-    values = gray.astype(np.float32)
-    detail = values - local_mean(values, 15)
-    relative = detail / np.sqrt(local_mean(detail * detail, 15) + 9)
-    return np.asarray((128 + 48 * relative).clip(0, 255), np.uint8)

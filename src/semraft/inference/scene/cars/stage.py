@@ -6,12 +6,12 @@ import numpy as np
 
 from semraft.geometry.car_state import KnownCar
 from semraft.geometry.sizes import resize_flow, resize_mask
-from semraft.geometry.types import Hints
-from semraft.inference.objects.labeling.class_names import CAR, common_class
+from semraft.geometry.types import Hints, SceneOptions
+from semraft.inference.objects.labeling.class_names import CAR, common_class, is_car
 from semraft.inference.scene.cars.estimate import estimate_car
 from semraft.inference.scene.cars.hypotheses import advance, propose_poses
 from semraft.inference.scene.cars.outline import Label
-from semraft.inference.scene.cars.painting import Canvas, paint_background, paint_car, paint_shadow
+from semraft.inference.scene.cars.painting import Canvas, paint_car, paint_shadow
 from semraft.inference.scene.cars.summary import CarFlow
 from semraft.inference.scene.cars.view import find_view
 from semraft.inference.scene.matches import ObjectIds
@@ -31,6 +31,11 @@ MAX_UNCERTAINTY = 0.9
 """A car with a more uncertain fit keeps its flow."""
 
 
+def shapes_cars(options: SceneOptions) -> bool:
+    """Return whether these options turn the stage on."""
+    return options.object_motion and options.near_objects and options.car_shape
+
+
 def shape_cars(
     flow: Flow, proposals: Proposals, selection: Selection, objects: ObjectIds, hints: Hints
 ) -> Proposals:
@@ -46,8 +51,7 @@ def shape_cars(
         return proposals
     ids = np.where(proposals.behind, resize_mask(objects, pair.size)[HALF], proposals.objects)
     old = np.ascontiguousarray(resize_flow(flow, pair.size)[HALF].transpose(2, 0, 1))
-    classes = dict(enumerate(map(common_class, hints.classes), start=1))
-    near = _find_near_cars(proposals, ids, old, classes)
+    near = _find_near_cars(proposals, ids, old, hints)
     labels = sorted(near, key=lambda label: -np.count_nonzero(label.mask))[:MAX_CARS]
     labels.sort(key=lambda label: label.box[0].stop)
     known = hints.cars.recall() if hints.cars and labels else {}
@@ -55,7 +59,8 @@ def shape_cars(
     cars: list[CarFlow] = []
     for label in labels:
         poses = propose_poses(view, label, known.get(label.number), [car.state for car in cars])
-        car = estimate_car(pair, view, label, old, poses, is_named=classes.get(label.number) == CAR)
+        is_named = is_named_car(label.number, hints) and label.number not in hints.regions
+        car = estimate_car(pair, view, label, old, poses, is_named)
         if car is not None and car.uncertainty < MAX_UNCERTAINTY:
             cars.append(car)
     if hints.cars:
@@ -68,8 +73,6 @@ def shape_cars(
     trust = float(np.median(selection.given_share[::16, ::16]))
     canvas = Canvas(flow, objects, proposals, old, trust)
     for car in cars:
-        if car.label.is_box:
-            paint_background(canvas, car)
         paint_shadow(canvas, view, car)
     for car in cars:  # A nearer car covers a farther one.
         confidence = selection.confidence[car.box]
@@ -77,21 +80,30 @@ def shape_cars(
     return proposals
 
 
-def _find_near_cars(
-    proposals: Proposals, ids: ObjectIds, flow: Positions, classes: dict[int, int]
-) -> Iterator[Label]:
+def is_named_car(number: int, hints: Hints) -> bool:
+    """Return whether an object's class is a car or a van."""
+    return number <= len(hints.classes) and is_car(hints.classes[number - 1])
+
+
+def may_be_car(number: int, hints: Hints) -> bool:
+    """Return whether an object has been called a car or any vehicle, or has no known class."""
+    if number > len(hints.classes) or number in hints.possible_cars:
+        return True
+    return common_class(hints.classes[number - 1]) in (CAR, IGNORE_LABEL)
+
+
+def _find_near_cars(proposals: Proposals, ids: ObjectIds, flow: Positions, hints: Hints) -> Iterator[Label]:
     """Yield the large and fast objects that are cars or have no known class."""
     found = {int(ids[box][mask][0]): (box, mask) for box, mask in object_masks(ids)}
     bottoms = np.full(max(found, default=0) + 1, -2)
     bottoms[list(found)] = [box[0].stop for box, _ in found.values()]
     for number, (box, mask) in found.items():
-        if classes.get(number, IGNORE_LABEL) not in (CAR, IGNORE_LABEL) or 4 * mask.sum() < MIN_PIXELS:
+        if not may_be_car(number, hints) or 4 * mask.sum() < MIN_PIXELS:
             continue
         is_fast = (length(flow[:, *box])[mask] > MIN_FLOW_PX).mean() > 0.1
         costs = proposals.pair.local_cost(proposals.pair.pixels[:, *box] + flow[:, *box], box=box)
         if is_fast or (costs[mask] > NEUTRAL_COST).mean() > MIN_UNMATCHED_FRAC:
             is_nearer = bottoms >= bottoms[number] - 1
             is_nearer[number] = False
-            yield Label(
-                number, box, ids == number, is_nearer.take(ids), bool(proposals.boxed[box][mask].any())
-            )
+            is_box = bool(proposals.boxed[box][mask].any())
+            yield Label(number, box, ids == number, is_nearer.take(ids), is_box)

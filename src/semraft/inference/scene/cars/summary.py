@@ -6,11 +6,12 @@ import cv2
 import numpy as np
 
 from semraft.geometry.car_state import State
-from semraft.inference.scene.cars.fit import RELIEF_STD_M, MatchTerm
+from semraft.inference.scene.cars.fit import GLASS_WEIGHT, RELIEF_STD_M, MatchTerm
 from semraft.inference.scene.cars.hypotheses import Hypothesis
 from semraft.inference.scene.cars.outline import Label
 from semraft.inference.scene.cars.patch import Patch, resize_planes
 from semraft.inference.scene.cars.view import RoadView
+from semraft.inference.scene.contradiction import outlier_limit
 from semraft.inference.scene.matching import Box, Map, Positions
 
 TEMPERATURE = 2.0
@@ -21,8 +22,6 @@ CHANCE_SUPPORT = 10.0
 """A fit with so many free values reaches about this weight of agreeing matches even if it is wrong."""
 AMBIGUOUS_M2 = 1.2
 """A smaller part of a car looks like several other parts, which the covariance of one fit does not show."""
-CARRIED_FRAC = 0.3
-"""The fraction of its support that a track passes to the next pair."""
 
 
 class CarFlow(NamedTuple):
@@ -35,16 +34,13 @@ class CarFlow(NamedTuple):
     """How far each point lies outside the shape's outline."""
     std_px: Map
     """The standard deviation of the flow."""
+    reliability: Map
+    """The weight of a match, which is low on glass."""
     state: State
     support: float
     """The total weight of the matches that agree with the fit."""
     uncertainty: float
     """The median standard deviation of the flow, in units of `outlier_limit`."""
-
-
-def outlier_limit(flow: np.ndarray) -> np.ndarray:
-    """Return the error in pixels above which a flow (2, ...) is an outlier."""
-    return np.asarray(np.maximum(3, 0.05 * np.sqrt(flow[0] ** 2 + flow[1] ** 2)))
 
 
 def summarize_fit(
@@ -80,8 +76,6 @@ def summarize_fit(
     of_choice = np.average(((each - targets) ** 2).sum(axis=1), axis=0, weights=odds)[on_grid]
     of_relief = RELIEF_STD_M**2 * (best.relief[on_grid] ** 2).sum(axis=0) / precisions
     support = float((corners.weights / (1 + squared)).sum())
-    if cars[0].known is not None:
-        support += CARRIED_FRAC * cars[0].known.support
     mask = label.mask[patch.box]
     area_m2 = float(4 * mask.sum() * (np.median(best.depths_m) / view.focal_px) ** 2)
     inflation = 1 + (CHANCE_SUPPORT / (support + 0.1)) ** 2 + (AMBIGUOUS_M2 / max(area_m2, 0.01)) ** 4
@@ -90,7 +84,18 @@ def summarize_fit(
     gaps_m = best.gaps_m[on_grid]
     is_car = (cv2.resize(mask.view(np.uint8), patch.grid.shape[:0:-1]).ravel() > 0) & (gaps_m < 0)
     uncertainty = np.median((std_px / outlier_limit(flow))[is_car]) if is_car.any() else np.inf
-    planes = resize_planes(np.vstack([flow, gaps_m, std_px]).reshape(4, *patch.grid.shape[1:]), mask.shape)
+    reliability = np.where(best.is_cabin[on_grid], np.float32(GLASS_WEIGHT), 1)
+    planes = resize_planes(
+        np.vstack([flow, gaps_m, std_px, reliability]).reshape(5, *patch.grid.shape[1:]), mask.shape
+    )
     return CarFlow(
-        label, patch.box, planes[:2], planes[2], planes[3], cars[0].state, support, float(uncertainty)
+        label,
+        patch.box,
+        planes[:2],
+        planes[2],
+        planes[3],
+        planes[4],
+        cars[0].state,
+        support,
+        float(uncertainty),
     )

@@ -12,6 +12,7 @@ import numpy as np
 from semraft.geometry.body import Body, Vector
 from semraft.geometry.sizes import Matrix
 from semraft.inference.scene.corners import Points
+from semraft.inference.scene.patch_tracking import sample_patch, track_corners
 from semraft.sample import Flow, Mask
 from semraft.video.drive.robust import fit_robustly
 
@@ -19,8 +20,6 @@ PATCH_PX = 80
 """An object is matched in a patch of about this size."""
 MARGIN_PX = 12
 """The margin around the object in its patch."""
-WINDOW_PX = 9
-"""The side of the window in which a corner is matched."""
 MIN_POINTS = 5
 """The minimum number of matches for a measurement."""
 MAX_POINTS = 60
@@ -63,7 +62,7 @@ def measure_shift(
     inside = cv2.remap(mask.view(np.uint8), grid - box[:2].astype(np.float32), _NOTHING, cv2.INTER_NEAREST)
     # Near the outline, and most of all in the corners of a box, a window also shows the background.
     rim = cv2.distanceTransform(inside, cv2.DIST_L2, 3)
-    first = _patch(pyramids[0][level], grid / 2**level)
+    first = sample_patch(pyramids[0][level], grid / 2**level)
     corners = cv2.goodFeaturesToTrack(first, MAX_POINTS, 0.03, 4, mask=(rim > rim.max() / 10).view(np.uint8))
     if corners is None or len(corners) < MIN_POINTS:
         return None
@@ -72,12 +71,9 @@ def measure_shift(
     for guess in guesses:
         body = body._replace(shift=guess)
         expected = cv2.merge(list(body.targets(x, y[:, None])))
-        second = _patch(pyramids[1][level], expected / 2**level)
-        options: dict[str, Any] = {"winSize": (WINDOW_PX, WINDOW_PX), "maxLevel": 2}
-        ends, found, _ = cv2.calcOpticalFlowPyrLK(first, second, corners, _NOTHING, **options)
-        back, _, _ = cv2.calcOpticalFlowPyrLK(second, first, ends, _NOTHING, **options)
-        targets = body.targets(*(grid[0, 0] + step * ends[:, 0]).T).T
-        kept = (found[:, 0] > 0) & (np.abs(back - corners).max(axis=(1, 2)) < 1)
+        second = sample_patch(pyramids[1][level], expected / 2**level)
+        ends, kept, _ = track_corners(first, second, corners[:, 0])
+        targets = body.targets(*(grid[0, 0] + step * ends).T).T
         kept &= (np.minimum(targets, pyramids[1][0].shape[::-1] - targets) > 2 * step).all(axis=1)
         if kept.sum() >= MIN_POINTS:
             shift = _fit_shift(body, starts[kept], targets[kept], POINT_NOISE_PX * max(step, 1))
@@ -96,14 +92,6 @@ def shift_of_flow(flow: Flow, box: np.ndarray, mask: np.ndarray, body: Body) -> 
     places = np.flatnonzero(mask)
     pixels = np.transpose(np.divmod(places[:: 1 + len(places) // MAX_POINTS], mask.shape[1])[::-1]) + box[:2]
     return _fit_shift(body, pixels.astype(float), pixels + flow[pixels[:, 1], pixels[:, 0]], 1.0).mean
-
-
-def _patch(gray: np.ndarray, at: np.ndarray) -> np.ndarray:
-    """Sample an image and normalize its contrast, which changes as a car drives through shadows."""
-    patch = cv2.remap(gray, at, _NOTHING, cv2.INTER_CUBIC, borderMode=cv2.BORDER_REPLICATE).astype(np.float32)
-    patch = cv2.GaussianBlur(patch, (3, 3), 0.7) - cv2.blur(patch, (11, 11))
-    patch /= cv2.blur(np.abs(patch), (11, 11)) + 4
-    return np.asarray(cv2.convertScaleAbs(patch, alpha=45, beta=128))
 
 
 def _fit_shift(body: Body, starts: Points, targets: Points, noise_px: float) -> Shift:

@@ -20,5 +20,5 @@ class TrackedCars:
         return {number: cars[track] for number, track in self._tracks.items() if track in cars}
 
     def remember(self, cars: dict[int, KnownCar]) -> None:
-        """Keep these cars for the next pair."""
-        self.by_track = {self._tracks[number]: car for number, car in cars.items()}
+        """Keep these cars for the next pair. A car that was split from a region has no track."""
+        self.by_track = {track: cars[number] for number, track in self._tracks.items() if number in cars}

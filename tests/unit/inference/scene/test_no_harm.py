@@ -1,0 +1,125 @@
+"""No form of labels makes a region of a busy street clearly worse than it is without labels."""
+
+from functools import cache
+
+import cv2
+import numpy as np
+import pytest
+from benchmarks.tools.rendered_car import Thing, render_street
+
+import semraft
+from semraft import Instances
+from semraft.inference.objects.instances import number_parts
+
+pytestmark = pytest.mark.extended  # The kernels of the fit take seconds to compile.
+
+SIZE = 208, 560
+HARM_POINTS = 8
+"""The rise of a region's Fl that counts as harm. The faults that this law guards against add 20 to 60."""
+MIN_PIXELS = 1000
+BLUE = 70, 110, 170
+
+
+def build_street(name):
+    """Return the things of a street, each with its class, or with "" if no detector would label it."""
+    random = np.random.default_rng(124)
+
+    def place(right_m, ahead_m, *others, **options):
+        return Thing(
+            right_m + random.uniform(-0.1, 0.1), ahead_m + random.uniform(-0.2, 0.2), *others, **options
+        )
+
+    streets = {
+        "rows": {
+            **{
+                place(3.2, ahead_m, color=tuple(random.integers(60, 190, 3))): "car"
+                for ahead_m in (6.5, 12, 17.5)
+            },
+            place(-3, 7.5, np.pi, 0.7): "car",
+            place(-3, 13, np.pi, 0.1, color=BLUE): "car",
+        },
+        "truck and trailer": {
+            place(-3.8, 13, np.pi, 0.7, (2.5, 3.2, 10)): "vehicle",
+            place(3, 8.5, 0, 1.1): "car",
+            place(3, 5, 0, 1.1, (1.6, 0.8, 1.6), BLUE): "",
+        },
+        "barrier and cyclist": {
+            place(-3.6, 8, np.pi, 0.7): "car",
+            place(-1.9, 21, 0, 0, (0.2, 0.5, 38), BLUE): "",
+            place(2.6, 7, 0, 0.9): "car",
+            place(0.9, 5.8, 0, 0.5, (0.4, 1.7, 1.6), BLUE): "",
+        },
+    }
+    return streets[name]
+
+
+def to_masks(ids, names):
+    return Instances(ids, names).select(np.array(names) != "")
+
+
+def to_class_map(ids, names):
+    regions = number_parts(to_masks(ids, names).ids > 0)
+    return Instances(regions, ("car",) * regions.max(), is_region=np.ones(regions.max(), bool))
+
+
+def to_binary_mask(ids, names):
+    return to_masks(ids, names).ids > 0
+
+
+def to_boxes(ids, names):
+    return to_masks(ids, names).boxes
+
+
+def to_loose_boxes(ids, names):
+    masks = to_masks(ids, names)
+    margins = 0.1 * (masks.boxes[:, 2:] - masks.boxes[:, :2])
+    return {"boxes": masks.boxes + np.hstack([-margins, margins]), "labels": masks.classes}
+
+
+@cache
+def score_regions(things, names=None, form=None):
+    """Return the Fl of the background and of each large thing."""
+    (image1, truth, ids), (image2, _, _) = (render_street(frame, things, SIZE) for frame in (0, 1))
+    flow = semraft.estimate_scene(image1, image2, None, form and form(ids, names)).flow
+    large = np.flatnonzero(np.bincount(ids.ravel()) >= MIN_PIXELS)
+    return {int(number): semraft.evaluate_flow(flow, truth, ids == number)["fl"] for number in large}
+
+
+@pytest.mark.parametrize("form", [to_masks, to_class_map, to_binary_mask, to_boxes, to_loose_boxes])
+@pytest.mark.parametrize("name", ["rows", "truck and trailer", "barrier and cyclist"])
+def test_labels_harm_no_region(name, form):
+    things, names = zip(*build_street(name).items(), strict=True)
+    plain, labeled = score_regions(things), score_regions(things, names, form)
+    assert {
+        number: (plain[number], fl) for number, fl in labeled.items() if fl > plain[number] + HARM_POINTS
+    } == {}
+
+
+@pytest.mark.parametrize("form", [to_class_map, to_binary_mask])
+def test_the_near_cars_of_a_region_gain_as_with_their_own_masks(form):
+    things, names = zip(*build_street("rows").items(), strict=True)
+    plain, masked, merged = (
+        score_regions(things, *labels) for labels in ((), (names, to_masks), (names, form))
+    )
+    for near in (1, 4):
+        assert masked[near] < plain[near] / 2
+        assert merged[near] < plain[near] / 2
+
+
+def test_the_matches_protect_a_second_car_in_a_mask_that_claims_to_be_one_car():
+    things = Thing(-3, 7.5, np.pi, 0.7), Thing(-1.2, 11, np.pi, 0.0, (1.8, 1.2, 3), BLUE)
+
+    def to_one_car(ids, names):
+        return Instances(ids.clip(0, 1), ("car",))
+
+    assert score_regions(things, (), to_one_car)[2] < score_regions(things)[2] + HARM_POINTS
+
+
+def test_a_label_leaves_the_distant_flow_as_it_is():
+    (image1, _, ids), (image2, _, _) = (
+        render_street(frame, (Thing(-3, 9, np.pi, 0.7),), SIZE) for frame in (0, 1)
+    )
+    plain, labeled = (semraft.estimate_scene(image1, image2, None, one).flow for one in (None, ids))
+    is_far = cv2.distanceTransform((ids == 0).view(np.uint8), cv2.DIST_C, 3) > 130
+    assert is_far.mean() > 0.3
+    assert abs(labeled - plain)[is_far].max() < 0.01 < abs(labeled - plain).max()
