@@ -10,6 +10,8 @@ from tests.releases.write_interface import members_by_base
 
 RELEASED = json.loads(interface_file(RELEASES[-1]).read_text("utf-8"))["members"]
 NEW_MEMBERS = {
+    "Instances.is_region": "A user marks the regions of a class map with it.",
+    "Instances.may_be_car": "It is a field, which `replace` and `select` must keep.",
     "SceneOptions.car_shape": "It is the switch of a stage.",
     "PluginRecord.code": "It is a key of environment.json.",
 }

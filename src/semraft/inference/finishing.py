@@ -75,12 +75,14 @@ def estimate_pair(
     labels: tuple[Labels | None, Labels | None] = (None, None),
     stays_reduced: bool = False,
     outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
+    objects2: Instances | None = None,
 ) -> Estimate:
     """Predict one pair without checking the arguments and without warnings. See `estimate` for both.
 
     `labels` are the classes of both images, for a network that is conditioned on them. With
     `stays_reduced`, the result has at most the working size, and the caller passes it to `to_full_size`.
-    The heads whose `outputs` are not needed may be skipped.
+    The heads whose `outputs` are not needed may be skipped. `objects2` are the objects of image 2, for the
+    backward flow.
     """
     segments_apart = "labels" in outputs and _needs_own_pass(network, image1, image2, settings)
     if segments_apart:
@@ -101,11 +103,13 @@ def estimate_pair(
         if not scene.is_rejected:
             back = None
             if backward:
-                back = _refine_backward(first, second, None, scene.flow, ids, options, small_hints)
+                back = _refine_backward(first, second, None, scene.flow, ids, options, small_hints, objects2)
             found = with_scene(Estimate(flows=[scene.flow], backward_flow=back), scene)
     elif settings.short_pass:
         short = run_short_pass(network, first, second, settings, keep, backward, top_padding)
-        short = apply_finish(first, second, short, short.flows[-1], "rigid", ids, small_hints, options)
+        short = apply_finish(
+            first, second, short, short.flows[-1], "rigid", ids, small_hints, options, objects2
+        )
         if short.scene is not None and not short.scene.is_rejected and short.scene.reason != CLOSE_CALL:
             found = short
     if found is None:
@@ -114,7 +118,9 @@ def estimate_pair(
         )
         early = found.flows[0] if keep == "last" else found.flows[:EARLY_UPDATES][-1]
         found = replace(found, flows=found.flows[-1:]) if keep == "last" else found
-        found = apply_finish(first, second, found, early, settings.finish, ids, small_hints, options)
+        found = apply_finish(
+            first, second, found, early, settings.finish, ids, small_hints, options, objects2
+        )
     elif "occlusion" in outputs and has_occlusion_head(network):
         of_network = run_network(
             network, first, second, settings, "last", False, top_padding, small_labels, outputs
@@ -243,12 +249,14 @@ def apply_finish(
     objects: ObjectIds | None = None,
     hints: Hints = Hints(),
     options: SceneOptions = SceneOptions(),
+    objects2: Instances | None = None,
 ) -> Estimate:
     """Post-process the last flow of an estimate, and its backward flow if it has one.
 
     Args:
         early: For "fused", the flow after `EARLY_UPDATES` iterations, or after the last if there are fewer.
-        objects: The objects of image 1. For the backward flow, they are moved to image 2.
+        objects: The objects of image 1.
+        objects2: The objects of image 2, for the backward flow. Default: `objects`, moved along the flow.
     """
     *before, last = found.flows
     back = found.backward_flow
@@ -260,7 +268,7 @@ def apply_finish(
         return found
     scene = refine_scene(image1, image2, last, objects, options, hints)
     if back is not None and np.isfinite(back).all():
-        back = _refine_backward(image1, image2, back, scene.flow, objects, options, hints)
+        back = _refine_backward(image1, image2, back, scene.flow, objects, options, hints, objects2)
     return with_scene(replace(found, backward_flow=back), scene)
 
 
@@ -272,12 +280,18 @@ def _refine_backward(
     objects: ObjectIds | None,
     options: SceneOptions,
     hints: Hints,
+    objects2: Instances | None,
 ) -> Flow:
-    """Refine a backward flow, with the objects of image 1 where the refined `forward` flow takes them."""
+    """Refine a backward flow. Without `objects2`, the refined `forward` flow moves the objects of image 1."""
     # The tracks describe the forward motion, and the next pair must not get the cars of this direction.
     hints = replace(hints, road=hints.road and hints.road.reversed(), bodies=(), dropped=None, cars=None)
-    if objects is not None:
+    if objects2 is not None:
+        _, hints = split_objects(objects2, replace(hints, incomplete=frozenset()))
+        objects = resize_mask(objects2.ids, image2.shape)
+    elif objects is not None:
         objects = carry_labels(objects, resize_flow(forward, objects.shape))
+        # A carried mask lacks the parts that image 1 does not show.
+        hints = replace(hints, incomplete=frozenset(range(1, objects.max() + 1)))
     return refine_scene(image2, image1, back, objects, options, hints).flow
 
 

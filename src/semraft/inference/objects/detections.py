@@ -102,7 +102,7 @@ def mark_possible_cars(detections: Sequence[Detection]) -> list[Detection]:
     """Mark the duplicates of cars, so that this class is not lost if only another duplicate is kept."""
     boxes = np.array([one.box for one in detections], float).reshape(-1, 4)
     cars = boxes[np.array([is_car(one.name) for one in detections], bool)]
-    repeats_car = (box_overlaps(boxes, cars) > DUPLICATE_OVERLAP).any(axis=1)
+    repeats_car = box_overlaps(boxes, cars).max(axis=1, initial=0) > DUPLICATE_OVERLAP
     return [
         one._replace(may_be_car=True) if repeats and not is_car(one.name) else one
         for one, repeats in zip(detections, repeats_car, strict=True)

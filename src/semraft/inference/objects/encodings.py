@@ -180,7 +180,7 @@ def _look_like_classes(images: Sequence[np.ndarray], encoding: Encoding) -> bool
     return bool(found) and sum(map(_has_distant_parts, found)) >= len(found) / 4
 
 
-def _has_distant_parts(objects: Instances) -> bool:
+def _has_distant_parts(objects: Instances, least: int = 2) -> bool:
     for number, (left, top, right, bottom) in enumerate(objects.boxes, 1):
         window = objects.ids[top:bottom, left:right]
         _, parts, stats, _ = cv2.connectedComponentsWithStats((window == number).view(np.uint8))
@@ -188,7 +188,7 @@ def _has_distant_parts(objects: Instances) -> bool:
         if len(large) > 1:
             gap_px = int(stats[large, 2:4].max()) // 4 + 2
             groups = number_parts(cv2.dilate((window > 0).view(np.uint8), np.ones((gap_px, gap_px))) > 0)
-            if np.ptp(groups[np.isin(parts, large)]):
+            if len(np.unique(groups[np.isin(parts, large)])) >= least:
                 return True
     return False
 
@@ -209,7 +209,8 @@ def decode_array(array: np.ndarray) -> Instances:
     encoding = recognize_values([values], is_soft, "objects", stated)._replace(are_tracks=False)
     found = encoding.decode(values)
     if stated == "instances" and found.count <= MAX_OBJECTS and _has_distant_parts(found):
-        if np.mean(found.ids == 0) >= MIN_BACKGROUND_FRAC:  # Otherwise its coverage is reported.
+        # A tree can divide one object into two parts. Labels without a background are reported later.
+        if np.mean(found.ids == 0) >= MIN_BACKGROUND_FRAC and _has_distant_parts(found, least=3):
             warn(
                 "objects: a number has distant parts, so it may be a class. Pass `objects=array > 0` for "
                 "classes, or `objects=semraft.Instances(array)` if each number is one object"

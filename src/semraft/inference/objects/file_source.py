@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
 from typing import get_args
 
@@ -119,7 +120,9 @@ class FileSource:
         sample, encoding = self.files.prepare(self.labels)
         sizes = {frame: _size_of(frame, frames) for frame in sample}
         self._path = path
-        found = [self._read(frame, size) for frame, size in sizes.items()]
+        self._frames = frames
+        self._options = options
+        found = [self._read(self.labels[frame], size) for frame, size in sizes.items()]
         if isinstance(self.files, DetectionFiles):
             with naming(path):
                 check_boxes(
@@ -179,12 +182,29 @@ class FileSource:
 
     def instances(self, frame: FrameKey, image: np.ndarray) -> Instances:
         """Return the objects of a frame."""
-        return self._read(frame, image.shape) if self.labels.get(frame) else Instances.empty(image.shape)
+        names = self.labels.get(frame)
+        return self._read(names, image.shape) if names else Instances.empty(image.shape)
 
-    def _read(self, frame: FrameKey, size: Size) -> Instances:
-        return without_windshield(
-            self.files.read(self.labels[frame], size), f"{option('objects')} {self._path}"
-        )
+    def read_second(self, frame: Path, size: Size) -> Instances | None:
+        """Return the objects of an image that ends a pair, or None if it has no labels of its own."""
+        names = self.labels.get(frame) or self._labels_of_last.get(frame)
+        return self._read(names, size) if names else None
+
+    @cached_property
+    def _labels_of_last(self) -> dict[FrameKey, list[str]]:
+        """The labels of the frames that start no pair. They are optional, so they need not fit."""
+        taken = {name for names in self.labels.values() for name in names}
+        every = InputFrames(self._frames.all, self._frames.all, self._frames.size)
+        try:
+            match = match_frames(
+                every, self.files.names, self._options.objects_start, self._options.objects_step
+            )
+        except ValueError:
+            return {}
+        return {frame: names for frame, names in match.labels.items() if taken.isdisjoint(names)}
+
+    def _read(self, names: Sequence[str], size: Size) -> Instances:
+        return without_windshield(self.files.read(names, size), f"{option('objects')} {self._path}")
 
     def finish(self) -> None:
         """Do nothing: files are checked when they are opened."""

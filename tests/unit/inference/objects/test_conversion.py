@@ -95,7 +95,8 @@ def test_a_batch_takes_objects_for_each_pair():
 
 def test_any_number_of_objects():
     numbers = np.arange(CARS.size).reshape(SIZE)
-    np.testing.assert_array_equal(to_instances(numbers, SIZE).ids, numbers)
+    with pytest.warns(UserWarning, match="cover most of the frame"):
+        np.testing.assert_array_equal(to_instances(numbers, SIZE).ids, numbers)
 
 
 @pytest.mark.parametrize(

@@ -6,17 +6,20 @@ from functools import cache
 import msgspec
 import numpy as np
 import pytest
-from benchmarks.tools.rendered_car import SIZE, find_entries, render_car
+from benchmarks.tools.rendered_car import SIZE, Thing, find_entries, render_car, render_street
 from PIL import Image
 
 import semraft
 from semraft import SceneOptions
+from semraft.cli.main import run
 from semraft.geometry import car_state as at
 from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.types import CameraMotion
 from semraft.inference.identity.digests import from_array
+from semraft.inference.objects import to_instances
 from semraft.inference.objects.sources import instances_of_sample
 from semraft.inference.scene.boxes import rate_boxes
+from semraft.inference.scene.carried_labels import carry_labels
 from semraft.inference.scene.cars import stage
 from semraft.inference.scene.cars.shape import build_faces, build_solids
 from semraft.inference.scene.cars.view import find_view
@@ -127,6 +130,63 @@ def test_the_class_decides_whether_an_object_gets_the_shape():
     assert outliers(refine(ONCOMING, frame.mask).flow, frame) < 3
 
 
+def test_a_truck_that_has_been_called_a_car_gets_the_shape():
+    frame = render_car(0, *ONCOMING)
+    assert (
+        outliers(refine(ONCOMING, replace(frame.objects("truck"), may_be_car=np.array([True]))).flow, frame)
+        < 3
+    )
+
+
+def test_the_ground_in_a_moving_shadow_gets_the_flow_of_the_road(monkeypatch):
+    things = (Thing(-3.0, 9.0, np.pi, 0.5, shadow_m=0.5),)
+    (image1, truth, ids), (image2, _, _) = (render_street(frame, things) for frame in (0, 1))
+    is_shadow = (image1[..., 0] < 35) & (ids == 0)
+    # The given flow carries the shadow along with its car, as a network does.
+    moved = render_street(0, (things[0], Thing(-3.0, 9.0, np.pi, 0.5, (2.8, 0.051, 5.4))))[1]
+
+    def score_shadow():
+        flow = semraft.estimate_scene(image1, image2, moved, semraft.Instances(ids, ("car",))).flow
+        return semraft.evaluate_flow(flow, truth, is_shadow)["fl"]
+
+    painted = score_shadow()
+    monkeypatch.setattr(stage, "paint_shadow", lambda *arguments: None)
+    assert painted < score_shadow() / 2
+
+
+def test_the_backward_flow_gains_from_the_labels_of_image_1():
+    leaving = -3.0, 7.0, np.pi, 0.7
+    first, second = (render_car(frame, *leaving) for frame in (0, 1))
+    # The frames are swapped, so that the true flow is the backward flow.
+    plain, labeled = (
+        semraft.estimate(
+            semraft.load(), second.image, first.image, backward=True, fast=True, objects=one
+        ).backward_flow
+        for one in (None, second.objects())
+    )
+    stays = first.mask & (np.indices(SIZE)[1] + first.flow[..., 0] > 0)
+    assert outliers(labeled, first, stays) < outliers(plain, first, stays) / 2
+
+
+def test_the_backward_flow_of_a_job_uses_the_mask_of_the_second_image(tmp_path):
+    first, second = (render_car(frame, *ONCOMING) for frame in (0, 1))
+    masks = first.mask * np.uint8(255), np.zeros(SIZE, np.uint8)
+    for folder, images in (("frames", (first.image, second.image)), ("masks", masks)):
+        (tmp_path / folder).mkdir()
+        for name, image in zip("ba", images, strict=True):  # The true flow is the backward flow.
+            Image.fromarray(image).save(tmp_path / folder / f"{name}.png")
+    options = ["--objects", tmp_path / "masks", "--formats", "backward", "--fast", "--out", tmp_path / "flow"]
+    assert not run(["predict", *map(str, [tmp_path / "frames", *options])])
+    assert outliers(semraft.read_flow(tmp_path / "flow/a_backward.flo")[0], first) < 5
+
+
+def test_a_carried_box_stays_a_box_around_its_car():
+    first, second = (render_car(frame, -1.0, 9.0, np.pi, 0.7) for frame in (0, 1))
+    carried = carry_labels(to_instances(first.objects().boxes, SIZE).ids, first.flow)
+    assert rate_boxes(carried, carried > 0)[0].any()
+    assert semraft.Instances(carried).boxes == pytest.approx(second.objects().boxes, abs=4)
+
+
 def test_an_outline_without_a_class_must_fit_a_car(fits):
     y, x = np.indices(SIZE)
     refine(PARKED, np.hypot((x - 400) / 22, (y - 85) / 75) < 1)
@@ -206,6 +266,36 @@ def test_the_class_reaches_the_geometry_from_predict_and_evaluate(fits, tmp_path
         for method in ("small", "dis"):
             semraft.evaluate(method, dataset, objects=str(table))
         assert len(fits) == count
+
+
+def test_every_entry_point_can_turn_the_shape_off(fits, tmp_path):
+    first, second = (render_car(frame, *ONCOMING) for frame in (0, 1))
+    images = first.image, second.image
+    folder = tmp_path / "testing/image_2"
+    folder.mkdir(parents=True)
+    for name, image in zip(("000000_10", "000000_11"), images, strict=True):
+        Image.fromarray(image).save(folder / f"{name}.png")
+    mask = tmp_path / "000000_10.png"
+    Image.fromarray(first.mask * np.uint8(255)).save(mask)
+    semraft.write_flow(tmp_path / "a.flo", first.flow)
+    row = f"{folder / '000000_10.png'},{folder / '000000_11.png'},a.flo,val"
+    (tmp_path / "pairs.csv").write_text(f"image1,image2,flow,split\n{row}\n", "utf-8")
+
+    semraft.predict(semraft.load(), *images, objects=mask, fast=True, car_shape=False)
+    semraft.refine_flow(*images, first.flow, mask, car_shape=False)
+    stream = semraft.Stream(semraft.load(), fast=True, car_shape=False)
+    for image in images:
+        stream.push(image, mask)
+    commands = [
+        ["predict", *sorted(folder.iterdir()), "--fast", "--formats", "flo", "--out", tmp_path / "flow"],
+        ["evaluate", "small", "dis", "--dataset", "files", "--root", tmp_path],
+        ["submit", "kitti", tmp_path, "--partial", "--out", tmp_path / "kitti.zip"],
+    ]
+    for command in commands:
+        assert not run([*map(str, command), "--objects", str(mask), "--no-car-shape"])
+    assert fits == []
+    assert not run([*map(str, commands[0]), "--objects", str(mask)])  # The finished job is not reused.
+    assert len(fits) == 1
 
 
 def test_the_progress_of_a_job_holds_its_cars():

@@ -21,6 +21,7 @@ from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.finishing import Keep, estimate_pair, split_objects, to_full_size, with_scene
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
 from semraft.inference.objects import Instances, ObjectSource, Tracker, moving_regions
+from semraft.inference.objects.file_source import FileSource
 from semraft.inference.objects.sources import ModelSource
 from semraft.inference.objects.traffic import Outlook, follow_traffic
 from semraft.inference.scene.bars import find_picture
@@ -327,6 +328,7 @@ class Steps:
             backward,
             stays_reduced=True,
             outputs=self._pair_outputs,
+            objects2=self._read_second_objects(task) if backward else None,
         )
         before = Handover() if task.preceding is None else task.preceding.result()
         if found.scene is None:
@@ -349,6 +351,14 @@ class Steps:
             sources = DepthSources(first, fixed, hints.road, step.travel.distance_m, objects, task.readings)
             scene = keep_measured_depth(scene, sources)
         return to_full_size(with_scene(found, scene), size, hints)
+
+    def _read_second_objects(self, task: Task) -> Instances | None:
+        """Return the rectified objects of a pair's second image, if the user's files have them."""
+        pair = task.pair
+        if not isinstance(self.source, FileSource) or pair.file2 is None:
+            return None
+        found = self.source.read_second(pair.file2, pair.image2.shape)
+        return None if found is None else task.rectified.pinhole.rectify_objects(found)
 
     def conclude(self, task: Task, found: Estimate, regions: Instances | None) -> list[ObjectMotion]:
         """Advance `state`. Given the result of `discover`, return the motions of all objects."""
