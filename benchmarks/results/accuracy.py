@@ -2,8 +2,8 @@
 
     python -m benchmarks.results.accuracy --data FOLDER [--parts static-streets traffic ...] [--store]
 
-benchmarks/README.md describes FOLDER. KITTI's pixels are pooled, as in `semraft evaluate`, and the other
-scores are means over pairs. Detection downloads two models.
+benchmarks/README.md describes FOLDER. The parts `static-streets` and `adaptation` pool KITTI's pixels, as
+`semraft evaluate` does, and the other scores are means over pairs. Detection downloads two models.
 
 The part `adaptation` trains two networks in the folder `--runs`.
 """
@@ -12,7 +12,7 @@ import argparse
 import os
 import time
 import warnings
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
 os.environ.setdefault("OMP_NUM_THREADS", "1")
@@ -100,20 +100,24 @@ def static_streets(options: argparse.Namespace) -> Table:
 
 
 def traffic(options: argparse.Namespace) -> Table:
-    """Score inputs of rising quality on KITTI 2015, before and after the refinement."""
+    """Score inputs of rising quality on KITTI 2015, before and after the refinement, as means over pairs."""
     samples = kitti_samples(options.data)
+
+    def average(results: Iterable[Iterable[Flow]]) -> list[float]:
+        return [score for flows in results for score in scores(list(flows), samples).mean(axis=0)]
+
     from_dis = [dis, load_method(**FAST), load_method(find_objects=instances_of_sample, **FAST)]
     from_network = [load_method(finish="none"), load_method(), load_method(find_objects=instances_of_sample)]
     rows = [
-        ["DIS (`--fast`)", *score_methods(from_dis, samples)],
-        ["the included weights", *score_methods(from_network, samples)],
+        ["DIS (`--fast`)", *average(map(method, samples) for method in from_dis)],
+        ["the included weights", *average(map(method, samples) for method in from_network)],
     ]
     labels = [instances_of_sample(sample) for sample in samples]
     public = list(map(load_method(options.data / PUBLIC), samples))
     for name, factor in {"`raft-small.pth`": 1, "a quarter of its error": 0.25, "ground truth": 0}.items():
         given = [scale_error(flow, sample, factor) for flow, sample in zip(public, samples, strict=True)]
         results = given, refined(given, samples), refined(given, samples, labels)
-        rows.append([name, *(score for flows in results for score in mean_scores(flows, samples))])
+        rows.append([name, *average(results)])
     return Table({"input": ""} | score_columns("as given", "refined", "with labels"), rows)
 
 

@@ -1,4 +1,4 @@
-"""Measure what a car's shape gains on real pairs, for docs/cars.md.
+"""Measure what labels and a car's shape gain on real pairs, for docs/cars.md.
 
     python -m benchmarks.results.cars --data FOLDER [--parts pairs hard drives world] [--store]
 
@@ -10,26 +10,28 @@ import argparse
 import os
 import tempfile
 import warnings
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
+from operator import attrgetter
 from pathlib import Path
 from typing import NamedTuple
-from unittest import mock
 
 os.environ.setdefault("OMP_NUM_THREADS", "1")
 
 import cv2
 import numpy as np
 from benchmarks.results.objects import follow
-from benchmarks.results.scene_geometry import kitti_samples, mean_scores, network_flow, refined
+from benchmarks.results.scene_geometry import kitti_folder, kitti_samples, mean_scores, network_flow, refined
 from benchmarks.results.tables import Cell, Table, add_store_option, report_table
 
 import semraft
 from semraft import Instances, SceneOptions, runtime
 from semraft.data.datasets.kitti_raw import IMAGES
+from semraft.inference.objects.instances import as_regions, split_into_parts
 from semraft.inference.objects.labeling.class_names import CAR, common_class
+from semraft.inference.objects.labeling.labeler import shared_labeler
+from semraft.inference.objects.own_vehicle import is_own_vehicle
 from semraft.inference.objects.sources import instances_of_sample
-from semraft.inference.scene.cars import stage
 from semraft.sample import FlowSample
 
 WITH_PARKED_CARS = 3, 6, 15, 21, 33, 39, 48, 51, 60, 63, 75, 111, 126, 132, 138, 141, 151, 180
@@ -38,7 +40,11 @@ MIN_PIXELS, MIN_FLOW_PX, MIN_POINTS = 4000, 15, 30
 HARM_POINTS = 5
 CROP_SEED = 1
 """The settings were chosen on other crops."""
-WAYS = "no labels", "outlines", "shapes"
+LOSS_POINTS = 1
+NO_SHAPE = "without the shape"
+LOOSE_FRAC = 0.1
+GAP_PX = 6
+"""A class map that is made from masks closes gaps of this width between cars, as a segmenter does."""
 
 
 class Case(NamedTuple):
@@ -47,6 +53,9 @@ class Case(NamedTuple):
     sample: FlowSample
     labels: object
     cars: list[np.ndarray]
+
+
+get_labels = attrgetter("labels")
 
 
 def find_near_cars(sample: FlowSample, objects: Instances) -> list[np.ndarray]:
@@ -60,22 +69,45 @@ def find_near_cars(sample: FlowSample, objects: Instances) -> list[np.ndarray]:
     ]
 
 
-def detect(sample: FlowSample, cache: Path) -> Instances:
+def detect(sample: FlowSample, cache: Path) -> tuple[Instances, dict[str, np.ndarray]]:
+    """Return the objects of `--objects detect`, and the detector's own boxes."""
     file = cache / f"{sample.dataset}-{sample.id.replace('/', '-')}.npz"
     if not file.exists():
-        found = semraft.label(sample.image1)
-        np.savez_compressed(file, ids=found.ids, classes=list(found.classes or ()))
+        labeler = shared_labeler()
+        detections = labeler.detect(sample.image1)
+        detections = [one for one in detections if not is_own_vehicle(one.box, one.name, sample.valid.shape)]
+        found = labeler.outline(detections, sample.image1)
+        np.savez_compressed(
+            file,
+            ids=found.ids,
+            classes=list(found.classes or ()),
+            may_be_car=np.zeros(found.count, bool) if found.may_be_car is None else found.may_be_car,
+            boxes=[one.box for one in detections],
+            labels=[one.name for one in detections],
+            scores=[one.score for one in detections],
+        )
     with np.load(file) as stored:
-        return Instances(stored["ids"], tuple(stored["classes"].tolist()))
+        objects = Instances(stored["ids"], tuple(stored["classes"].tolist()), may_be_car=stored["may_be_car"])
+        return objects, {key: stored[key] for key in ("boxes", "labels", "scores")}
 
 
 def to_case(sample: FlowSample, objects: Instances) -> Case:
     return Case(sample, objects, find_near_cars(sample, objects))
 
 
-def with_boxes(cases: list[Case]) -> list[Case]:
-    """Replace the labels with their boxes, which have no classes."""
-    return [case._replace(labels=case.labels.boxes.astype(float)) for case in cases]
+def to_class_map(objects: Instances) -> Instances:
+    """Merge the masks of each class into connected regions."""
+    names = ["", *sorted({"car", *(objects.classes or ())})]
+    classes = np.array([0, *map(names.index, objects.classes or ())])[objects.ids]
+    is_car = (classes == names.index("car")).view(np.uint8)
+    is_gap = cv2.morphologyEx(is_car, cv2.MORPH_CLOSE, np.ones((GAP_PX + 1,) * 2, np.uint8)) > classes
+    ids, values = split_into_parts(np.where(is_gap, names.index("car"), classes))
+    return as_regions(Instances(ids, tuple(names[value] for value in values)))
+
+
+def to_loose_boxes(objects: Instances) -> dict[str, object]:
+    margins = LOOSE_FRAC * (objects.boxes[:, 2:] - objects.boxes[:, :2])
+    return {"boxes": objects.boxes + np.hstack([-margins, margins]), "labels": objects.classes}
 
 
 def load_cases(options: argparse.Namespace) -> tuple[list[Case], list[Case]]:
@@ -84,7 +116,7 @@ def load_cases(options: argparse.Namespace) -> tuple[list[Case], list[Case]]:
     parked = [streets.read(pair) for pair in streets.pairs if int(pair.id) in WITH_PARKED_CARS]
     return (
         [to_case(sample, instances_of_sample(sample)) for sample in kitti_samples(options.data)],
-        [to_case(sample, detect(sample, options.cache)) for sample in parked],
+        [to_case(sample, detect(sample, options.cache)[0]) for sample in parked],
     )
 
 
@@ -97,41 +129,58 @@ def score_regions(flows: Iterable[np.ndarray], case: Case) -> np.ndarray:
 
 
 def summarize(scores: list[np.ndarray]) -> list[Cell]:
-    """Return the mean Fl of the pairs, the pooled Fl of the cars, and the cars that the last flow harms."""
+    """Return the mean Fl of the pairs, the pooled Fl of the cars, and what the second flow harms."""
+    of_pairs = np.array([one[0, 1:] for one in scores])
     cars = np.vstack([one[1:] for one in scores])
-    harmed = (cars[:, -1] > cars[:, -2] + HARM_POINTS).sum()
-    of_pairs = np.mean([one[0, 1:] for one in scores], axis=0)
-    return [*of_pairs, *np.average(cars[:, 1:], axis=0, weights=cars[:, 0]), f"{harmed} of {len(cars)}"]
+    return [
+        *of_pairs.mean(axis=0),
+        *np.average(cars[:, 1:], axis=0, weights=cars[:, 0]),
+        f"{(np.diff(of_pairs) > LOSS_POINTS).sum()} of {len(of_pairs)}",
+        f"{(np.diff(cars[:, 1:]) > HARM_POINTS).sum()} of {len(cars)}",
+    ]
 
 
-def score_cases(cases: Iterable[Case], options: SceneOptions = SceneOptions()) -> list[Cell]:
-    """Score the default prediction in each of `WAYS`."""
-    scores = []
+def score_forms(
+    cases: Iterable[Case], forms: dict[str, Callable[[Case], object]], options: SceneOptions = SceneOptions()
+) -> dict[str, list[Cell]]:
+    """Score the default prediction with each form of labels against the prediction without labels."""
+    scores = {name: [] for name in forms}
     for case in cases:
         given = network_flow("small", case.sample)
-        ways = (None, options), (case.labels, replace(options, car_shape=False)), (case.labels, options)
-        flows = (refined([given], [case.sample], [labels], chosen)[0] for labels, chosen in ways)
-        scores.append(score_regions(flows, case))
-    return summarize(scores)
+        (plain,) = refined([given], [case.sample], [None], options)
+        for name, form in forms.items():
+            chosen = replace(options, car_shape=not name.endswith(NO_SHAPE))
+            (labeled,) = refined([given], [case.sample], [form(case)], chosen)
+            scores[name].append(score_regions([plain, labeled], case))
+    return {name: summarize(some) for name, some in scores.items()}
 
 
-def to_table(rows: dict[str, list[Cell]], ways: tuple[str, ...] = WAYS) -> Table:
+def to_table(rows: dict[str, list[Cell]], ways: tuple[str, str] = ("no labels", "labels")) -> Table:
     titles = [f"{region}: {way}" for region in ("all", "near cars") for way in ways]
-    columns = dict.fromkeys(["Fl, %", *titles, "harmed cars"], ".1f")
+    columns = dict.fromkeys(["Fl, %", *titles, "pairs that lose", "harmed cars"], ".1f")
     return Table(columns, [[name, *cells] for name, cells in rows.items()])
 
 
 def pairs(options: argparse.Namespace) -> Table:
-    """Score each kind of label."""
+    """Score each form of labels."""
     traffic, parked = load_cases(options)
-    groups = {
-        "KITTI 2015, its masks": traffic,
-        "KITTI 2015, `detect`": [one._replace(labels=detect(one.sample, options.cache)) for one in traffic],
-        "KITTI 2015, boxes": with_boxes(traffic),
-        "KITTI 2012, `detect`": parked,
-        "KITTI 2012, boxes": with_boxes(parked),
+    class_maps = kitti_folder(options.data) / "semantic"
+    boxes = {
+        "DETR's boxes": lambda case: detect(case.sample, options.cache)[1],
+        "exact boxes": lambda case: case.labels.boxes.astype(float),
+        "loose boxes": lambda case: to_loose_boxes(case.labels),
     }
-    return to_table({name: score_cases(cases) for name, cases in groups.items()})
+    of_traffic = {
+        "its masks": get_labels,
+        f"its masks, {NO_SHAPE}": get_labels,
+        "its class maps": lambda case: class_maps / f"{case.sample.id}_10.png",
+        "`detect`": lambda case: detect(case.sample, options.cache)[0],
+    }
+    of_parked = {"`detect`": get_labels, "class maps": lambda case: to_class_map(case.labels)}
+    rows = {}
+    for year, cases, forms in ((2015, traffic, of_traffic), (2012, parked, of_parked)):
+        rows |= {f"KITTI {year}, {name}": cells for name, cells in score_forms(cases, forms | boxes).items()}
+    return to_table(rows)
 
 
 def cut_cars(cases: list[Case]) -> Iterator[Case]:
@@ -153,33 +202,28 @@ def cut_cars(cases: list[Case]) -> Iterator[Case]:
 def hard(options: argparse.Namespace) -> Table:
     """Score cars that the border cuts, and wrong lenses, on both datasets together."""
     traffic, parked = load_cases(options)
-    rows = {"cars cut by a crop": score_cases(cut_cars(traffic + parked))}
+    rows = score_forms(cut_cars(traffic + parked), {"cars cut by a crop": get_labels})
     for degrees in (60, 100):
-        rows[f"a lens of {degrees} degrees"] = score_cases(
-            traffic + parked, SceneOptions(field_of_view_deg=degrees)
-        )
+        lens = SceneOptions(field_of_view_deg=degrees)
+        rows |= score_forms(traffic + parked, {f"a lens of {degrees} degrees": get_labels}, lens)
     return to_table(rows)
 
 
 def drives(options: argparse.Namespace) -> Table:
     """Score a stream with KITTI's boxes on the detector's near cars of every fourth pair."""
-    changes = {
-        "outlines": ("semraft.inference.scene.cars.stage.MAX_CARS", 0),
-        "shapes": ("semraft.inference.scene.cars.stage.MAX_CARS", stage.MAX_CARS),
-    }
     rows = {}
     for file in sorted(options.data.rglob("*_sync/tracking*.txt")):
         dataset = semraft.open_dataset("kitti-raw-moving", file.parent)
         samples = [dataset[number] for number in range(0, len(dataset), 4)]
         frames = sorted((file.parent / IMAGES).iterdir())
-        flows = []
-        for change in changes.values():
-            with mock.patch(*change):
-                flows.append([one.flow for one in follow(frames, str(file), []) if one.frame % 4 == 0])
-        cases = (to_case(sample, detect(sample, options.cache)) for sample in samples)
+        flows = [
+            [one.flow for one in follow(frames, str(file), [], car_shape) if one.frame % 4 == 0]
+            for car_shape in (False, True)
+        ]
+        cases = (to_case(sample, detect(sample, options.cache)[0]) for sample in samples)
         scores = [score_regions(some, case) for case, *some in zip(cases, *flows, strict=True)]
         rows[f"drive {file.parent.name.split('_')[-2]}"] = summarize(scores)
-    return to_table(rows, tuple(changes))
+    return to_table(rows, ("outlines", "shapes"))
 
 
 def world(options: argparse.Namespace) -> Table:

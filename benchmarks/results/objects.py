@@ -53,7 +53,9 @@ LABELS = ["none", "boxes", "detect"]
 SEED, SIZE = 54, (288, 512)
 
 
-def follow(frames: list[Path], labels: str, ratios: list[float]) -> Iterator[StreamResult]:
+def follow(
+    frames: list[Path], labels: str, ratios: list[float], car_shape: bool = True
+) -> Iterator[StreamResult]:
     """Yield a stream's results for "none", "detect" or a file of boxes. Append its time in units of DIS."""
     stream = semraft.Stream(
         semraft.load(),
@@ -62,6 +64,7 @@ def follow(frames: list[Path], labels: str, ratios: list[float]) -> Iterator[Str
         frames_per_s=10,
         intrinsics=KITTI_LENS,
         camera_height=1.65,
+        car_shape=car_shape,
     )
     before = semraft.read_image(frames[0])
     boxes = None
@@ -153,7 +156,7 @@ def drives(options: argparse.Namespace) -> None:
         samples = {number: pairs[number] for number in range(0, len(pairs), 2)}
         with_vehicles = semraft.open_dataset("kitti-raw-moving", folder)
         vehicles = {number: with_vehicles[number] for number in samples}
-        ratios = []
+        ratios, static_fl = [], []
         for name in options.labels:
             figures, scores = defaultdict(list), []
             for result in follow(frames, str(file) if name == "boxes" else name, ratios):
@@ -162,7 +165,8 @@ def drives(options: argparse.Namespace) -> None:
                     figures["vehicles"] += list(find_outliers(result.flow, vehicles[result.frame]))
                 score_objects(result.objects, truths[result.frame], figures)
             column = summarize_objects(figures)
-            column["Fl on the static scene, %"] = np.mean(scores, axis=0)[1]
+            static_fl.append(np.mean(scores, axis=0)[1])
+            column["change of the Fl on the static scene, points"] = static_fl[-1] - static_fl[0]
             column["CPU time, relative to the drive's first column"] = ratios[-1] / ratios[0]
             columns[f"{folder.name.split('_')[-2]}: {name}"] = column
     rows = [[measure, *(one[measure] for one in columns.values())] for measure in column]
