@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
 from typing import get_args
 
@@ -27,6 +28,7 @@ from semraft.inference.objects.encodings import choose_reader, read_own_instance
 from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.masks import NotAMask, read_pixels, to_values
 from semraft.inference.objects.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
+from semraft.inference.objects.own_vehicle import MAX_COVERED_FRAC, without_windshield
 from semraft.inference.objects.text_files import NOT_XML
 from semraft.notices import option, warn
 from semraft.sample import DamagedFile, spread
@@ -117,7 +119,10 @@ class FileSource:
             self.labels, how, self.skipped = self._match(path, frames, options)
         sample, encoding = self.files.prepare(self.labels)
         sizes = {frame: _size_of(frame, frames) for frame in sample}
-        found = [self.files.read(self.labels[frame], size) for frame, size in sizes.items()]
+        self._path = path
+        self._frames = frames
+        self._options = options
+        found = [self._read(self.labels[frame], size) for frame, size in sizes.items()]
         if isinstance(self.files, DetectionFiles):
             with naming(path):
                 check_boxes(
@@ -178,7 +183,28 @@ class FileSource:
     def instances(self, frame: FrameKey, image: np.ndarray) -> Instances:
         """Return the objects of a frame."""
         names = self.labels.get(frame)
-        return self.files.read(names, image.shape) if names else Instances.empty(image.shape)
+        return self._read(names, image.shape) if names else Instances.empty(image.shape)
+
+    def read_second(self, frame: Path, size: Size) -> Instances | None:
+        """Return the objects of an image that ends a pair, or None if it has no labels of its own."""
+        names = self.labels.get(frame) or self._labels_of_last.get(frame)
+        return self._read(names, size) if names else None
+
+    @cached_property
+    def _labels_of_last(self) -> dict[FrameKey, list[str]]:
+        """The labels of the frames that start no pair. They are optional, so they need not fit."""
+        taken = {name for names in self.labels.values() for name in names}
+        every = InputFrames(self._frames.all, self._frames.all, self._frames.size)
+        try:
+            match = match_frames(
+                every, self.files.names, self._options.objects_start, self._options.objects_step
+            )
+        except ValueError:
+            return {}
+        return {frame: names for frame, names in match.labels.items() if taken.isdisjoint(names)}
+
+    def _read(self, names: Sequence[str], size: Size) -> Instances:
+        return without_windshield(self.files.read(names, size), f"{option('objects')} {self._path}")
 
     def finish(self) -> None:
         """Do nothing: files are checked when they are opened."""
@@ -247,7 +273,7 @@ def _check_objects(found: Sequence[Instances], source: str) -> str:
         warn(
             f"{source}: found no object, so the flow is refined without labels. Check the files, and {flags}"
         )
-    elif share > 0.5 or count > 100:
+    elif share > MAX_COVERED_FRAC or count > 100:
         warn(
             f"{source}: {count:.0f} objects cover {share:.0%} of a frame, which is unusual for traffic. "
             f"Label only what may move, or pass {option('objects_format')} or {option('object_classes')}"
