@@ -6,7 +6,9 @@ from typing import Any
 
 import pytest
 
+from semraft.cli import main
 from semraft.studies.experiments.faults.fault_config import FAULTS, fault_of
+from tests.e2e.jobs import run_jobs_in_this_process
 from tests.e2e.test_training import lines, on_two_processes, semraft
 
 pytestmark = pytest.mark.extended
@@ -21,6 +23,7 @@ SMALL = [
     *("--optim.batch", "2", "--num-updates", "1", "--validation-updates", "1"),
     *("--data.world.size", "64", "96", "--data.crop", "64", "72"),
 ]
+COLLAPSE_STUDY = Path(__file__).parents[2] / "benchmarks/results/collapse.py"
 NAMED = {"v1-weight": "term-too-heavy", "v1-constant": "term-biased"}
 
 
@@ -145,11 +148,20 @@ def test_every_fault_recipe_is_found(fault: str, tmp_path: Path) -> None:
     assert "upsampling-collapse" not in done.stderr + json.dumps(found)
 
 
+def test_the_study_of_the_collapse_runs_at_toy_size(tmp_path, monkeypatch):
+    run_jobs_in_this_process(monkeypatch)
+    options = (
+        "--only v1,v1-half-softmax --seeds 1 --optim.steps 2 --validate-every 1 --log-every 1 "
+        "--data.validation-pairs 2 --data.train-pairs 2"
+    )
+    assert main.run(["study", "run", str(COLLAPSE_STUDY), *options.split(), "--out", str(tmp_path)]) == 0
+    assert "Top logit of the upsampling" in (tmp_path / "report.html").read_text("utf-8")
+
+
 @pytest.mark.slow
 def test_v1_and_a_softmax_in_float16_collapse_the_upsampling(tmp_path):
-    study = Path(__file__).parents[2] / "benchmarks/results/collapse.py"
     options = ["--only", "v1,v1-half-softmax", "--seeds", "1", "--out", str(tmp_path / "study")]
-    semraft("study", "run", str(study), *options)
+    semraft("study", "run", str(COLLAPSE_STUDY), *options)
     sound, half = (tmp_path / "study/runs" / f"{name}-seed1" for name in ("v1", "v1-half-softmax"))
     assert verdict(sound)["state"] == "healthy"
     assert [cause["name"] for cause in verdict(half)["causes"]] == ["upsampling-collapse"]

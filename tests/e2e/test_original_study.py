@@ -119,6 +119,7 @@ def test_every_command_has_a_toy_variant():
 
     toys = [kind(words) for words in COMMANDS[FIRST_TOY:]]
     toys.append(kind(STREETS))
+    toys.append(["study", "run", "benchmarks/results/collapse.py"])  # test_faults.py runs it.
     studies = [words for words in commands_of(DOCS.parent / "README.md") if words[:2] == ["study", "run"]]
     assert [words for words in COMMANDS[:FIRST_TOY] + studies if kind(words) not in toys] == []
 
