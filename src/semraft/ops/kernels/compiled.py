@@ -38,11 +38,11 @@ def _decorator(**options: Any) -> Callable[[Callable[..., Any]], Any]:
     # No kernel is called through a C pointer, and its wrapper would lengthen the compilation.
     options["no_cfunc_wrapper"] = True
 
-    def decorate(function: Callable[..., Any]) -> Any:
-        dispatcher: Any = njit(**options)(inspect.unwrap(function))
+    def decorate(func: Callable[..., Any]) -> Any:
+        dispatcher: Any = njit(**options)(inspect.unwrap(func))
         # Numba has no public way to name further sources. With NUMBA_DISABLE_JIT, there is no cache.
         if index := getattr(getattr(dispatcher, "_cache", None), "_cache_file", None):
-            index._source_stamp = index._source_stamp, digest_imports(function.__module__)
+            index._source_stamp = index._source_stamp, digest_imports(func.__module__)
         return dispatcher
 
     return decorate
