@@ -168,6 +168,7 @@ def test_files(form, tmp_path):
 
 
 @pytest.mark.parametrize("kept", ["", "s", "sn", "tsn", "tns", "tsni"])
+@pytest.mark.filterwarnings("ignore:.*the labels cover most of the frame")  # Random boxes may do so.
 def test_matrices(kept):
     for seed in range(20):
         rows = [row for row in random_objects(seed) if row[0] == 0]
