@@ -14,7 +14,7 @@ def sample_logits(mask: Float[Tensor, "B 576 h w"], stride: int = 1) -> Float[Te
     a healthy network too.
     """
     inner = mask.detach()[:, :, 1:-1:stride, 1:-1:stride]
-    return inner.unflatten(1, (NEIGHBORS, -1)).transpose(0, 1).flatten(1).float()
+    return torch.unflatten(inner, 1, (NEIGHBORS, -1)).transpose(0, 1).flatten(1).float()
 
 
 @torch.no_grad()
