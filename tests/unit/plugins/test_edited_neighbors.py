@@ -23,13 +23,13 @@ GUARD = "import sys\nif 'fork' not in sys.path: sys.path.insert(0, 'fork')\n"
 def write_fork(value):
     write("fork/fork_net.py", "from fork_scale import VALUE")
     write("fork/fork_scale.py", f"VALUE = {value}")
-    write("fork/fork_state.py", "")
 
 
 @pytest.mark.parametrize("is_imported", [False, True])
 @pytest.mark.parametrize("first_lines", [GUARD, "import init_paths\n"])
 def test_an_edit_behind_a_guarded_folder_takes_effect(first_lines, is_imported):
     write_fork(1)
+    write("fork/fork_state.py", "")
     write("a/init_paths.py", GUARD)
     write("a/plugin.py", f"{first_lines}from fork_net import VALUE\nimport fork_state")
     if is_imported:
