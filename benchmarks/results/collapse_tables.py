@@ -71,22 +71,23 @@ def build_study_table(runs: Sequence[Run]) -> Table:
 
 def build_head_table(runs: Sequence[Run]) -> Table:
     """Describe the end of each run of benchmarks/results/mask_head.py."""
-    rows = []
+    names = ("epe", TOP_LOGIT, TOP_WEIGHT)
+    rows = [["before training", "", "", 0.0, *(runs[0]["curve"][0][name] for name in names), "no"]]
     for run in runs:
         settings = run["settings"]
-        first, *_, last = run["curve"]
+        last = run["curve"][-1]
         is_collapsed = last[TOP_WEIGHT] > COLLAPSED_WEIGHT
         rows.append(
             [
                 *(settings[name] for name in ("batch", "pan_px", "rate")),
                 last["step"] * settings["rate"],
-                *(f"{first[name]:.2f} to {last[name]:.2f}" for name in ("epe", TOP_LOGIT, TOP_WEIGHT)),
+                *(last[name] for name in names),
                 "yes" if is_collapsed else "no",
             ]
         )
     settings = {"batch": "d", "pan, px": "g", "learning rate": "g", "summed rate": ".1f"}
     figures = ("held-out EPE, px", "top logit", "top weight", "collapsed")
-    return Table(settings | dict.fromkeys(figures, ""), rows)
+    return Table(settings | dict.fromkeys(figures, ".2f"), rows)
 
 
 def load(name: str) -> list[Run]:

@@ -27,7 +27,7 @@ def diagnose(
 ) -> int:
     """Report whether a run is healthy. If it is not, show the likely cause and a command that tests it.
 
-    Checkpoints, also those of other training code, are checked for a collapse of their upsampling.
+    Checkpoints from any training code are checked for a collapse of their upsampling.
 
     Args:
         paths: A run folder, finished or not, or one or more checkpoints. For a study or a folder of runs, one

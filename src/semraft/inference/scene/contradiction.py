@@ -10,7 +10,8 @@ import numpy as np
 
 from semraft.inference.scene.matching import Box, ImagePair, Map, Positions, Region, length
 
-RELIABLE_COST, RELIABLE_GAIN = 0.3, 0.08
+RELIABLE_COST = 0.3
+RELIABLE_GAIN = 0.08
 """A point votes for a flow whose local cost is below the first value, and lower by the second."""
 AREA_FRAC = 0.4
 """A label loses an area if the majority against it exceeds this fraction of the area, or its own credit."""

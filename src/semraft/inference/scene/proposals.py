@@ -152,7 +152,8 @@ def add_labels(plain: Proposals, objects: ObjectIds, hints: Hints, options: Scen
     ids[(4 * np.bincount(ids.ravel()) < options.min_object_pixels)[ids]] = 0
     boxed, prior = rate_boxes(ids, labeled if hints.dropped is None else labeled | hints.dropped[HALF])
     matches = separate_objects(plain.matches, ids * ~boxed)  # The scene continues behind a box's outline.
-    static, matched = plain.candidates.static, plain.matched
+    static = plain.candidates.static
+    matched = plain.matched
     if options.static_scene:
         static, matched = refill_static_scene(plain.geometry, static, matched, matches)
     found = plain._replace(

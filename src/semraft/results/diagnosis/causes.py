@@ -181,7 +181,8 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
                 settles = "If no steps are skipped in float32, the range of float16 was the cause."
         case "upsampling-collapse":
             kept = [name for name in config.altered if name != "half-softmax"]
-            suffix, options = "float32", ["--precision", "float32"]
+            suffix = "float32"
+            options = ["--precision", "float32"]
             options += ["--altered", *kept] if config.altered else []
             settles = "If the logits stay small with a softmax in float32, its rounding was the cause."
         case "learning-rate" if len(acting) and acting[-1] > 0 and acting[-1] != 1:

@@ -57,7 +57,8 @@ def split_regions(proposals: Proposals, targets: Positions, objects: ObjectIds, 
     Args:
         targets: The flow without labels, on the half grid.
     """
-    pair, geometry = proposals.pair, proposals.geometry
+    pair = proposals.pair
+    geometry = proposals.geometry
     view = None if geometry.motion is None else find_view(geometry.motion, geometry.road)
     if view is None:
         return objects
