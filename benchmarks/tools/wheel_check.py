@@ -16,7 +16,13 @@ import textwrap
 from pathlib import Path
 from zipfile import ZipFile
 
+import numpy as np
 from benchmarks.tools.constraints import write_constraints
+from benchmarks.tools.rendered_car import Thing, render_street
+from PIL import Image
+
+from semraft import evaluate_flow
+from semraft.data.files.pictures import write_image
 
 ROOT = Path(__file__).parents[2]
 EXTRAS = "clearml,ray,spring,export,labels"
@@ -27,6 +33,12 @@ SMALL = (
 TRAIN = f"train world-semantic-v1 --out run {SMALL}"
 STUDY = f"study run boundaries.py --out study --seeds 0 1 {SMALL}"
 WITH_BOXES = "predict drive.mp4 --objects boxes.json --frames 0 6 --out boxes --formats npy objects"
+WITH_CLASSES = (
+    "predict street/image1.png street/image2.png --objects street/classes.png --out classes --formats npy"
+)
+CITYSCAPES_ROAD, CITYSCAPES_BUILDING, CITYSCAPES_CAR = 7, 11, 26
+MAX_CAR_FL = 15
+DIAGNOSE = "diagnose run/checkpoints/last.pt --json"
 VERSIONS = textwrap.dedent("""
     import importlib.resources, platform, torch
     assert (importlib.resources.files("semraft") / "py.typed").is_file()
@@ -76,10 +88,23 @@ def write_boxes(labels: Path, boxes: Path) -> None:
     boxes.write_text(json.dumps(document), encoding="utf-8")
 
 
+def write_street(folder: Path) -> tuple[np.ndarray, np.ndarray]:
+    """Write a pair with a row of cars, and its class map. Return the true flow and the nearest car's mask."""
+    things = Thing(-3, 7.5, np.pi, 0.7), Thing(-3, 13, np.pi, 0.1)
+    (image1, truth, ids), (image2, _, _) = (render_street(frame, things, (208, 560)) for frame in (0, 1))
+    folder.mkdir()
+    write_image(folder / "image1.png", image1)
+    write_image(folder / "image2.png", image2)
+    classes = np.where(np.arange(len(ids))[:, None] < len(ids) // 2, CITYSCAPES_BUILDING, CITYSCAPES_ROAD)
+    Image.fromarray(np.where(ids > 0, CITYSCAPES_CAR, classes).astype(np.uint8)).save(folder / "classes.png")
+    return truth, ids == 1
+
+
 def check(python: str, url: str, wheel: Path) -> str:
     """Install semraft from a URL, train, run the manual's study and drive, and return a table row.
 
-    The drive is predicted with masks and with boxes. The extras are only resolved, from the wheel.
+    The drive is predicted with masks and with boxes, and a pair with a class map. The trained checkpoint is
+    diagnosed. The extras are only resolved, from the wheel.
     """
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
     with tempfile.TemporaryDirectory() as place:
@@ -109,6 +134,13 @@ def check(python: str, url: str, wheel: Path) -> str:
         run(str(programs / "semraft"), *WITH_BOXES.split())
         objects = Path(place, "boxes", "drive_objects.csv").read_text(encoding="utf-8")
         assert ",car," in objects, "no box became a car"
+        truth, car = write_street(Path(place, "street"))
+        run(str(programs / "semraft"), *WITH_CLASSES.split())
+        (flow,) = Path(place, "classes").glob("*.npy")
+        car_fl = evaluate_flow(np.load(flow), truth, car)["fl"]
+        assert car_fl < MAX_CAR_FL, f"the nearest car of the class map has {car_fl:.0f} % outliers"
+        (diagnosed,) = json.loads(run(str(programs / "semraft"), *DIAGNOSE.split()))["checkpoints"]
+        assert diagnosed["upsampling"], "the checkpoint's upsampling was not measured"
         run(str(programs / "python"), "-c", find_block("docs/how-to/video.md", "semraft.Stream"))
         run(*install, "--dry-run", f"{wheel}[{EXTRAS}]")
         written = ", ".join(sorted({path.suffix for path in Path(place, "flow").glob("[!.]*")}))

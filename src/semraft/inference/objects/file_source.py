@@ -140,10 +140,17 @@ class FileSource:
 
     def digest_labels(self, options: object = None) -> str:
         """Return a hash of the files of each frame, and of the options with which they are read."""
+        return self._digest(self.labels, options)
+
+    def digest_last_labels(self) -> str:
+        """Return a hash of the files that only `read_second` uses."""
+        return self._digest(self._labels_of_last, None)
+
+    def _digest(self, labels: dict[FrameKey, list[str]], options: object) -> str:
         digest = hashlib.sha256(
-            repr((options, list(self.labels.values()), getattr(self.files, "classes", 0))).encode()
+            repr((options, list(labels.values()), getattr(self.files, "classes", 0))).encode()
         )
-        for file in dict.fromkeys(self.files.files[name] for names in self.labels.values() for name in names):
+        for file in dict.fromkeys(self.files.files[name] for names in labels.values() for name in names):
             digest.update(file.read_bytes())
         return digest.hexdigest()
 

@@ -479,3 +479,24 @@ def test_the_overlay_may_lie_in_the_new_output_folder(pan, tmp_path):
     assert run([*command, "--overlay", str(tmp_path / "other" / "flow.mp4")]) != 0
     assert run([*command, "--overlay", str(tmp_path / "new" / "flow.mp4")]) == 0
     assert "flow.mp4" in visible(tmp_path / "new")
+
+
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
+@pytest.mark.parametrize(("name", "repeated_calls"), [("npy", 0), ("backward", 2)])
+def test_the_labels_of_the_last_frame_matter_only_to_the_backward_flow(name, repeated_calls, tmp_path):
+    frames = write_folder(tmp_path / "frames", drive_frames()[:2])
+    masks = tmp_path / "masks"
+    masks.mkdir()
+
+    def count_calls(last_left):
+        for number, left in enumerate((40, last_left)):
+            write_mask(
+                masks / f"f{number}.png", np.pad(np.ones((20, 30), bool), ((50, 26), (left, 130 - left)))
+            )
+        network.calls.clear()
+        semraft.predict_files(network, frames, tmp_path / "out", formats=[name], objects=str(masks))
+        return len(network.calls)
+
+    network = Shift()
+    count_calls(44)
+    assert [count_calls(44), count_calls(50)] == [0, repeated_calls]

@@ -89,6 +89,8 @@ def describe_job(
         **asdict(settings),
         "start": "previous" if options.start == "previous" else settings.start,
     }
+    if isinstance(source, FileSource) and options.needs_backward and clip.found.video is None:
+        values["last_objects"] = digest(source.digest_last_labels())
     outputs = {
         "name": clip.name,
         "frames": (options.cut.first, options.cut.last),

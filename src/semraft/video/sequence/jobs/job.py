@@ -245,8 +245,7 @@ class Job:
         options = self.options
         task = tasks[0]
         is_checked = index == 0 or "sheet" in options.formats
-        backward = bool(formats_that_need("backward") & set(options.formats))
-        estimate = chains[0].solve(task, keeps_all=is_checked, backward=backward)
+        estimate = chains[0].solve(task, keeps_all=is_checked, backward=options.needs_backward)
         # Refined flow is not checked: in occlusions the correct flow matches worse than a wrong flow.
         is_checked &= estimate.moving1 is None
         undone = undone_refinements(task.pair, estimate.flows) if is_checked else None

@@ -78,6 +78,11 @@ class JobOptions(StreamOptions):
         return HEAD_OUTPUTS if {"occlusion", "sheet"} & set(self.formats) else super().head_outputs
 
     @property
+    def needs_backward(self) -> bool:
+        """Whether a format needs the backward flow."""
+        return not formats_that_need("backward").isdisjoint(self.formats)
+
+    @property
     def home(self) -> Path:
         """The folder in which the jobs keep their progress."""
         return self.out or (self.overlay or Path()).parent
