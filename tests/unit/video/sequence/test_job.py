@@ -482,14 +482,14 @@ def test_the_overlay_may_lie_in_the_new_output_folder(pan, tmp_path):
 
 
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
-@pytest.mark.parametrize(("name", "repeated_calls"), [("npy", 0), ("backward", 2)])
+@pytest.mark.parametrize(("name", "repeated_calls"), [("npy", 0), ("backward", 4)])
 def test_the_labels_of_the_last_frame_matter_only_to_the_backward_flow(name, repeated_calls, tmp_path):
-    frames = write_folder(tmp_path / "frames", drive_frames()[:2])
+    frames = write_folder(tmp_path / "frames", drive_frames()[:3])
     masks = tmp_path / "masks"
     masks.mkdir()
 
     def count_calls(last_left):
-        for number, left in enumerate((40, last_left)):
+        for number, left in enumerate((40, 42, last_left)):
             write_mask(
                 masks / f"f{number}.png", np.pad(np.ones((20, 30), bool), ((50, 26), (left, 130 - left)))
             )

@@ -20,11 +20,6 @@ MAX_UNNAMED_MISFIT = 1.3
 """The limit for an object without a class."""
 WELL_MATCHED = 60.0
 """With less total weight of its matches, a car's flow may be far off, so its speed is searched."""
-START_GAIN = 2.0
-"""The factor by which that weight must rise for the search to be preferred."""
-ROUND_GAIN = 1.4
-"""The factor by which it must rise for another round of matching to follow."""
-MAX_ROUNDS = 3
 
 
 class Effort(NamedTuple):
@@ -65,13 +60,9 @@ def estimate_car(
     matches = fit.weigh_matches(view, both, cars[0])
     cars = _improve(view, cars, outline, matches, FIRST_MATCHES)
     cars = _improve(view, cars, outline, matches, MATCHES)
-    for _ in range(MAX_ROUNDS):
-        earlier = corners
-        corners = _match_along(view, patch, cars[0].state)
-        matches = fit.weigh_matches(view, _join(corners, dense), cars[0])
-        cars = _improve(view, cars, outline, matches, MATCHES)
-        if corners.weights.sum() <= ROUND_GAIN * earlier.weights.sum():
-            break
+    corners = _match_along(view, patch, cars[0].state)
+    matches = fit.weigh_matches(view, _join(corners, dense), cars[0])
+    cars = _improve(view, cars, outline, matches, MATCHES)
     if cars[0].cost == np.inf:
         return None
     of_corners = fit.MatchTerm(*(array[..., : len(corners.weights)] for array in matches))
@@ -102,7 +93,7 @@ def _match_first(
         weights = fit.weigh_matches(view, corners, pose).weights
         if weights.sum() < WELL_MATCHED:
             searched = _match_along(view, patch, search_speed(view, pose.state, patch))
-            if fit.weigh_matches(view, searched, pose).weights.sum() > START_GAIN * (weights.sum() + 1):
+            if fit.weigh_matches(view, searched, pose).weights.sum() > weights.sum() + 1:
                 corners = searched
                 dense = dense._replace(weights=dense.weights / 10)
     return corners, dense

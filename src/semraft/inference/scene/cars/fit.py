@@ -23,6 +23,8 @@ OUTLINE_STD_M = 0.03
 """How far a car's outline differs from the shape's. A pixel is added for the label's error."""
 INSIDE_FRAC = 0.8
 """The weight of an outline inside the shape, which an unlabeled pole or a faulty mask may cause."""
+LOOSE_FRAC = 0.3
+"""The weight of a box's side outside the shape, because many boxes are loose."""
 MASK_WEIGHT, BOX_WEIGHT = 28.0, 12.0
 """The number of independent measurements that a whole outline counts as."""
 RELIEF_STD_M = 0.03
@@ -56,7 +58,8 @@ def weigh_outline(view: RoadView, label: Label, outline: Outline) -> OutlineTerm
     """Give an outline its errors. The shape may extend beyond the cut parts at no cost."""
     count = len(outline.is_cut)
     std_m = OUTLINE_STD_M + guess_distance(view, label) / view.focal_px
-    precisions = np.array([INSIDE_FRAC * ~outline.is_cut, np.ones(count)]) / std_m
+    outside = np.full(count, LOOSE_FRAC if label.is_box else 1)
+    precisions = np.array([INSIDE_FRAC * ~outline.is_cut, outside]) / std_m
     weights = np.full(count, (BOX_WEIGHT if label.is_box else MASK_WEIGHT) / count, np.float32)
     return OutlineTerm(view.rays(outline.pixels.reshape(2, -1)), precisions.astype(np.float32), weights)
 

@@ -27,13 +27,11 @@ MOVING_STD = 0.03, 0.015, 1.5, 0.003, 0.015, 0.003
 # These are the errors of a track's prediction.
 KNOWN_POSITION_STD_M = 0.15
 KNOWN_HEADING_STD_RAD = 0.04
-KNOWN_SPEED_STD_M = 0.1
 KNOWN_SHAPE_FRAC = 0.4
 """The fraction of the spread of the dimensions and the lens that remains for a tracked car."""
 
 # The penalties are negative logarithms of prior odds.
 ACROSS_PENALTY = 2.5
-MOVING_PENALTY = 2.0
 REVERSE_PENALTY = 4.0
 REVERSE_M = 0.2
 """The backward motion per pair that gets all of its penalty."""
@@ -43,7 +41,6 @@ CLEARANCE_M = 1.2, 2.5
 ROW_BONUS = 4.0
 ROW_M = 5.0
 """A heading gets that bonus if it is parallel to a car within this distance."""
-KNOWN_BONUS = 10.0
 
 
 class Hypothesis(NamedTuple):
@@ -53,8 +50,6 @@ class Hypothesis(NamedTuple):
     mean: State
     std: State
     penalty: float
-    known: KnownCar | None = None
-    """The track that the prior comes from."""
     cost: float = 0.0
     """The negative logarithm of the hypothesis's probability, up to a constant."""
     lower: Float[np.ndarray, "entries entries"] = np.eye(at.SIZE)
@@ -125,17 +120,14 @@ def _continue_track(fresh: Hypothesis, known: KnownCar, is_leaving: bool) -> Hyp
     std[at.HEADING] = KNOWN_HEADING_STD_RAD
     std[at.TRAVEL] = fresh.std[at.TRAVEL]
     std[at.MOTION] = PARKED_STD
-    return Hypothesis(mean, mean, std, -KNOWN_BONUS, known)
+    return Hypothesis(mean, mean, std, 0.0)
 
 
 def let_move(parked: Hypothesis) -> Hypothesis:
     """Return the same car with a motion of its own."""
     std = parked.std.copy()
     std[at.MOTION] = MOVING_STD
-    if parked.known is None:
-        return parked._replace(std=std, penalty=parked.penalty + MOVING_PENALTY)
-    std[at.SPEED] = KNOWN_SPEED_STD_M
-    return parked._replace(mean=with_entry(parked.mean, at.SPEED, parked.known.state[at.SPEED]), std=std)
+    return parked._replace(std=std)
 
 
 def rate_state(state: State) -> float:

@@ -18,10 +18,8 @@ from semraft.sample import Flow
 
 KEPT_STDS = 0.5
 """The earlier flow is moved only until it lies within this many standard deviations of the shape's."""
-MASK_REACH_M = 0.15
-"""A mask takes the car's flow up to this distance outside the shape, as on mirrors and wheels."""
 BOX_RIM_M = 0.04
-"""In a box, the shape's outline is uncertain by this distance, so its rim keeps the earlier flow."""
+"""In a box, the outline of a parked car is uncertain by this distance, so its rim keeps the static scene."""
 GAIN_M = 0.6
 """That outline moves by this distance for each unit of matching cost that this saves."""
 MAX_GAP_M = 0.12
@@ -30,7 +28,6 @@ TRUSTED_LIMITS = 4.0
 """A fully trusted flow keeps differences from the shape of about this many times an outlier's error."""
 SHADOW_M = 1.5
 """How far a car's shadow is taken to reach beyond it."""
-MIN_SHADOW_SPEED_M = 0.2
 
 
 class Canvas(NamedTuple):
@@ -53,8 +50,7 @@ def paint_car(canvas: Canvas, car: CarFlow) -> Region:
     flow = car.flow + difference * (KEPT_STDS * car.std_px / (length(difference) + 1e-6)).clip(max=1)
     own = label.mask[car.box]
     if not label.is_box:
-        is_car = car.gaps_m < MASK_REACH_M
-        is_car &= ~_find_contradicted(canvas, car, car.box, flow, is_car & own, car.reliability)
+        is_car = ~_find_contradicted(canvas, car, car.box, flow, own, car.reliability)
         _paint(canvas, car.box, flow, is_car, label.number)
         _paint(canvas, car.box, flow, is_car & own & canvas.proposals.added[car.box], 0)
         return np.asarray(is_car & own)
@@ -63,7 +59,8 @@ def paint_car(canvas: Canvas, car: CarFlow) -> Region:
     ids = canvas.proposals.objects[car.box]
     behind = canvas.proposals.behind[car.box]
     saved = _saved_cost(canvas, car.box, car.flow)
-    is_car = (car.gaps_m + BOX_RIM_M).clip(-MAX_GAP_M) < GAIN_M * saved
+    rim_m = 0 if car.is_moving else BOX_RIM_M
+    is_car = (car.gaps_m + rim_m).clip(-MAX_GAP_M) < GAIN_M * saved
     is_car &= np.where(label.nearer[car.box], behind & (saved > 0.01), behind | (ids > 0))
     # What looks like its glass may be another object, so all matches count.
     is_car &= ~_find_contradicted(canvas, car, car.box, flow, is_car)
@@ -75,7 +72,7 @@ def paint_car(canvas: Canvas, car: CarFlow) -> Region:
 
 def paint_shadow(canvas: Canvas, view: RoadView, car: CarFlow) -> None:
     """Give the road's flow to the ground around a moving car, where the flow has followed its shadow."""
-    if not view.travel or abs(car.state[at.SPEED]) < MIN_SHADOW_SPEED_M:
+    if not view.travel or not car.is_moving:
         return
     proposals = canvas.proposals
     rows, columns = car.box

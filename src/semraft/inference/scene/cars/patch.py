@@ -17,7 +17,6 @@ MAX_PIXELS = 50_000
 GRID_POINTS = 900
 """The number of points at which the shape's flow is computed."""
 CORNERS = 200
-MIN_STRENGTH = 0.5
 EDGE_WEIGHT = 0.05
 """A car has few true corners, so this fraction of an edge's strength counts too."""
 GOOD_ERROR = 7.0
@@ -70,7 +69,7 @@ def cut_patch(pair: ImagePair, label: Label) -> Patch:
     corners, best = strongest_in_cells(strength, max(4, round((cv2.countNonZero(mask) / CORNERS) ** 0.5)))
     grid = _spread_points(box, GRID_POINTS)
     texture = sample_patch(pair.grays[0], cv2.merge(list(pixels)))
-    return Patch(pair, box, pixels, grid, texture, corners[best > MIN_STRENGTH])
+    return Patch(pair, box, pixels, grid, texture, corners[best > 0])
 
 
 def match_corners(patch: Patch, flow: Positions) -> PointMatches:

@@ -15,7 +15,7 @@ from semraft.inference.scene.cars.painting import Canvas, paint_car, paint_shado
 from semraft.inference.scene.cars.summary import CarFlow
 from semraft.inference.scene.cars.view import find_view
 from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.matching import HALF, NEUTRAL_COST, Positions, length
+from semraft.inference.scene.matching import HALF, Positions, length
 from semraft.inference.scene.objects import object_masks
 from semraft.inference.scene.proposals import Proposals
 from semraft.inference.scene.selection import Selection
@@ -24,8 +24,6 @@ from semraft.sample import IGNORE_LABEL, Flow
 MIN_PIXELS = 3500
 MIN_FLOW_PX = 12.0
 """A car is near if it has `MIN_PIXELS`, and a tenth of them move this far. Other cars gain nothing."""
-MIN_UNMATCHED_FRAC = 0.4
-"""A car with so many poor matches may be fast although its flow, which follows its reflections, is not."""
 MAX_CARS = 8
 MAX_UNCERTAINTY = 0.9
 """A car with a more uncertain fit keeps its flow."""
@@ -100,9 +98,7 @@ def _find_near_cars(proposals: Proposals, ids: ObjectIds, flow: Positions, hints
     for number, (box, mask) in found.items():
         if not may_be_car(number, hints) or 4 * mask.sum() < MIN_PIXELS:
             continue
-        is_fast = (length(flow[:, *box])[mask] > MIN_FLOW_PX).mean() > 0.1
-        costs = proposals.pair.local_cost(proposals.pair.pixels[:, *box] + flow[:, *box], box=box)
-        if is_fast or (costs[mask] > NEUTRAL_COST).mean() > MIN_UNMATCHED_FRAC:
+        if (length(flow[:, *box])[mask] > MIN_FLOW_PX).mean() > 0.1:
             is_nearer = bottoms >= bottoms[number] - 1
             is_nearer[number] = False
             is_box = bool(proposals.boxed[box][mask].any())

@@ -5,7 +5,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.geometry.car_state import State
+from semraft.geometry.car_state import SPEED, State
 from semraft.inference.scene.cars.fit import GLASS_WEIGHT, RELIEF_STD_M, MatchTerm
 from semraft.inference.scene.cars.hypotheses import Hypothesis
 from semraft.inference.scene.cars.outline import Label
@@ -20,8 +20,8 @@ DENT_STD_M, DENT_RADIUS_M = 0.05, 0.35
 """The typical depth and radius of a region in which the matches correct the shape."""
 CHANCE_SUPPORT = 10.0
 """A fit with so many free values reaches about this weight of agreeing matches even if it is wrong."""
-AMBIGUOUS_M2 = 1.2
-"""A smaller part of a car looks like several other parts, which the covariance of one fit does not show."""
+MIN_SPEED_M = 0.2
+"""The motion per pair below which a car counts as parked."""
 
 
 class CarFlow(NamedTuple):
@@ -41,6 +41,11 @@ class CarFlow(NamedTuple):
     """The total weight of the matches that agree with the fit."""
     uncertainty: float
     """The median standard deviation of the flow, in units of `outlier_limit`."""
+
+    @property
+    def is_moving(self) -> bool:
+        """Whether the car moves over the ground."""
+        return bool(abs(self.state[SPEED]) >= MIN_SPEED_M)
 
 
 def summarize_fit(
@@ -76,11 +81,10 @@ def summarize_fit(
     of_choice = np.average(((each - targets) ** 2).sum(axis=1), axis=0, weights=odds)[on_grid]
     of_relief = RELIEF_STD_M**2 * (best.relief[on_grid] ** 2).sum(axis=0) / precisions
     support = float((corners.weights / (1 + squared)).sum())
-    mask = label.mask[patch.box]
-    area_m2 = float(4 * mask.sum() * (np.median(best.depths_m) / view.focal_px) ** 2)
-    inflation = 1 + (CHANCE_SUPPORT / (support + 0.1)) ** 2 + (AMBIGUOUS_M2 / max(area_m2, 0.01)) ** 4
+    inflation = 1 + (CHANCE_SUPPORT / (support + 0.1)) ** 2
     std_px = np.sqrt((of_state + of_choice + of_relief) * inflation)
 
+    mask = label.mask[patch.box]
     gaps_m = best.gaps_m[on_grid]
     is_car = (cv2.resize(mask.view(np.uint8), patch.grid.shape[:0:-1]).ravel() > 0) & (gaps_m < 0)
     uncertainty = np.median((std_px / outlier_limit(flow))[is_car]) if is_car.any() else np.inf
