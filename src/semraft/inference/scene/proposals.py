@@ -102,10 +102,7 @@ def propose(
         fixed = fixed | (hints.veiled[HALF] & ~labeled)  # A reflection is excluded from the fits too.
 
     matches = find_matches(pair, given, dis, fixed, options.min_texture)
-    geometry = estimate_two_view(pair, matches.targets, matches.voters, hints, options)
-    if _is_misled(pair, geometry, matches, labeled):
-        matches = matches._replace(voters=matches.voters & ~labeled)
-        geometry = estimate_two_view(pair, matches.targets, matches.voters, hints, options)
+    geometry, matches = _fit_camera(pair, matches, labeled, hints, options)
     geometry, static, road, matched = _propose_background(pair, geometry, matches, dis, hints, options)
     found = Proposals(
         pair,
@@ -132,17 +129,24 @@ def propose(
     return found._replace(rated=rated.result()), flow
 
 
-def _is_misled(pair: ImagePair, geometry: TwoView, matches: Matches, labeled: Region) -> bool:
-    """Return whether labeled objects may have outvoted the background in the fit of the camera's motion.
+def _fit_camera(
+    pair: ImagePair, matches: Matches, labeled: Region, hints: Hints, options: SceneOptions
+) -> tuple[TwoView, Matches]:
+    """Fit the camera's motion, and leave out the labeled objects only if they have outvoted the background.
 
-    Any other change of that fit would only move the errors of walls and hedges, by chance.
+    Any other change of the fit would only move the errors of walls and hedges, by chance.
     """
+    geometry = estimate_two_view(pair, matches.targets, matches.voters, hints, options)
     background = matches.voters & ~labeled
     if not (matches.voters & labeled).any() or background.sum() < MIN_POINTS:
-        return False
-    if geometry.road is None:
-        return True
-    return bool(is_not_static(pair, geometry, matches.targets)[background].mean() > MAX_UNEXPLAINED_FRAC)
+        return geometry, matches
+    is_wrong = is_not_static(pair, geometry, matches.targets)[background].mean() > MAX_UNEXPLAINED_FRAC
+    # Without a road, traffic before a stationary camera also fits a drive with a distant background.
+    if is_wrong or geometry.road is None:
+        other = estimate_two_view(pair, matches.targets, background, hints, options)
+        if is_wrong or other.status != geometry.status:
+            return other, matches._replace(voters=background)
+    return geometry, matches
 
 
 def add_labels(plain: Proposals, objects: ObjectIds, hints: Hints, options: SceneOptions) -> Proposals:

@@ -10,6 +10,7 @@ from benchmarks.tools.rendered_car import Thing, render_street
 import semraft
 from semraft import Instances
 from semraft.inference.objects.instances import number_parts
+from tests.helpers import REAL_DATA, needs_real_data
 
 pytestmark = pytest.mark.extended  # The kernels of the fit take seconds to compile.
 
@@ -123,3 +124,28 @@ def test_a_label_leaves_the_distant_flow_as_it_is():
     is_far = cv2.distanceTransform((ids == 0).view(np.uint8), cv2.DIST_C, 3) > 130
     assert is_far.mean() > 0.3
     assert abs(labeled - plain)[is_far].max() < 0.01 < abs(labeled - plain).max()
+
+
+@needs_real_data
+@pytest.mark.filterwarnings("ignore:.*the gray images")
+@pytest.mark.parametrize("number", [138, 180])
+def test_a_label_leaves_the_camera_as_it_is_in_a_street_without_a_road(number):
+    streets = semraft.open_dataset("kitti-2012", REAL_DATA / "kitti2012_rebuilt", "val")
+    (sample,) = (streets.read(pair) for pair in streets.pairs if int(pair.id) == number)
+    flow = semraft.predict(semraft.load(), sample.image1, sample.image2)
+    plain, labeled = (
+        semraft.estimate_scene(sample.image1, sample.image2, flow, one)
+        for one in (None, [[0, 170, 450, 370]])
+    )
+    assert np.array_equal(labeled.camera.rotation, plain.camera.rotation)
+
+
+def test_a_label_leaves_a_stationary_camera_as_it_is(rng):
+    texture = cv2.GaussianBlur(rng.integers(0, 256, (140, 260, 3), np.uint8), (0, 0), 1.2)
+    noisy = (cv2.add(texture, rng.integers(0, 8, texture.shape, np.uint8)) for _ in range(2))
+    image1, image2 = (image[:, left : left + 256].copy() for image, left in zip(noisy, (0, 1), strict=True))
+    plain, labeled = (
+        semraft.estimate_scene(image1, image2, None, one) for one in (None, [[10, 60, 120, 130]])
+    )
+    assert plain.status == "standing"
+    assert np.array_equal(labeled.static_flow, plain.static_flow)
