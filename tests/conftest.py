@@ -61,9 +61,15 @@ def pytest_deselected(items: list[pytest.Item]) -> None:
         output["deselected"] = output.get("deselected", 0) + len(items)
 
 
-@pytest.fixture(autouse=True)
-def types_are_checked() -> None:
+@pytest.fixture(autouse=True, scope="module")
+def types_are_checked_in_each_file() -> None:
     first_calls.check_again()
+
+
+@pytest.fixture(autouse=True)
+def types_are_checked_in_each_quick_test(request: pytest.FixtureRequest) -> None:
+    if not request.node.get_closest_marker("extended"):
+        first_calls.check_again()
 
 
 @pytest.fixture(autouse=True)

@@ -1,6 +1,8 @@
-"""Check the types and shapes of semraft's functions with beartype, in their first calls of each test.
+"""Check the types and shapes of semraft's functions with beartype, in their first calls.
 
-Checking every call takes as long as the training itself, so only `make test-all` does that.
+The count begins again with each quick test and with each file. The extended tests of a file share one count,
+because they repeat the same thousands of calls. Checking every call takes as long as the training itself, so
+only `make test-all` does that.
 """
 
 import inspect
@@ -9,14 +11,14 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import is_dataclass
 from functools import cache, partial, wraps
-from typing import Any, ParamSpecArgs, ParamSpecKwargs
+from typing import Any, ForwardRef, ParamSpecArgs, ParamSpecKwargs, get_args
 
 import jaxtyping
 from beartype import BeartypeConf, beartype
 from jaxtyping import jaxtyped
 
 CHECKED_CALLS = 5
-"""The number of calls per function that are checked in each test."""
+"""The number of calls per function that are checked after each `check_again`."""
 
 _calls: Counter[str] = Counter()
 
@@ -48,17 +50,24 @@ def _in_first_calls(function: Any, typechecker: Callable[..., Any], limit: float
     name = f"{function.__module__}:{function.__qualname__}"
     if _calls[name] >= limit:  # A nested function is decorated whenever its definition runs.
         return function
-    with_checks = jaxtyped(function, typechecker=typechecker)
+    # Building the checks is slow, and most functions that a process defines are never called.
+    with_checks = cache(partial(jaxtyped, function, typechecker=typechecker))
+    if any(map(_has_quotes, function.__annotations__.values())):
+        with_checks()  # What a quoted annotation means depends on the time at which it is read.
 
     @wraps(function)
     def counted(*arguments: Any, **options: Any) -> Any:
         __tracebackhide__ = True
-        if jaxtyping.config.jaxtyping_disable or _calls[name] >= limit:
+        if _calls[name] >= limit or jaxtyping.config.jaxtyping_disable:
             return function(*arguments, **options)
         _calls[name] += 1
-        return with_checks(*arguments, **options)
+        return with_checks()(*arguments, **options)
 
     return counted
+
+
+def _has_quotes(hint: Any) -> bool:
+    return isinstance(hint, str | ForwardRef) or any(map(_has_quotes, get_args(hint)))
 
 
 def checked(function: Callable[..., Any]) -> Callable[..., Any]:

@@ -1,4 +1,4 @@
-"""Shapes are checked in every test, however often a function was called before."""
+"""Shapes are checked in every quick test, however often a function was called before."""
 
 import subprocess
 import sys
