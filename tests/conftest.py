@@ -4,8 +4,11 @@ import os
 import re
 import sys
 import warnings
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from copy import deepcopy
+from functools import cache, lru_cache
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import pytest
@@ -25,6 +28,7 @@ os.environ.setdefault("HF_HUB_OFFLINE", "1")
 
 TRAINS = re.compile(r"/(training|experiments|studies|e2e)/|::test_train_")
 """Matches the ids of the tests that train through the library."""
+KEPT_SCENES = 128
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -124,6 +128,26 @@ def notices_of_training(request: pytest.FixtureRequest) -> Iterator[None]:
         if TRAINS.search(request.node.nodeid):
             warnings.simplefilter("always", SemraftWarning)
             warnings.showwarning = show_warning
+        yield
+
+
+@cache
+def _cached_scene() -> Callable[..., Any]:
+    from semraft.data.synthetic.world.driving_scene import scene  # It must come after the type checker.
+
+    return lru_cache(maxsize=KEPT_SCENES)(scene)
+
+
+@pytest.fixture(autouse=True, scope="module")
+def scenes_are_rendered_once(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Let the tests that train share the world's scenes, because most of them read the same few."""
+
+    def copy_of_scene(seed: int, index: int, size: tuple[int, int], *others: Any, **options: Any) -> Any:
+        return deepcopy(_cached_scene()(seed, index, tuple(size), *others, **options))
+
+    with pytest.MonkeyPatch.context() as patch:
+        if TRAINS.search(request.node.nodeid):
+            patch.setattr("semraft.data.synthetic.world.world_dataset.scene", copy_of_scene)
         yield
 
 
