@@ -22,6 +22,7 @@ from semraft.losses import terms
 from semraft.models.weights import build_model
 from tests.e2e.needs import needs_stand_in
 from tests.e2e.test_training import ONE_THREAD, lines, semraft, weights
+from tests.preloaded import start_python, wait_for_exit
 from tests.releases.write_files import small_adaptation
 from tests.unit.video.sequence.drives import drive_frames, write_folder
 
@@ -173,11 +174,13 @@ def test_limited_gradients_suit_the_fused_optimizer(told: Told, tmp_path: Path) 
     assert "layout" in refusal
 
 
-def test_a_step_and_a_prediction_on_fake_cuda_tensors() -> None:
+def test_a_step_and_a_prediction_on_fake_cuda_tensors(tmp_path: Path) -> None:
     """The sizes are those of the recipe viper-semantic-v1 and of a 1080p pair on a 16 GB card."""
-    done = subprocess.run([sys.executable, "-m", "tests.fake_cuda"], env=ONE_THREAD, capture_output=True)
-    assert done.returncode == 0, done.stderr.decode()[-3000:]
-    found = json.loads(done.stdout)
+    log = tmp_path / "output.txt"
+    code = wait_for_exit(start_python(["-m", "tests.fake_cuda"], log, {}))
+    output = log.read_text("utf-8", errors="replace")
+    assert code == 0, output[-3000:]
+    found = json.loads(output.splitlines()[-1])
     for case, precision in (("bfloat16", "bfloat16"), ("float16", "float16"), ("prediction", "bfloat16")):
         assert found[case]["results"] == ["cuda:0 torch.float32"]
         assert [name for name in found[case] if "convolution" in name] == [f"convolution torch.{precision}"]

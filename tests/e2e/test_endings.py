@@ -17,6 +17,7 @@ import torch
 
 from tests.e2e.test_training import lines, on_two_processes, weights
 from tests.patience import PATIENCE_S
+from tests.preloaded import start_python, wait_for_exit
 from tests.systems import KILLED
 
 pytestmark = pytest.mark.extended
@@ -31,19 +32,16 @@ def endings(tmp_path_factory: pytest.TempPathFactory) -> Path:
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port = str(probe.getsockname()[1])
-    launched = {"WORLD_SIZE": "2", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": port, "OMP_NUM_THREADS": "1"}
+    launched = {"WORLD_SIZE": "2", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": port}
+    logs = {rank: folder / f"rank-{rank}.log" for rank in ("0", "1")}
     processes = [
-        subprocess.Popen(
-            [sys.executable, "-m", "tests.e2e.endings", str(folder)],
-            env={**os.environ, **launched, "RANK": rank},
-            stderr=subprocess.PIPE,
-            text=True,
-        )
-        for rank in ("0", "1")
+        start_python(["-m", "tests.e2e.endings", str(folder)], log, launched | {"RANK": rank})
+        for rank, log in logs.items()
     ]
-    said = [process.communicate(timeout=PATIENCE_S)[1] for process in processes]
+    codes = [wait_for_exit(process) for process in processes]
+    said = [log.read_text("utf-8", errors="replace") for log in logs.values()]
     # The last case kills rank 1.
-    assert [process.returncode for process in processes] == [0, KILLED], "\n".join(said)
+    assert codes == [0, KILLED], "\n".join(said)
     return folder
 
 

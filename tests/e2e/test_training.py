@@ -21,6 +21,7 @@ from semraft.config import load_config
 from semraft.data.files.pictures import write_image
 from semraft.models.weights import build_model
 from tests.patience import PATIENCE_S
+from tests.preloaded import start_python, wait_for_exit
 from tests.systems import KILLED
 
 SMALL = [
@@ -132,17 +133,12 @@ def test_killed_at_any_step_it_ends_with_the_same_weights(
     # Kill well before the end, because the run continues while its checkpoint is read.
     for earliest in kills:
         target = earliest + random.randrange(3)
-        process = subprocess.Popen(
-            [sys.executable, "-m", "semraft", *command],
-            env=ONE_THREAD,
-            stderr=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
-        )
+        process = start_python(["-m", "semraft", *command], tmp_path / "output.txt", {})
         while not (last.exists() and torch.load(last, weights_only=True)["step"] >= target):
-            assert process.poll() is None, "ended before it was killed"
+            assert process.is_alive(), "ended before it was killed"
             time.sleep(0.01)
         process.kill()
-        assert process.wait() == KILLED
+        assert wait_for_exit(process) == KILLED
         command = ["train", "--resume", str(run)]
     semraft(*command)
     expected, found = weights(undisturbed), weights(run)

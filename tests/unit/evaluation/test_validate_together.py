@@ -18,6 +18,7 @@ from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from semraft.sample import DamagedFile
 from tests.helpers import make_sample
+from tests.preloaded import START_METHOD
 from tests.unit.evaluation.test_evaluate import make_dataset
 
 pytestmark = pytest.mark.extended
@@ -72,7 +73,7 @@ def together(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("together")
     for damaged in BROKEN:
         (folder / damaged).mkdir()
-    torch.multiprocessing.spawn(in_a_process, (folder,), nprocs=2)
+    torch.multiprocessing.start_processes(in_a_process, (folder,), nprocs=2, start_method=START_METHOD)
     return folder
 
 

@@ -18,6 +18,7 @@ from semraft.training import shared_batch_norm
 from semraft.training.state import initial_state
 from semraft.training.step import training_step
 from tests.helpers import collate, make_sample
+from tests.preloaded import START_METHOD
 from tests.unit.plugins import networks
 from tests.unit.plugins.made import plugin_of
 
@@ -116,7 +117,7 @@ def step_in_process(rank, folder):
 @pytest.mark.extended
 def test_two_processes_with_synchronized_batch_norm_make_the_step_of_one(tmp_path: Path):
     """They also differ in their free memory, and in whether a term has a gradient."""
-    torch.multiprocessing.spawn(step_in_process, (tmp_path,), nprocs=2)
+    torch.multiprocessing.start_processes(step_in_process, (tmp_path,), nprocs=2, start_method=START_METHOD)
     expected = one_step([0, 1])
     for rank in (0, 1):
         torch.testing.assert_close(torch.load(tmp_path / str(rank)), expected, atol=1e-4, rtol=1e-3)
