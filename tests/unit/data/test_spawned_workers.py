@@ -25,6 +25,7 @@ from semraft.data.synthetic.world.export import synthesize
 from semraft.notices import SemraftWarning
 from semraft.sample import FlowDataset
 from tests.patience import PATIENCE_S
+from tests.preloaded import start_python, wait_for_exit
 from tests.systems import needs_signals
 from tests.unit.data.test_loader import assert_same
 
@@ -101,11 +102,21 @@ for one, other in zip(alone, together, strict=True):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("arguments", [["script.py"], ["-c", SCRIPT]], ids=["script", "notebook"])
-def test_code_without_a_guard_runs_once_and_gets_the_same_batches(arguments, tmp_path: Path) -> None:
-    (tmp_path / "script.py").write_text(SCRIPT, encoding="utf-8")
+def test_a_script_without_a_guard_runs_once_and_gets_the_same_batches(tmp_path: Path, monkeypatch) -> None:
+    script, log = tmp_path / "script.py", tmp_path / "output.txt"
+    script.write_text(SCRIPT, encoding="utf-8")
+    variables = {"PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))}
+    monkeypatch.chdir(tmp_path)
+    process = start_python([str(script)], log, variables)
+    assert wait_for_exit(process) == 0, log.read_text("utf-8", errors="replace")
+    assert (tmp_path / "starts").read_text(encoding="utf-8") == "x"
+
+
+@pytest.mark.slow
+def test_code_without_a_file_runs_once_and_gets_the_same_batches(tmp_path: Path) -> None:
+    """This is how a notebook runs."""
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))}
-    command = [sys.executable, *arguments]
+    command = [sys.executable, "-c", SCRIPT]
     subprocess.run(command, cwd=tmp_path, env=environment, check=True, timeout=PATIENCE_S)
     assert (tmp_path / "starts").read_text(encoding="utf-8") == "x"
 
