@@ -3,7 +3,7 @@
 import json
 import logging
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Literal
 from unittest.mock import Mock
@@ -118,9 +118,25 @@ def load_shallow(path: str | Path) -> RAFT:
     return model
 
 
+def load_minimal(path: str | Path) -> RAFT:
+    """Load RAFT small with one plain and one strided block. Single convolutions replace all other blocks."""
+    model = load_shallow(path)
+    with torch.random.fork_rng(devices=[]):
+        torch.manual_seed(0)
+        model.feature_encoder.stages[2] = nn.Sequential(nn.Conv2d(64, 96, 3, stride=2, padding=1))
+        model.context_encoder.stages = nn.Sequential(nn.Sequential(nn.Conv2d(32, 96, 5, stride=4, padding=2)))
+    return model
+
+
 @pytest.mark.extended
-def test_onnx(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(inference, "load", load_shallow)  # Tracing takes a time for each operation.
+@pytest.mark.parametrize("loader", [load_minimal, pytest.param(load_shallow, marks=pytest.mark.slow)])
+def test_onnx(
+    loader: Callable[[Path], RAFT],
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(inference, "load", loader)  # Tracing takes a time for each operation.
     weights, out = tmp_path / "small.pt", tmp_path / "small.onnx"
     torch.save(build_model(ModelConfig(arch="small", heads=("decoder",)), 1).state_dict(), weights)
     assert run(["export", str(weights), str(out), "--num-updates", "1"]) == 0
@@ -132,7 +148,7 @@ def test_onnx(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: p
     assert [one.name for one in graph.graph.output] == ["flow"]
     assert_no_local_paths(out)
     image1, image2 = frames(72, 128)
-    expected = semraft.predict(load_shallow(weights), image1, image2, 1, "float32")
+    expected = semraft.predict(loader(weights), image1, image2, 1, "float32")
     found = flow_by_onnxruntime(out, image1, image2)
     assert np.abs(expected).max() > 0.1
     assert np.abs(found - expected).max() < PARITY_PX
