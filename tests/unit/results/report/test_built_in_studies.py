@@ -10,7 +10,12 @@ from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.plan import prepare, prepare_initial
 from semraft.studies.runner import report
 from semraft.studies.study import START, with_seeds
+from tests.helpers import combinations_of
 from tests.unit.results.analysis.fake_runs import make_environment, make_run
+
+WITH_TWO_SEEDS = ("viper", "viper-mini", "movers")
+"""A study without a start, one with a shared start, and one with a start for each seed."""
+IN_CI = [(name, 2 if name in WITH_TWO_SEEDS else 1) for name in STUDIES]
 
 
 def write_runs(study, folder):
@@ -46,7 +51,7 @@ def check_report(study, folder):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("name", STUDIES)
-def test_a_built_in_study_gets_its_comparisons_and_its_report(name, tmp_path):
+@pytest.mark.parametrize(("name", "seeds"), combinations_of(STUDIES, (1, 2), short=IN_CI))
+def test_a_built_in_study_gets_its_comparisons_and_its_report(name, seeds, tmp_path):
     study = STUDIES[name]
-    check_report(with_seeds(study, study.seeds[:2]), tmp_path)
+    check_report(with_seeds(study, study.seeds[:seeds]), tmp_path)
