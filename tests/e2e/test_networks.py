@@ -174,6 +174,7 @@ def test_sea_raft_resumes_exactly_and_is_exported(call):
     assert "uncertainty" in call("export parts net.onnx --heads --num-updates 1")  # It verifies the graph.
 
 
+@pytest.mark.slow
 def test_the_original_study_runs_on_sea_raft(call, monkeypatch):
     run_jobs_in_this_process(monkeypatch)
     monkeypatch.setitem(STUDIES, "viper", replace(STUDIES["viper"], seeds=(0,)))
