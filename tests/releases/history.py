@@ -3,12 +3,14 @@
 import os
 import shutil
 import subprocess
-import sys
+from contextlib import chdir
+from functools import cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
-from tests.patience import PATIENCE_S
+from tests.preloaded import start_python, wait_for_exit
 
 ROOT = Path(__file__).parents[2]
 RELEASES = (
@@ -41,20 +43,21 @@ def require_commit(commit: str) -> None:
     pytest.skip(reason)
 
 
-def run_at_commit(commit: str, script: str, folder: Path, *arguments: str) -> None:
-    """Run a script of this directory in `folder`, with the semraft package of an earlier commit."""
+@cache
+def unpack(commit: str) -> Path:
+    """Unpack the files of a commit, and return their folder."""
     source = SOURCES / commit
     source.mkdir(parents=True, exist_ok=True)
     archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=True)
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=source, check=True)
+    return source
+
+
+def run_at_commit(commit: str, script: str, folder: Path, *arguments: str) -> None:
+    """Run a script of this directory in `folder`, with the semraft package of an earlier commit."""
     # At these sizes, optimizing the Numba kernels takes longer than it saves.
-    variables = {"PYTHONPATH": str(source / "src"), "OMP_NUM_THREADS": "1", "NUMBA_OPT": "0"}
-    done = subprocess.run(
-        [sys.executable, str(Path(__file__).with_name(script)), *arguments],
-        cwd=folder,
-        env=os.environ | variables,
-        capture_output=True,
-        text=True,
-        timeout=PATIENCE_S,
-    )
-    assert done.returncode == 0, done.stderr
+    variables = {"PYTHONPATH": str(unpack(commit) / "src"), "NUMBA_OPT": "0"}
+    with TemporaryDirectory() as temporary, chdir(folder):
+        log = Path(temporary, "output.txt")
+        process = start_python([str(Path(__file__).with_name(script)), *arguments], log, variables)
+        assert wait_for_exit(process) == 0, log.read_text("utf-8", errors="replace")
