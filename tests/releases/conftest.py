@@ -7,8 +7,10 @@ import pytest
 
 WRITERS = {
     "training": "write_files.py",
+    "labels": "write_files.py",
     "prediction": "write_files.py",
     "classes": "write_classes.py",
+    "graph": "write_classes.py",
     "objects": "write_objects.py",
     "checksums": "write_checksums.py",
     "requests": "write_requests.py",

@@ -12,31 +12,41 @@ from tests.releases.history import RELEASES
 SLOW = {
     ("a4455f6", "training"),
     ("91fde0ab", "training"),
+    ("91fde0ab", "labels"),
     ("2f4e4668", "training"),
+    ("2f4e4668", "prediction"),
     ("04810795", "training"),
+    ("04810795", "labels"),
+    ("9e34d34d", "labels"),
     ("9e34d34d", "prediction"),
     ("288a55ef", "training"),
+    ("288a55ef", "labels"),
     ("288a55ef", "prediction"),
     ("afe0309e", "classes"),
     ("afe0309e", "training"),
+    ("afe0309e", "labels"),
     ("afe0309e", "prediction"),
     ("0bb8fdbc", "classes"),
     ("0bb8fdbc", "objects"),
     ("0bb8fdbc", "training"),
+    ("0bb8fdbc", "labels"),
     ("0bb8fdbc", "prediction"),
     ("9d6a8887", "classes"),
     ("9d6a8887", "objects"),
     ("9d6a8887", "checksums"),
     ("9d6a8887", "training"),
+    ("9d6a8887", "labels"),
     ("9d6a8887", "prediction"),
+    ("ee03b355", "training"),
+    ("ee03b355", "prediction"),
     ("ee03b355", "classes"),
     ("ee03b355", "objects"),
     ("ee03b355", "checksums"),
     ("ee03b355", "requests"),
     ("ee03b355", "cars"),
 }
-"""The files that only `make test-all` opens. CI opens the same kind from a neighboring release,
-except for the jobs with cars, whose kernels take minutes to compile."""
+"""The files that only `make test-all` opens. CI opens the same kind from another release, except
+for the jobs with cars, whose kernels take minutes to compile."""
 
 
 def files_of(kind, releases=RELEASES):

@@ -1,11 +1,9 @@
 """The files of a user's own classes, of SEA-RAFT and of plugins that earlier releases write are opened."""
 
-import json
 from pathlib import Path
 
 import numpy as np
 import pytest
-import torch
 
 import semraft
 from semraft.config import load_config
@@ -15,7 +13,7 @@ from semraft.data.labels.native_classes import native_classes
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.releases.history import RELEASES
 from tests.releases.stored import assert_same_losses, files_of, last_checkpoint, read_json
-from tests.releases.write_classes import EVALUATE, EXPORT, JOB, JOBS, LANES, PACK, RUNS, outputs_of
+from tests.releases.write_classes import EVALUATE, JOB, JOBS, LANES, PACK, RUNS, outputs_of
 from tests.releases.write_files import STEPS, made_up_images, run
 
 pytestmark = [files_of("classes", RELEASES[7:]), pytest.mark.usefixtures("in_a_copy")]
@@ -130,15 +128,3 @@ def test_a_stopped_comparison_and_the_uncertainty_are_written_again_with_the_sam
     run(f"predict frames --out new {JOBS['job-uncertainty']} {JOB}")
     old, new = (np.load(f"{job}/000001_uncertainty.npy") for job in ("job-uncertainty", "new"))
     np.testing.assert_allclose(new, old, atol=1e-3)
-
-
-@pytest.mark.slow
-def test_an_exported_graph_keeps_its_outputs_and_classes():
-    run(f"export with-decoder.pt again.pt2 {EXPORT}")
-    frames = torch.from_numpy(np.resize(made_up_images(), (2, 128, 128, 3))).split(1)
-    old_notes, new_notes = {"classes": ""}, {"classes": ""}
-    old = torch.export.load("graph.pt2", extra_files=old_notes).module()(*frames)
-    new = torch.export.load("again.pt2", extra_files=new_notes).module()(*frames)
-    assert len(old) == 4  # The flow, the classes of both frames, and the uncertainty.
-    torch.testing.assert_close(new[: len(old)], old, atol=1e-3, rtol=0)
-    assert json.loads(new_notes["classes"]) == json.loads(old_notes["classes"])

@@ -106,6 +106,10 @@ def test_a_study_finishes_its_stopped_run_and_repeats_none(monkeypatch):
 @files_of("training", RELEASES[1:])
 @pytest.mark.filterwarnings("ignore:.*holds an earlier version of the study")
 def test_the_built_in_studies_have_the_same_protocols(monkeypatch):
+    assert_same_protocols(monkeypatch)
+
+
+def assert_same_protocols(monkeypatch):
     """A study rejects a folder whose variants have other settings, so it could not be resumed."""
     started = {file.parent.name for file in Path("built-in").glob("*/study.json")}
     assert {"smoke", "answer", "movers-start"} <= started
@@ -147,7 +151,7 @@ def test_pairs_csv_and_classes_csv_are_read_whole_and_their_run_resumes():
     assert [line["step"] for line in training_lines("on-files")] == [1, 2, 3]
 
 
-@files_of("prediction", RELEASES[2:])
+@files_of("labels", RELEASES[2:])
 def test_a_folder_of_labels_is_read_whole():
     run("predict frames --fast --objects frames --out with-objects")
     assert len(list(Path("with-objects").glob("*.flo"))) == 2
@@ -158,7 +162,7 @@ def test_a_folder_of_labels_is_read_whole():
     np.testing.assert_array_equal(sample.instances2, instances)
 
 
-@files_of("prediction", RELEASES[2:])
+@files_of("labels", RELEASES[2:])
 def test_a_folder_of_predictions_is_written_again_with_the_same_flow():
     before = semraft.read_flow("flow/000001.flo")[0]
     run(f"predict frames --out flow {PLAIN_FLOW}")
@@ -340,6 +344,11 @@ def test_the_pickled_dataclasses_of_training_keep_their_fields():
     assert_pickled_fields_are_restored()
 
 
-@files_of("prediction", RELEASES[2:])
+@files_of("labels", RELEASES[2:])
+def test_the_pickled_dataclasses_of_labels_keep_their_fields():
+    assert_pickled_fields_are_restored()
+
+
+@files_of("prediction", RELEASES[3:])
 def test_the_pickled_dataclasses_of_prediction_keep_their_fields():
     assert_pickled_fields_are_restored()

@@ -5,6 +5,7 @@
 
 import json
 import shutil
+import sys
 from concurrent.futures import Future
 from contextlib import nullcontext
 from importlib import import_module
@@ -220,10 +221,15 @@ def write_classes() -> None:
     write_study("partly.py", STUDY_FILE)
     write_jobs()
     torch.save(semraft.sea_raft_m().state_dict(), "sea-raft-m.pt")
+
+
+def write_graph() -> None:
+    """Write a trained SEA-RAFT with a decoder, and its exported graph."""
+    run(f"train {RUNS['sea-raft']} --output sea-raft")
     model = semraft.load("sea-raft").add_heads(["segmentation"], 0)
     torch.save(model.state_dict(), "with-decoder.pt")
     run(f"export with-decoder.pt graph.pt2 {EXPORT}")
 
 
 if __name__ == "__main__":
-    write_files.main(write_classes)
+    write_files.main({"classes": write_classes, "graph": write_graph}[sys.argv[1]])

@@ -1,4 +1,4 @@
-"""Write the files of `training` or of `prediction` into the working directory, with the importable semraft.
+"""Write the files of `training`, `labels` or `prediction` into the working directory.
 
 `history.run_at_commit` runs this script with an earlier commit, so it uses only what every commit offers.
 """
@@ -324,9 +324,10 @@ def use_old_source() -> None:
     else:
         compiled = import_module("semraft.kernels.compiled")
         compiled.has_cpu_kernel = functools.wraps(compiled.has_cpu_kernel)(lambda *_, **__: False)
-    # For a few small samples, the monitor's kernels take longer to compile than to interpret.
+    # For a few small samples, these kernels take longer to compile than to interpret.
     source = Path(semraft.__file__).parent
-    for file in (*source.rglob("monitor/data_checks.py"), *source.glob("ops/readings.py")):
+    patterns = ("**/monitor/data_checks.py", "ops/readings.py", "**/collisions_numba.py")
+    for file in (file for pattern in patterns for file in source.glob(pattern)):
         module = import_module(".".join(file.relative_to(source.parent).with_suffix("").parts))
         for name, value in list(vars(module).items()):
             setattr(module, name, getattr(value, "py_func", value))
@@ -355,10 +356,8 @@ def write_training_files() -> None:
 
 
 def write_prediction_files() -> None:
-    """Write labels, predictions, jobs and adaptations."""
-    write_labels_and_flow()
-    if HAS_JOBS:
-        write_jobs()
+    """Write jobs and adaptations."""
+    write_jobs()
     if HAS_DRIVES:
         run(f"predict drive --out job-drive {DRIVE_JOB}")
         Path("result.pickle").write_bytes(pickle.dumps(stream_result()))
@@ -377,4 +376,9 @@ def main(write: Callable[[], None]) -> None:
 
 
 if __name__ == "__main__":
-    main({"training": write_training_files, "prediction": write_prediction_files}[sys.argv[1]])
+    kinds = {
+        "training": write_training_files,
+        "labels": write_labels_and_flow,
+        "prediction": write_prediction_files,
+    }
+    main(kinds[sys.argv[1]])
