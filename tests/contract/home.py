@@ -23,6 +23,7 @@ from semraft.video.adaptation import adapt, targets
 from tests.contract import workspace
 from tests.contract.calls import Call, Result
 from tests.e2e import small_study
+from tests.releases.conftest import link_or_copy
 
 
 class Reference(NamedTuple):
@@ -42,12 +43,12 @@ class Home:
         self.references = {}
 
     def save(self, name):
-        shutil.copytree(self.path, self.copies / name)
+        shutil.copytree(self.path, self.copies / name, copy_function=link_or_copy)
 
     def restore(self, name="inputs"):
         os.chdir(self.copies)
         shutil.rmtree(self.path)
-        shutil.copytree(self.copies / name, self.path)
+        shutil.copytree(self.copies / name, self.path, copy_function=link_or_copy)
         os.chdir(self.path)
 
     def reference(self, command):

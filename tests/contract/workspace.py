@@ -1,6 +1,5 @@
 """A user's folder with the smallest inputs of all commands, and the ways in which these inputs change."""
 
-import hashlib
 import json
 import shutil
 import zipfile
@@ -9,6 +8,7 @@ from pathlib import Path
 import cv2
 import numpy as np
 import torch
+from isal import isal_zlib
 
 import semraft
 from semraft.cli.main import run
@@ -84,7 +84,8 @@ def snapshot():
 
 
 def digest(content):
-    return hashlib.sha1(content).hexdigest()
+    """A checksum is enough against accidents, and the snapshots read gigabytes in all."""
+    return len(content), isal_zlib.crc32(content)
 
 
 def content_of(path):
