@@ -33,6 +33,13 @@ QUICKER = shlex.split(
 )
 COMMANDS = commands_of(PAGE)
 STREETS = ["study", "run", "streets"]
+ONLY = {
+    "virtual-kitti": "v1",
+    "viper+virtual-kitti": "v1",
+    "viper-iterations": "iterations-12,iterations-18",
+    "viper-next": "base,segmentation,temporal,warp-*",
+}
+"""The variants that run. The others repeat the losses of the study `viper` or of the demo's studies."""
 FIRST_TOY = next(place for place, words in enumerate(COMMANDS) if "toy/viper" in words)
 
 
@@ -94,6 +101,8 @@ def toy(tmp_path_factory):
                 patch.setitem(STUDIES, name, shrink(study))
         for command in COMMANDS[FIRST_TOY:]:
             words = [part for word in command for part in ([*TOY, *QUICKER] if word == "$TOY" else [word])]
+            if words[:2] == ["study", "run"] and words[2] in ONLY:
+                words += ["--only", ONLY[words[2]]]
             assert main.run([smaller.get(word, word) for word in words]) == 0, command
     return folder / "toy"
 
