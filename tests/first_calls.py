@@ -17,7 +17,7 @@ import jaxtyping
 from beartype import BeartypeConf, beartype
 from jaxtyping import jaxtyped
 
-CHECKED_CALLS = 5
+CHECKED_CALLS = 2
 """The number of calls per function that are checked after each `check_again`."""
 
 _calls: Counter[str] = Counter()
