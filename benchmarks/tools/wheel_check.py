@@ -34,7 +34,8 @@ TRAIN = f"train world-semantic-v1 --out run {SMALL}"
 STUDY = f"study run boundaries.py --out study --seeds 0 1 {SMALL}"
 WITH_BOXES = "predict drive.mp4 --objects boxes.json --frames 0 6 --out boxes --formats npy objects"
 WITH_CLASSES = (
-    "predict street/image1.png street/image2.png --objects street/classes.png --out classes --formats npy"
+    "predict street/image1.png street/image2.png --objects street/classes.png --label-table label-ids "
+    "--out classes --formats npy"
 )
 CITYSCAPES_ROAD, CITYSCAPES_BUILDING, CITYSCAPES_CAR = 7, 11, 26
 MAX_CAR_FL = 15
