@@ -38,7 +38,8 @@ WITH_CLASSES = (
     "--out classes --formats npy"
 )
 CITYSCAPES_ROAD, CITYSCAPES_BUILDING, CITYSCAPES_CAR = 7, 11, 26
-MAX_CAR_FL = 15
+MAX_CAR_FL = 5
+"""Without labels, that car has three times as many outliers."""
 DIAGNOSE = "diagnose run/checkpoints/last.pt --json"
 VERSIONS = textwrap.dedent("""
     import importlib.resources, platform, torch
