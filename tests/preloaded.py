@@ -49,7 +49,7 @@ def _run(arguments: list[str], log: Path, environment: dict[str, str]) -> None:
     os.environ.clear()
     os.environ.update(environment)
     torch.set_num_threads(1)
-    multiprocessing.set_start_method(None, force=True)  # Its own workers start as those of any program do.
+    multiprocessing.set_start_method(None, force=True)  # Its workers use the default start method.
     with log.open("wb") as file:
         for stream in (sys.stdout, sys.stderr):
             os.dup2(file.fileno(), stream.fileno())
