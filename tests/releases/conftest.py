@@ -16,6 +16,7 @@ WRITERS = {
     "requests": "write_requests.py",
     "histories": "write_histories.py",
     "cars": "write_cars.py",
+    "edits": "write_edits.py",
 }
 """The script that writes each kind of files."""
 

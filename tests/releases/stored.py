@@ -44,6 +44,16 @@ SLOW = {
     ("ee03b355", "checksums"),
     ("ee03b355", "requests"),
     ("ee03b355", "cars"),
+    ("ee03b355", "labels"),
+    ("15d8aa31", "training"),
+    ("15d8aa31", "labels"),
+    ("15d8aa31", "prediction"),
+    ("15d8aa31", "classes"),
+    ("15d8aa31", "objects"),
+    ("15d8aa31", "checksums"),
+    ("15d8aa31", "requests"),
+    ("15d8aa31", "histories"),
+    ("15d8aa31", "cars"),
 }
 """The files that only `make test-all` opens. CI opens the same kind from another release, except
 for the jobs with cars, whose kernels take minutes to compile."""

@@ -9,6 +9,7 @@ from pkgutil import resolve_name
 
 import numpy as np
 import pytest
+import torch
 
 import semraft
 from semraft.compat.stored_runs import with_begun_variants
@@ -300,6 +301,20 @@ def test_the_scores_of_an_earlier_validation_are_read():
     assert len(errors_px) == 2
     assert errors_px.min() < first["epe"] < errors_px.max()  # The run's score pools their pixels.
     run("report validated --step 1 --out report.html")
+
+
+@files_of("training", RELEASES[12:])
+def test_a_run_with_a_collapsed_upsampling_is_reported():
+    assert "upsampling-collapse" in Path("collapsed/verdict.json").read_text("utf-8")
+    run("report collapsed --out report.html")
+    assert "upsampling" in Path("report.html").read_text("utf-8")
+
+
+@files_of("training", RELEASES[12:])
+def test_converted_weights_hold_the_backbone_whose_folder_they_do_not_name():
+    converted, trained = map(semraft.load, ("backbone.safetensors", "backbone"))
+    assert converted.backbone.name.startswith("sha256:")
+    torch.testing.assert_close(list(converted.parameters()), list(trained.parameters()))
 
 
 @files_of("training", RELEASES[5:])

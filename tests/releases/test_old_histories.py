@@ -15,7 +15,7 @@ from semraft.runs.times import read_times
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.releases.history import RELEASES
 from tests.releases.stored import assert_same_losses, files_of, read_json
-from tests.releases.test_old_files import assert_pickled_fields_are_restored, assert_same_protocols
+from tests.releases.test_old_files import assert_pickled_fields_are_restored
 from tests.releases.write_files import run
 from tests.releases.write_histories import NEIGHBOR, SCENES, TRAIN, WEIGHTS, WITH_TERM
 
@@ -83,11 +83,6 @@ def test_pickles_keep_their_unread_files_and_their_cars(written, monkeypatch):
     assert options == semraft.SceneOptions(car_shape=False)
     assert (hints.classes, hints.dropped.sum(), hints.cars) == (("car",), 2, None)
     assert (car.state.tolist(), car.support) == ([0, 1, 2], 12.5)
-
-
-@pytest.mark.filterwarnings("ignore:.*holds an earlier version of the study")
-def test_the_built_in_studies_have_the_same_protocols(monkeypatch):
-    assert_same_protocols(monkeypatch)
 
 
 def test_the_pickled_dataclasses_keep_their_fields():

@@ -20,6 +20,7 @@ run = write_files.run
 FRAMES = 4
 ONCOMING = -2.8, 7.6, np.pi, 0.3
 JOB = "--objects boxes.csv --workers 1 --frames-per-s 10 --formats npy objects"
+WITHOUT_SHAPES = f"{JOB} backward --no-car-shape --out outlined"
 
 
 def write_street() -> None:
@@ -43,6 +44,8 @@ def write_cars() -> None:
     run(f"predict street --out finished {JOB}")
     with write_files.stopped_after(2):
         run(f"predict street --out stopped {JOB}", exit_code=1)
+    if semraft.__version__ != "0.11.0":
+        run(f"predict street {WITHOUT_SHAPES}")
 
 
 if __name__ == "__main__":

@@ -43,6 +43,8 @@ HAS_STILLS = HAS_CAMERAS and semraft.__version__ != "0.5.0"
 """Whether the commit has still images, runs with frozen flow, and the scores of each validation."""
 HAS_CLASSES = HAS_STILLS and semraft.__version__ != "0.6.0"
 """Whether the commit has SEA-RAFT and a user's own classes, whose files `write_classes.py` writes."""
+HAS_COLLAPSE = tuple(map(int, semraft.__version__.split("."))) >= (0, 12)
+"""Whether the commit diagnoses the upsampling, and removes private names from converted weights."""
 FROZEN_RUNS = {
     "segmentation": "camvid --data.root stills",
     "backbone": "camvid --data.root stills --model.backbone ./pretrained",
@@ -279,6 +281,24 @@ def write_frozen_runs() -> None:
     shutil.rmtree("pretrained")  # A checkpoint holds its backbone.
 
 
+def write_collapsed_run() -> None:
+    """Write a run whose upsampling gives all weight to one neighbor, and whose logits rise in each step."""
+    model = semraft.raft_tiny()
+    bias = model.mask_predictor.conv.bias
+    bias.data[:64] = 100
+    torch.save(model.state_dict(), "saturated.pt")
+
+    def raise_logits(optimizer, *_: object) -> None:
+        for group in optimizer.param_groups:
+            for parameter in group["params"]:
+                if parameter.shape == bias.shape:
+                    parameter.data += 1
+
+    options = "--weights saturated.pt --altered half-softmax --optim.steps 10"
+    with register_optimizer_step_post_hook(raise_logits):
+        run(f"train world-base {WORLD} {options} --output collapsed")
+
+
 def write_pickled_datasets() -> None:
     """Pickle the datasets of `write_data`, with their readers."""
     places = (("viper", "viper"), ("viper", "pack"), ("files", "viper"))
@@ -353,6 +373,9 @@ def write_training_files() -> None:
         write_stills()
         write_frozen_runs()
         run(f"train world-base {WORLD} --optim.steps 2 --validate-every 1 --output validated")
+    if HAS_COLLAPSE:
+        write_collapsed_run()
+        run("convert backbone backbone.safetensors")
 
 
 def write_prediction_files() -> None:

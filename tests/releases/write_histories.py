@@ -87,7 +87,6 @@ def write_histories() -> None:
     write_named_scenes()
     write_runs()
     write_pickles()
-    write_files.prepare_built_in_studies()
 
 
 if __name__ == "__main__":
