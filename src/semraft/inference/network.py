@@ -35,6 +35,8 @@ further iterations from raising the error on real pairs.
 HeadOutput = Literal["labels", "occlusion"]
 HEAD_OUTPUTS: tuple[HeadOutput, ...] = ("labels", "occlusion")
 _NETWORK_TURN = threading.RLock()
+_MAPS = ("backward_flow", "occlusion", "segmentation1", "segmentation2", "uncertainty")
+"""The optional fields of a `Prediction` that have a value for each pixel."""
 
 
 def is_reentrant(network: FlowNetwork) -> bool:
@@ -42,8 +44,11 @@ def is_reentrant(network: FlowNetwork) -> bool:
 
     A custom network may keep the state of a pair in its modules, and a GPU has memory for only one pair.
     """
-    is_built_in = isinstance(network, IterativeNetwork) and type(network).__module__.startswith("semraft.")
-    return is_built_in and reference_tensor(network).device.type == "cpu"
+    return _is_built_in(network) and reference_tensor(network).device.type == "cpu"
+
+
+def _is_built_in(network: FlowNetwork) -> bool:
+    return isinstance(network, IterativeNetwork) and type(network).__module__.startswith("semraft.")
 
 
 def network_turn(network: FlowNetwork) -> AbstractContextManager[object]:
@@ -154,18 +159,25 @@ def run_model(
             keep=keep,
             **shortcuts,
         )
+        if not _is_built_in(model):
+            prediction = _copy_outputs(prediction)
         if backward:
             prediction.backward_flow = model.backward_flow(
                 images[1], prediction, num_updates, classes[0], classes[1], first_back, images[0]
-            )
+            ).clone()
     window = (..., slice(top, top + height), slice(left, left + width))
     others: dict[str, Any] = {
-        name: None if (values := getattr(prediction, name)) is None else values[window]
-        for name in ("backward_flow", "occlusion", "segmentation1", "segmentation2", "uncertainty")
+        name: None if (values := getattr(prediction, name)) is None else values[window] for name in _MAPS
     }
     # Without an initial flow such as SEA-RAFT's, the position of a flow gives its iteration.
     flows = prediction.flows[-num_updates:] if isinstance(inner, IterativeNetwork) else prediction.flows
     return replace(prediction, flows=[flow[window] for flow in flows], mixtures=None, **others)
+
+
+def _copy_outputs(prediction: Prediction) -> Prediction:
+    """Copy a custom network's outputs, because its next call may write into the same tensors."""
+    maps = {name: values.clone() for name in _MAPS if (values := getattr(prediction, name)) is not None}
+    return replace(prediction, flows=[flow.clone() for flow in prediction.flows], **maps)
 
 
 def carried_forward(flow: Flow) -> Float32[np.ndarray, "h w 2"]:
