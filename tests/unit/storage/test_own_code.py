@@ -1,11 +1,16 @@
 """An edit of semraft's networks and losses is told apart from the published code."""
 
+import ast
+import importlib
 import json
+import subprocess
+import sys
+from zipfile import ZipFile
 
 import pytest
 
 from semraft import SemraftWarning
-from semraft.storage import own_code
+from semraft.storage import code_digests, own_code
 from semraft.storage.own_code import OF_NETWORKS, RELEASED_CODE, describe_source, find_edits, read_sources
 
 UPDATE = "models/update.py"
@@ -13,6 +18,8 @@ UPDATE = "models/update.py"
 
 def edit_source(patch, file=UPDATE, line="EDITED = True"):
     """Let semraft see a further line in one of its files, as if it had been there at the start."""
+    if file in read_sources():
+        importlib.import_module(f"semraft.{file.removesuffix('.py').replace('/', '.')}")
     sources = own_code.IMPORTED_SOURCES
     sources = sources | {file: sources.get(file, b"") + f"{line}\n".encode()}
     patch.setattr(own_code, "IMPORTED_SOURCES", sources)
@@ -48,3 +55,65 @@ def test_an_edit_after_the_import_is_reported_and_not_recorded(monkeypatch):
     monkeypatch.setattr(own_code, "IMPORTED_SOURCES", imported)
     with pytest.warns(SemraftWarning, match=f"{UPDATE}.*restart Python"):
         assert find_edits() == {}
+
+
+@pytest.fixture
+def loss_file(tmp_path, monkeypatch, own_imports):
+    """A published file that is not imported yet, and whose VALUE is 1."""
+    file = tmp_path / "losses/mine.py"
+    file.parent.mkdir()
+    file.write_bytes(b"VALUE = 1")
+    losses = importlib.import_module("semraft.losses")
+    monkeypatch.setattr(losses, "__path__", [str(file.parent)])
+    monkeypatch.setattr(losses, "mine", None, raising=False)
+    monkeypatch.setattr(own_code, "PACKAGE", tmp_path)
+    monkeypatch.setattr(own_code, "IMPORTED_SOURCES", read_sources())
+    monkeypatch.setattr(own_code, "_read_released", lambda: {"losses/mine.py": describe_source(b"VALUE = 1")})
+    return file
+
+
+def edit_to(value):
+    return {"losses/mine.py": code_digests.code_digest(f"VALUE = {value}".encode())}
+
+
+def test_the_record_follows_a_late_import_and_a_reload(loss_file):
+    loss_file.write_bytes(b"VALUE = 20")
+    assert find_edits() == edit_to(20)
+    module = importlib.import_module("semraft.losses.mine")
+    loss_file.write_bytes(b"VALUE = 300")
+    with pytest.warns(SemraftWarning, match="restart Python"):
+        assert find_edits() == edit_to(module.VALUE) == edit_to(20)
+    importlib.reload(module)
+    assert find_edits() == edit_to(module.VALUE) == edit_to(300)
+
+
+def test_an_edit_that_autoreload_may_have_applied_equals_neither_version(loss_file, monkeypatch):
+    monkeypatch.setitem(sys.modules, "IPython.extensions.autoreload", None)
+    importlib.import_module("semraft.losses.mine")
+    assert find_edits() == {}
+    loss_file.write_bytes(b"VALUE = 20")
+    with pytest.warns(SemraftWarning, match="autoreload"):
+        assert find_edits() not in ({}, edit_to(20))
+
+
+def test_a_package_in_a_zip_file_has_no_edits(tmp_path):
+    package = own_code.PACKAGE
+    with ZipFile(tmp_path / "packed.zip", "w") as archive:
+        for pattern in ("*.py", "compat/*.py", "storage/*.*"):
+            for file in package.glob(pattern):
+                archive.write(file, file.relative_to(package.parent))
+    lines = (
+        "import sys",
+        "sys.path.insert(0, 'packed.zip')",
+        "from semraft.storage import own_code",
+        "assert 'packed.zip' in own_code.__file__",
+        "assert own_code.find_edits() == {}",
+    )
+    subprocess.run([sys.executable, "-c", "\n".join(lines)], cwd=tmp_path, check=True)
+
+
+def test_a_digest_ignores_the_empty_string_of_python_3_12_1_in_a_format_specifier():
+    tree = ast.parse("f'{x:{width}}'", mode="eval").body
+    expected = code_digests._plain(tree)
+    tree.values[0].format_spec.values.append(ast.Constant(""))
+    assert code_digests._plain(tree) == expected
