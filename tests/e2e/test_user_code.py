@@ -112,6 +112,16 @@ def test_a_run_that_resumes_after_an_edit_records_both_versions(monkeypatch, cap
     assert UPDATE not in report.write_report([Path("run")], Path("report.html"), step=1)
 
 
+def test_a_run_without_a_record_of_edits_resumes_with_a_notice(monkeypatch, capsys):
+    record = environment(train("run"))
+    del record["edits"]
+    Path("run/environment.json").write_text(json.dumps(record), "utf-8")
+    edit_source(monkeypatch)
+    assert run(["train", "--resume", "run", "--extend", "1"]) == 0
+    assert "may have changed" in capsys.readouterr().err
+    assert [entry["after_step"] for entry in environment("run")["edits"]] == [1]
+
+
 def test_a_term_without_a_gradient_is_named_first_and_a_zero_term_at_the_end(capsys):
     def step(*arguments):
         printed.append(capsys.readouterr().err)

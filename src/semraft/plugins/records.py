@@ -73,6 +73,11 @@ def describe_changes(config: RunConfig, recorded: Sequence[PluginRecord]) -> lis
 
 
 def describe_new_edits(edits: Mapping[str, str], environment: Environment) -> list[str]:
-    """Return a line if the edits of semraft's networks and losses differ from a run's last ones."""
-    files = differing_files(edits, edits_of(environment)[-1]["files"])
-    return [f"semraft's code has changed since training (the code of {', '.join(files)})"] if files else []
+    """Return a line if the edits of semraft's networks and losses may differ from a run's last ones."""
+    if recorded := edits_of(environment):
+        files = differing_files(edits, recorded[-1]["files"])
+        change = "semraft's code has changed"
+    else:
+        files = sorted(edits)
+        change = "the earlier release recorded no edits, so semraft's code may have changed"
+    return [f"{change} since training (the code of {', '.join(files)})"] if files else []

@@ -217,8 +217,11 @@ class Environment(TypedDict, total=False):
 
 
 def edits_of(environment: Mapping[str, Any]) -> list[CodeEdits]:
-    """Return each version of a run's code. A run of a release without this record counts as unedited."""
-    return list(environment.get("edits") or [CodeEdits(after_step=0, files={})])
+    """Return each recorded version of a run's code.
+
+    Up to 0.11.0, runs recorded none. The list of such a run is empty, or begins where it was resumed.
+    """
+    return list(environment.get("edits", []))
 
 
 class VerdictCause(TypedDict):

@@ -30,7 +30,9 @@ def record_code_changes(
     if changes:
         environment["plugins"] = recorded + state.plugins
     edits = find_edits()
-    if edited := describe_new_edits(edits, environment):
+    edited = describe_new_edits(edits, environment)
+    is_first_record = not edits_of(environment)
+    if edited or is_first_record:
         environment["edits"] = [*edits_of(environment), CodeEdits(after_step=state.step, files=edits)]
     changes = [f"{line} after step {state.step}" for line in (*changes, *edited)]
     for change in changes:
@@ -38,4 +40,5 @@ def record_code_changes(
     if changes:
         environment["warnings"] = environment.get("warnings", []) + changes
         environment["terms_without_gradient"] = without_gradient
+    if changes or is_first_record:
         directory.write_text(path, json.dumps(environment, indent=2))

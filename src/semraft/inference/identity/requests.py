@@ -15,9 +15,10 @@ from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.objects import ObjectOptions, ObjectSource
 from semraft.inference.objects.file_source import FileSource
 from semraft.inference.objects.labeling.label_folder import LabelRequest
-from semraft.notices import option
+from semraft.notices import option, warn
 from semraft.storage.checksums import file_checksum
 from semraft.storage.hashes import digest_files
+from semraft.storage.own_code import differing_files
 from semraft.storage.paths import user_path
 
 Request = dict[str, Any]
@@ -62,7 +63,8 @@ def digest_frames(files: Iterable[Path]) -> str:
 
 def find_changes(recorded: Request, wanted: Request) -> list[str]:
     """Return the names of the entries that differ, among those that were recorded."""
-    recorded = {EDITS: {}} | recorded  # The results of a release without this entry count as unedited.
+    if isinstance(edits := recorded.get(EDITS), dict) and not differing_files(edits, wanted.get(EDITS, {})):
+        wanted = wanted | {EDITS: edits}
     return [name for name, value in wanted.items() if recorded.get(name, value) != value]
 
 
@@ -78,6 +80,9 @@ def require_same(folder: Path, recorded: Request, wanted: Request) -> None:
                     raise other_request(folder, f"another value of {option(key)}")
         else:
             raise other_request(folder, f"other {name}" if name.endswith("s") else f"another {name}")
+    if wanted.get(EDITS) and EDITS not in recorded:
+        files = ", ".join(wanted[EDITS])
+        warn(f"{folder} has not recorded its {EDITS}: delete the folder if you have edited {files} since")
 
 
 def other_request(folder: Path, what: str) -> ValueError:

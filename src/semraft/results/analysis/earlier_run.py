@@ -61,13 +61,13 @@ def _without_later_plugins(run: Run, step: int) -> Run:
 
 def _without_later_edits(run: Run, step: int) -> Run:
     """Remove the edits of semraft with which a run was resumed later, and their warnings."""
-    first, *others = edits_of(run.environment)
-    later = [entry for entry in others if entry["after_step"] >= step]
+    edits = edits_of(run.environment)
+    later = [entry for entry in edits if entry["after_step"] >= max(step, 1)]
     if not later:
         return run
     dated = tuple(f") after step {entry['after_step']}" for entry in later)
     warnings = [text for text in run.environment.get("warnings", []) if not text.endswith(dated)]
-    kept = {"edits": [first, *(entry for entry in others if entry not in later)], "warnings": warnings}
+    kept = {"edits": [entry for entry in edits if entry not in later], "warnings": warnings}
     return replace(run, environment=run.environment | kept)
 
 

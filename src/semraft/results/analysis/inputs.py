@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from itertools import combinations, product
-from typing import NamedTuple
+from itertools import combinations, product, zip_longest
+from typing import NamedTuple, TypeVar
 
 from semraft.config.run import read_settings
 from semraft.results.analysis.runs import Run, have_same_truth
@@ -19,6 +19,8 @@ from semraft.runs.study_layout import JOBS, read_inputs, study_of
 from semraft.storage.own_code import differing_files
 from semraft.storage.paths import absolute_path
 from semraft.storage.user_code import PluginRecord, changed_files
+
+Version = TypeVar("Version")
 
 
 class DataDifference(NamedTuple):
@@ -122,30 +124,63 @@ def version_differences(one: Run, other: Run) -> Iterator[str]:
     weights = one.config.get("model.weights")
     if weights == other.config.get("model.weights") and _have_same_tensors(one, other) is False:
         yield f"the initial weights {weights}"
-    for plugin, its in _same_plugins(one, other):
+    for plugin, its in _plugin_versions(one, other):
         yield from (f"the plugin file {file}" for file in changed_files(plugin, its))
-    yield from (f"semraft's file {file}" for file in _edited_files(one, other))
+    yield from _edited_files(one, other)
 
 
 def have_other_code(one: Run, other: Run) -> bool:
-    """Return whether two runs surely differ in their code. Up to 0.10.0, a plugin's comments counted too."""
-    pairs = (pair for pair in _same_plugins(one, other) if all(plugin.get("code") for plugin in pair))
-    return any(changed_files(*pair) for pair in pairs) or any(_edited_files(one, other))
+    """Return whether two runs surely differ in the history of their code.
+
+    Up to 0.10.0, a plugin's comments counted too. Up to 0.11.0, edits of semraft were not recorded.
+    """
+    pairs = (pair for pair in _plugin_versions(one, other) if all(plugin.get("code") for plugin in pair))
+    has_other_edits = _have_recorded_edits(one, other) and any(_edited_files(one, other))
+    return has_other_edits or any(changed_files(*pair) for pair in pairs)
 
 
-def _same_plugins(one: Run, other: Run) -> Iterator[tuple[PluginRecord, PluginRecord]]:
-    for plugin, its in product(_plugins(one), _plugins(other)):
-        if plugin["name"] == its["name"] or set(plugin["parts"]) & set(its["parts"]):
-            yield plugin, its
+def _pair_versions(history: Sequence[Version], other: Sequence[Version]) -> Iterator[tuple[Version, Version]]:
+    """Pair the versions of two histories in their order. The shorter history stays at its last version."""
+    return zip_longest(history, other, fillvalue=min(history, other, key=len)[-1])
+
+
+def _plugin_versions(one: Run, other: Run) -> Iterator[tuple[PluginRecord, PluginRecord]]:
+    """Pair the versions of each part that both runs use, and of their other parts from one plugin."""
+    ours, theirs = _plugin_histories(one), _plugin_histories(other)
+    for (part, history), (its_part, its_history) in product(ours.items(), theirs.items()):
+        is_same_plugin = any(plugin["name"] == its["name"] for plugin, its in product(history, its_history))
+        if part == its_part or (is_same_plugin and part not in theirs and its_part not in ours):
+            yield from _pair_versions(history, its_history)
+
+
+def _plugin_histories(run: Run) -> dict[str, list[PluginRecord]]:
+    """Return the successive versions of each part. A run records all its plugins again if one has changed."""
+    histories: dict[str, list[PluginRecord]] = {}
+    for plugin in run.environment.get("plugins", []):
+        for part in plugin["parts"]:
+            history = histories.setdefault(part, [plugin])
+            if changed_files(plugin, history[-1]):
+                history.append(plugin)
+    return histories
 
 
 def _edited_files(one: Run, other: Run) -> Iterator[str]:
-    for edits, its in product(edits_of(one.environment), edits_of(other.environment)):
-        yield from differing_files(edits["files"], its["files"])
+    for edits, its in _pair_versions(_edit_history(one, other), _edit_history(other, one)):
+        yield from (f"semraft's file {file}" for file in differing_files(edits, its))
 
 
-def _plugins(run: Run) -> list[PluginRecord]:
-    return list(run.environment.get("plugins", []))
+def _edit_history(run: Run, other: Run) -> list[dict[str, str]]:
+    """Return a run's successive edits of semraft, for a comparison with another run.
+
+    If both began without that record, they are assumed to have begun alike. Otherwise the published code
+    stands in for a missing record.
+    """
+    resumed_with = [first for first in edits_of(other.environment)[:1] if first["after_step"]]
+    return [entry["files"] for entry in edits_of(run.environment) or resumed_with] or [{}]
+
+
+def _have_recorded_edits(one: Run, other: Run) -> bool:
+    return bool(edits_of(one.environment) and edits_of(other.environment))
 
 
 def group_versions(runs: Sequence[Run]) -> list[list[Run]]:
@@ -164,12 +199,17 @@ def group_versions(runs: Sequence[Run]) -> list[list[Run]]:
 def describe_versions(runs: Sequence[Run]) -> dict[str, str]:
     """Return a sentence for each of the `version_differences`, which lists the runs of each version."""
     affected: dict[str, set[int]] = {}
+    certain = set()
     for (first, one), (second, other) in combinations(enumerate(runs), 2):
+        uncertain = [] if _have_recorded_edits(one, other) else list(_edited_files(one, other))
         for subject in version_differences(one, other):
             affected.setdefault(subject, set()).update((first, second))
+            if subject not in uncertain:
+                certain.add(subject)
     sentences = {}
     for subject, numbers in affected.items():
         groups = group_versions([runs[number] for number in sorted(numbers)])
         names = " / ".join(", ".join(run.name for run in group) for group in groups)
-        sentences[subject] = f"The runs used different versions of {subject}: {names}."
+        claim = "The runs used" if subject in certain else "Some runs recorded no edits, and may have used"
+        sentences[subject] = f"{claim} different versions of {subject}: {names}."
     return sentences

@@ -50,7 +50,7 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
     If the run directories are called NAME-seedK, as in a study, the variant is called NAME. Otherwise it is
     named after its recipe, followed by the differing settings if a recipe was run with several. If one seed
     was run with several versions of a plugin or of the initial weights, each version is a variant. So is
-    each version of the code among different seeds, where the first keeps the name that a study refers to.
+    each history of the code among different seeds, where the first keeps the name that a study refers to.
     """
     named: dict[str, list[Run]] = {}
     for name, group in _by_settings(runs).items():

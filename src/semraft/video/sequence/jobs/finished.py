@@ -11,7 +11,7 @@ import msgspec
 
 from semraft.compat.job_keys import match_older_job
 from semraft.inference.identity.networks import NetworkIdentity, fingerprint_of
-from semraft.inference.identity.requests import find_changes
+from semraft.inference.identity.requests import EDITS, find_changes
 from semraft.inference.loading import load
 from semraft.inference.objects import ObjectSource
 from semraft.inference.settings import Settings
@@ -79,6 +79,8 @@ def find_finished(
     uncertain = None
     for folder, progress, stored in _finished_jobs(workspace):
         key = JobKey(*folder.name.split("-"))
+        if identity.edits and EDITS not in stored.get("request", {}):
+            continue  # Its release recorded no edits, so its flow may be older than the present ones.
         if "request" in stored:
             is_same = not any(
                 find_changes(stored.get(part, {}), now[part]) for part in ("request", "outputs")
@@ -86,8 +88,6 @@ def find_finished(
             if is_same and versions_of(stored) != versions_of(now):
                 maker = "semraft {} (method {}, torch {})".format(*versions_of(stored))
                 return FinishedJob(key, progress, maker, is_certain=True)
-            continue
-        if identity.edits:
             continue
         finished_s = (folder / PROGRESS).stat().st_mtime
         if older := match_older_job(key, stored, finished_s, now, identity, clip, options, settings, source):

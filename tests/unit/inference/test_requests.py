@@ -1,0 +1,22 @@
+"""A begun adaptation or submission is refused only for edits of semraft that it has recorded."""
+
+from pathlib import Path
+
+import pytest
+
+from semraft import SemraftWarning
+from semraft.inference.identity.requests import EDITS, find_changes, require_same
+
+EDITED = {EDITS: {"models/update.py": "a"}}
+
+
+def test_a_request_without_the_record_continues_with_a_warning():
+    with pytest.warns(SemraftWarning, match="begun.*models/update.py"):
+        require_same(Path("begun"), {}, EDITED)
+    with pytest.raises(ValueError, match=EDITS):
+        require_same(Path("begun"), {EDITS: {}}, EDITED)
+
+
+def test_an_edited_file_that_an_upgrade_has_moved_away_is_no_change():
+    assert find_changes({EDITS: {"ops/kernels/cpu/moved_numba.py": "a"}}, {EDITS: {}}) == []
+    assert find_changes(EDITED, {EDITS: {}}) == [EDITS]
