@@ -5,17 +5,21 @@ import site
 import sys
 import sysconfig
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from functools import cache
 from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
+
+from semraft.plugins.source_code import uses_path_in_function
 
 ADDED_FOLDERS: dict[Path, list[str]] = {}
 """The folders that each plugin's file has put on `sys.path`. A worker gets them together with that path."""
 _seen_path: list[str] = []
 _first_paths: dict[Path, set[str]] = {}
 """The folders of `sys.path` when each plugin's file first ran."""
+_unmoved: set[str] = set()
+"""The ADDED_FOLDERS that other code may have added instead, and that therefore keep their places."""
 
 
 class Folders:
@@ -28,45 +32,66 @@ class Folders:
     def __init__(self, file: Path, package: str = "") -> None:
         self._file = file
         self.own = {str(file.parents[len(package.split(".")) if package else 0])}
+        self.script: set[str] = set()
+        """The folder of the user's script, if there is one."""
         self._newer: set[str] = set()
+        self._is_running = False
 
     @contextmanager
     def adding_again(self) -> Iterator[None]:
         """Let a `with` block run the file on a path without the folders that an earlier run has added."""
         removed = []
         for folder in ADDED_FOLDERS.get(self._file, []):
-            if entries := [entry for entry in _entries(sys.path) if folder_of(entry) == folder]:
+            entries = [entry for entry in _entries(sys.path) if folder_of(entry) == folder]
+            if entries and folder not in _unmoved:
                 sys.path.remove(entries[0])
                 removed.append(folder)
-        ADDED_FOLDERS[self._file] = []
+        ADDED_FOLDERS[self._file] = sorted(_unmoved.intersection(ADDED_FOLDERS.get(self._file, [])))
         present = set(map(folder_of, _entries(sys.path)))
         # An edit must not swap a neighbor for a module of a folder that has joined the path since.
         self._newer = present - _first_paths.setdefault(self._file, present)
         _seen_path[:] = sys.path
+        self.script = _script_folder()
+        self._is_running = True
         try:
             yield
         finally:
+            self._is_running = False
             present = set(map(folder_of, _entries(sys.path)))
             unused = [folder for folder in removed if folder not in present]
             sys.path += unused  # Other code may rely on them.
             ADDED_FOLDERS[self._file] += unused
             _seen_path[:] = sys.path
 
+    def skip_foreign(self, sources: Collection[bytes]) -> None:
+        """Keep `adopt_new` from taking the entries that other code has added before it calls the plugin.
+
+        Python does not record who has added an entry, so the plugin's sources decide.
+        """
+        if self._is_running or sys.path == _seen_path:
+            return
+        if not any(map(uses_path_in_function, sources)):
+            _seen_path[:] = sys.path
+        for folder in _new_folders():
+            if not any(os.fsencode(Path(folder).name) in source for source in sources):
+                _unmoved.add(folder)
+
     def adopt_new(self) -> bool:
         """Take the entries that were added to `sys.path` since the last call, and return whether any were."""
         if sys.path == _seen_path:
             return False
-        added = list(map(folder_of, _entries((Counter(sys.path) - Counter(_seen_path)).elements())))
+        added = _new_folders()
         _seen_path[:] = sys.path
-        added = [folder for folder in added if not is_site_folder(folder)]
         ADDED_FOLDERS[self._file] += added
         self.own.update(added)
         return bool(added)
 
     def rivals(self) -> set[str]:
-        """Return the folders that this plugin's folders precede: the working directory and other plugins'."""
+        """Return the working directory and the folders of the script and of other plugins, which yield."""
         others = {folder for file, added in ADDED_FOLDERS.copy().items() for folder in (file.parent, *added)}
-        folders = {folder_of(""), *map(str, others), *self._newer} - self.own - _linked_folders()
+        folders = (
+            {folder_of(""), *self.script, *map(str, others), *self._newer} - self.own - _linked_folders()
+        )
         return {folder for folder in folders if not is_site_folder(folder)}
 
     def search_path(self, name: str, path: Iterable[str]) -> list[str]:
@@ -96,6 +121,23 @@ class Folders:
             return False
         libraries = map(folder_of, filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep)))
         return folder in self.own or folder not in _linked_folders().union(libraries)
+
+
+def _new_folders() -> list[str]:
+    entries = _entries((Counter(sys.path) - Counter(_seen_path)).elements())
+    return [folder for folder in map(folder_of, entries) if not is_site_folder(folder)]
+
+
+def _script_folder() -> set[str]:
+    """Return the folder of the running script, or the entry with which the script has replaced it."""
+    main = sys.modules["__main__"]
+    if not (file := getattr(main, "__file__", None)):
+        return set()
+    folders = list(map(folder_of, _entries(sys.path)))
+    if (folder := os.path.dirname(folder_of(file))) in folders:
+        return {folder}
+    had_first_entry = getattr(main, "__spec__", None) is None and not sys.flags.safe_path
+    return set(folders[:1]) if had_first_entry else set()
 
 
 def find_in(name: str, entries: Iterable[str]) -> ModuleSpec | None:

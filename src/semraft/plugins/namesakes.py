@@ -1,4 +1,4 @@
-"""Modules of one name in the folders of a plugin, and in the working directory or another plugin's folders.
+"""Modules of one name in the folders of a plugin, and in the folders that `Folders.rivals` lists.
 
 Python keeps one module per name. The first stays in `sys.modules`, where pickle and the user's script find
 it, and leaves only while another plugin imports its own.
@@ -54,9 +54,13 @@ class Namesakes:
     def _is_taken(self, name: str) -> bool:
         spec = getattr(sys.modules.get(name), "__spec__", None)
         root = root_of(name, spec) if spec is not None and spec.name == name else None
-        if root is None or name == "semraft" or is_site_folder(root):
+        if spec is None or root is None or name == "semraft" or is_site_folder(root):
             return False
-        return name in self.families or any(map(self._is_foreign, family_of(name)))
+        if name in self.families:
+            return True
+        # A function may import its neighbor in every step, and a search of `sys.modules` is slow.
+        is_own = root in self._code.folders.own and getattr(spec.loader_state, "code", None) is self._code
+        return not (is_own and spec.has_location) and any(map(self._is_foreign, family_of(name)))
 
     def _is_foreign(self, name: str) -> bool:
         """Return whether an imported module is a rival's, or was imported for another version of the code."""
@@ -71,7 +75,7 @@ class Namesakes:
         if root_of(name, spec) not in code.folders.rivals():
             return False
         for part, found in code.resolve(name, is_afresh=True):
-            is_preferred = root_of(part, found) in {*code.folders.own, folder_of("")}
+            is_preferred = root_of(part, found) in {*code.folders.own, *code.folders.script, folder_of("")}
             imported = getattr(sys.modules.get(part), "__spec__", None)
             if is_preferred and imported is not None and file_of(found) != file_of(imported):
                 return True

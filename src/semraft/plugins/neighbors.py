@@ -1,14 +1,14 @@
 """The import of a plugin's file and of its neighbors.
 
 Python finds and caches the modules. A neighbor runs from the source that is recorded, and `namesakes` steps
-in if `sys.modules` holds a module of its name from the working directory or from another plugin.
+in if `sys.modules` holds a module of its name from the working directory, the script or another plugin.
 """
 
 import builtins
 import os
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from contextvars import ContextVar
 from functools import partial
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
@@ -18,6 +18,7 @@ from typing import Any
 
 from semraft.notices import warn
 from semraft.plugins.folders import root_of
+from semraft.plugins.importlib_bootstrap import import_in_context
 from semraft.plugins.namesakes import Namesakes, family_of
 from semraft.plugins.plugin_code import PluginCode, file_of
 from semraft.plugins.source_code import imports_in_function
@@ -43,8 +44,11 @@ class Neighborhood:
         module.__spec__ = ModuleSpec(module.__name__, None, origin=str(file), loader_state=self)
         with self.code.folders.adding_again(), _hooks() as hooks, self.importing() as undo:
             self.namesakes.set_all_aside(undo)
-            exec(compile(self.code.read(file), file, "exec", dont_inherit=True), vars(module))
-            self._record()
+            code = compile(self.code.read(file), file, "exec", dont_inherit=True)
+            try:
+                exec(code, vars(module))
+            finally:  # A hidden neighbor may be the cause of an error.
+                self._record()
             if any(map(imports_in_function, self.code.sources.values())):
                 hooks.pop_all()
 
@@ -54,6 +58,15 @@ class Neighborhood:
         with ExitStack() as undo:
             undo.callback(_importing.reset, _importing.set((self, undo)))
             yield undo
+
+    @contextmanager
+    def importing_in_function(self, name: str) -> Iterator[None]:
+        """Let a `with` block import a name for one of the plugin's functions."""
+        self.code.folders.skip_foreign(list(self.code.sources.values()))
+        with self.importing() as undo:
+            undo.callback(self.code.folders.adopt_new)  # The imported module may add a folder.
+            self.prepare(name)
+            yield
 
     def prepare(self, name: str) -> None:
         """Notice the plugin's changes of `sys.path`, and make way for the import of a name."""
@@ -146,34 +159,25 @@ class _Loader(SourceFileLoader):
         return self.source_to_code(importing[0].code.read(Path(self.path).resolve()), self.path)
 
 
-def _import(
-    original: Callable[..., ModuleType],
-    name: str,
-    globals: Mapping[str, Any] | None = None,
-    locals: Mapping[str, Any] | None = None,
-    fromlist: Sequence[str] | None = (),
-    level: int = 0,
-) -> ModuleType:
-    """Run an import statement. `sys.modules` answers it before any finder could notice a namesake."""
-    scope = globals if isinstance(globals, Mapping) else {}
-    with ExitStack() as stack:
-        owner = getattr(scope.get("__spec__"), "loader_state", None)
-        if isinstance(owner, Neighborhood) and _importing.get() is None:
-            stack.enter_context(owner.importing())
-        if importing := _importing.get():
-            importing[0].prepare((scope.get("__package__") or "") if level else name)
-        return original(name, globals, locals, fromlist, level)
+def _prepare_statement(name: str, scope: Mapping[str, Any]) -> AbstractContextManager[None]:
+    """Make way for an import statement. `sys.modules` answers it before a finder could notice a namesake."""
+    owner = getattr(scope.get("__spec__"), "loader_state", None)
+    if importing := _importing.get():
+        importing[0].prepare(name)
+    elif isinstance(owner, Neighborhood):
+        return owner.importing_in_function(name)
+    return nullcontext()
 
 
 @contextmanager
 def _hooks() -> Iterator[ExitStack]:
-    """Install `_Finder` and `_import` until the yielded stack closes, unless an earlier plugin needs them."""
+    """Install the import hooks until the yielded stack closes, unless an earlier plugin needs them."""
     with ExitStack() as undo:
         if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
             finder = _Finder()
             sys.meta_path.insert(sys.meta_path.index(PathFinder), finder)
             undo.callback(sys.meta_path.remove, finder)
-            hook = partial(_import, builtins.__import__)
+            hook = partial(import_in_context, builtins.__import__, _prepare_statement)
             builtins.__import__ = hook
             undo.callback(_remove_hook, hook)
         yield undo

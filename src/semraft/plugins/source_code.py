@@ -1,7 +1,8 @@
-"""The imports that a Python file's syntax shows."""
+"""The imports and the changes of `sys.path` that a Python file's syntax shows."""
 
 import ast
 import importlib.util
+import re
 from contextlib import suppress
 from functools import lru_cache
 
@@ -24,6 +25,17 @@ def imported_names(source: bytes, package: str) -> tuple[str, ...]:
 
 def imports_in_function(source: bytes) -> bool:
     """Return whether a file has an import statement that may run after the file itself."""
+    nodes = (node for function in _functions(source) for node in ast.walk(function))
+    return any(isinstance(node, ast.Import | ast.ImportFrom) for node in nodes)
+
+
+@lru_cache(maxsize=256)
+def uses_path_in_function(source: bytes) -> bool:
+    """Return whether a file has a statement that may change `sys.path` after the file itself has run."""
+    pattern = r"sys\.path\b|\bpath\.(insert|append|extend)\(|\baddsitedir\("
+    return any(re.search(pattern, ast.unparse(function)) for function in _functions(source))
+
+
+def _functions(source: bytes) -> list[ast.AST]:
     nodes = ast.walk(parse_source(source))
-    functions = (node for node in nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef))
-    return any(isinstance(node, ast.Import | ast.ImportFrom) for one in functions for node in ast.walk(one))
+    return [node for node in nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]

@@ -2,6 +2,7 @@
 
 import builtins
 import importlib
+import inspect
 import os
 import random
 import runpy
@@ -9,10 +10,12 @@ import site
 import sys
 from contextlib import contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 import semraft
+from semraft.plugins import neighbors
 from semraft.plugins.loading import import_plugin
 from semraft.storage.user_code import changed_files
 from tests.patience import PATIENCE_S
@@ -217,3 +220,55 @@ def test_a_neighbor_that_another_folder_hides_is_named():
     sys.path.insert(0, os.path.abspath("script"))
     with pytest.warns(semraft.SemraftWarning, match="plugins.hidden.py is not imported.*script.hidden.py"):
         plugin("import hidden")
+
+
+def test_a_hidden_neighbor_is_named_if_the_import_fails():
+    write("plugins/random.py", "def robust(): ...")
+    with (
+        pytest.warns(semraft.SemraftWarning, match="plugins.random.py"),
+        pytest.raises(ValueError, match="robust"),
+    ):
+        plugin("from random import robust")
+
+
+@pytest.mark.parametrize("is_taken", [False, True])
+@pytest.mark.parametrize("script", ["scripts/train.py", "launcher/start.py"])
+def test_a_neighbor_precedes_a_module_beside_the_script(script, is_taken, monkeypatch):
+    monkeypatch.setitem(sys.modules, "__main__", SimpleNamespace(__file__=os.path.abspath(script)))
+    sys.path[0] = os.path.abspath("scripts")
+    for folder in ("scripts", "a"):
+        write(f"{folder}/helper.py", f"NAME = {folder!r}")
+    of_script = is_taken and importlib.import_module("helper")
+    found = [plugin("from helper import NAME", name=f"{name}/mine.py").module.NAME for name in ("a", "b")]
+    assert found == ["a", "scripts"]
+    assert not is_taken or sys.modules["helper"] is of_script
+
+
+@pytest.mark.parametrize("statement", ["open_later = 'fork/weights.pt'", "sys.path.append('core')"])
+def test_a_folder_of_the_notebook_keeps_its_place_after_an_edit(statement):
+    lines = "def build():", f"    {statement}", "    import math"
+    module = plugin(*lines).module
+    sys.path.insert(0, "fork")
+    module.build()
+    write("fork/forked.py", "")
+    plugin(*lines, "import forked")
+    assert sys.path[0] == "fork"
+
+
+def test_the_warning_of_a_module_points_at_its_import_while_the_hook_stays(monkeypatch):
+    # The tests' type checks would add a frame.
+    monkeypatch.setattr(neighbors, "import_in_context", inspect.unwrap(neighbors.import_in_context))
+    plugin("def build():", "    import math")
+    write("legacy.py", "import warnings\nwarnings.warn('old', DeprecationWarning, stacklevel=2)")
+    importlib.invalidate_caches()
+    with pytest.warns(DeprecationWarning, match="old") as caught:
+        import legacy  # noqa: F401
+    assert caught[0].filename == __file__
+
+
+def test_the_repeated_import_of_a_neighbor_does_not_search_all_modules(monkeypatch):
+    write("plugins/helper.py", "")
+    module = plugin("def build():", "    import helper").module
+    module.build()
+    monkeypatch.delattr("semraft.plugins.namesakes.family_of")
+    module.build()
