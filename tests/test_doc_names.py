@@ -11,7 +11,7 @@ from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.experiments.original import VIPER
 from tests.test_docs import DOCS, PAGES, ROOT, commands_of, mentioned_in
 
-SUPERSEDED = DOCS / "reference" / "superseded.md"
+SUPERSEDED = DOCS / "upgrading.md"
 GUIDE = DOCS / "how-to" / "run-the-original-study.md"
 SUCCESSORS = {
     name: entry.superseded_by for name, entry in (RECIPES | STUDIES).items() if entry.superseded_by
@@ -19,7 +19,8 @@ SUCCESSORS = {
 
 
 def test_one_page_lists_every_superseded_name_with_its_successor():
-    rows = re.findall(r"(?m)^\| (`.*?) \| (.*?) \|", SUPERSEDED.read_text("utf-8"))
+    section = SUPERSEDED.read_text("utf-8").partition("## Superseded names")[2]
+    rows = re.findall(r"(?m)^\| (`.*?) \| (.*?) \|", section)
     listed = {name: new.replace("`", "") for old, new in rows for name in re.findall("`(.*?)`", old)}
     assert listed == SUCCESSORS
 

@@ -46,4 +46,4 @@ def announce_successor(subject: str, successor: str, configs: Iterable[RunConfig
             f"the head {old} is superseded by {new}" for old, new in HEAD_SUCCESSORS.items() if old in used
         ]
     if clauses:
-        warn(f"{'; '.join(clauses)} (docs/reference/superseded.md)")
+        warn(f"{'; '.join(clauses)} (docs/upgrading.md)")
