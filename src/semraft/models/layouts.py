@@ -5,7 +5,8 @@ in semraft's layout and are recognized by their tensors, which must be complete.
 """
 
 import functools
-from collections.abc import Mapping
+import re
+from collections.abc import Collection, Mapping
 from pkgutil import resolve_name
 from typing import Any, NamedTuple, get_args
 
@@ -33,6 +34,33 @@ CANDIDATES: tuple[tuple[Layout, str], ...] = tuple(
 )
 MAX_LISTED = 3
 """The number of tensors that a message names. A file with more foreign tensors holds another network."""
+COUNTER = "num_batches_tracked"
+
+
+class UnknownNetwork(ValueError):
+    """A state dict of none of the built-in networks."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(reason)
+        self.reason = reason
+
+    def __str__(self) -> str:
+        return f"{self.reason}: define their network with {option('plugins')}"
+
+
+class FurtherTensors(ValueError):
+    """A state dict with a complete built-in network and the further tensors `names`."""
+
+    def __init__(self, title: str, names: list[str]) -> None:
+        super().__init__(title, names)
+        self.title = title
+        self.names = names
+
+    def __str__(self) -> str:
+        return (
+            f"the weights hold all of {self.title} and further tensors: define their network with "
+            f"{option('plugins')}, or remove the unexpected {shorten(self.names, MAX_LISTED)}"
+        )
 
 
 class Extras(NamedTuple):
@@ -71,7 +99,7 @@ def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
     """Recognize a state dict by its names and shapes, and return its architecture and our layout."""
     if state and not any(isinstance(value, Tensor) for value in state.values()):
         raise ValueError(f"expected a dictionary of tensors, but its keys are {shorten(state)}")
-    state = {name: value for name, value in state.items() if isinstance(value, Tensor)}
+    state = restore_counters({name: value for name, value in state.items() if isinstance(value, Tensor)})
     layout, arch = _nearest_candidate(state)
     # A safetensors file has each tensor under only one of its names.
     for alias, name in aliases(layout, arch).items():
@@ -81,13 +109,49 @@ def convert(state: Mapping[str, Any]) -> tuple[str, dict[str, Tensor]]:
     expected = expected_shapes(layout, arch, extras)
     own = [name for name in state if not is_of_head(name)]
     foreign = [name for name in own if expected.get(name) != state[name].shape]
+    # An average of weights often has only the floating-point tensors.
+    complete = {name: torch.tensor(0) for name in expected if name.endswith(COUNTER)} | state
+    if further := _find_further(complete, expected):
+        raise FurtherTensors(ARCHITECTURES[arch].title, sorted(further))
     if foreign == own or len(foreign) > MAX_LISTED:
-        raise ValueError(
-            f"the weights match no known RAFT or SEA-RAFT architecture (they have "
-            f"{shorten(foreign or state, 1) or 'no tensors'}): define their network with {option('plugins')}"
+        example = shorten(foreign or state, 1)
+        raise UnknownNetwork(
+            f"the weights match no known RAFT or SEA-RAFT architecture (they have {example or 'no tensors'})"
         )
-    check(state, layout, arch)
-    return arch, {ours: state[theirs] for ours, theirs in names(layout, arch, extras).items()}
+    check(complete, layout, arch)
+    return arch, {ours: complete[theirs] for ours, theirs in names(layout, arch, extras).items()}
+
+
+def restore_counters(state: Mapping[str, Tensor]) -> dict[str, Tensor]:
+    """Convert the counters of batch norm back to integers, after all tensors were halved or averaged.
+
+    They do not affect the flow, so a count that has overflowed float16 becomes 0.
+    """
+    floats = [name for name, value in state.items() if name.endswith(COUNTER) and value.is_floating_point()]
+    return {**state, **{name: state[name].nan_to_num(0, 0, 0).long() for name in floats}}
+
+
+def require_finite(state: Mapping[str, Tensor]) -> None:
+    """Raise a ValueError if a tensor holds NaN or Inf."""
+    broken = {name: tensor for name, tensor in state.items() if not tensor.isfinite().all()}
+    if not broken:
+        return
+    advice = "use an earlier checkpoint"
+    if all(tensor.dtype == torch.float16 and not tensor.isnan().any() for tensor in broken.values()):
+        advice = "if they overflowed in the conversion to float16, use the checkpoint in float32"
+    raise ValueError(f"the weights hold NaN or Inf, in {shorten(broken, MAX_LISTED)}: {advice}")
+
+
+def _find_further(state: Mapping[str, Tensor], expected: Mapping[str, torch.Size]) -> set[str]:
+    """Return the tensors beside a complete network. More layers of its own kinds make it another network."""
+    if any(name not in state or state[name].shape != shape for name, shape in expected.items()):
+        return set()
+    further = state.keys() - expected.keys()
+    return set() if _without_indices(further) & _without_indices(expected) else further
+
+
+def _without_indices(tensors: Collection[str]) -> set[str]:
+    return {re.sub(r"\.\d+\.", ".N.", name) for name in tensors}
 
 
 def _nearest_candidate(state: Mapping[str, Tensor]) -> tuple[Layout, str]:
@@ -158,16 +222,23 @@ def check(state: Mapping[str, Tensor], layout: Layout, arch: str) -> None:
         elif not _is_plain(name, state[name]):
             faults.append(f"{name} is {state[name].dtype}, {state[name].layout}, {state[name].device}")
     for alias, name in aliases(layout, arch).items():
-        if not faults and not torch.equal(state[alias], state[name]):
+        if not faults and not _are_equal(state[alias], state[name]):
+            require_finite(state)
             faults.append(f"{alias} and {name} refer to the same tensor but have different values")
+    if len(faults) > MAX_LISTED:
+        faults[MAX_LISTED:] = [f"and {len(faults) - MAX_LISTED} more"]
     if faults:
         raise ValueError(
             f"weights of {ARCHITECTURES[arch].title} in the {layout} layout: " + "; ".join(faults)
         )
 
 
+def _are_equal(one: Tensor, other: Tensor) -> bool:
+    return bool(((one == other) | (one.isnan() & other.isnan())).all())
+
+
 def _is_plain(name: str, tensor: Tensor) -> bool:
     """Check that a tensor holds dense real values: integers for counts and indices, and floats otherwise."""
-    is_count = name.endswith(("num_batches_tracked", "position_index", *INTEGER_TENSORS))
+    is_count = name.endswith((COUNTER, "position_index", *INTEGER_TENSORS))
     has_values = tensor.layout == torch.strided and tensor.device.type != "meta" and not tensor.is_quantized
     return has_values and not tensor.is_complex() and tensor.is_floating_point() != is_count

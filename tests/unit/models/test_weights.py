@@ -81,6 +81,39 @@ def test_missing_and_unexpected_are_named(layout: str, arch: str) -> None:
         convert(state | {gone: torch.zeros(3)})
 
 
+@pytest.mark.parametrize("ending", ["weight", "running_var", "norm3.bias"])
+def test_nan_under_one_or_both_names_of_a_tensor_is_called_nan(ending: str) -> None:
+    state = revert(make_state("large"), "princeton", "large")
+    state |= {name: value * torch.nan for name, value in state.items() if name.endswith(ending)}
+    with pytest.raises(ValueError, match=r"hold NaN .* earlier checkpoint"):
+        load_model(state)
+
+
+@pytest.mark.parametrize("form", ["halved", "averaged", "without counters", "halved checkpoint"])
+def test_the_counters_of_batch_norm_do_not_prevent_loading(form: str) -> None:
+    ours = make_state("large")
+    ours = ours | {name: torch.tensor(100_000) for name in ours if name.endswith("num_batches_tracked")}
+    ours = {name: value.half() if "halved" in form else (value + value) / 2 for name, value in ours.items()}
+    saved = revert(ours, "princeton", "large")
+    if form == "without counters":
+        saved = {name: value for name, value in saved.items() if value.ndim}
+    model = load_model({"semraft": 1, "arch": "large", "model": ours} if "checkpoint" in form else saved)
+    for name, value in model.state_dict().items():
+        assert torch.equal(value, ours[name].float()) if value.ndim else value >= 0
+
+
+def test_a_list_of_faults_is_short() -> None:
+    with pytest.raises(ValueError, match=r"int8.* more$") as refusal:
+        convert({name: value.to(torch.int8) for name, value in make_state("tiny").items()})
+    assert len(str(refusal.value)) < 400
+
+
+def test_a_complete_network_is_named_beside_its_further_tensors() -> None:
+    head = {f"seg_head.{layer}.weight": torch.zeros(2) for layer in range(5)}
+    with pytest.raises(ValueError, match=r"all of RAFT small .* seg_head\.0"):
+        convert(revert(make_state("small"), "princeton", "small") | head)
+
+
 def test_the_two_names_of_a_shortcut_norm_must_agree() -> None:
     state = revert(make_state("large"), "princeton", "large")
     assert len(aliases("princeton", "large")) == 10
