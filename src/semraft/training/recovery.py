@@ -44,7 +44,8 @@ def goes_back(monitor: Monitor, state: TrainingState) -> bool:
     """
     device = next(state.model.parameters()).device
     # Only the main process has verdicts. It decides and moves the files while the others wait.
-    cause = acted_on(monitor.config, monitor.verdict) if monitor.verdict else None
+    is_last_step = state.step == monitor.config.optim.steps
+    cause = acted_on(monitor.config, monitor.verdict, is_last_step) if monitor.verdict else None
     if not largest_over_processes(torch.tensor(float(cause is not None), device=device)):
         return False
     reason = _stop_or_go_back(monitor, cause, state.step) if cause else ""

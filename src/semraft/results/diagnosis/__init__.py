@@ -9,7 +9,8 @@ weights. `no-better-than-zero-flow`, `oversized-updates` and the invariants use 
 
 Each cause is considered after certain symptoms:
 
-- `rate-too-high`: oversized updates, an unstable training error, or a poor result with large updates.
+- `rate-too-high`: oversized updates, an unstable training error, a poor result with large updates, or a
+  saturated upsampling that has no other cause.
 - `too-little-training`: no set is clearly better than zero flow, and training is stable.
 - `validation-differs`: a validation set gets worse or does not beat zero flow.
 - `overfitting`: a validation set gets worse.
@@ -19,7 +20,8 @@ Each cause is considered after certain symptoms:
 - `hasty-start` (a short warm-up): `inactive-context`.
 - `term-too-heavy`, `dead-term`: a symptom of a term, or any symptom if a term has 45% of the gradient.
 
-A collapsed upsampling explains the symptoms that follow it, so it rules out these causes.
+Once a rounded softmax has saturated the upsampling, it explains the symptoms that follow, so it rules out
+these causes. Rising logits alone rule out nothing.
 
 A cause is ruled out only if the run has enough data to show it and every fact contradicts it. Otherwise it is
 reported as not checked.

@@ -5,12 +5,13 @@ from pathlib import Path
 
 from semraft.config import term_text
 from semraft.plugins.records import plugin_options_of
-from semraft.results.diagnosis import invariants
+from semraft.results.diagnosis import invariants, upsampling_checks
 from semraft.results.diagnosis.commands import check_command, evaluate_command
 from semraft.results.diagnosis.evidence import LARGE_UPDATE_FRAC
 from semraft.results.diagnosis.invariants import Invariant
 from semraft.results.diagnosis.record import Record
-from semraft.results.diagnosis.upsampling import COLLAPSE, TOP_LOGIT, upsampling_collapse
+from semraft.results.diagnosis.upsampling import COLLAPSE, INITIAL_WEIGHTS, TOP_LOGIT, TOP_WEIGHT
+from semraft.results.diagnosis.upsampling_checks import HALF_SOFTMAX, UNSCALED_MASK, own_code_may_round
 from semraft.results.diagnosis.zero_flow import largest_update, update_limit
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.system.quoting import shell_command
@@ -99,7 +100,13 @@ CAUSES: dict[str, Cause] = {
         "A softmax in half precision drives the logits of the convex upsampling up, until one neighbor gets "
         "all the weight and the flow consists of blocks.",
         (TOP_LOGIT, "upsampling_", "precision"),
-        upsampling_collapse,
+        upsampling_checks.upsampling_collapse,
+    ),
+    INITIAL_WEIGHTS: Cause(
+        "The convex upsampling was saturated before the first step. A saturated softmax passes almost no "
+        "gradient, so training hardly repairs it.",
+        (TOP_WEIGHT, "upsampling_", "model.weights"),
+        upsampling_checks.initial_weights,
     ),
     "term-too-heavy": Cause(
         "A loss term dominates the gradient, so the flow follows the term instead of the ground truth.",
@@ -179,12 +186,22 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
             suffix, options = "float32", ["--precision", "float32"]
             if cause == "skipped-steps":
                 settles = "If no steps are skipped in float32, the range of float16 was the cause."
-        case "upsampling-collapse":
-            kept = [name for name in config.altered if name != "half-softmax"]
+        case "upsampling-collapse" if upsampling_checks.may_round(record):
             suffix = "float32"
-            options = ["--precision", "float32"]
-            options += ["--altered", *kept] if config.altered else []
+            options = ["--precision", "float32"] if own_code_may_round(record) else []
+            options += _without_alteration(record, HALF_SOFTMAX)
             settles = "If the logits stay small with a softmax in float32, its rounding was the cause."
+        case "initial-weights" if UNSCALED_MASK in config.altered:
+            suffix, options = "scaled-mask", _without_alteration(record, UNSCALED_MASK)
+            settles = "If the new run does not begin saturated, the missing factor was the cause."
+        case "initial-weights" if config.model.weights and not config.model.has_plugin_weights:
+            settles = "If their upsampling is saturated, the fault is older than this run."
+            return shell_command(
+                "semraft", "diagnose", config.model.weights, *plugin_options_of(run)
+            ), settles
+        case "upsampling-collapse" | "initial-weights":
+            settles = "This shows the state of the upsampling at each checkpoint."
+            return shell_command("semraft", "diagnose", run / "checkpoints", *plugin_options_of(run)), settles
         case "learning-rate" if len(acting) and acting[-1] > 0 and acting[-1] != 1:
             suffix, options = _at_rate(rate / float(acting[-1]))
             settles = "This compensates for the wrong rate. If the error stays low, the rate was the cause."
@@ -223,7 +240,8 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
             suffix, options = f"seed{config.seed + 1}", ["--seed", str(config.seed + 1)]
             settles = "If the high error moves to another step with the new sample order, this was the cause."
         case "too-few-refinements":
-            updates = str(config.validation_updates)
+            validates_more = config.validation_updates > config.num_updates
+            updates = str(config.validation_updates if validates_more else 2 * config.num_updates)
             suffix, options = f"refinements-{updates}", ["--num-updates", updates]
             settles = "If the last iteration has the lowest error in the new run, this was the cause."
         case "overfitting" if data.train_pairs is not None or data.train == "world":
@@ -245,6 +263,11 @@ def experiment(cause: str, record: Record, run: Path, term: str = "") -> tuple[s
     folder = run if run.name else run.resolve()
     options += ["--output", f"{folder}-{suffix}", *plugin_options_of(run)]
     return shell_command("semraft", "train", "--from", folder, *options), settles
+
+
+def _without_alteration(record: Record, name: str) -> list[str]:
+    altered = record.config.altered
+    return ["--altered", *(other for other in altered if other != name)] if name in altered else []
 
 
 def _at_rate(rate: float) -> tuple[str, list[str]]:

@@ -11,6 +11,7 @@ from semraft.results.diagnosis.record import Record, read_record, read_whole_lin
 from semraft.results.diagnosis.rollback import read_rollbacks
 from semraft.results.diagnosis.run_diff import Comparison, compare_records
 from semraft.results.diagnosis.symptoms import Finding
+from semraft.results.diagnosis.upsampling_checks import upsampling_notes
 from semraft.results.diagnosis.verdict import Verdict, judge, validation_notes
 from semraft.results.diagnosis.zero_flow import fair_steps, zero_flow_curves
 from semraft.runs.directory import HEALTH, METRICS, PULSE, VERDICT
@@ -91,7 +92,13 @@ def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
         causes=ranked_causes(record, verdict, run, compared),
         against=compared,
         other=other,
-        notes=(*rollbacks, *validation_notes(run), *lacks, *_learning_notes(record, verdict)),
+        notes=(
+            *rollbacks,
+            *validation_notes(run),
+            *lacks,
+            *_learning_notes(record, verdict),
+            *upsampling_notes(record),
+        ),
     )
 
 

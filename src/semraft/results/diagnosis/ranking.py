@@ -4,6 +4,7 @@ Violated invariants come first. The other causes are sorted by the number of sup
 of contradicting facts. The result is an order, not a probability.
 """
 
+import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,7 +15,8 @@ from semraft.results.diagnosis.evidence import Fact
 from semraft.results.diagnosis.record import Record
 from semraft.results.diagnosis.run_diff import Comparison
 from semraft.results.diagnosis.symptoms import LEARNT_FRAC, MIN_LINES, Finding, last_healthy_step
-from semraft.results.diagnosis.upsampling import COLLAPSE, has_collapsed
+from semraft.results.diagnosis.upsampling import COLLAPSE, INITIAL_WEIGHTS, SATURATED
+from semraft.results.diagnosis.upsampling_checks import is_harmless_runaway
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.results.diagnosis.zero_flow import zero_flow_curves
 
@@ -61,8 +63,7 @@ def ranked_causes(
         run: The run directory, which the suggested commands refer to.
         against: The comparison with a healthy run.
     """
-    collapses = [cause for cause in verdict.causes if cause.name == COLLAPSE and has_collapsed(record)]
-    is_explained = any(_timing(record, collapse, verdict).supports for collapse in collapses)
+    is_explained = verdict.collapse is not None and _timing(record, verdict.collapse, verdict).supports
 
     def ranked(name: str, facts: Iterable[Fact], term: str = "", is_broken: bool = False) -> RankedCause:
         known = list(facts)
@@ -82,10 +83,12 @@ def ranked_causes(
             term=term,
         )
 
-    def likelihood(cause: RankedCause) -> tuple[bool, bool, bool, int, bool]:
+    def likelihood(cause: RankedCause) -> tuple[bool, bool, bool, float, bool]:
         # Oversized updates also violate invariants: for example, they make the correlations overflow.
         explains_all = cause.name == "rate-too-high" and bool(verdict.symptoms_named("oversized-updates"))
         pro, contra = len(cause.evidence_for), len(cause.evidence_against)
+        if cause.name == COLLAPSE and cause.is_broken and verdict.causes[0].name != COLLAPSE:
+            return False, verdict.collapse is not None, True, -math.inf, False  # It is the last of its kind.
         return explains_all, cause.is_broken, pro > 0, pro - contra if pro else 0, contra > 0
 
     found = [ranked(*parts) for parts in (*_invariants(record, verdict), *_terms(record, verdict))]
@@ -111,6 +114,8 @@ def _timing(record: Record, cause: Finding, verdict: Verdict) -> Fact:
     """Check whether the first symptom appeared at the same time as a cause or much earlier."""
     if not verdict.symptoms:
         return Fact("the errors show no symptom so far", False)
+    if is_harmless_runaway(record, cause.name):
+        return Fact("the weights have not sharpened, so the rising logits explain no symptom", False)
     first = verdict.symptoms[0]
     absent_at = cause.first_step - 1
     if cause.term:  # Its gradient is measured rarely, and may have grown since the previous measurement.
@@ -201,6 +206,8 @@ def _rate_too_high(
         unstable: The symptoms that point to a high rate directly.
         poor: The symptoms of a poor result, which point to the rate only if the updates are large.
     """
+    if not any(cause.name in (COLLAPSE, INITIAL_WEIGHTS) for cause in verdict.causes):
+        unstable = [*unstable, *verdict.symptoms_named(SATURATED)]
     if verdict.symptoms_named("oversized-updates"):  # It states the size, and applies from the first step on.
         return _facts_of([*unstable, *poor])
     size = list(evidence.update_size(record))

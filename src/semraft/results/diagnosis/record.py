@@ -75,6 +75,8 @@ class Record:
     """The step after which the record begins. It is above 0 for a later cycle of an extended run."""
     without_gradient: tuple[str, ...] = ()
     """The terms that had a value, but no gradient, in the trial before the first step."""
+    has_own_network: bool = False
+    """Whether a plugin defines the network, or the user has edited semraft's networks."""
 
     @property
     def last_step(self) -> int:
@@ -98,13 +100,13 @@ def by_cycle(record: Record) -> Iterator[Record]:
     optim = record.config.optim
     for number, (begin, end, _) in enumerate(optim.cycles):
         plan = replace(optim, steps=end, restarts=optim.restarts[:number])
-        yield Record(
+        yield replace(
+            record,
             config=replace(record.config, optim=plan),
             pulse=record.pulse.between(begin + 1, end),
             health=record.health.between(begin + 1, end),
             validation={split: found.between(begin, end) for split, found in record.validation.items()},
             begin=begin,
-            without_gradient=record.without_gradient,
         )
 
 
@@ -113,12 +115,12 @@ def until_step(record: Record, step: int) -> Record:
     optim = record.config.optim
     restarts = tuple(restart for restart in optim.restarts if restart[0] < step)
     plan = replace(optim, steps=optim.cycles[len(restarts)].end, restarts=restarts)
-    return Record(
+    return replace(
+        record,
         config=replace(record.config, optim=plan),
         pulse=record.pulse.between(0, step),
         health=record.health.between(0, step),
         validation={split: found.between(0, step) for split, found in record.validation.items()},
-        without_gradient=record.without_gradient,
     )
 
 
@@ -173,6 +175,7 @@ class RecordReader:
             pulse=series(()),
             health=series(()),
             without_gradient=tuple(environment.get("terms_without_gradient", ())),
+            has_own_network=_has_own_network(environment),
         )
 
     def read(self) -> Record:
@@ -195,6 +198,13 @@ class RecordReader:
         lines, size = _whole_lines(self._run / name, shape, self._read_bytes[name])
         self._read_bytes[name] += size
         return lines
+
+
+def _has_own_network(environment: Mapping[str, Any]) -> bool:
+    parts = [part for plugin in environment.get("plugins", ()) for part in plugin["parts"]]
+    edited = [file for version in environment.get("edits", ()) for file in version["files"]]
+    is_edited = any(not file.startswith("losses/") for file in edited)
+    return is_edited or any(part.startswith("architecture ") for part in parts)
 
 
 def read_record(run: Path) -> Record:

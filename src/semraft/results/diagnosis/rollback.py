@@ -7,7 +7,7 @@ from pathlib import Path
 from semraft.config import RunConfig
 from semraft.results.diagnosis.record import read_whole_lines
 from semraft.results.diagnosis.symptoms import Finding, last_healthy_step
-from semraft.results.diagnosis.upsampling import COLLAPSE
+from semraft.results.diagnosis.upsampling import COLLAPSE, INITIAL_WEIGHTS, SATURATED
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.runs.checkpoints import numbered_checkpoints
 from semraft.runs.directory import ROLLBACKS
@@ -40,6 +40,8 @@ NOT_VALIDATED = (
     "head-collapse",
 )
 """Symptoms that `when_worse` ignores unless they are a lasting rise, because healthy runs have them too."""
+ONLY_REPORTED = (INITIAL_WEIGHTS, SATURATED)
+"""No rollback undoes a fault of the initial weights, and saturated weights do not show what to change."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -70,20 +72,26 @@ def is_acted_on(config: RunConfig, cause: Finding) -> bool:
     """Return whether `when_worse` acts on a cause, given the length of the run."""
     if cause.is_lasting_rise:
         return True
-    if cause.name in NOT_VALIDATED:
+    if cause.name in (*NOT_VALIDATED, *ONLY_REPORTED):
         return False
     return cause.name in OF_ANY_LENGTH or config.optim.steps <= VALIDATED_STEPS
 
 
-def acted_on(config: RunConfig, verdict: Verdict) -> Finding | None:
+def acted_on(config: RunConfig, verdict: Verdict, is_last_step: bool = False) -> Finding | None:
     """Return the most likely cause that `when_worse` acts on, or else a lasting rise of the error."""
     # A cause that is only reported must not hide a loss that is not finite.
     for cause in (*verdict.causes, *verdict.symptoms_named("non-finite")):
+        if cause.name == COLLAPSE and verdict.collapse is None:
+            continue
+        if cause.name == "dead-term" and is_last_step:  # It has done no harm, and no step is left to save.
+            continue
         if is_acted_on(config, cause) and not cause.is_lasting_rise:
             return cause
     rise = next((symptom for symptom in verdict.symptoms if symptom.is_lasting_rise), None)
-    if rise and (collapses := [cause for cause in verdict.causes if cause.name == COLLAPSE]):
-        return collapses[0]
+    if rise and verdict.collapse:
+        return verdict.collapse
+    if rise and verdict.causes[0].name == COLLAPSE:  # The weights are about to saturate.
+        return verdict.causes[0]
     if rise and (suspect := _find_suspect(config, verdict)):
         # The rise keeps its dates, because a term may have been biased from the start without doing harm.
         evidence = f"{rise.evidence}; the likely cause is {suspect.name}: {suspect.evidence}"

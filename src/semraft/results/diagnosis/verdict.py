@@ -1,6 +1,7 @@
 """The verdict on a run, which is computed from its record and stored in verdict.json."""
 
 import json
+import math
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from operator import attrgetter
@@ -12,7 +13,8 @@ from semraft.results.diagnosis.head_symptoms import HEAD_SYMPTOMS
 from semraft.results.diagnosis.invariants import heavy_term
 from semraft.results.diagnosis.record import Record, by_cycle
 from semraft.results.diagnosis.symptoms import SYMPTOMS, Finding
-from semraft.results.diagnosis.upsampling import COLLAPSE
+from semraft.results.diagnosis.upsampling import COLLAPSE, SATURATED
+from semraft.results.diagnosis.upsampling_checks import is_harmless_runaway, saturated_upsampling
 from semraft.results.diagnosis.validation_symptoms import VALIDATION_SYMPTOMS
 from semraft.results.diagnosis.zero_flow import no_better_than_zero, oversized_updates
 from semraft.runs.directory import ENVIRONMENT, VERDICT, write_text
@@ -41,6 +43,12 @@ class Verdict:
         """Return the symptoms that have one of these names."""
         return [symptom for symptom in self.symptoms if symptom.name in names]
 
+    @property
+    def collapse(self) -> Finding | None:
+        """The rounded softmax, if the upsampling is saturated and no other cause of that ranks higher."""
+        leading = next((found for found in self.causes if found.name in (COLLAPSE, *SATURATING)), None)
+        return leading if leading and leading.name == COLLAPSE and self.symptoms_named(SATURATED) else None
+
     def to_json(self) -> dict[str, Any]:
         """Return the content of verdict.json."""
         content = asdict(self)
@@ -60,7 +68,7 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
     # A rise that lasted to the end of a cycle says nothing about the extension that follows it.
     found = [one if one.first_step > begin else replace(one, is_lasting_rise=False) for one in found]
     # These read the whole run, because an extension can beat zero flow after the first cycle.
-    found += [*oversized_updates(record), *no_better_than_zero(record)]
+    found += [*oversized_updates(record), *no_better_than_zero(record), *saturated_upsampling(record)]
     symptoms = tuple(sorted(found, key=by_step))
     broken = (
         Finding(name, check.first_step, check.text)
@@ -71,7 +79,7 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
     causes = (*sorted(broken, key=by_step), *sorted(heavy_term(record), key=by_step)) or symptoms
     # Oversized updates come first, because they also violate invariants from some later step on.
     oversized = [symptom for symptom in symptoms if symptom.name == "oversized-updates"]
-    causes = _settle_collapse(tuple(dict.fromkeys([*oversized, *causes])))
+    causes = _place_collapse(record, tuple(dict.fromkeys([*oversized, *causes])), symptoms)
     state: State = "worse" if causes else "healthy"
     if any(symptom.name == "non-finite" for symptom in symptoms):
         state = "diverged"
@@ -81,18 +89,24 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
     return Verdict(state=state, first_step=first_step, causes=causes, symptoms=symptoms)
 
 
-def _settle_collapse(causes: tuple[Finding, ...]) -> tuple[Finding, ...]:
-    """Keep either a collapse of the upsampling or the causes that compete with it.
-
-    Large updates and a dominant term can saturate the mask too, and are the cause if they came first.
-    Otherwise the terms are cleared, because V1 is biased by design and a smaller weight is not the remedy.
-    """
+def _place_collapse(
+    record: Record, causes: tuple[Finding, ...], symptoms: tuple[Finding, ...]
+) -> tuple[Finding, ...]:
+    """Rank the rounded softmax among the other causes, by what it can explain."""
     collapse = next((found for found in causes if found.name == COLLAPSE), None)
     if collapse is None:
         return causes
-    if any(found.name in SATURATING and found.first_step <= collapse.first_step for found in causes):
-        return tuple(found for found in causes if found is not collapse)
-    return tuple(found for found in causes if not found.term)
+    others = tuple(found for found in causes if found is not collapse)
+    rival_step = min((found.first_step for found in others if found.name in SATURATING), default=math.inf)
+    if rival_step <= collapse.first_step:
+        return others
+    saturated_step = next((found.first_step for found in symptoms if found.name == SATURATED), math.inf)
+    if rival_step < saturated_step or is_harmless_runaway(record, COLLAPSE):
+        return (*(others or symptoms), collapse)
+    if saturated_step == math.inf:
+        return causes
+    # V1 is biased by design, and a smaller weight is not the remedy.
+    return tuple(found for found in causes if found.name != "term-biased")
 
 
 def write_verdict(run: Path, verdict: Verdict, rollbacks: Sequence[str] = ()) -> None:

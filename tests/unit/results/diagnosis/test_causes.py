@@ -56,6 +56,10 @@ def again(options: str, suffix: str) -> str:
         ("hard-batches", CONFIG, again("--seed 1", "seed1")),
         ("no-flow-truth", FILES, "semraft data check /d --dataset viper"),
         ("too-few-refinements", CONFIG, again("--num-updates 24", "refinements-24")),
+        ("too-few-refinements", replace(CONFIG, num_updates=24), again("--num-updates 48", "refinements-48")),
+        ("upsampling-collapse", HALF, "semraft diagnose runs/a/checkpoints"),
+        ("initial-weights", replace(CONFIG, model=ModelConfig(weights="a.pth")), "semraft diagnose a.pth"),
+        ("initial-weights", replace(CONFIG, altered=("unscaled-mask",)), again("--altered", "scaled-mask")),
     ],
 )
 def test_an_experiment_changes_the_setting_of_its_cause(name: str, config: RunConfig, expected: str) -> None:

@@ -57,7 +57,8 @@ NUMBERS = {
     "normalization": ["1.000"],
     "no-flow-truth": ["25.0%"],
     "batch-norm": ["12.5"],
-    "upsampling-collapse": ["0.45"],
+    "upsampling-collapse": [],
+    "initial-weights": ["0.45"],
 }
 """The numbers that the text of each check must state, in order."""
 FROZEN = replace(CONFIG, model=ModelConfig(batch_norm="freeze"))

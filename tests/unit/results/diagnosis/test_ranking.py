@@ -290,12 +290,15 @@ def test_every_experiment_is_a_command_that_works(
         ("training.loop.train", None),
         ("evaluation.evaluate_command.score", {}),
         ("evaluation.evaluate_command.table", ""),
+        ("cli.diagnose_checkpoints.diagnose_checkpoints", ([], {})),
         ("data.open_dataset", None),
         ("data.checks.check.check_dataset", SimpleNamespace(sound=True, bad_ids=())),
         ("data.checks.check.as_text", ""),
     ):
         monkeypatch.setattr(f"semraft.{name}", noted(name, result))
     run = write_run(tmp_path / "my run", config=config, pulses=pulse(), healths=health(), metrics=HEALTHY)
+    (run / "checkpoints").mkdir()
+    (run / "checkpoints" / "last.pt").touch()
     found = diagnose(run)
     assert len(found.causes) >= 18
     for cause in found.causes:

@@ -71,5 +71,13 @@ def test_the_settings_that_a_rollback_changes(
     assert "130" in found.text()
 
 
+def test_a_dead_term_does_not_discard_a_run_after_its_last_step() -> None:
+    config = replace(CONFIG, optim=replace(CONFIG.optim, steps=10))
+    dead = wrong(1, "matching", "dead-term")
+    verdict = Verdict(state="worse", first_step=1, causes=(dead,), symptoms=(dead,))
+    assert acted_on(config, verdict) == dead
+    assert acted_on(config, verdict, is_last_step=True) is None
+
+
 def test_a_checkpoint_of_the_first_bad_step_is_not_sound() -> None:
     assert plan(CONFIG, wrong(100), seen_at=130, sound=(100, 120)) is None

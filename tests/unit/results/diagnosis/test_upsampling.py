@@ -1,4 +1,4 @@
-"""A runaway of the upsampling's logits is named, and no other cause is blamed for its collapse."""
+"""In the record of a run, rising logits, saturated weights and their cause are kept apart."""
 
 import json
 import math
@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from semraft.config import LossConfig, TermConfig
+from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.diagnosis.ranking import ranked_causes
 from semraft.results.diagnosis.record import until_step
 from semraft.results.diagnosis.rollback import acted_on
@@ -15,11 +16,13 @@ from semraft.results.diagnosis.verdict import judge
 from semraft.results.report.report import write_report
 from tests.unit.results.analysis.fake_runs import make_run
 from tests.unit.results.analysis.page import Page
-from tests.unit.results.diagnosis.made_runs import CONFIG, ONSET, health, made, pulse, set_from
+from tests.unit.results.diagnosis.made_runs import CONFIG, ONSET, health, made, pulse, set_from, write_run
 
 NAME = "upsampling-collapse"
 WITH_V1 = replace(CONFIG, loss=LossConfig(terms=(TermConfig(name="semantic-v1"),)), altered=("half-softmax",))
 BIASED = {"share_pct_semantic-v1": 30.0, "floor_semantic-v1": 0.2, "value_semantic-v1": 0.1}
+HEAVY = {"share_pct_semantic-v1": 90.0, "floor_semantic-v1": 0.2, "value_semantic-v1": 0.002}
+LONG = replace(WITH_V1, optim=replace(CONFIG.optim, steps=1000), when_worse="drop-term")
 
 
 def runaway(step):
@@ -45,10 +48,10 @@ def collapsed_record(config=WITH_V1):
 
 
 def test_a_runaway_is_named_with_its_remedy_before_the_error_rises():
-    (cause,) = judge(until_step(collapsed_record(), ONSET - 10)).causes
-    assert cause.name == NAME
+    bias, cause = judge(until_step(collapsed_record(), ONSET - 10)).causes
+    assert (bias.name, cause.name) == ("term-biased", NAME)
     assert "not collapsed" in cause.evidence
-    assert "float32" in cause.evidence
+    assert "remove --altered half-softmax" in cause.evidence
 
 
 def test_a_collapse_blames_neither_the_term_nor_the_rate():
@@ -58,14 +61,13 @@ def test_a_collapse_blames_neither_the_term_nor_the_rate():
     assert verdict.symptoms_named("worsening")
     (likely,) = (cause for cause in ranked_causes(record, verdict, Path("run")) if cause.evidence_for)
     assert likely.name == NAME
-    assert "--precision float32 --altered --output" in likely.experiment
+    assert "run --altered --output" in likely.experiment
 
 
 def test_a_long_run_is_stopped_only_once_its_error_has_risen():
-    config = replace(WITH_V1, optim=replace(CONFIG.optim, steps=1000), when_worse="drop-term")
-    record = collapsed_record(config)
-    assert acted_on(config, judge(until_step(record, ONSET - 10))) is None
-    cause = acted_on(config, judge(record))
+    record = collapsed_record(LONG)
+    assert acted_on(LONG, judge(until_step(record, ONSET - 10))) is None
+    cause = acted_on(LONG, judge(record))
     assert (cause.name, cause.term) == (NAME, "")
 
 
@@ -75,24 +77,84 @@ def test_a_long_run_is_stopped_only_once_its_error_has_risen():
         pytest.param(lambda step: 500.0 + step % 7, 2.0, id="large"),
         pytest.param(lambda step: 0.05 * step, 2.0, id="growing slowly"),
         pytest.param(lambda step: -runaway(step), 2.0, id="falling"),
+        pytest.param(lambda step: runaway(step) / 10 - 3, 4.0, id="returning to zero"),
         pytest.param(lambda step: 5.0 * (step > ONSET), 40.0, id="small beside the top logit"),
     ],
 )
 def test_other_logits_are_no_finding(mean_logit, spread):
-    assert judge(made(with_logits(pulse(), mean_logit, spread=spread))).state == "healthy"
+    assert judge(made(with_logits(pulse(), mean_logit, spread=spread), config=WITH_V1)).state == "healthy"
 
 
-def test_weights_that_were_collapsed_from_the_start_are_named():
-    (cause,) = judge(made(with_logits(pulse(), lambda step: 900.0, collapse_step=0))).causes
-    assert cause.name == NAME
+def likely_causes(record):
+    return [cause.name for cause in ranked_causes(record, judge(record), Path("run")) if cause.evidence_for]
+
+
+@pytest.mark.parametrize("config", [WITH_V1, LONG], ids=["short", "long"])
+@pytest.mark.parametrize("collapse_step", [math.inf, 100])
+def test_a_runaway_does_not_hide_a_heavy_term(config, collapse_step):
+    lines = with_logits(pulse({"epe_px": 2.0, "first_epe_px": 2.0}), runaway, collapse_step)
+    record = made(lines, set_from(health(), **HEAVY), config)
+    assert [cause.name for cause in judge(record).causes] == ["term-too-heavy", NAME]
+    assert likely_causes(record)[0] == "term-too-heavy"
+    assert acted_on(config, judge(record)).term == "semantic-v1"
+
+
+def test_a_harmless_runaway_does_not_explain_a_rising_error():
+    lines = with_logits(pulse({"epe_px": 2.0, "first_epe_px": 2.0, "gradient_norm": 5.0}), runaway)
+    record = made(lines, health(moved=3.0), LONG)
+    assert likely_causes(record)[0] == "rate-too-high"
+    assert acted_on(LONG, judge(record)).name == "worsening"
+
+
+PLUGIN = {"plugins": [{"name": "mine.py", "sha256": "0", "parts": ["architecture mine"]}]}
+EDIT = {"edits": [{"after_step": 0, "files": {"models/update.py": "0"}}]}
+
+
+@pytest.mark.parametrize(
+    ("environment", "precision", "is_named"),
+    [({}, "float16", False), (PLUGIN, "float32", False), (PLUGIN, "bfloat16", True), (EDIT, "float16", True)],
+)
+def test_only_a_softmax_that_can_have_been_rounded_is_named(tmp_path, environment, precision, is_named):
+    config = replace(CONFIG, precision=precision)
+    run = write_run(tmp_path / "run", config=config, pulses=with_logits(pulse(), runaway, ONSET))
+    (run / "environment.json").write_text(json.dumps(environment), "utf-8")
+    found = diagnose(run)
+    (likely,) = found.likely
+    assert found.first_symptom.name == "saturated-upsampling"
+    assert (likely.name == NAME) == is_named
+    assert ("--precision float32" in likely.experiment) == is_named
+    assert any("mean logit rose" in note for note in found.notes) != is_named
+
+
+@pytest.mark.parametrize("last_step", [2, 120])
+def test_a_saturation_from_the_start_is_attributed_to_the_initial_weights(last_step):
+    lines = with_logits(pulse()[:last_step], lambda step: 900.0, collapse_step=0)
+    verdict = judge(made(lines, config=WITH_V1))
+    assert [(cause.name, cause.first_step) for cause in verdict.causes] == [("initial-weights", 1)]
+    assert acted_on(WITH_V1, verdict) is None
+
+
+def test_initial_weights_that_recover_are_not_blamed_for_a_later_collapse():
+    lines = with_logits(pulse(), runaway, ONSET)
+    lines[:8] = set_from(lines[:8], 0, upsampling_top_weight=0.95)
+    assert judge(made(lines[:20], config=WITH_V1)).state == "healthy"
+    assert likely_causes(made(lines, config=WITH_V1)) == [NAME]
 
 
 def test_weights_that_saturate_while_the_logits_fall_are_not_blamed_on_the_softmax():
-    assert not judge(made(with_logits(pulse(), lambda step: -runaway(step), ONSET))).causes
+    record = made(with_logits(pulse(), lambda step: -runaway(step), ONSET), config=WITH_V1)
+    assert likely_causes(record) == ["rate-too-high"]
+
+
+@pytest.mark.parametrize(("step", "is_noted"), [(20, False), (900, True)])
+def test_flat_weights_get_a_note_after_the_start(tmp_path, step, is_noted):
+    line = pulse()[0] | {"step": step, "upsampling_top_weight": 0.12}
+    found = diagnose(write_run(tmp_path / "run", config=LONG, pulses=[line]))
+    assert any("flat" in note for note in found.notes) == is_noted
 
 
 def test_a_wrong_learning_rate_that_came_first_keeps_the_blame():
-    record = made(with_logits(pulse({"rate_ratio": 30.0}, onset=20), runaway, ONSET))
+    record = made(with_logits(pulse({"rate_ratio": 30.0}, onset=20), runaway, ONSET), config=WITH_V1)
     verdict = judge(record)
     assert [cause.name for cause in verdict.causes] == ["learning-rate"]
     (cause,) = (cause for cause in ranked_causes(record, verdict, Path("run")) if cause.name == NAME)
@@ -111,7 +173,7 @@ def test_the_report_draws_the_logits_below_the_error_if_they_ran_away(tmp_path, 
     lines = with_logits(pulse(), runaway, ONSET)
     (run / "pulse.jsonl").write_text("".join(f"{json.dumps(line)}\n" for line in lines), "utf-8")
     if is_named:
-        (run / "verdict.json").write_text(json.dumps(judge(made(lines)).to_json()), "utf-8")
+        (run / "verdict.json").write_text(json.dumps(judge(made(lines, config=WITH_V1)).to_json()), "utf-8")
     write_report([run], tmp_path / "report.html")
     tags = Page((tmp_path / "report.html").read_text("utf-8")).tags
     error, second, *_ = (tag for _, tag in tags if "data-chart" in tag)
