@@ -1,46 +1,51 @@
-"""The output of `semraft diagnose` for checkpoints, which have no record of their training."""
+"""The output of `semraft diagnose` for checkpoints."""
 
-import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict
-from json import dumps
 from pathlib import Path
+from typing import Any
 
 from semraft.data.files.pictures import read_image
-from semraft.evaluation.upsampling import Upsampling, measure_upsampling, synthetic_pairs
-from semraft.models.weights import load_model
-from semraft.results.diagnosis.upsampling import COLLAPSE, COLLAPSED_WEIGHT, REMEDY
+from semraft.evaluation.checkpoint_diagnosis import CheckpointDiagnosis, judge_checkpoints, measure_checkpoint
+from semraft.evaluation.upsampling import MAX_SIZE, synthetic_pairs
+from semraft.models.state_dicts import shorten
+from semraft.results.diagnosis import upsampling as rule
 from semraft.results.report.text_layout import align, wrap
 from semraft.sample import Image
+from semraft.system.quoting import shell_command
 
-COLUMNS = ("checkpoint", "top logit", "mean logit", "top weight", "finding")
+COLUMNS = ("checkpoint", "top logit", "mean logit", "top weight", "finding", "step")
+STATES = {
+    rule.RISING: "The mean logit has run away since an earlier checkpoint. This precedes a collapse, but "
+    "does no harm until the weights sharpen.",
+    rule.SATURATED: "One of nine neighbors gets nearly all the weight, so the flow consists of blocks.",
+    rule.FLAT: "All nine neighbors get nearly the same weight, so the flow consists of blocks.",
+}
+CAUSES = {
+    rule.COLLAPSE: "A softmax in half precision drives the mean logit up (docs/divergence.md). If the "
+    f"training code has one, go back to an earlier checkpoint and {rule.REMEDY}. If its softmax is already "
+    "in float32, this is not the cause.",
+    rule.HIGH_RATE: "Large updates saturate the weights in any precision. Train again from an earlier "
+    "checkpoint, with a lower learning rate.",
+    rule.INITIAL_WEIGHTS: "The run began with saturated weights. Start it from other weights.",
+    rule.UNTRAINED_MASK: "The mask head has not learned. It is new, was left out when weights were loaded, "
+    "or gets no gradient.",
+}
 
 
-def diagnose_checkpoints(checkpoints: Sequence[str], images: tuple[Path, Path] | None, json: bool) -> int:
-    """Print the figures of each checkpoint's upsampling. An unusable one is skipped, with exit code 1."""
+def diagnose_checkpoints(
+    names: Sequence[str], images: tuple[Path, Path] | None
+) -> tuple[list[CheckpointDiagnosis], dict[str, str]]:
+    """Return the diagnoses of the usable checkpoints, and the reason why each other one is unusable."""
     pairs = synthetic_pairs() if images is None else [_read_pair(*images)]
-    measured: dict[str, Upsampling | None] = {}
+    measured = []
     unreadable = {}
-    for name in checkpoints:
+    for name in names:
         try:
-            measured[name] = measure_upsampling(load_model(name), pairs)
+            measured.append(measure_checkpoint(name, pairs))
         except (ValueError, OSError) as error:
             unreadable[name] = str(error) if name in str(error) else f"{name}: {error}"
-            if len(checkpoints) == 1:
-                raise ValueError(unreadable[name]) from error
-            print(f"! skipped {unreadable[name]}", file=sys.stderr)
-    if json:
-        rows = [
-            {"checkpoint": name, "upsampling": found and asdict(found), "causes": _causes(found)}
-            for name, found in measured.items()
-        ]
-        print(dumps({"checkpoints": rows, "unreadable": unreadable}, indent=2))
-    elif measured:
-        source = f"{len(pairs)} synthetic pairs" if images is None else f"{images[0]} and {images[1]}"
-        print(f"The convex upsampling on {source}, as means over the pixels:\n")
-        print(align([COLUMNS, *(_cells(name, found) for name, found in measured.items())]))
-        print(f"\n{wrap(_conclusion(measured))}")
-    return 1 if unreadable else 0
+    return list(judge_checkpoints(measured)), unreadable
 
 
 def _read_pair(first: Path, second: Path) -> tuple[Image, Image]:
@@ -50,31 +55,64 @@ def _read_pair(first: Path, second: Path) -> tuple[Image, Image]:
     return image1, image2
 
 
-def _causes(found: Upsampling | None) -> list[str]:
-    return [COLLAPSE] if found and found.is_collapsed else []
+def as_json(found: CheckpointDiagnosis) -> dict[str, Any]:
+    """Return the entry of a checkpoint in the output of `--json`."""
+    return {
+        "checkpoint": found.checkpoint.name,
+        "upsampling": found.upsampling and asdict(found.upsampling),
+        "causes": list(found.causes),
+        "findings": list(found.states),
+        "step": found.checkpoint.step,
+        "left_out": list(found.left_out),
+    }
 
 
-def _cells(name: str, found: Upsampling | None) -> tuple[str, ...]:
-    if found is None:
-        return name, "-", "-", "-", "not measured"
-    figures = (f"{found.top_logit:.1f}", f"{found.mean_logit:.1f}", f"{found.top_weight:.2f}")
-    return name, *figures, COLLAPSE if found.is_collapsed else "none"
+def as_text(diagnoses: Sequence[CheckpointDiagnosis], images: tuple[Path, Path] | None) -> str:
+    """Format a table of the checkpoints, and explain its findings and their possible causes."""
+    source = "synthetic pairs"
+    if images is not None:
+        source = f"{images[0]} and {images[1]} (at most their central {MAX_SIZE[0]} x {MAX_SIZE[1]} pixels)"
+    title = wrap(f"The convex upsampling on {source}, as means over the pixels:")
+    table = align([COLUMNS, *map(_cells, diagnoses)])
+    return "\n\n".join([title, table, *_explain_findings(diagnoses), *map(wrap, _list_limits(diagnoses))])
 
 
-def _conclusion(measured: Mapping[str, Upsampling | None]) -> str:
-    known = [found for found in measured.values() if found]
-    sentences = []
-    if any(found.is_collapsed for found in known):
-        sentences.append(
-            "In a collapsed upsampling, one of nine neighbors gets nearly all the weight, so the flow "
-            "consists of blocks. A softmax in half precision can cause this (docs/divergence.md). Train "
-            f"again from an earlier checkpoint, and {REMEDY}."
+def _cells(found: CheckpointDiagnosis) -> tuple[str, ...]:
+    step = "-" if found.checkpoint.step is None else str(found.checkpoint.step)
+    if (measured := found.upsampling) is None:
+        return found.checkpoint.name, "-", "-", "-", "not measured", step
+    figures = (f"{measured.top_logit:.1f}", f"{measured.mean_logit:.1f}", f"{measured.top_weight:.2f}")
+    return found.checkpoint.name, *figures, ", ".join(found.states) or "none", step
+
+
+def _explain_findings(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]:
+    if states := [state for state in STATES if any(state in found.states for found in diagnoses)]:
+        yield "\n".join(wrap(f"{state}: {STATES[state]}") for state in states)
+    elif any(found.upsampling for found in diagnoses):
+        yield "The measured weights are neither saturated nor flat."
+    by_causes: dict[tuple[tuple[str, ...], Path | None], list[str]] = {}
+    for found in diagnoses:
+        if found.causes:
+            key = (tuple(found.causes), found.checkpoint.run)
+            by_causes.setdefault(key, []).append(found.checkpoint.name)
+    for (causes, run), (name, *others) in by_causes.items():
+        lines = [f"Possible causes for {name}" + (f" and {len(others)} more:" if others else ":")]
+        lines += [wrap(f"{cause}: {CAUSES[cause]}", "  - ") for cause in causes]
+        if run:
+            lines.append(f"The run's records show more: {shell_command('semraft', 'diagnose', run)}")
+        yield "\n".join(lines)
+
+
+def _list_limits(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]:
+    if alone := [found.checkpoint.name for found in diagnoses if found.upsampling and not found.is_in_series]:
+        yield (
+            f"Not checked for rising logits: {shorten(alone, 3)}. That needs several checkpoints of one "
+            "training run, whose names differ only in their step."
         )
-    elif known:
-        sentences.append(
-            f"No top weight is above {COLLAPSED_WEIGHT:g}, so there is no collapse. The size of the logits "
-            "alone is no finding, but logits that multiply between checkpoints can precede one."
+    if left_out := {name for found in diagnoses for name in found.left_out}:
+        yield (
+            f"These tensors were left out, so the figures hold only if the flow does not depend on them: "
+            f"{shorten(left_out)}."
         )
-    if len(known) < len(measured):
-        sentences.append("A network without RAFT's convex upsampling, such as RAFT small, is not measured.")
-    return " ".join(sentences)
+    if not all(found.upsampling for found in diagnoses):
+        yield "A network without RAFT's convex upsampling, such as RAFT small, is not measured."

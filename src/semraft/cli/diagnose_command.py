@@ -1,6 +1,7 @@
 """The command `semraft diagnose`."""
 
 import sys
+from dataclasses import dataclass, field
 from json import dumps
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -11,8 +12,10 @@ from tyro.conf import Positional
 from semraft.cli import fast_imports
 from semraft.cli.options import Json
 from semraft.outputs.checks import require_writable_text
+from semraft.storage.paths import expand_home
 
 if TYPE_CHECKING:
+    from semraft.cli.diagnose_paths import Targets
     from semraft.results.diagnosis.diagnose import Diagnosis
 
 
@@ -27,57 +30,73 @@ def diagnose(
 ) -> int:
     """Report whether a run is healthy. If it is not, show the likely cause and a command that tests it.
 
-    Checkpoints from any training code are checked for a collapse of their upsampling.
+    In checkpoints of RAFT and SEA-RAFT, also from other training code, the upsampling is checked.
 
     Args:
-        paths: A run folder, finished or not, or one or more checkpoints. For a study or a folder of runs, one
-            line per run is printed.
+        paths: Runs, finished or not, studies, files of weights, or folders of these. Several runs get one
+            line each, and the checkpoints of one training run are compared in the order of their steps.
         against: A healthy run to compare with, ideally with the same seed.
         out: The HTML page to write. Default: RUN/diagnosis.html.
         checks: Also list the causes that were ruled out and the causes that could not be checked.
         images: Two frames on which the checkpoints are measured. Default: synthetic frames.
     """
+    from semraft.cli.diagnose_paths import find_targets
+
     if not paths:
         raise ValueError("pass the folder of a run, or one or more checkpoints")
-    if len(paths) > 1 or _names_weights(paths[0]):
-        if against or out or checks:
-            raise ValueError("--against, --out and --checks need the folder of one run: remove them")
-        with fast_imports():
-            from semraft.cli.diagnose_checkpoints import diagnose_checkpoints
-        return diagnose_checkpoints(paths, images, json)
-    if images is not None:
-        raise ValueError(f"--images is for checkpoints: pass a file of {Path(paths[0], 'checkpoints')}")
-    return _diagnose_runs(Path(paths[0]), against, out, json, checks)
-
-
-def _names_weights(name: str) -> bool:
-    """Return whether an argument is a file, or a name that `semraft weights` lists and that no folder has."""
-    from semraft.shipped import shipped_names
-    from semraft.shipped.public import find_downloadable
-
-    if Path(name).exists():
-        return not Path(name).is_dir()
-    return name in shipped_names() or find_downloadable(name) is not None
-
-
-def _diagnose_runs(run: Path, against: Path | None, out: Path | None, json: bool, checks: bool) -> int:
-    """Diagnose a run, or every run of a folder."""
-    from semraft.results.report.diagnosis_section import as_text
-    from semraft.runs.find import find_runs
-
     if out is not None:
         require_writable_text(out)
-    runs = find_runs(run)
-    if runs != [run]:
-        if out is not None:
-            raise ValueError(f"--out writes a single page, but {run} is a folder of runs: pass a single run")
-        return _diagnose_all(run, runs, against, json, checks)
+    targets = find_targets(paths)
+    only = Path(expand_home(paths[0])) if len(paths) == 1 else None
+    if images is not None and only is None:  # Frames ask for the last checkpoint of each run that is named.
+        targets.checkpoints += [name for name in paths if Path(expand_home(name)) in targets.runs]
+    if images is not None and not targets.checkpoints:
+        raise ValueError(
+            f"--images is for checkpoints: pass {targets.runs[0] / 'checkpoints'} or a file in it"
+        )
+    if not targets.runs and (against or out or checks):
+        raise ValueError("--against, --out and --checks need the folder of a run: remove them")
+    if only is not None and targets.runs == [only]:
+        _print_run(only, against, out, json, checks)
+        return 0
+    if out is not None:
+        named = f"{only} is a folder of runs" if only else "there are several paths"
+        raise ValueError(f"--out writes a single page, but {named}: pass a single run")
+    output = _Output(unreadable=dict(targets.missing))
+    if targets.runs:
+        _add_runs(output, only, targets.runs, against, checks)
+    if targets.checkpoints:
+        _add_checkpoints(output, targets, images)
+    output.show(json)
+    return 1 if output.unreadable.keys() - targets.beside_runs else 0
+
+
+@dataclass(kw_only=True, slots=True)
+class _Output:
+    """The results for several runs and checkpoints, as text and as JSON."""
+
+    unreadable: dict[str, str]
+    """The reason why each skipped path is unusable."""
+    blocks: list[str] = field(default_factory=list)
+    entries: dict[str, Any] = field(default_factory=dict)
+
+    def show(self, json: bool) -> None:
+        for reason in self.unreadable.values():
+            print(f"! skipped: {reason}", file=sys.stderr)
+        if json:
+            print(dumps(self.entries | {"unreadable": self.unreadable}, indent=2))
+        elif self.blocks:
+            print("\n\n".join(self.blocks))
+
+
+def _print_run(run: Path, against: Path | None, out: Path | None, json: bool, checks: bool) -> None:
+    from semraft.results.report.diagnosis_section import as_text
+
     found, page = _diagnose_one(run, against, out)
     if json:
         print(dumps(_as_json(found, page), indent=2))
     else:
         print(f"{as_text(found, checks)}\n\npage: {page.resolve()}")
-    return 0
 
 
 def _diagnose_one(run: Path, against: Path | None, out: Path | None = None) -> tuple["Diagnosis", Path]:
@@ -91,28 +110,40 @@ def _diagnose_one(run: Path, against: Path | None, out: Path | None = None) -> t
     return found, page
 
 
-def _diagnose_all(folder: Path, runs: list[Path], against: Path | None, json: bool, checks: bool) -> int:
-    """Diagnose every run of a folder. A corrupt run is reported and skipped, and the exit code is then 1."""
+def _add_runs(
+    output: _Output, folder: Path | None, runs: list[Path], against: Path | None, checks: bool
+) -> None:
+    """Diagnose several runs. A corrupt run is skipped."""
     from semraft.results.diagnosis.record import read_record
     from semraft.results.report.diagnosis_section import as_text, overview
     from semraft.storage.records import DamagedFile
 
     if against is not None:
         read_record(against)  # A wrong --against is one error, not one per run.
-    results, unreadable = [], {}
+    results = []
     for run in runs:
         try:
             results.append(_diagnose_one(run, against))
         except DamagedFile as error:
-            unreadable[str(run)] = str(error)
-            print(f"! {run} was skipped: {error}", file=sys.stderr)
+            output.unreadable[str(run)] = str(error)
     diagnoses = [found for found, _ in results]
-    if json:
-        print(dumps({"runs": [_as_json(*result) for result in results], "unreadable": unreadable}, indent=2))
-    else:
-        details = [as_text(found, checks) for found in diagnoses] if checks else []
-        print("\n\n".join([*details, overview(folder, diagnoses)]))
-    return 1 if unreadable else 0
+    output.entries["runs"] = [_as_json(*result) for result in results]
+    output.blocks += [as_text(found, checks) for found in diagnoses] if checks else []
+    output.blocks.append(overview(folder, diagnoses))
+
+
+def _add_checkpoints(output: _Output, targets: "Targets", images: tuple[Path, Path] | None) -> None:
+    """Diagnose the checkpoints. An unusable one is skipped, unless nothing else was asked for."""
+    with fast_imports():
+        from semraft.cli.diagnose_checkpoints import as_json, as_text, diagnose_checkpoints
+
+    diagnoses, unreadable = diagnose_checkpoints(targets.checkpoints, images)
+    if unreadable and len(targets.checkpoints) == 1 and not (targets.runs or targets.missing):
+        raise ValueError(unreadable[targets.checkpoints[0]])
+    output.unreadable |= unreadable
+    output.entries["checkpoints"] = [as_json(found) for found in diagnoses]
+    if diagnoses:
+        output.blocks.append(as_text(diagnoses, images))
 
 
 def _as_json(found: "Diagnosis", page: Path) -> dict[str, Any]:

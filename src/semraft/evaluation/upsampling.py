@@ -1,4 +1,4 @@
-"""Measurement of the convex upsampling of any checkpoint, which shows whether it has collapsed."""
+"""Measurement of the convex upsampling of any checkpoint."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -13,11 +13,13 @@ from semraft.models.kernel_choice import use_kernels
 from semraft.models.network import FlowNetwork
 from semraft.models.update import MaskHead
 from semraft.ops.upsampling_stats import sample_logits, upsampling_statistics
-from semraft.results.diagnosis.upsampling import COLLAPSED_WEIGHT, MEAN_LOGIT, TOP_LOGIT, TOP_WEIGHT
+from semraft.results.diagnosis.upsampling import MEAN_LOGIT, TOP_LOGIT, TOP_WEIGHT
 from semraft.sample import Image
 
 SYNTHETIC_SIZE = (192, 384)
 SYNTHETIC_PAIRS = 3
+MAX_SIZE = (384, 640)
+"""Larger frames are cropped, because the correlation volume grows with the square of their area."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -27,11 +29,6 @@ class Upsampling:
     top_logit: float
     mean_logit: float
     top_weight: float
-
-    @property
-    def is_collapsed(self) -> bool:
-        """Whether one neighbor gets nearly all the weight. Large logits alone are no collapse."""
-        return self.top_weight > COLLAPSED_WEIGHT
 
 
 def synthetic_pairs() -> list[tuple[Image, Image]]:
@@ -55,10 +52,18 @@ def measure_upsampling(model: FlowNetwork, pairs: Sequence[tuple[Image, Image]])
     # Compiling the kernels would take longer than these few passes.
     with hook, use_kernels("plain"):
         for pair in pairs:
-            image1, image2 = (torch.tensor(np.moveaxis(image, -1, 0)[None]).float() for image in pair)
+            image1, image2 = map(_crop_center, pair)
             model.eval()(image1, image2, keep="last")
     logits = torch.cat(samples, dim=1)
     if not logits.isfinite().all():
         raise ValueError("the logits of its upsampling are not finite: use an earlier checkpoint")
     found = {name: value.item() for name, value in upsampling_statistics(logits).items()}
     return Upsampling(top_logit=found[TOP_LOGIT], mean_logit=found[MEAN_LOGIT], top_weight=found[TOP_WEIGHT])
+
+
+def _crop_center(image: Image) -> Tensor:
+    """Return at most MAX_SIZE pixels from the center of an image, as a batch."""
+    height, width = MAX_SIZE
+    top = max(0, (image.shape[0] - height) // 2)
+    left = max(0, (image.shape[1] - width) // 2)
+    return torch.tensor(np.moveaxis(image[top : top + height, left : left + width], -1, 0)[None]).float()

@@ -1,15 +1,18 @@
-"""`semraft diagnose` finds a collapsed upsampling in the checkpoints of other training code."""
+"""`semraft diagnose` reads each path by what it holds, and checks the upsampling of checkpoints."""
 
 import json
 from pathlib import Path
 
+import numpy as np
 import pytest
 import torch
 from PIL import Image
+from safetensors.torch import save_file
 
 from semraft.cli.main import run
 from semraft.evaluation import upsampling
 from semraft.models.layouts import build_empty_model, revert
+from tests.unit.results.diagnosis.made_runs import pulse, write_run
 
 
 @pytest.fixture(autouse=True)
@@ -25,6 +28,7 @@ def save(name, arch="tiny", shift=0.0, lead=0.0):
     last = model.mask_head.layers[-1].requires_grad_(False)
     last.weight.zero_()
     last.bias.fill_(4 * shift)[:64] += 4 * lead
+    Path(name).parent.mkdir(parents=True, exist_ok=True)
     if arch == "tiny":
         torch.save({"semraft": 1, "arch": arch, "model": model.state_dict()}, name)
     else:
@@ -38,7 +42,7 @@ def test_only_the_collapsed_checkpoint_of_a_series_is_named(capsys):
     files = save("50000_raft-viper.pth", "large", shift=900), save("60000_raft-viper.pth", "large", 900, 18)
     assert run(["diagnose", *files, "--json"]) == 0
     before, after = json.loads(capsys.readouterr().out)["checkpoints"]
-    assert before["causes"] == []
+    assert (before["findings"], before["causes"]) == (["flat-upsampling"], ["untrained-mask"])
     assert before["upsampling"] == pytest.approx({"top_logit": 900, "mean_logit": 900, "top_weight": 1 / 9})
     assert after["causes"] == ["upsampling-collapse"]
     assert after["upsampling"] == pytest.approx({"top_logit": 918, "mean_logit": 902, "top_weight": 1})
@@ -54,9 +58,9 @@ def test_large_logits_alone_are_not_called_a_collapse(capsys):
 def test_a_collapse_on_own_images_comes_with_its_remedy(capsys, rng):
     for name in ("1.png", "2.png"):
         Image.fromarray(rng.integers(0, 256, (67, 75, 3), dtype="uint8")).save(name)
-    assert run(["diagnose", save("a.pt", lead=20), "--images", "1.png", "2.png"]) == 0
+    assert run(["diagnose", save("a.pt", shift=50, lead=20), "--images", "1.png", "2.png"]) == 0
     printed = capsys.readouterr().out
-    assert all(text in printed for text in ("1.png", "upsampling-collapse", "mask.float()"))
+    assert all(text in printed for text in ("1.png", "upsampling-collapse", "mask.float()", "learning rate"))
 
 
 def test_a_network_without_a_mask_is_not_measured(capsys):
@@ -68,21 +72,79 @@ def test_a_corrupt_checkpoint_is_skipped_in_a_series(capsys):
     Path("cut.pth").write_bytes(Path(save("a.pt")).read_bytes()[:999])
     assert run(["diagnose", "cut.pth", "gone.pth", "a.pt"]) == 1
     printed = capsys.readouterr()
-    cut, gone = printed.err.splitlines()
+    gone, cut = printed.err.splitlines()
     assert "cut.pth" in cut
-    assert "gone.pth" in gone
+    assert "gone.pth does not exist" in gone
     assert "a.pt" in printed.out
+
+
+def diagnose(capsys, *paths):
+    assert run(["diagnose", *paths, "--json"]) == 0
+    return json.loads(capsys.readouterr().out)
+
+
+def test_a_folder_shows_a_runaway_in_the_order_of_its_steps(capsys):
+    for step, shift in {5000: 0.5, 20000: 12, 100000: 37}.items():
+        save(f"out/checkpoints/{step}_v1.pth", shift=shift, lead=2)
+    save("out/checkpoints/7000_base.pth", shift=90, lead=2)
+    Path("out/config.json").write_text('{"lr": 0.1}', "utf-8")
+    rows = diagnose(capsys, "out")["checkpoints"]
+    assert [row["step"] for row in rows] == [5000, 20000, 100000, None]
+    assert [row["findings"] for row in rows] == [[], ["rising-logits"], ["rising-logits"], []]
+
+
+def test_runs_and_files_are_diagnosed_by_their_kind(capsys):
+    write_run(Path("runs/good"), pulses=pulse())
+    write_run(Path("runs/bad"), pulses=pulse({"rate_ratio": 30.0}))
+    save("runs/bad/checkpoints/last.pt")
+    Path("runs/train.log").write_text("text", "utf-8")
+    Path("runs/snapshot").mkdir()
+    Path("runs/snapshot/config.json").write_text("{}", "utf-8")
+    state = build_empty_model("tiny").state_dict()
+    save_file({name: value.contiguous() for name, value in state.items()}, "runs/snapshot/model.safetensors")
+    for paths in (["runs"], sorted(map(str, Path("runs").iterdir()))):
+        found = diagnose(capsys, *paths)
+        assert [row["state"] for row in found["runs"]] == ["worse", "healthy"]
+        assert [Path(row["checkpoint"]).name for row in found["checkpoints"]] == ["model.safetensors"]
+
+
+def test_a_further_head_is_left_out_and_another_network_is_refused(capsys):
+    state = torch.load(save("a.pt", lead=20))["model"]
+    head = {f"seg_head.{layer}.weight": torch.zeros(2) for layer in range(4)}
+    torch.save({"model": state | head, "global_step": 70}, "joint.pth")
+    (row,) = diagnose(capsys, "joint.pth")["checkpoints"]
+    assert (row["left_out"], row["step"]) == (list(head), 70)
+    assert "saturated-upsampling" in row["findings"]
+    torch.save(state | head | {name: torch.zeros(2) for name in state if "gate" in name}, "other.pth")
+    assert run(["diagnose", "other.pth"]) == 2
+    error = capsys.readouterr().err
+    assert "cannot measure" in error
+    assert "--plugin" not in error
+
+
+def test_large_frames_are_measured_on_their_center(monkeypatch, rng):
+    monkeypatch.setattr(upsampling, "MAX_SIZE", (64, 72))
+    center = rng.integers(0, 256, (64, 72, 3), dtype="uint8")
+    frame = np.pad(center, ((8, 8), (20, 20), (0, 0)))
+    model = build_empty_model("tiny")
+    whole, cropped = (upsampling.measure_upsampling(model, [(image, image)]) for image in (frame, center))
+    assert whole == cropped
 
 
 @pytest.mark.parametrize(
     ("arguments", "named"),
     [
         (["a.pt", "--out", "page.html"], "--out"),
-        ([".", "--images", "1.png", "2.png"], "--images"),
+        (["run", "--images", "1.png", "2.png"], "--images"),
+        (["run", "a.pt", "--out", "page.html"], "--out"),
         ([], "run"),
+        (["runs/gone", "--checks"], "runs/gone does not exist"),
+        (["*.pth"], "pass the folder"),
+        (["run/config.json"], "neither a run nor"),
     ],
 )
-def test_options_of_the_other_form_are_refused(capsys, arguments, named):
+def test_wrong_paths_and_options_are_refused(capsys, arguments, named):
     save("a.pt")
+    write_run(Path("run"), pulses=pulse())
     assert run(["diagnose", *arguments]) == 2
     assert named in capsys.readouterr().err

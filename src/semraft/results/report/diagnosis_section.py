@@ -79,9 +79,9 @@ def _first_and_last(curves: Sequence[Curve]) -> str:
     return "; ".join(f"{first.y[at]:.3g} to {last.y[at]:.3g} at step {first.x[at]}" for at in ends)
 
 
-def overview(folder: Path, diagnoses: Sequence[Diagnosis]) -> str:
-    """Format the diagnoses of the runs in a folder, with one line per run."""
-    names = [found.run.relative_to(folder).as_posix() for found in diagnoses]
+def overview(folder: Path | None, diagnoses: Sequence[Diagnosis]) -> str:
+    """Format the diagnoses of several runs, with one line per run. Their names omit a common `folder`."""
+    names = [(found.run.relative_to(folder) if folder else found.run).as_posix() for found in diagnoses]
     width, lines = max(map(len, names), default=0), []
     for name, found in zip(names, diagnoses, strict=True):
         remark = ""
@@ -91,7 +91,8 @@ def overview(folder: Path, diagnoses: Sequence[Diagnosis]) -> str:
             remark = ", does not beat zero flow yet"
         lines.append(f"  {name:{width}}  {state_of(found)}{remark}")
     unhealthy = [found.run for found in diagnoses if found.verdict.state != "healthy"]
-    title = f"{folder}: {len(diagnoses) - len(unhealthy)} of {len(diagnoses)} runs are healthy"
+    count = f"{len(diagnoses) - len(unhealthy)} of {len(diagnoses)} runs are healthy"
+    title = f"{folder}: {count}" if folder else count
     details = [f"details: {shell_command('semraft', 'diagnose', run)}" for run in unhealthy[:1]]
     return "\n".join([title, *lines, *details])
 

@@ -1,0 +1,94 @@
+"""The diagnosis of checkpoints: the state of each one's upsampling, and its possible causes."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from semraft.evaluation.checkpoint_series import CheckpointFile, group_series, read_step
+from semraft.evaluation.upsampling import Upsampling, measure_upsampling
+from semraft.models.known_part import load_known_part
+from semraft.models.layouts import UnknownNetwork
+from semraft.models.tensor_files import read_tensors
+from semraft.results.diagnosis.record import Record, read_record, until_step
+from semraft.results.diagnosis.upsampling import INITIAL_WEIGHTS, UpsamplingCurve, find_causes, find_states
+from semraft.results.diagnosis.upsampling_checks import initial_weights, may_round
+from semraft.runs.find import resolve_checkpoint
+from semraft.sample import Image
+from semraft.shipped import weights_file
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CheckpointDiagnosis:
+    """The figures of a checkpoint's upsampling, and what they show."""
+
+    checkpoint: CheckpointFile
+    upsampling: Upsampling | None
+    """None if the network has no convex upsampling of semraft's."""
+    left_out: Sequence[str] = ()
+    """The tensors of the file that do not belong to the measured network."""
+    states: Sequence[str] = ()
+    causes: Sequence[str] = ()
+    is_in_series: bool = False
+    """Whether checkpoints of the same training run were measured at other steps."""
+
+
+def measure_checkpoint(name: str, pairs: Sequence[tuple[Image, Image]]) -> CheckpointDiagnosis:
+    """Load the weights of a path or a name, and measure their upsampling.
+
+    Raises:
+        ValueError: The weights cannot be loaded or measured.
+        OSError: The file cannot be read or downloaded.
+    """
+    file = resolve_checkpoint(weights_file(name))
+    content = read_tensors(file)
+    try:
+        model, left_out = load_known_part(content)
+    except UnknownNetwork as error:
+        raise ValueError(f"{error.reason}, so semraft cannot measure their upsampling") from error
+    checkpoint = CheckpointFile(name=name, file=file, arch=model.arch, step=read_step(content))
+    upsampling = measure_upsampling(model, pairs)
+    return CheckpointDiagnosis(checkpoint=checkpoint, upsampling=upsampling, left_out=left_out)
+
+
+def judge_checkpoints(measured: Sequence[CheckpointDiagnosis]) -> Iterator[CheckpointDiagnosis]:
+    """Order measured checkpoints by series and step, and judge each together with the earlier ones."""
+    by_name = {found.checkpoint.name: found for found in measured}
+    for series in group_series([found.checkpoint for found in measured]):
+        record = _read_run(series[0])
+        is_in_series = series[0].step != series[-1].step
+        so_far: dict[int, Upsampling] = {}
+        for checkpoint in series:
+            found = replace(by_name[checkpoint.name], checkpoint=checkpoint, is_in_series=is_in_series)
+            if found.upsampling is not None:
+                so_far[checkpoint.step or 0] = found.upsampling
+                curve = _make_curve(so_far)
+                found = replace(found, states=find_states(curve), causes=_find_causes(curve, record))
+            yield found
+
+
+def _read_run(checkpoint: CheckpointFile) -> Record | None:
+    if run := checkpoint.run:
+        with suppress(ValueError):  # A corrupt record rules out no cause.
+            return read_record(run)
+    return None
+
+
+def _make_curve(by_step: dict[int, Upsampling]) -> UpsamplingCurve:
+    return UpsamplingCurve(
+        steps=np.array(list(by_step), np.int64),
+        top_logit=np.array([found.top_logit for found in by_step.values()]),
+        mean_logit=np.array([found.mean_logit for found in by_step.values()]),
+        top_weight=np.array([found.top_weight for found in by_step.values()]),
+    )
+
+
+def _find_causes(curve: UpsamplingCurve, record: Record | None) -> list[str]:
+    """Name the possible causes. The record of the checkpoint's run, if there is one, narrows them down."""
+    if record is None:
+        return find_causes(curve, may_round=True)
+    start = initial_weights(until_step(record, int(curve.steps[-1]) or record.last_step))
+    if curve.is_saturated and start and start.first_step is not None:
+        return [INITIAL_WEIGHTS]
+    return find_causes(curve, may_round(record))

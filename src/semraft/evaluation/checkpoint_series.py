@@ -1,0 +1,102 @@
+"""The steps of checkpoints, and the series that the checkpoints of one training run form."""
+
+import re
+from collections.abc import Hashable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from torch import Tensor
+
+from semraft.runs.checkpoints import UNTRAINED, kept_checkpoints
+from semraft.runs.find import run_of
+from semraft.storage.paths import absolute_path
+
+STEP_KEYS = ("step", "global_step", "iteration", "iter")
+"""The entries in which training code stores the step."""
+NUMBER = re.compile(r"(\d+(?:\.\d+)?(?:k(?![a-z]))?)")
+NOT_A_STEP = re.compile(r"(?<![a-z])(seed|run|exp|fold|trial|rank|version|v|kitti|fp|bf|lr|bs|e-)[-_=]?$")
+"""A number after one of these words distinguishes runs, and not the checkpoints of one run."""
+SCORE_OR_EPOCH = re.compile(r"(epoch|epe|loss)[-_=]?$")
+"""A number after one of these words changes with the step."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CheckpointFile:
+    """A file of weights, and its place in a training run."""
+
+    name: str
+    """The path or name by which the user knows it."""
+    file: Path
+    arch: str
+    step: int | None
+
+    @property
+    def run(self) -> Path | None:
+        """The run of semraft that has written the file, if it still lies there."""
+        run = run_of(self.file)
+        written = [run / UNTRAINED, *kept_checkpoints(run)] if run else []
+        return run if self.file.resolve() in map(Path.resolve, written) else None
+
+
+def read_step(content: Mapping[str, Any]) -> int | None:
+    """Return the step that the content of a checkpoint states, if any."""
+    for value in map(content.get, STEP_KEYS):
+        step = value.item() if isinstance(value, Tensor) and value.numel() == 1 else value
+        if isinstance(step, int) and 0 <= step < 2**63:
+            return step
+    return None
+
+
+def group_series(checkpoints: Sequence[CheckpointFile]) -> list[list[CheckpointFile]]:
+    """Group checkpoints into series, each in the order of its steps. One without a step stands alone.
+
+    A series consists of a run's checkpoints, or of files of one architecture whose paths differ only in the
+    step and in scores. A file that stores no step gets the number that varies most between such paths.
+    """
+    parts = {checkpoint: _split_numbers(checkpoint.file) for checkpoint in checkpoints}
+    groups: dict[Hashable, list[CheckpointFile]] = {}
+    for checkpoint, own in parts.items():
+        place = _find_step([other for other in parts.values() if other[::2] == own[::2]])
+        step = checkpoint.step
+        if step is None and place is not None:
+            step = _parse_step(own[place])
+        key: Hashable = checkpoint
+        if step is not None:
+            key = checkpoint.run or (checkpoint.arch, _name_series(own, place))
+        groups.setdefault(key, []).append(replace(checkpoint, step=step))
+    return [sorted(group, key=lambda checkpoint: checkpoint.step or 0) for group in groups.values()]
+
+
+def _split_numbers(file: Path) -> list[str]:
+    """Split a path into text and numbers in turn. Its folder counts only if the file's name has no number."""
+    path = absolute_path(file)
+    above = path.parent if NUMBER.search(path.name) else path.parent.parent
+    text, *rest = NUMBER.split(path.relative_to(above).as_posix().lower())
+    return [f"{above}/{text}", *rest]
+
+
+def _find_step(paths: Sequence[list[str]]) -> int | None:
+    """Return the place of the step among the parts of paths that differ only in their numbers."""
+    spans = {}
+    for place in range(1, len(paths[0]), 2):
+        steps = [step for parts in paths if (step := _parse_step(parts[place])) is not None]
+        if len(steps) == len(paths) and len(set(steps)) > 1 and not NOT_A_STEP.search(paths[0][place - 1]):
+            spans[place] = max(steps) - min(steps)
+    return max(spans, key=spans.__getitem__, default=None)
+
+
+def _parse_step(number: str) -> int | None:
+    """Read a number such as 5000 or 5k. A fraction or a long time stamp is not a step."""
+    value = 1000 * float(number[:-1]) if number.endswith("k") else float(number)
+    return round(value) if value < 1e9 and ("." not in number or number.endswith("k")) else None
+
+
+def _name_series(parts: list[str], step_place: int | None) -> tuple[str, ...]:
+    """Return the parts of a path that stay the same during a training run."""
+    fixed = list(parts)
+    for place in range(1, len(parts), 2):
+        is_score = "." in parts[place] and not NOT_A_STEP.search(parts[place - 1])
+        if place == step_place or is_score or SCORE_OR_EPOCH.search(parts[place - 1]):
+            fixed[place] = ""
+    return tuple(fixed)

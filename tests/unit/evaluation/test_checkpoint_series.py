@@ -1,0 +1,34 @@
+"""Checkpoints are ordered by their step, and only the files of one training run form a series."""
+
+from pathlib import Path
+
+import pytest
+
+from semraft.evaluation.checkpoint_series import CheckpointFile, group_series
+
+
+def steps_of(stored):
+    files = [CheckpointFile(name=name, file=Path(name), arch="large", step=stored[name]) for name in stored]
+    return [[checkpoint.step for checkpoint in series] for series in group_series(files)]
+
+
+@pytest.mark.parametrize(
+    ("names", "expected"),
+    [
+        ("100000_raft.pth 5000_raft.pth raft.pth", [[5000, 100000], [None]]),
+        ("20230414_v1_900.pth 20230414_v1_80.pth", [[80, 900]]),
+        ("raft_10k.pth raft_2.5k.pth", [[2500, 10000]]),
+        ("epoch=10-step=900-val=1.25.ckpt epoch=2-step=80-val=3.00.ckpt", [[80, 900]]),
+        ("checkpoint-900/model.safetensors checkpoint-80/model.safetensors", [[80, 900]]),
+        ("900_seed1.pth 900_seed2.pth 80_seed1.pth 80_seed2.pth", [[80, 900], [80, 900]]),
+        ("900_seed1.pth 900_seed2.pth", [[None], [None]]),
+        ("run1/900.pth run2/80.pth", [[None], [None]]),
+        ("raft-kitti2012.pth raft-kitti2015.pth", [[None], [None]]),
+    ],
+)
+def test_the_step_is_read_from_the_names(names, expected):
+    assert steps_of(dict.fromkeys(names.split())) == expected
+
+
+def test_a_stored_step_takes_precedence_over_the_name():
+    assert steps_of({"1.pth": 900, "2.pth": 80}) == [[80, 900]]
