@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from semraft.compat.configs import OF_V1, RETIRED
 from semraft.config import RunConfig, changed
-from semraft.studies.experiments.faults.fault_config import FAULTS, FaultConfig, fault_of
+from semraft.studies.experiments.faults.fault_config import FAULTS, OF_UPSAMPLING, FaultConfig, fault_of
 
 _ALTERATIONS = {"--" + ".".join(path).replace("_", "-"): meanings for path, meanings in RETIRED.items()}
 """The equivalent alteration for each option and value."""
@@ -64,6 +64,7 @@ def apply_retired_options(config: RunConfig, retired: Mapping[str, str]) -> RunC
         elif given[name] != defaults.get(name):
             _require_choice(name, given[name], [*meanings, defaults.get(name, "valid")])
             altered.append(meanings[given[name]])
+    altered += [alteration for alteration in config.altered if alteration in OF_UPSAMPLING]
     return changed(config, loss={"terms": tuple(terms)}, altered=tuple(altered))
 
 

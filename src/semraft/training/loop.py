@@ -18,6 +18,7 @@ from semraft.training.monitor.gradient_stats import separates_terms
 from semraft.training.open_session import open_session
 from semraft.training.refused_files import record_refused_file
 from semraft.training.session import OpenBatches
+from semraft.training.state import TrainingState
 from semraft.training.step import training_step
 from semraft.training.step_result import StepResult, copy_result
 
@@ -33,6 +34,7 @@ def train(
     open_batches: OpenBatches = training_batches,
     step: Callable[..., StepResult] = training_step,
     validate_only: bool = False,
+    alter_start: Callable[[TrainingState], None] | None = None,
 ) -> Path:
     """Train one run to its last step and return its folder.
 
@@ -49,6 +51,7 @@ def train(
         open_batches: The function that opens the loader. A wrapper may change its batches.
         step: The function that runs one step. A wrapper may change its configuration.
         validate_only: Score the initial weights and return without training.
+        alter_start: A function that changes the weights of a new run, after they have been fingerprinted.
 
     Raises:
         ValueError: The configuration, data, device or folder is unsuitable. Nothing was trained.
@@ -77,7 +80,16 @@ def train(
         held.enter_context(record_refused_file(run))
         while True:
             with open_session(
-                config, run, resume, device, processes, is_late, open_batches, draw_seed, has_own_loop
+                config,
+                run,
+                resume,
+                device,
+                processes,
+                is_late,
+                open_batches,
+                draw_seed,
+                has_own_loop,
+                alter_start,
             ) as session:
                 if validate_only:
                     session.validate(keep_pairs=True)

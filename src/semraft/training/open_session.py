@@ -79,6 +79,7 @@ def open_session(
     open_batches: OpenBatches,
     draw_seed: int | None,
     has_own_loop: bool = False,
+    alter_start: Callable[[TrainingState], None] | None = None,
 ) -> Iterator[Session]:
     """Open a new or resumed run for training. See `loop.train` for the other arguments.
 
@@ -96,6 +97,8 @@ def open_session(
             prepared = _prepare(
                 asked, run, resume, device, processes, open_batches, draw_seed, has_own_loop, held
             )
+            if alter_start and not resume:
+                alter_start(prepared.state)
         with by_all(processes):
             if prepared.first is not None:
                 dead = try_plugin_parts(prepared.state, prepared.first.batch, prepared.config)

@@ -3,7 +3,7 @@
 from semraft.config import RunConfig, changed, with_terms
 from semraft.config.recipes import OBJECT_WEIGHT, ORIGINAL_V1, RECIPES
 from semraft.studies.experiments.faults.altered_recipes import with_original_bugs
-from semraft.studies.experiments.faults.fault_config import HALF_SOFTMAX
+from semraft.studies.experiments.faults.fault_config import HALF_SOFTMAX, UNSCALED_MASK
 from semraft.studies.experiments.objects import objects_and_control
 from semraft.studies.study import START, Study
 
@@ -85,10 +85,15 @@ def with_v1_and_half_softmax(base: RunConfig) -> dict[str, RunConfig]:
 _ON_VIPER = with_v1_and_control(_BASE) | {"v1": _V1}  # These runs record the recipe viper-v1.
 _ON_OBJECTS = objects_and_control(_BASE) | {"objects": RECIPES["viper-objects"].config}
 _IN_HALF = {name: config for name, config in with_v1_and_half_softmax(_BASE).items() if config.altered}
+_AS_COMMITTED = {
+    "as-committed-base": changed(_BASE_AS_IT_WAS, altered=(*_BASE_AS_IT_WAS.altered, HALF_SOFTMAX)),
+    "as-committed": changed(_V1_AS_IT_WAS, altered=(*_V1_AS_IT_WAS.altered, HALF_SOFTMAX, UNSCALED_MASK)),
+}
+"""Both sides of the original comparison. The commit that started the runs with V1 also removed the factor."""
 
 VIPER = Study(
     name="viper",
-    about="base, V1 and V1 without labels on VIPER; a GPU day per run",
+    about="base, V1 and V1 without labels on VIPER; GPU hours per run",
     question="Does the semantic loss V1 improve RAFT's flow on VIPER, and do its labels help?",
     variants={
         **_ON_VIPER,
@@ -96,12 +101,13 @@ VIPER = Study(
         "as-it-was": _V1_AS_IT_WAS,
         **_ON_OBJECTS,
         **_IN_HALF,
+        **_AS_COMMITTED,
     },
     base="base",
     seeds=SEEDS,
     may_differ=("loss", "altered"),
-    against={"as-it-was": "as-it-was-base", "v1-half-softmax": "v1"},
-    optional=("as-it-was-base", "as-it-was", *_ON_OBJECTS, *_IN_HALF),
+    against={"as-it-was": "as-it-was-base", "v1-half-softmax": "v1", "as-committed": "as-committed-base"},
+    optional=("as-it-was-base", "as-it-was", *_ON_OBJECTS, *_IN_HALF, *_AS_COMMITTED),
 )
 
 _DEMO_BASE = changed(

@@ -80,7 +80,7 @@ def test_a_fault_alone_is_one_change_of_v1() -> None:
     assert whole["altered"] == ["as-zero", "v1-mean-all", "v1-broadcast-mask"]
     assert whole["weight"] == 1
     every = {name for config in STUDY.variants.values() for name in config.altered}
-    assert every == set(AS_IT_WAS) - {"fixed-draws", "half-softmax"}
+    assert every == set(AS_IT_WAS) - {"fixed-draws", "half-softmax", "unscaled-mask"}
 
 
 def test_variants_without_the_floor_change_nothing_else() -> None:

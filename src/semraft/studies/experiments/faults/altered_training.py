@@ -1,7 +1,7 @@
 """The training loop with injected faults or with the bugs of the original study's code."""
 
 from collections.abc import Callable
-from contextlib import nullcontext
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -18,13 +18,20 @@ from semraft.models.sea_raft import SeaRAFT
 from semraft.notices import option, warn
 from semraft.sample import FlowBatch
 from semraft.studies.experiments.faults.as_it_was import objective_as_it_was, resize_as_it_was
-from semraft.studies.experiments.faults.fault_config import HALF_SOFTMAX, FaultConfig, fault_of
+from semraft.studies.experiments.faults.fault_config import (
+    HALF_SOFTMAX,
+    OF_UPSAMPLING,
+    UNSCALED_MASK,
+    FaultConfig,
+    fault_of,
+)
 from semraft.studies.experiments.faults.faulty_batches import faulty_batches
 from semraft.studies.experiments.faults.half_softmax import (
     require_convex_upsampling,
     upsample_with_half_softmax,
     upsampling_with,
 )
+from semraft.studies.experiments.faults.unscaled_mask import remove_factor, require_mask_head, without_factor
 from semraft.training import loop
 from semraft.training.state import TrainingState
 from semraft.training.step import training_step
@@ -64,6 +71,8 @@ def train(config: RunConfig, run: Path, resume: bool = False, *arguments: Any) -
         )
     if HALF_SOFTMAX in altered and not resume:  # The initial weights of a begun run may be gone.
         require_convex_upsampling(config.model)
+    if UNSCALED_MASK in altered and not resume:
+        require_mask_head(config.model)
     if fault.step > config.optim.steps:
         warn(
             f"the fault {fault.kind} starts at step {fault.step}, but the run ends at step "
@@ -77,6 +86,7 @@ def train(config: RunConfig, run: Path, resume: bool = False, *arguments: Any) -
         draw_seed=draw_seed(config),
         open_batches=partial(faulty_batches, fault, resized=partial(resize_as_it_was, altered)),
         step=partial(altered_step, altered, fault),
+        alter_start=remove_factor if UNSCALED_MASK in altered else None,
     )
 
 
@@ -95,10 +105,13 @@ def altered_step(
     own_ending: Callable[[], StopReason] = lambda: StopReason.NONE,
 ) -> StepResult:
     """Run `training_step` with the run's alterations."""
-    losses = partial(objective_as_it_was, altered) if altered - {HALF_SOFTMAX} else None
+    losses = partial(objective_as_it_was, altered) if altered.difference(OF_UPSAMPLING) else None
     config = inject(fault, config, state)
-    is_half = HALF_SOFTMAX in altered
-    with upsampling_with(state.model, upsample_with_half_softmax) if is_half else nullcontext():
+    with ExitStack() as held:
+        if HALF_SOFTMAX in altered:
+            held.enter_context(upsampling_with(state.model, upsample_with_half_softmax))
+        if UNSCALED_MASK in altered:
+            held.enter_context(without_factor(state))
         return training_step(state, batch, config, separate_terms, own_ending, losses)
 
 

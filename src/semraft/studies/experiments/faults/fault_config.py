@@ -1,7 +1,7 @@
 """Deliberate alterations of training: injected faults, and the bugs of the original study's code.
 
 A fault is a realistic bug that is injected to measure whether the diagnosis detects and identifies it. The
-diagnosis never reads a run's alterations.
+diagnosis never reads which fault a run has.
 """
 
 from collections.abc import Sequence
@@ -29,6 +29,8 @@ FAULTS: dict[Fault, str] = {
 """The effect of each fault on training."""
 
 HALF_SOFTMAX = "half-softmax"
+UNSCALED_MASK = "unscaled-mask"
+OF_UPSAMPLING = (HALF_SOFTMAX, UNSCALED_MASK)
 AS_IT_WAS = {
     "fixed-draws": "sample order and augmentation use seed 0, regardless of the run's seed",
     "as-zero": "resizing interpolates unknown flow as 0 px, and partly known pixels count as valid",
@@ -38,6 +40,7 @@ AS_IT_WAS = {
     "v1-broadcast-mask": "V1 masks each sample with the same-label mask of every sample of the batch",
     "v1-mean-all": "V1 is averaged over all pixels",
     HALF_SOFTMAX: "the softmax of the convex upsampling is computed in float16",
+    UNSCALED_MASK: "the logits of the convex upsampling lack RAFT's factor 0.25",
 }
 """The behavior of the original study's code that each alteration reproduces (docs/divergence.md)."""
 

@@ -87,17 +87,18 @@ def test_an_altered_run_differs_and_records_the_logits_of_the_last_iteration(tmp
 
 
 @pytest.mark.parametrize("network", [["--model.arch", "small"], ["--weights", "small"]])
-def test_a_network_without_convex_upsampling_is_refused(tmp_path, capsys, network):
-    options = [*SHORT, *network, "--altered", "half-softmax", "--out", str(tmp_path / "run")]
+@pytest.mark.parametrize("alteration", ["half-softmax", "unscaled-mask"])
+def test_a_network_without_convex_upsampling_is_refused(tmp_path, capsys, network, alteration):
+    options = [*SHORT, *network, "--altered", alteration, "--out", str(tmp_path / "run")]
     assert run(["train", "world-base", *options]) == 2
     (line,) = capsys.readouterr().err.splitlines()
-    assert "--altered half-softmax" in line
+    assert f"--altered {alteration}" in line
     assert "convex upsampling" in line
     assert not (tmp_path / "run").exists()
 
 
 def test_the_viper_study_offers_it_without_changing_its_other_variants():
     altered = {name for name, config in VIPER.variants.items() if "half-softmax" in config.altered}
-    assert altered == {"base-half-softmax", "v1-half-softmax"}
+    assert altered == {"base-half-softmax", "v1-half-softmax", "as-committed-base", "as-committed"}
     assert altered <= set(VIPER.optional)
     assert VIPER.variants["v1-half-softmax"].loss == VIPER.variants["v1"].loss
