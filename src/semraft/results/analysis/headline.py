@@ -160,9 +160,15 @@ def _describe_undecided(outcomes: Sequence[Outcome]) -> Iterator[str]:
     for reason, group in groups.items():
         references = {outcome.against for outcome in group}
         reference = quoted(references.pop()) if len(references) == 1 else "their references"
-        yield describe_relation(
-            reason, name_variants([outcome.variant for outcome in group]), reference, len(group) > 1
-        )
+        subject = name_variants([outcome.variant for outcome in group])
+        if reason == "too-few-seeds" and len(outcomes) == 1 and (change := group[0].deciding)["difference"]:
+            side = "higher" if change["difference"] > 0 else "lower"
+            yield (
+                f"the {metric_label(change['metric'])} is {_size(change)} {side} with {subject} than with "
+                f"{reference}, but there are too few seeds for a verdict"
+            )
+        else:
+            yield describe_relation(reason, subject, reference, len(group) > 1)
 
 
 def _describe_weighted(outcomes: Sequence[Outcome]) -> Iterator[str]:

@@ -240,7 +240,7 @@ def compare(
         result["differs"] = pairing.differs
         result["control"] = pairing.control
         result["labels"] = describe_labels(outcome, pairing, tests, outcomes)
-    _complete_answer(numbers)
+    _complete_answer(numbers, runs)
     numbers = json_ready(numbers)
     numbers["verdict"]["headline"] = headline(numbers, outcomes, tests, titles or {})
     return numbers
@@ -260,7 +260,7 @@ def _with_same_pairs(runs: Sequence[Run], splits: Sequence[str]) -> list[str]:
     return [split for split in splits if have_same_validation(runs, split)]
 
 
-def _complete_answer(numbers: Summary) -> None:
+def _complete_answer(numbers: Summary, runs: Sequence[Run]) -> None:
     """Extend the verdict with what it shows about labels and about the initial weights."""
     found, splits = numbers["verdict"], numbers["splits"]
     changes = {(entry["variant"], entry["split"]): entry for entry in numbers["initial"]["changes"]}
@@ -274,9 +274,11 @@ def _complete_answer(numbers: Summary) -> None:
         r for r in found["results"] if r["labels"] and (r["control"] or r["better_in"] or r["worse_in"])
     ]
     found["labels"] = [r["labels"] for r in claims if r["split"] == claims[0]["split"]][:MAX_LISTED]
-    # With one seed and scores on the training pairs, the question is whether the variants fit those pairs.
+    # If one seed trains on a few pairs and is scored on them, the question is whether the variants fit them.
     has_one_seed = all(len(seeds) == 1 for seeds in numbers["variants"].values())
-    found["checks_fit"] = has_one_seed and any(split.endswith(TRAIN_SUFFIX) for _, split in changes)
+    has_few_pairs = all(run.config.get("data", {}).get("train_pairs") for run in runs)
+    scores_training = any(split.endswith(TRAIN_SUFFIX) for _, split in changes)
+    found["checks_fit"] = has_one_seed and has_few_pairs and scores_training
     comparing = [] if found["checks_fit"] else [found["answer"]]
     further = [*found["initial"], *found["labels"]]
     found["sentences"] = comparing + further if len(numbers["variants"]) > 1 else further
