@@ -1,0 +1,63 @@
+"""The results of the runs, as docs/results/mask_head.json stores them, and the collapse in a curve."""
+
+import json
+from pathlib import Path
+from typing import TypedDict
+
+import numpy as np
+
+STORED = Path(__file__).parents[3] / "docs/results/mask_head.json"
+COLLAPSED_WEIGHT = 0.9
+
+Row = dict[str, float]
+Curve = list[Row]
+
+
+class Result(TypedDict):
+    """The scores of a run. `scenes` has each held-out scene's summed error and its pixels, by region."""
+
+    curve: Curve
+    scenes: dict[str, list[tuple[float, int]]]
+
+
+def find_collapse(curve: Curve) -> Row | None:
+    """Return the first row in which the top weight passes 0.9 from below.
+
+    Without the factor, a head starts with sharp weights, which it softens at first.
+    """
+    is_sharp = np.array([row["upsampling_top_weight"] > COLLAPSED_WEIGHT for row in curve])
+    (passes,) = np.nonzero(is_sharp[1:] & ~is_sharp[:-1])
+    return curve[passes[0] + 1] if len(passes) else None
+
+
+def find_best(curve: Curve) -> Row:
+    """Return the row with the lowest held-out EPE."""
+    return min(curve, key=lambda row: row["epe"])
+
+
+def describe_outcome(curve: Curve) -> str:
+    """State whether a run has collapsed, and what became of its error."""
+    collapse = find_collapse(curve)
+    outcome = f"collapsed at step {collapse['step']}" if collapse else "did not collapse"
+    best_px = find_best(curve)["epe"]
+    return (
+        f"{outcome}. Its held-out EPE is {best_px:.2f} px at best, and {curve[-1]['epe']:.2f} px at the end."
+    )
+
+
+def load_runs() -> dict[str, Result]:
+    """Read the stored results, by the name of the run."""
+    runs = json.loads(STORED.read_text("utf-8"))
+    for run in runs.values():
+        columns = run["curve"]
+        run["curve"] = [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
+    return runs
+
+
+def store_run(name: str, result: Result) -> None:
+    """Replace the stored result of a run. The file has one line per run, with its curve in columns."""
+    runs = json.loads(STORED.read_text("utf-8"))
+    curve = result["curve"]
+    runs[name] = {**result, "curve": {column: [row[column] for row in curve] for column in curve[0]}}
+    lines = ",\n".join(f"{json.dumps(key)}: {json.dumps(runs[key])}" for key in sorted(runs))
+    STORED.write_text(f"{{\n{lines}\n}}\n", "utf-8")

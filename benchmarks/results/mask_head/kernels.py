@@ -1,0 +1,138 @@
+"""Numba kernels for the convex upsampling and the loss.
+
+Their reference is `gradient.compute_loss`. A location has 9 x 64 logits: one for each neighbor and pixel.
+`of_x` is the gradient of x.
+"""
+
+import numpy as np
+
+from semraft.ops.kernels.compiled import exact_kernel, inlined
+from semraft.ops.kernels.cpu.vectors import convert, load, store, view
+
+EXPONENT_BITS = 0x7F800000
+SMALLEST_NORMAL_HALF = 2.0**-14
+LOG_2 = float(np.log(2))
+
+
+@inlined
+def round_to_half(values):
+    """Round to the nearest float16, by adding a number whose last bit has float16's spacing."""
+    power = view(view(values, np.int32) & EXPONENT_BITS, np.float32)
+    large = max(power, SMALLEST_NORMAL_HALF) * (1.5 * 2**13)
+    return (values + large) - large
+
+
+@inlined
+def exp(values):
+    """Compute the exponential of values up to 0, as a power of two times a Taylor series."""
+    values = max(values, -60)
+    power = convert(values * (1 / LOG_2) - 0.5, np.int32)
+    x = values - convert(power, np.float32) * LOG_2
+    series = 1 + x * (1 + x * (1 / 2 + x * (1 / 6 + x * (1 / 24 + x * (1 / 120 + x * (1 / 720))))))
+    return series * view((power + 127) * 2**23, np.float32)
+
+
+@exact_kernel
+def upsample(weights, bias, neighbors, is_half, flow):
+    """Write the upsampled flow. `weights` holds the logits without their bias, and gets their softmax."""
+    _, height, width = flow.shape
+    columns = width // 8
+    pixels = np.empty(64, np.float32)
+    for row in range(height // 8):
+        for column in range(columns):
+            location = row * columns + column
+            for at in range(0, 576, 64):
+                store(
+                    weights, 576 * location + at, load(weights, 576 * location + at, 64) + load(bias, at, 64)
+                )
+            for part in (0, 32):
+                _softmax(weights, 576 * location + part, is_half)
+            for channel in range(2):
+                total = load(weights, 576 * location, 64) * neighbors[location, channel, 0]
+                for k in range(1, 9):
+                    total += load(weights, 576 * location + 64 * k, 64) * neighbors[location, channel, k]
+                store(pixels, 0, total)
+                for y in range(8):
+                    store(flow, (channel * height + 8 * row + y) * width + 8 * column, load(pixels, 8 * y, 8))
+
+
+@inlined
+def _softmax(logits, first, is_half):
+    """Replace the logits of 32 pixels with their weights."""
+    places = range(first, first + 576, 64)
+    if is_half:
+        for at in places:
+            store(logits, at, round_to_half(load(logits, at, 32)))
+    top = load(logits, first, 32)
+    for at in places:
+        top = max(top, load(logits, at, 32))
+    total = top * 0
+    for at in places:
+        power = exp(load(logits, at, 32) - top)
+        store(logits, at, power)
+        total += power
+    for at in places:
+        weight = load(logits, at, 32) / total
+        store(logits, at, round_to_half(weight) if is_half else weight)
+
+
+@inlined
+def _sign(value):
+    return np.float32(value > 0) - np.float32(value < 0)
+
+
+@exact_kernel
+def differentiate_loss(flow, truth, valid, labels, counted, v1_weight):
+    """Return the flow's gradient of the loss, which is summed over the pixels."""
+    _, height, width = flow.shape
+    of_flow = np.empty_like(flow)
+    pull = np.empty(width - 1, np.float32)
+    for channel in range(2):
+        for y in range(height):
+            for x in range(width):
+                error = flow[channel, y, x] - truth[channel, y, x]
+                of_flow[channel, y, x] = _sign(error) * np.float32(valid[y, x])
+            if y == 0:
+                continue
+            for other_y, shift in ((y, 0), (y - 1, 1)):  # The left and the upper neighbor.
+                others = flow[channel, other_y, shift:]
+                other_labels = labels[other_y, shift:]
+                of_others = of_flow[channel, other_y, shift:]
+                for x in range(width - 1):
+                    counts = counted[y, x + 1] & (labels[y, x + 1] == other_labels[x])
+                    pull[x] = v1_weight * np.float32(counts) * _sign(flow[channel, y, x + 1] - others[x])
+                for x in range(width - 1):
+                    of_flow[channel, y, x + 1] += pull[x]
+                for x in range(width - 1):
+                    of_others[x] -= pull[x]
+    return of_flow
+
+
+@exact_kernel
+def differentiate_upsampling(weights, neighbors, is_half, of_flow, unscale):
+    """Overwrite `weights` with the gradient of the logits, multiplied by `unscale`."""
+    _, height, width = of_flow.shape
+    columns = width // 8
+    products = np.empty((9, 8), np.float32)
+    for row in range(height // 8):
+        for column in range(columns):
+            location = row * columns + column
+            for y in range(8):
+                of_u = load(of_flow, (8 * row + y) * width + 8 * column, 8)
+                of_v = load(of_flow, (height + 8 * row + y) * width + 8 * column, 8)
+                first = 576 * location + 8 * y
+                total = of_u * 0
+                for k in range(9):
+                    of_weight = of_u * neighbors[location, 0, k] + of_v * neighbors[location, 1, k]
+                    weight = load(weights, first + 64 * k, 8)
+                    if is_half:
+                        product = round_to_half(round_to_half(of_weight) * weight)
+                    else:
+                        product = of_weight * weight
+                    store(products, 8 * k, product)
+                    total += product
+                for k in range(9):
+                    of_logit = load(products, 8 * k, 8) - load(weights, first + 64 * k, 8) * total
+                    if is_half:
+                        of_logit = round_to_half(of_logit)
+                    store(weights, first + 64 * k, of_logit * unscale)

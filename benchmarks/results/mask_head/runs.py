@@ -1,0 +1,64 @@
+"""The settings of every run of the mask head."""
+
+from dataclasses import dataclass, replace
+
+from benchmarks.results.mask_head.gradient import Objective
+
+from semraft.config.recipes import STUDY
+
+SEEDS = (1, 2, 3)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Run:
+    """One run. The defaults are those of the original study's runs that diverged."""
+
+    objective: Objective = Objective()  # noqa: RUF009 (A tuple is immutable.)
+    interval_s: float = 0.2
+    """The time between two frames. This value gives the drives the estimated speed of VIPER."""
+    error_frac: float = 0.25
+    """The part of RAFT small's error that the coarse flow keeps, to imitate a network that knows its data."""
+    seed: int = 1
+    schedule: str = "original"
+    """`original`, or 20 times its peak rate, which is `constant` or `decaying`."""
+    steps: int = STUDY.optim.steps
+    steps_after_collapse: int = 3000
+    score_every: int = 250
+    max_cpu_hours: float = 12.0
+
+    def rate_at(self, step: int) -> float:
+        """Return the learning rate of a zero-based step."""
+        if self.schedule == "original":
+            return STUDY.optim.rate_at(step)
+        rate = 20 * STUDY.optim.learning_rate * min(1, (step + 1) / 30)
+        return rate * (1 - step / self.steps) if self.schedule == "decaying" else rate
+
+
+# These steps have the summed rate of the original's whole schedule.
+QUICK = Run(schedule="constant", steps=2525, steps_after_collapse=150, score_every=25)
+INGREDIENTS = {
+    **{f"v1-seed{seed}": replace(QUICK, seed=seed) for seed in SEEDS},
+    "float32": replace(QUICK, objective=Objective(is_half=False)),
+    "no-v1": replace(QUICK, objective=Objective(v1_weight=0)),
+    "factor": replace(QUICK, objective=Objective(factor=0.25)),
+    "half-motion": replace(QUICK, interval_s=0.1),
+    "whole-error": replace(QUICK, error_frac=1),
+}
+"""V1 as it was, and five runs that each change one thing."""
+
+SOUND_V1 = Objective(is_half=False, factor=0.25)
+SOUND_LOSSES = {
+    "base": SOUND_V1._replace(v1_weight=0),
+    "v1": SOUND_V1,
+    "v1-no-labels": SOUND_V1._replace(has_labels=False),
+}
+SOUND = {
+    f"sound-{name}-seed{seed}": Run(
+        objective=loss, seed=seed, schedule="decaying", steps=400, score_every=200
+    )
+    for seed in SEEDS
+    for name, loss in SOUND_LOSSES.items()
+}
+"""The base, V1 and its control, with RAFT's factor and a softmax in float32."""
+
+RUNS = {"original": Run(), **INGREDIENTS, **SOUND}
