@@ -33,6 +33,7 @@ from semraft.describe.pairing import (
 from semraft.describe.probes import (
     choose_crop,
     describe_size_mismatch,
+    find_label_sizes,
     find_low_contrast,
     find_scene_changes,
     is_sparse,
@@ -153,6 +154,7 @@ def describe(folder: Path, stated: Stated | None = None, out: Path | None = None
             *guesses_of_pairs(moving, fit, scene_of, sparse, stated),
             *find_scene_changes(folder, moving, bits or 16),
             *guesses_of_labels(labels, paired),
+            *find_label_sizes(folder, labels.files if labels else {}),
             *guesses_of_roles(roles),
             *guesses_of_matches(pairs, labels, roles, excluded),
         ],

@@ -14,7 +14,8 @@ from PIL import Image, ImageDraw
 
 from semraft.data.files import png
 from semraft.data.labels.converted import EMBEDDED, claim_folder
-from semraft.inference.objects.detections import Detection, resize_labels, scale_of
+from semraft.data.labels.label_sizes import resize_labels
+from semraft.inference.objects.detections import Detection, scale_of
 from semraft.sample import Labels
 from semraft.storage.atomic import errors_with_path
 

@@ -1,14 +1,16 @@
 """Properties of frames and flow that are measured on a small sample of the files."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 import numpy as np
 
 from semraft.data.files.formats import read_flow
-from semraft.data.files.pictures import narrow_range, read_full_depth
+from semraft.data.files.orientation import upright_size
+from semraft.data.files.pictures import narrow_range, read_full_depth, read_grid
 from semraft.data.frames.scene_change import is_scene_change
+from semraft.data.labels.label_sizes import RESIZE_THEM, is_rescaled
 from semraft.describe.description import Guess
 from semraft.describe.pairing import (
     Family,
@@ -42,6 +44,27 @@ def describe_size_mismatch(folder: Path, flows: Family) -> str:
         if flow_size != frame_size:
             return f"the flow's size is {flow_size}, but the frames are {frame_size}"
     return ""
+
+
+def find_label_sizes(folder: Path, label_of: Mapping[Path, Path]) -> Iterator[Guess]:
+    """Compare a sample of frames with their label images, and yield a finding if their sizes differ."""
+    examples: dict[str, str] = {}
+    for frame in spread(sorted(label_of), FRAMES_LOOKED_AT):
+        with suppress(DamagedFile, OSError):  # Annotation files are not images, and are drawn to fit.
+            own = read_grid(folder / label_of[frame]).size
+            grid = read_grid(folder / frame)
+            sizes = grid.size, upright_size(*grid)
+            if own in sizes:
+                continue
+            if any(is_rescaled(own, size) for size in sizes):
+                why = "such labels are resized to their frames when they are read, without mixing their ids"
+            else:
+                why = f"training rejects such labels: {RESIZE_THEM}"
+            height, width = grid.size
+            found = f"{label_of[frame]} is {own[1]}x{own[0]}, but its frame is {width}x{height}"
+            examples.setdefault(why, found)
+    for why, found in examples.items():
+        yield Guess("size", found, "sure", why)
 
 
 def sample_frames(folder: Path, frames: Sequence[Path], upright: bool = False) -> Iterator[np.ndarray]:

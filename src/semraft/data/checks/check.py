@@ -115,7 +115,7 @@ class Report:
             found.append(f"{len(self.problems)} unusable files, the first {first.path}: {first.detail}")
         if not self.pairs:
             found.append("nothing found: no pair has all its files")
-        elif self.flow is None and self.has_flow_files:
+        elif self.flow is None and self.has_flow_files and (self.pairs_read or not self.problems):
             found.append("no valid pixel: no readable pair has ground-truth flow")
         if self.all_labels_ignored:
             found.append(

@@ -7,7 +7,7 @@ has no valid pixel, and in a pair without label files all pixels are ignored.
 
 import functools
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -31,6 +31,7 @@ from semraft.data.files.pictures import holds_ids, read_ids
 from semraft.data.labels.class_table import as_public, earlier_tables, read_own_table, stuff_of
 from semraft.data.labels.converted import warn_if_outdated
 from semraft.data.labels.label_images import all_hold_ids, identify_classes
+from semraft.data.labels.label_sizes import RESIZE_THEM, is_rescaled, resize_labels
 from semraft.data.labels.label_tables import LOOKED_AT
 from semraft.data.labels.native_classes import label_fields, native_classes
 from semraft.data.labels.taxonomy import read_source_ids
@@ -44,9 +45,11 @@ from semraft.sample import (
     LabelTable,
     OwnTable,
     Pair,
+    WrongSize,
     spread,
 )
 from semraft.sample.datasets import files_to_read
+from semraft.storage.table_rows import notify_once
 from semraft.system.quoting import shell_command
 
 CLASSES_FILE = "classes.csv"
@@ -144,7 +147,8 @@ def _read(
     storages: Mapping[str, Storage],
 ) -> Fields:
     files, storage = pair.files, storages[pair.id]
-    read_instances = functools.partial(_read_instances, channels=storage.instance_channels)
+    read_stored = functools.partial(_read_instances, channels=storage.instance_channels)
+    read_instances = functools.partial(_read_at_frame_size, read_stored)
     readers: Readers = {
         "occluded1": functools.partial(read_mask_file, role="occlusion"),
         "instances1": read_instances,
@@ -165,7 +169,7 @@ def _read(
     needed = files_to_read(pair)
     for labels, instances in (("labels1", "instances1"), ("labels2", "instances2")):
         if table is not None and labels in needed:
-            ids = read_source_ids(files[labels], table, part)
+            ids = _read_at_frame_size(functools.partial(read_source_ids, table=table), files[labels], part)
             arrays |= label_fields(labels, ids, table)
             if instances in needed:
                 arrays[instances][np.isin(ids, stuff_of(table))] = 0
@@ -173,7 +177,19 @@ def _read(
     return arrays | {"sparse": bool(storage.sparse)}, part
 
 
-def _read_instances(path: Path, part: FramePart, channels: Channels) -> Int32[np.ndarray, "H W"]:
+def _read_at_frame_size(read: Callable[..., np.ndarray], path: Path, part: FramePart) -> np.ndarray:
+    """Read a window of class or instance ids, which may have another resolution than their frame."""
+    try:
+        return read(path, part=part)
+    except WrongSize as error:
+        ids = read(path, part=None)
+        if not is_rescaled(ids.shape, part.frame):
+            raise WrongSize(path, f"{error.reason}: {RESIZE_THEM}") from error
+    notify_once("files: labels of another resolution are resized to their frames, without mixing their ids")
+    return part.window.of(resize_labels(ids, part.frame)).copy()
+
+
+def _read_instances(path: Path, part: FramePart | None, channels: Channels) -> Int32[np.ndarray, "H W"]:
     """Read instance ids from the stated channels, or else from the numbers or colors of a PNG file."""
     if channels:
         return join_channels(path, read_samples(path, part), channels)

@@ -24,6 +24,7 @@ from PIL.WebPImagePlugin import WebPImageFile
 
 from semraft.data.files import jpeg, png
 from semraft.data.files.orientation import UPRIGHT, orientation_in, turn_upright, upright_size
+from semraft.data.labels.label_sizes import is_rescaled
 from semraft.sample import Choose, DamagedFile, FramePart, Window
 from semraft.storage.atomic import write_bytes
 from semraft.storage.npz import MAX_PIXELS, require_size
@@ -171,7 +172,7 @@ def grid_of_mask(mask: Path, image: Path) -> MaskGrid:
     if orientation == UPRIGHT:
         return "upright"
     mask_size, mask_orientation = read_grid(mask)
-    if mask_size != size:
+    if mask_size != size and not is_rescaled(mask_size, size):
         return "upright"
     return (
         "stored" if size != upright_size(size, orientation) or mask_orientation == orientation else "unknown"

@@ -1,7 +1,7 @@
 """The ids and colors that a set of label images holds, counted in one pass over the files."""
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -76,17 +76,18 @@ def count_labels(paths: Iterable[Path]) -> LabelCounts:
     )
 
 
-def count_array(samples: Integer[np.ndarray, "H W C"]) -> LabelCounts:
-    """Count the ids (one channel) or the colors (three channels) of a label image with 8 bits."""
-    values, counts = _count_values(samples)
-    is_ids = samples.shape[2] == 1
+def count_arrays(images: Sequence[Integer[np.ndarray, "_ _ _"]]) -> LabelCounts:
+    """Count the ids (one channel) or the colors (three channels) of label images with 8 bits."""
     ids = np.zeros((3, 256), np.int64)
-    if is_ids:
-        ids[:, values[:, 0]] = counts.T
-    colors = {
-        (red, green, blue): one for (red, green, blue), one in zip(values.tolist(), counts, strict=True)
-    }
-    return LabelCounts(IdCounts(*ids), colors, {}, is_ids, (), [])
+    colors: ColorCounts = defaultdict(lambda: np.zeros(3, np.int64))
+    for samples in images:
+        values, counts = _count_values(samples)
+        if samples.shape[2] == 1:
+            ids[:, values[:, 0]] += counts.T
+        for (red, green, blue), pixels in zip(values.tolist(), counts, strict=True):
+            colors[red, green, blue] += pixels
+    all_ids = all(samples.shape[2] == 1 for samples in images)
+    return LabelCounts(IdCounts(*ids), dict(sorted(colors.items())), {}, all_ids, (), [])
 
 
 def _count_values(

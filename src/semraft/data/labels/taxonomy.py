@@ -178,9 +178,23 @@ def read_source_ids(
     else:
         by_color = table == "virtual-kitti-colours" or (table == "viper-ids" and not holds_ids(path))
     codes = _stored_colors(path, table, part) if by_color else _stored_ids(path, table, part)
+    return require_known_ids(path, codes, table, by_color)
+
+
+def look_up_ids(
+    codes: Integer[np.ndarray, "H W"], table: AnyTable, by_color: bool
+) -> UInt8[np.ndarray, "H W"]:
+    """Convert stored ids or packed colors to the ids of a table. Unknown values become 254."""
     lookup = _ids_by_code(table, by_color)
     # `take` would first widen every byte to an index of eight bytes.
-    ids = np.asarray(cv2.LUT(codes, lookup) if codes.dtype == np.uint8 else lookup.take(codes), np.uint8)
+    return np.asarray(cv2.LUT(codes, lookup) if codes.dtype == np.uint8 else lookup.take(codes), np.uint8)
+
+
+def require_known_ids(
+    path: Path, codes: Integer[np.ndarray, "H W"], table: AnyTable, by_color: bool
+) -> UInt8[np.ndarray, "H W"]:
+    """Convert the values of a file with `look_up_ids`, and raise DamagedFile if the table lacks one."""
+    ids = look_up_ids(codes, table, by_color)
     missing = ids == _UNKNOWN
     if missing.any():
         unknown = f"unknown {'colors' if by_color else 'ids'}: {_name_codes(codes[missing], by_color)}"
@@ -229,7 +243,11 @@ def viper_instances(path: Path | str, part: FramePart | None = None) -> Int32[np
     Raises:
         DamagedFile: If the file is not a color PNG, or R exceeds 31, which suggests swapped channels.
     """
-    colors = packed_colors(Path(path), part)
+    return viper_instances_of_colors(Path(path), packed_colors(Path(path), part))
+
+
+def viper_instances_of_colors(path: Path, colors: Int32[np.ndarray, "H W"]) -> Int32[np.ndarray, "H W"]:
+    """Convert the packed colors of a file to the ids that `viper_instances` returns."""
     if (red := int(colors.max()) >> 16) >= len(VIPER_CLASSES):
         raise DamagedFile(path, f"has class {red} in the red channel, but VIPER has 0..31")
     numbered = np.isin(common_ids(VIPER_CLASSES), THINGS).take(colors >> 16) | (colors & 0xFFFF > 0)
@@ -251,7 +269,12 @@ def kitti_instances(path: Path | str, part: FramePart | None = None) -> Int32[np
 
 def packed_colors(path: Path, part: FramePart | None = None) -> Int32[np.ndarray, "H W"]:
     """Read a PNG file like `read_colors`, and pack each color into 65536 R + 256 G + B."""
-    wide = read_colors(path, part).astype(np.int32)
+    return pack_colors(read_colors(path, part))
+
+
+def pack_colors(colors: Integer[np.ndarray, "H W 3"]) -> Int32[np.ndarray, "H W"]:
+    """Pack each color of an 8-bit image into 65536 R + 256 G + B."""
+    wide = colors.astype(np.int32)
     return wide[..., 0] << 16 | wide[..., 1] << 8 | wide[..., 2]
 
 

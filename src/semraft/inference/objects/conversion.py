@@ -13,21 +13,20 @@ import numpy as np
 from torch import Tensor
 
 from semraft.config.label_models import ObjectOptions
+from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH, has_same_aspect, resize_labels
+from semraft.inference.objects.class_scores import MAX_COLOR_CHANNELS, mask_threshold
 from semraft.inference.objects.detections import (
-    MIN_LABEL_WIDTH,
     MIN_SCORE,
     Detection,
     box_around,
-    has_same_aspect,
     is_wanted,
     make_box,
     mask_detection,
     paint,
     remove_repeats,
     require_ordered,
-    resize_labels,
 )
-from semraft.inference.objects.encodings import decode_array
+from semraft.inference.objects.encodings import decode_array, decode_scores
 from semraft.inference.objects.file_source import FileSource
 from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.matching import InputFrames
@@ -52,6 +51,7 @@ def to_instances(objects: AnyObjects, size: Size) -> Instances:
 
     Args:
         objects: `Instances`; an image (H, W) or (H, W, C) of object numbers, or a mask; masks (N, H, W);
+            a segmenter's class map, or its logits or probabilities (K, H, W) or (H, W, K);
             boxes (N, 4) as left, top, right and bottom in pixels, optionally followed by the score and the
             class, or by the track id, the score and the class; the path of a label file; or a result of
             supervision, Ultralytics or torchvision. Arrays may be tensors or lists, and images may have
@@ -79,7 +79,8 @@ def to_instances(objects: AnyObjects, size: Size) -> Instances:
     if np.count_nonzero(found.ids) > MAX_COVERED_FRAC * found.ids.size:
         warn(
             "objects: the labels cover most of the frame, which is unusual for traffic. Label only what may "
-            "move, as in `objects=np.isin(classes, ids_of_people_and_vehicles)` for an array of classes"
+            "move, as in `objects=np.isin(classes, ids_of_people_and_vehicles)` for an array of classes. "
+            "For class scores, take their `argmax` first"
         )
     return found
 
@@ -133,6 +134,8 @@ def _convert(objects: Any, size: Size) -> Instances:
         )
     if not array.size:
         return Instances.empty(size)
+    if array.ndim == 4 and len(array) == 1 and array.shape[1] > 1:  # A batch of one stack.
+        array = array[0]
     if array.ndim == 3 and len(array) == 1:
         array = array[0]
     if array.ndim <= 2 and array.shape[-1] in _COLUMNS_AFTER_BOX:
@@ -140,8 +143,8 @@ def _convert(objects: Any, size: Size) -> Instances:
         return _from_fields(size, **_boxes(objects, rows[:, :4]), **_name_columns(rows))
     if array.ndim == 2 and array.shape[1] < min(MIN_LABEL_WIDTH, size[1]):
         raise ValueError(f"has {array.shape[1]} columns: pass left, top, right, bottom, id, score and class")
-    if array.ndim > 2 and array.shape[-1] > 4:
-        return _from_fields(size, masks=array)
+    if array.ndim > 2 and array.shape[-1] > MAX_COLOR_CHANNELS:
+        return decode_scores(array) or _from_fields(size, masks=array)
     return decode_array(array)
 
 
@@ -221,10 +224,11 @@ def _from_fields(
         stack = _array(masks)
         stack = stack[:, 0] if stack.ndim == 4 and stack.shape[1] == 1 else stack
         if len(stack) and (stack.ndim != 3 or not has_same_aspect(stack.shape[1:], size)):
-            raise ValueError(f"expected masks (N, {size[0]}, {size[1]}), got shape {stack.shape}")
-        # Logits are cut at 0, and probabilities and gray levels in the middle.
-        cut = 0 if stack.min(initial=0) < 0 else 127 if stack.max(initial=0) == 255 else 0.5
-        found = [mask_detection(mask) for mask in stack > cut]
+            raise ValueError(
+                f"expected masks (N, {size[0]}, {size[1]}), got shape {stack.shape}. For class scores, pass "
+                "their `argmax` over the classes, in the frame's size"
+            )
+        found = [mask_detection(mask) for mask in stack > mask_threshold(stack)]
     elif polygons is not None:
         shapes = [
             _array(points).reshape(-1, 2) * 1.0 if len(points) else np.zeros((1, 2)) for points in polygons

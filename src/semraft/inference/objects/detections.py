@@ -6,6 +6,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
+from semraft.data.labels.label_sizes import require_same_aspect, resize_labels
 from semraft.inference.objects.instances import Instances, Size, box_overlaps
 from semraft.inference.objects.labeling.class_names import is_car, is_scenery
 from semraft.sample import Mask
@@ -19,8 +20,6 @@ DUPLICATE_OVERLAP = 0.9
 """Boxes with a larger intersection over union show one object, which a detector gave two classes."""
 MIN_VISIBLE_FRAC = 0.4
 """An object with a smaller visible fraction is drawn on top, because it was detected and so is visible."""
-MIN_LABEL_WIDTH = 16
-"""A narrower array is a table of numbers, and is never enlarged to a frame."""
 RELATIVE = (1, 1)
 """The canvas of coordinates that are fractions of the frame."""
 Box = tuple[float, float, float, float]
@@ -140,31 +139,6 @@ def box_of_mask(mask: Mask) -> Box:
 def mask_detection(mask: Mask) -> Detection:
     """Return the detection of a mask that covers the whole frame."""
     return Detection(box_of_mask(mask), outline=lambda: mask, canvas=mask.shape)
-
-
-def has_same_aspect(own: Size, size: Size) -> bool:
-    """Return whether one size is the other one scaled, up to rounding."""
-    return abs(own[1] * size[0] / size[1] - own[0]) <= max(0.02 * own[0], 1)
-
-
-def require_same_aspect(own: Size, size: Size) -> None:
-    """Raise a ValueError if labels of the size `own` cannot be scaled to a frame."""
-    if not has_same_aspect(own, size):
-        raise ValueError(
-            f"is {own[1]}x{own[0]} (width x height), but the frame is {size[1]}x{size[0]}, which has a "
-            "different aspect ratio: undo the cropping, padding or stretching of the labels"
-        )
-
-
-def resize_labels(labels: np.ndarray, size: Size) -> np.ndarray:
-    """Scale an image of ids or a mask to a frame of the same aspect ratio, without mixing its values."""
-    if labels.shape == size[:2]:
-        return labels
-    if labels.shape[1] < MIN_LABEL_WIDTH:
-        raise ValueError(f"has only {labels.shape[1]} columns, so it is not an image of labels")
-    require_same_aspect(labels.shape, size)
-    rows, columns = ((2 * np.arange(size[at]) + 1) * labels.shape[at] // (2 * size[at]) for at in (0, 1))
-    return np.asarray(labels[rows[:, None], columns])
 
 
 def is_wanted(name: str, classes: Sequence[str] = ()) -> bool:

@@ -1,7 +1,7 @@
 """Recognition of the encoding of label images: a mask, object numbers, classes, or a dataset's format."""
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -10,12 +10,9 @@ import numpy as np
 
 from semraft.config.data import ID_TABLES
 from semraft.config.label_models import ObjectOptions
-from semraft.data.files.channels import CHANNELS
 from semraft.data.files.pictures import read_ids
-from semraft.data.labels.label_counts import count_array
-from semraft.data.labels.label_images import classes_of_counts, count_colors, identify_classes, is_panoptic
-from semraft.data.labels.public_classes import BDD100K_PANOPTIC_CLASSES, CITYSCAPES_CLASSES
-from semraft.data.labels.taxonomy import VIPER_CLASSES, read_source_ids, viper_instances
+from semraft.inference.objects.class_numbers import describe_class_numbers
+from semraft.inference.objects.class_scores import as_stack, assigns_every_pixel
 from semraft.inference.objects.detections import MAX_OBJECTS
 from semraft.inference.objects.instances import (
     Instances,
@@ -24,25 +21,37 @@ from semraft.inference.objects.instances import (
     number_values,
     split_into_parts,
 )
-from semraft.inference.objects.masks import COLOR, Blending, fill_from_nearest, read_pixels, to_values
+from semraft.inference.objects.masks import (
+    COLOR,
+    Blending,
+    fill_from_nearest,
+    is_lossy,
+    read_pixels,
+    to_values,
+)
+from semraft.inference.objects.public_labels import (
+    MIN_BACKGROUND_FRAC,
+    MOTS_CLASSES,
+    MOTS_IGNORE,
+    Reader,
+    decode_public_labels,
+    find_bitmask_reader,
+    find_public_reader,
+    has_background,
+    labels_scenery,
+)
 from semraft.notices import option, warn
-from semraft.ops.classes import THINGS
-from semraft.sample import SourceClass
-from semraft.storage.paths import absolute_path
 
-MIN_BACKGROUND_FRAC = 0.5
 MIN_BORDER_FRAC = 0.75
 """A value other than 0 is the background only if it fills this fraction of the border."""
 MIN_PART_PIXELS = 100
 OUTLINE_FRAC = 0.01
 """Half the width of the widest void outline, as a fraction of the image."""
-MOTS_IGNORE = 10000
-"""The value of regions to ignore in MOTS, which stores 1000 * class + track id."""
-_MOTS = {1: "car", 2: "pedestrian"}
 _WHITE = (255, 65535, -1)
 _VOC_VOID = COLOR | 0xE0E0C0
-_CITYSCAPES_ROAD = 7
-_BDD_INSTANCES = ("pedestrian", "rider", "car", "truck", "bus", "train", "motorcycle", "bicycle")
+_STATE_THE_ARRAY = (
+    "Pass `objects=array > 0` for classes, or `objects=semraft.Instances(array)` if each number is one object"
+)
 
 
 class Encoding(NamedTuple):
@@ -170,7 +179,9 @@ def _void_shape(image: np.ndarray, value: int, background: int) -> str | None:
     if np.mean(near[own] <= 2 * _outline_px(image)) > 0.5 and np.mean(outside[rim] <= 1) > 0.5:
         return "outline"
     is_band = max(own.any(axis=0).mean(), own.any(axis=1).mean()) > 0.9  # A hood, the sky or padding.
-    is_mots = value == MOTS_IGNORE and np.isin(image[others] // 1000, list(_MOTS)).all() and others.any()
+    is_mots = (
+        value == MOTS_IGNORE and np.isin(image[others] // 1000, list(MOTS_CLASSES)).all() and others.any()
+    )
     return "region" if is_band or is_mots or _has_distant_parts(Instances(own.astype(np.int32))) else None
 
 
@@ -201,7 +212,7 @@ def decode_array(array: np.ndarray) -> Instances:
     values, is_soft = to_values(array, "levels")
     if is_soft and array.dtype.kind != "f":
         warn("objects: the values are blended along the edges, so they are read as a soft mask, not as ids")
-    if not is_soft and (known := _decode_public_labels(array, values)) is not None:
+    if not is_soft and (known := decode_public_labels(values)) is not None:
         return known
     has_numbers = not is_soft and (array.ndim == 2 or values.max() < COLOR)
     stated = "instances" if has_numbers and not _is_mask(values, array.dtype, "objects") else "auto"
@@ -211,34 +222,36 @@ def decode_array(array: np.ndarray) -> Instances:
     if stated == "instances" and found.count <= MAX_OBJECTS and _has_distant_parts(found):
         # A tree can divide one object into two parts. Labels without a background are reported later.
         if np.mean(found.ids == 0) >= MIN_BACKGROUND_FRAC and _has_distant_parts(found, least=3):
-            warn(
-                "objects: a number has distant parts, so it may be a class. Pass `objects=array > 0` for "
-                "classes, or `objects=semraft.Instances(array)` if each number is one object"
-            )
+            warn(f"objects: a number has distant parts, so it may be a class. {_STATE_THE_ARRAY}")
         return as_regions(found)
+    if stated == "instances" and (reason := describe_class_numbers([values])):
+        warn(f"objects: {reason}. {_STATE_THE_ARRAY}")
     return found
 
 
-def _decode_public_labels(array: np.ndarray, values: np.ndarray) -> Instances | None:
-    """Return the people and vehicles if an array labels the whole scene as a public dataset does."""
-    if np.mean(values == 0) >= MIN_BACKGROUND_FRAC or values.min() < 0:
+def decode_scores(array: np.ndarray) -> Instances | None:
+    """Return the objects in a segmenter's scores for each class, or None if the array may hold masks.
+
+    Raises:
+        ValueError: The array holds scores, but it is unknown which of their classes may move.
+    """
+    if (stack := as_stack(array)) is None:
         return None
-    if coding := _find_cityscapes_coding([values]):
-        return _coded(values, coding[0], _thing_names(CITYSCAPES_CLASSES))
-    if array.max() > 255:
+    is_complete = assigns_every_pixel(stack)
+    are_logits = stack.min() < 0  # Their offset is arbitrary, so even the best class may be negative.
+    if not is_complete and not are_logits:
         return None
-    samples = np.atleast_3d(values if values.max() <= 255 else array)[..., :3].astype(np.uint8)
-    guess = classes_of_counts(count_array(samples))
-    if guess.sure == "guess":
-        return None
-    names = _thing_names(guess.classes)
-    if not guess.by_color:
-        return _regions_of_classes(samples[..., CHANNELS.index(guess.channel or "red")], names)
-    ids = np.full(values.shape, -1)
-    for entry in reversed(guess.classes):  # The first class of a color wins.
-        if entry.id in names:
-            ids[(samples == entry.color).all(axis=2)] = entry.id
-    return _regions_of_classes(ids, names)
+    classes = stack.argmax(axis=0)
+    if (known := decode_public_labels(classes)) is not None:
+        return known
+    if is_complete and has_background(classes):
+        return Encoding("classes", are_classes=True).decode(classes)
+    remedy = "take their `argmax` over the classes, and pass `np.isin(classes, ids_of_people_and_vehicles)`"
+    if is_complete and not np.isin(stack, (0, 1, 255)).all():
+        raise ValueError(f"holds the scores of {len(stack)} classes of no known table: {remedy}")
+    if are_logits and np.mean(stack.max(axis=(1, 2)) <= 0) > 0.5:
+        warn(f"objects: most of the {len(stack)} masks are empty. If these are class scores, {remedy}")
+    return None
 
 
 def _is_mask(values: np.ndarray, dtype: np.dtype, name: str) -> bool:
@@ -258,115 +271,77 @@ def _is_mask(values: np.ndarray, dtype: np.dtype, name: str) -> bool:
     return is_mask
 
 
-def choose_reader(files: Sequence[Path], options: ObjectOptions) -> tuple[Callable[[Path], Instances], str]:
+def choose_reader(files: Sequence[Path], options: ObjectOptions) -> Reader:
     """Infer the encoding from a sample of label images, and return a reader and its description.
 
     Raises:
-        ValueError: The images are photographs, or hold classes of an unknown table.
+        ValueError: The images are photographs, or hold classes that no known table can read.
     """
-    pixels, stated = [read_pixels(file) for file in files], options.objects_format
-    if stated == "auto" and all(image.shape[2:] == (4,) for image in pixels) and _is_bdd_bitmask(pixels):
-        is_panoptic_file = max(image[..., 0].max() for image in pixels) > len(_BDD_INSTANCES)
-        names = (
-            _thing_names(BDD100K_PANOPTIC_CLASSES) if is_panoptic_file else dict(enumerate(_BDD_INSTANCES, 1))
-        )
-        return lambda file: _coded(_bdd_codes(file), 1 << 16, names), "BDD100K's bitmasks"
-    suffixes = {file.suffix.lower() for file in files}
-    is_lossy = bool(suffixes & {".jpg", ".jpeg", ".webp"})
-    is_exact = not is_lossy and (stated in ("instances", "classes") or bool(options.label_table))
-    blending: Blending = "none" if is_exact else "any" if stated == "auto" else "levels"
+    pixels = [read_pixels(file) for file in files]
+    stated = options.objects_format
+    table = options.label_table
+    if stated == "auto" and (bitmasks := find_bitmask_reader(pixels)):
+        return bitmasks
+    are_lossy = any(map(is_lossy, files))
+    is_stated_exact = not are_lossy and (stated in ("instances", "classes") or bool(table))
+    blending: Blending = "none" if is_stated_exact else "any" if stated == "auto" else "levels"
     images, soft = zip(*(to_values(image, blending) for image in pixels), strict=True)
-    blending, top = blending if is_lossy or any(soft) else "none", max(image.max() for image in images)
-    if suffixes & {".jpg", ".jpeg"} and 1 < top < 50:
+    are_exact = not are_lossy and not any(soft)
+    blending = "none" if are_exact else blending
+    top = max(image.max() for image in images)
+    if are_lossy and files[0].suffix.lower() != ".webp" and 1 < top < 50:
         raise ValueError("is a JPEG file of small numbers, which compression has changed: save them as PNG")
-    may_be_known = (stated == "auto" or options.label_table) and suffixes == {".png"} and not any(soft)
-    if may_be_known and (known := _dataset_reader(files, images, options)):
+    if are_exact and (stated == "auto" or table) and (known := find_public_reader(files, images, table)):
         return known
+
     stated = "classes" if stated == "auto" and options.object_classes else stated
-    has_16_bits = all(image.dtype.itemsize > 1 for image in pixels)
-    if stated == "auto" and has_16_bits and suffixes == {".png"} and not any(soft) and top < COLOR:
+    is_guessed = stated == "auto"
+    # `argmax` returns 64 bits, so a wide type does not show that small numbers are instances.
+    has_16_bits = top < COLOR and (top > 255 or all(image.dtype == np.uint16 for image in pixels))
+    if is_guessed and has_16_bits and are_exact:
         fullest = max(images, key=lambda image: len(np.unique(image)))
         stated = "auto" if _is_mask(fullest, pixels[0].dtype, str(files[0])) else "instances"
     encoding = recognize_values(images, any(soft), str(files[0]), stated)
-    background = np.mean([np.mean(encoding.decode(image).ids == 0) for image in images])
-    if stated == "auto" and background < MIN_BACKGROUND_FRAC and not (encoding.is_mask or has_16_bits):
-        raise ValueError(
-            f"only {background:.0%} is background, so these seem to be classes, but of no known table. Name "
-            f"it with {option('label_table')} ({', '.join(ID_TABLES)}), list the numbers of the classes that "
-            f"may move with {option('object_classes')}, or pass {option('objects_format')} instances"
-        )
+    if is_guessed and not encoding.is_mask:
+        decoded = [encoding.decode(image).ids for image in images]
+        is_wide = all(image.dtype.itemsize > 1 for image in pixels)
+        may_be_crowd = is_wide and ((has_16_bits and not table) or not any(map(labels_scenery, decoded)))
+        if not may_be_crowd:
+            _require_background(decoded, are_exact, bool(table))
+        if not encoding.are_classes and (reason := describe_class_numbers(images)):
+            warn(
+                f"{files[0]}: {reason}. For classes, pass {option('objects_format', 'classes')} or the mask "
+                f"`classes > 0`. For objects, pass {_way_to_state('instances')}"
+            )
+    if table:
+        warn(f"{files[0]}: {option('label_table')} is not applied, because {_why_no_table_fits(are_exact)}")
     return lambda file: encoding.decode(to_values(read_pixels(file), blending)[0]), encoding.description
+
+
+def _require_background(decoded: Sequence[np.ndarray], are_exact: bool, has_table: bool) -> None:
+    """Raise a ValueError if the objects cover so much of the images that they must include the scenery."""
+    background = np.mean([np.mean(ids == 0) for ids in decoded])
+    if background >= MIN_BACKGROUND_FRAC:
+        return
+    finding = f"only {background:.0%} is background, so these seem to be classes"
+    if has_table or not are_exact:
+        raise ValueError(
+            f"{finding}, but {option('label_table')} cannot be applied, because "
+            f"{_why_no_table_fits(are_exact)}. Save the segmenter's class ids as 8-bit PNG files"
+        )
+    raise ValueError(
+        f"{finding}, but of no known table. Name it with {option('label_table')} ({', '.join(ID_TABLES)}), "
+        f"list the numbers of the classes that may move with {option('object_classes')}, or pass "
+        f"{option('objects_format')} instances"
+    )
+
+
+def _why_no_table_fits(are_exact: bool) -> str:
+    if are_exact:
+        return "some numbers lie outside 0 to 255"
+    return "lossy compression or interpolation has changed the values"
 
 
 def read_own_instances(file: Path) -> Instances:
     """Read an image that `semraft label` wrote, in which every number other than 0 is an object."""
     return Instances(number_values(read_ids(file))[0])
-
-
-def _dataset_reader(
-    files: Sequence[Path], images: Sequence[np.ndarray], options: ObjectOptions
-) -> tuple[Callable[[Path], Instances], str] | None:
-    """Return the reader of a public dataset's instances or classes, or None if no dataset matches."""
-    values, table = np.unique(np.concatenate([np.unique(image) for image in images])), options.label_table
-    top = values.max()
-    is_named_viper = table == "viper-ids" or "inst" in files[0].parts + absolute_path(files[0]).parts[-3:]
-    if top >= COLOR and is_named_viper and is_panoptic(count_colors(files[:2])):
-        things = _thing_names(VIPER_CLASSES)
-        return lambda file: _coded(viper_instances(file), 1 << 16, things), "VIPER's instances"
-    if coding := _find_cityscapes_coding(images, files[0].stem.endswith("_instanceIds")):
-        per_class, description = coding
-        return lambda file: _coded(read_ids(file), per_class, _thing_names(CITYSCAPES_CLASSES)), description
-    if top >= 1000 and ((values == 0) | (values == MOTS_IGNORE) | np.isin(values // 1000, list(_MOTS))).all():
-        return lambda file: _coded(read_ids(file), 1000, _MOTS, are_tracks=True), "MOTS instances"
-    if 255 < top < COLOR:
-        return None
-    guess = identify_classes(files, files[0].name, table)
-    if guess.sure == "guess":
-        return None
-    names = _thing_names(guess.classes)
-    return lambda file: _regions_of_classes(
-        read_source_ids(file, guess.table), names
-    ), f"classes ({guess.found})"
-
-
-def _find_cityscapes_coding(images: Sequence[np.ndarray], is_named: bool = False) -> tuple[int, str] | None:
-    """Recognize instances with Cityscapes' classes. Return the factor of the class, and a description."""
-    values = np.unique(np.concatenate([np.unique(image) for image in images]))
-    zeros = np.mean([np.mean(image == 0) for image in images])
-    if zeros < MIN_BACKGROUND_FRAC and _CITYSCAPES_ROAD * 256 in values and values.max() < 34 * 256:
-        return 256, "KITTI's instances (256 x class + number)"
-    is_instance = np.isin(values // 1000, list(_thing_names(CITYSCAPES_CLASSES)))
-    if _CITYSCAPES_ROAD in values and (is_named or is_instance.any()) and (is_instance | (values < 34)).all():
-        return 1000, "Cityscapes' instanceIds"
-    return None
-
-
-def _regions_of_classes(ids: np.ndarray, names: dict[int, str]) -> Instances:
-    """Return the connected regions of the named classes in an image of class ids."""
-    parts, found = split_into_parts(np.where(np.isin(ids, list(names)), ids.astype(np.int32) + 1, 0))
-    return as_regions(Instances(parts, tuple(names[value - 1] for value in found.tolist())))
-
-
-def _thing_names(classes: Sequence[SourceClass]) -> dict[int, str]:
-    return {entry.id: entry.name or str(entry.id) for entry in classes if entry.common in THINGS}
-
-
-def _coded(values: np.ndarray, per_class: int, names: dict[int, str], are_tracks: bool = False) -> Instances:
-    """Extract the named classes from an image of class ids, or of `per_class` * class + instance."""
-    classes = np.where(values < per_class, values, values // per_class)
-    ids, found = number_values(np.where(np.isin(classes, list(names)), values, 0))
-    named = tuple(names[value // per_class or value] for value in found.tolist())
-    return Instances(ids, named, None, found.astype(np.int64) if are_tracks else None, found < per_class)
-
-
-def _is_bdd_bitmask(images: Sequence[np.ndarray]) -> bool:
-    """Return whether red holds a class, green four flags, and blue and alpha the number of an instance."""
-    red, green, _, alpha = np.max([image.max(axis=(0, 1)) for image in images], axis=0)
-    return bool(
-        0 < red <= 40 and green < 16 and alpha and any((image[..., 3] % 255).any() for image in images)
-    )
-
-
-def _bdd_codes(file: Path) -> np.ndarray:
-    red, _, blue, alpha = np.moveaxis(read_pixels(file).astype(np.int32), 2, 0)
-    return np.asarray(np.where(red > 0, red << 16 | blue << 8 | alpha, 0))

@@ -16,6 +16,7 @@ from semraft.config.label_models import MaskFormat, ObjectOptions, TextFormat
 from semraft.data.files import png
 from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames import IMAGES, files_below, single_frames
+from semraft.data.labels.label_sizes import resize_labels
 from semraft.inference.objects.detection_files import (
     SAMPLED_FRAMES,
     DetectionFiles,
@@ -23,7 +24,7 @@ from semraft.inference.objects.detection_files import (
     find_class_list,
     naming,
 )
-from semraft.inference.objects.detections import Detection, is_wanted, mask_detection, paint, resize_labels
+from semraft.inference.objects.detections import Detection, is_wanted, mask_detection, paint
 from semraft.inference.objects.encodings import choose_reader, read_own_instances
 from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.masks import NotAMask, read_pixels, to_values

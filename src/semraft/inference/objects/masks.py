@@ -6,11 +6,13 @@ from typing import Literal
 import cv2
 import numpy as np
 
-from semraft.data.files import png
+from semraft.data.files import jpeg, png
 from semraft.data.files.channels import alpha_holds_ids, read_samples
 from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
+from semraft.inference.objects.class_scores import as_stack, assigns_every_pixel
 from semraft.inference.objects.instances import Instances, number_values, split_into_parts
 from semraft.storage.npz import ANY_SHAPE, read_npy
+from semraft.storage.records import read_bytes
 
 COLOR = 1 << 24
 """The offset that marks a packed RGB color. Gray pixels keep their level, also in color images."""
@@ -35,9 +37,10 @@ class NotAMask(ValueError):
 def read_pixels(path: Path) -> np.ndarray:
     """Read a mask file as an array (H, W) or (H, W, C)."""
     if path.suffix.lower() == ".npy":
-        return np.asarray(read_npy(path, ("", ANY_SHAPE)))
+        return _read_array(path)
     if png.read_header(path) is None:
-        return read_full_depth(path)
+        colors = read_full_depth(path)
+        return colors if np.ptp(colors, axis=2).any() else colors[..., 0]
     samples = read_samples(path)
     if samples.shape[2] >= 3 and holds_ids(path) and not alpha_holds_ids(samples):
         # The indices of a palette are ids, unless an optimizer has made them from colors.
@@ -49,6 +52,33 @@ def read_pixels(path: Path) -> np.ndarray:
         if np.ptp(colors, axis=2).any() and is_black[indices == 0].all():
             return indices
     return samples
+
+
+def _read_array(path: Path) -> np.ndarray:
+    """Read a .npy file without its batch axis. Class scores are reduced to the best class of each pixel."""
+    array = np.asarray(read_npy(path, ("", ANY_SHAPE)))
+    while array.ndim > 2 and len(array) == 1:
+        array = array[0]
+    if (stack := as_stack(array)) is None:
+        return array
+    if not assigns_every_pixel(stack):
+        raise ValueError(
+            f"has the shape {array.shape}: save one number per pixel (H, W), such as the `argmax` of a "
+            "segmenter's scores over the classes"
+        )
+    return np.asarray(stack.argmax(axis=0))
+
+
+def is_lossy(path: Path) -> bool:
+    """Return whether a file is a JPEG image, or a WebP image with lossy compression."""
+    data = read_bytes(path)
+    if data[:4] + data[8:12] != b"RIFFWEBP":
+        return data.startswith(jpeg.SIGNATURE)
+    start = 12
+    while start < len(data) and data[start : start + 4] != b"VP8L":  # The chunk of a lossless image.
+        length = int.from_bytes(data[start + 4 : start + 8], "little")
+        start += 8 + length + length % 2
+    return start >= len(data)
 
 
 def to_values(pixels: np.ndarray, blending: Blending = "any") -> tuple[np.ndarray, bool]:

@@ -11,16 +11,18 @@ from typing import Any
 import numpy as np
 import pytest
 
+from semraft import SemraftWarning
 from semraft.config import DataConfig, WorldConfig
 from semraft.data import open_dataset
 from semraft.data.checks.check import as_text, check_dataset
 from semraft.data.checks.requirements import refuse_doubtful_table
 from semraft.data.files import packed
 from semraft.data.files.formats import write_flow
-from semraft.data.files.pictures import write_ids, write_image, write_mask
+from semraft.data.files.pictures import read_ids, write_ids, write_image, write_mask
 from semraft.data.labels.class_table import read_classes, write_classes
 from semraft.data.labels.taxonomy import CITYSCAPES_TRAIN_CLASSES, read_labels
-from semraft.sample import DamagedFile, FlowDataset
+from semraft.describe.folder import describe
+from semraft.sample import DamagedFile, FlowDataset, Window
 from semraft.training.run_data import fingerprint, training_data, validation_data
 from tests.unit.data.moving_trees import CAR, LABEL_IDS, TRAIN_IDS, Sequence, make_sequence
 
@@ -183,6 +185,31 @@ def test_files_that_are_wrong_are_named(tmp_path: Path, drive: Sequence) -> None
     rewrite(tmp_path, valid="small.png")
     (bad,) = check_dataset(open_dataset("files", tmp_path, "train", WorldConfig())).problems
     assert (bad.path.name, bad.kind) == ("small.png", "size")
+
+
+def test_smaller_labels_are_resized_to_their_frames(tmp_path: Path, drive: Sequence) -> None:
+    full = opened(write(tmp_path, drive))[0]
+    for path in (*tmp_path.glob("labels/*"), *tmp_path.glob("instances/*")):
+        write_ids(path, read_ids(path)[::4, ::4])
+    dataset = opened(tmp_path)
+    window = Window(5, 9, 40, 50)
+    with pytest.warns(SemraftWarning, match="resized"):
+        sample, _ = dataset.read_window(dataset.pairs[0], lambda size: window)
+    for field in ("labels1", "labels2", "instances1"):
+        expected = getattr(full, field)[::4, ::4].repeat(4, axis=0).repeat(4, axis=1)
+        np.testing.assert_array_equal(getattr(sample, field), window.of(expected))
+    (finding,) = (guess for guess in describe(tmp_path).guesses if guess.about == "size")
+    assert "are resized" in finding.why
+
+
+@pytest.mark.parametrize("cut", [np.s_[1:, 1:], np.s_[::2, ::4]], ids=["cropped", "stretched"])
+def test_labels_that_are_not_a_scaled_frame_get_a_remedy(cut: Any, tmp_path: Path, drive: Sequence) -> None:
+    for path in write(tmp_path, drive).glob("labels/*"):
+        write_ids(path, read_ids(path)[cut])
+    (message,) = check_dataset(opened(tmp_path)).contradictions
+    assert "nearest-neighbor" in message
+    (finding,) = (guess for guess in describe(tmp_path).guesses if guess.about == "size")
+    assert "nearest-neighbor" in finding.why
 
 
 def test_another_label_table_than_the_files_hold_is_named(tmp_path: Path, drive: Sequence) -> None:
