@@ -12,7 +12,7 @@ from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import Objective
 from semraft.losses.schedules import TermWeights
 from semraft.losses.shares import share_gradients, update_shares
-from semraft.training.gradient_sums import GradientSums
+from semraft.training.gradient_sums import GradientSums, clip_gradients
 from semraft.training.state import TrainingState
 
 
@@ -46,4 +46,5 @@ def backward(
     sums = GradientSums(state, config, weights, separate_terms)
     state.optimizer.zero_grad(set_to_none=True)
     sums.backward(losses)
-    return sums.finish()
+    sums.combine_terms()
+    return sums.components(clip_gradients(state, config.optim.clip_norm))

@@ -33,7 +33,7 @@ class NoShare(TrainingFailed):
 
 @dataclass(slots=True)
 class GradientSums:
-    """The gradients of one step. Each micro-batch adds to them, and they are finished after the last one.
+    """The gradients of one step. Each micro-batch adds to them, and they are combined after the last one.
 
     Surgery, clipping and the measurement of shares are not linear, so they act only on the complete sums. The
     gradient of a plain sum of losses accumulates in the parameters' `grad`, which must be empty at first.
@@ -47,6 +47,7 @@ class GradientSums:
     flow: Gradients = ()
     terms: dict[str, Gradients] = field(default_factory=dict)
     of_shares: dict[str, Gradients] = field(default_factory=dict)
+    kept_frac: Mapping[str, Float[Tensor, ""]] = field(default_factory=dict)
     separation_s: float = 0.0
 
     @property
@@ -93,30 +94,27 @@ class GradientSums:
         except NoGradient as error:
             raise NoShare(str(error)) from error
 
-    def finish(self) -> StepGradients:
-        """Set and clip the gradients of all trainable parameters, and return the per-loss components."""
-        state = self.state
+    def combine_terms(self) -> None:
+        """Apply any gradient surgery, after which each parameter's `grad` holds its total gradient."""
         trained = self.trained
-        flow = self.flow
-        kept_frac: dict[str, Float[Tensor, ""]] = {}
         if self.config.loss.has_surgery:
-            total, kept_frac = combine(flow, self.terms, self.config.loss)
+            total, self.kept_frac = combine(self.flow, self.terms, self.config.loss)
             for parameter, gradient in zip(trained, total, strict=True):
                 parameter.grad = None if gradient is None else _with_strides_of(parameter, gradient)
-            for parameter in state.model.optional_parameters():
+            for parameter in self.state.model.optional_parameters():
                 parameter.grad = torch.zeros_like(parameter) if parameter.grad is None else parameter.grad
         elif self.separate_terms:
-            flow = flow_gradient([parameter.grad for parameter in trained], self.terms)
+            self.flow = flow_gradient([parameter.grad for parameter in trained], self.terms)
+
+    def components(self, norm: Float[Tensor, ""]) -> StepGradients:
+        """Return the gradient of each loss for the monitor, with the total's `norm` before clipping."""
         loss_scale = None
         if self.separate_terms:
-            loss_scale = state.scaler.scale(torch.ones((), device=trained[0].device))
-        with record_function("optimiser"):
-            state.scaler.unscale_(state.optimizer)
-            norm = clip(state.model, self.config.optim.clip_norm)
+            loss_scale = self.state.scaler.scale(torch.ones((), device=self.trained[0].device))
         return StepGradients(
-            flow=flow,
+            flow=self.flow,
             terms=self.terms,
-            kept_frac=kept_frac,
+            kept_frac=self.kept_frac,
             loss_scale=loss_scale,
             separation_s=self.separation_s,
             norm=norm,
@@ -160,6 +158,13 @@ def zero_gradient_for_idle_heads(model: FlowNetwork) -> Float[Tensor, ""]:
     """
     heads = [0 * parameter.sum() for parameter in model.optional_parameters()]
     return torch.stack(heads).sum() if heads else torch.zeros(())
+
+
+def clip_gradients(state: TrainingState, clip_norm: float) -> Float[Tensor, ""]:
+    """Remove the loss scale from the gradient and clip it. Return its norm before clipping."""
+    with record_function("optimiser"):
+        state.scaler.unscale_(state.optimizer)
+        return clip(state.model, clip_norm)
 
 
 def clip(model: nn.Module, clip_norm: float) -> Float[Tensor, ""]:

@@ -1,4 +1,7 @@
-"""One training step: the forward pass, the losses, the backward pass and the weight update."""
+"""One training step: the forward pass, the losses, the backward pass, the clipping and the weight update.
+
+`examples/train_v1.py` has the same step without micro-batches, several processes and monitoring.
+"""
 
 import random
 from collections.abc import Callable, Iterator, Sequence
@@ -23,7 +26,7 @@ from semraft.ops.classes import CLASSES
 from semraft.ops.kernels.conv2d import autocast, exact_float32, one_size
 from semraft.sample import FlowBatch, Prediction, join_predictions
 from semraft.training.auxiliary_passes import add_passes
-from semraft.training.gradient_sums import GradientSums
+from semraft.training.gradient_sums import GradientSums, clip_gradients
 from semraft.training.head_training import needs_flow, needs_frame2, supervised_heads
 from semraft.training.micro_batches import (
     LossFunction,
@@ -64,14 +67,44 @@ def training_step(
     """
     weights = state.term_weights.at(state.step + 1, config)
     device = batch.image1.device
+    compute_losses = loss_function or loss_function_of(config)
+    parts = split_batch(batch, config.optim)
     sums = GradientSums(state, config, weights, separate_terms and state.can_separate_terms)
     # Only a plugin may draw from the global generators. Seeding them makes its dropout resume exactly.
     seeded = seeded_step(config.seed, state.step, device) if state.plugins else nullcontext()
+
+    # This is a function, so that the graph of one micro-batch is freed before the next one is built.
+    def forward_and_backward(part: FlowBatch, pixel_counts: Counts | None) -> tuple[Prediction, Objective]:
+        with exchanging_gradients(state.network, is_last=part is parts[-1]):
+            # 1. Run the forward pass.
+            prediction = predict(state, part, config)
+
+            # 2. Compute the losses, weighted by this micro-batch's fraction of the batch.
+            losses_of = partial(compute_losses, prediction, part, config.loss, weights)
+            losses = part_of_losses(losses_of, len(part.ids) / len(batch.ids), pixel_counts)
+
+            # 3. Run the backward pass.
+            with exact_float32(device):
+                sums.add_shares(losses)
+                sums.backward(losses)
+        return prediction.detached(), losses.detached()
+
     with explaining_full_memory(config, device), seeded:
-        prediction, losses = _run_micro_batches(sums, batch, loss_function or loss_function_of(config))
+        pixel_counts = _total_counts(sums, parts, compute_losses) if len(parts) > 1 else None
+        state.optimizer.zero_grad(set_to_none=True)
+        outputs = [forward_and_backward(part, pixel_counts) for part in parts]
+        prediction = join_predictions([prediction for prediction, _ in outputs])
+        losses = add_losses([losses for _, losses in outputs])
+        del outputs  # The joined prediction is a copy, and the update needs the memory.
+
+    # 4. Clip the gradient of the whole batch.
     with exact_float32(device):
         measured = sums.finish_shares()
-        gradients = sums.finish()
+        sums.combine_terms()
+        norm = clip_gradients(state, config.optim.clip_norm)
+    gradients = sums.components(norm)
+
+    # 5. Update the weights, if the loss and the gradient are finite in every process.
     ending = agreed_ending(own_ending(), is_finite(losses, gradients, state))
     result = StepResult(
         step=state.step + 1,
@@ -91,31 +124,6 @@ def training_step(
 def loss_function_of(config: RunConfig) -> Callable[..., Objective]:
     """Return the function that computes a run's losses. With frozen flow it omits the flow loss."""
     return partial(objective, with_flow_loss=False) if config.model.has_frozen_flow else objective
-
-
-def _run_micro_batches(
-    sums: GradientSums, batch: FlowBatch, loss_function: LossFunction
-) -> tuple[Prediction, Objective]:
-    """Add the gradients of each micro-batch to `sums`, and return the batch's detached outputs and losses."""
-    state = sums.state
-    config = sums.config
-    parts = split_batch(batch, config.optim)
-    totals = _total_counts(sums, parts, loss_function) if len(parts) > 1 else None
-
-    # This is a function, so that the graph of one micro-batch is freed before the next one is built.
-    def forward_and_backward(part: FlowBatch) -> tuple[Prediction, Objective]:
-        with exchanging_gradients(state.network, is_last=part is parts[-1]):
-            prediction = predict(state, part, config)
-            losses_of = partial(loss_function, prediction, part, config.loss, sums.weights)
-            losses = part_of_losses(losses_of, len(part.ids) / len(batch.ids), totals)
-            with exact_float32(part.image1.device):
-                sums.add_shares(losses)
-                sums.backward(losses)
-        return prediction.detached(), losses.detached()
-
-    state.optimizer.zero_grad(set_to_none=True)
-    predictions, losses = zip(*map(forward_and_backward, parts), strict=True)
-    return join_predictions(predictions), add_losses(losses)
 
 
 def _total_counts(sums: GradientSums, parts: Sequence[FlowBatch], loss_function: LossFunction) -> Counts:
