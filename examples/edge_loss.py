@@ -11,9 +11,10 @@ def edge_smoothness(inputs, *, sharpness: float = 0.05):
     """Horizontal smoothness of the flow inside classes, weaker at edges of the image."""
     weight = (-sharpness * inputs.batch.image1.diff(dim=-1).abs().mean(dim=1)).exp()
     same_class = inputs.labels1.diff(dim=-1) == 0
+    is_labeled = inputs.labels1[..., 1:] != 255
 
     def pixel_loss(flows):  # (iterations, B, 2, H, W) -> a loss per pixel, and the pixels that count
-        return weight * flows.diff(dim=-1).abs().sum(dim=2), same_class
+        return weight * flows.diff(dim=-1).abs().sum(dim=2), same_class & is_labeled
 
     return refinement_means(pixel_loss, inputs.flows)
 

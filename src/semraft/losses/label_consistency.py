@@ -114,7 +114,7 @@ LABEL_WARP = _matching_labels(
     values=_label_warp,
     scalar="label_warp_loss",
     about="1 minus the probability of a pixel's class at its flow target",
-    source="the original study",
+    source="proposed as a next step by the original study",
 )
 LABEL_DISTANCE = _matching_labels(
     values=_label_distance,
