@@ -23,6 +23,7 @@ from unittest.mock import Mock, patch
 import cv2
 import numpy as np
 import torch
+from packaging.version import Version
 from torch.optim.optimizer import register_optimizer_step_post_hook
 
 import semraft
@@ -43,7 +44,7 @@ HAS_STILLS = HAS_CAMERAS and semraft.__version__ != "0.5.0"
 """Whether the commit has still images, runs with frozen flow, and the scores of each validation."""
 HAS_CLASSES = HAS_STILLS and semraft.__version__ != "0.6.0"
 """Whether the commit has SEA-RAFT and a user's own classes, whose files `write_classes.py` writes."""
-HAS_COLLAPSE = tuple(map(int, semraft.__version__.split("."))) >= (0, 12)
+HAS_COLLAPSE = Version(semraft.__version__) >= Version("0.12.0")
 """Whether the commit diagnoses the upsampling, and removes private names from converted weights."""
 FROZEN_RUNS = {
     "segmentation": "camvid --data.root stills",
@@ -284,7 +285,7 @@ def write_frozen_runs() -> None:
 def write_collapsed_run() -> None:
     """Write a run whose upsampling gives all weight to one neighbor, and whose logits rise in each step."""
     model = semraft.raft_tiny()
-    bias = model.mask_predictor.conv.bias
+    *_, bias = model.mask_head.parameters()
     bias.data[:64] = 100
     torch.save(model.state_dict(), "saturated.pt")
 
@@ -292,9 +293,9 @@ def write_collapsed_run() -> None:
         for group in optimizer.param_groups:
             for parameter in group["params"]:
                 if parameter.shape == bias.shape:
-                    parameter.data += 1
+                    parameter.data += 0.05
 
-    options = "--weights saturated.pt --altered half-softmax --optim.steps 10"
+    options = "--weights saturated.pt --altered half-softmax --optim.steps 10 --optim.learning-rate 1e-6"
     with register_optimizer_step_post_hook(raise_logits):
         run(f"train world-base {WORLD} {options} --output collapsed")
 
