@@ -159,7 +159,7 @@ def run_short_pass(
     backward: bool = False,
     top_padding: TopPadding = "half",
 ) -> Estimate:
-    """Run a few iterations on small images, starting from a rough DIS.
+    """Run a few iterations on small images, starting from a rough DIS. The heads do not run.
 
     The skipped iterations repeat the last flow, so that all pairs have the same number of flows.
     """
@@ -169,7 +169,7 @@ def run_short_pass(
         start=dense_inverse_search(to_gray(image1), to_gray(image2), is_rough=True),
         network_pixels=SHORT_PASS_PIXELS,
     )
-    found = run_network(network, image1, image2, short, keep, top_padding=top_padding)
+    found = run_network(network, image1, image2, short, keep, top_padding=top_padding, outputs=())
     if keep == "all":
         skipped = [found.flows[-1].copy() for _ in range(short.num_updates, settings.num_updates)]
         found = replace(found, flows=[*found.flows, *skipped])

@@ -12,6 +12,7 @@ from semraft.geometry.sizes import reduced_size
 from semraft.inference.identity.networks import has_included_weights
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.models.weights import allows_short_pass
 from semraft.notices import option
 
 TopPadding = Literal["half", "none"]
@@ -96,6 +97,7 @@ def resolve_settings(
     chosen = resolve_finish(finish, model.validation_finish, needs_geometry)
     is_reduced = chosen == model.validation_finish == "rigid"
     is_default = num_updates is None and isinstance(start, str) and start == "as-validated"
+    may_be_short = is_reduced and is_default and not fast and allows_short_pass(model)
     return Settings(
         num_updates=model.validation_updates if num_updates is None else num_updates,
         precision=precision_of(model, precision),
@@ -104,7 +106,7 @@ def resolve_settings(
         fast=fast,
         max_side=max_side,
         network_pixels=NETWORK_PIXELS if is_reduced else None,
-        short_pass=is_reduced and is_default and not fast and has_included_weights(model),
+        short_pass=may_be_short and has_included_weights(model),
         car_shape=car_shape,
     )
 

@@ -56,6 +56,7 @@ class FlowNetwork(nn.Module):
     predicts_mixtures = False
     has_stale_mixtures = False
     _frozen_norms: tuple[str, ...] = ()
+    _heads_allow_short_pass = False
 
     def __init__(self, arch: str) -> None:
         super().__init__()

@@ -21,9 +21,16 @@ from semraft.models.custom import CUSTOM_ARCHITECTURES, CustomNetwork
 from semraft.models.custom_weights import build_custom, load_custom, reject_iterative_options
 from semraft.models.heads import given_by
 from semraft.models.iterative import IterativeNetwork
-from semraft.models.layouts import build_empty_model, check, convert, extras_of
+from semraft.models.layouts import (
+    build_empty_model,
+    check,
+    convert,
+    extras_of,
+    require_finite,
+    restore_counters,
+)
 from semraft.models.network import FlowNetwork
-from semraft.models.state_dicts import shorten, unwrap_state_dict
+from semraft.models.state_dicts import unwrap_state_dict
 from semraft.models.tensor_files import read_tensors
 from semraft.notices import option
 from semraft.runs.find import resolve_checkpoint
@@ -145,7 +152,17 @@ def inference_settings(model: FlowNetwork) -> dict[str, Any]:
     }
     if model.has_validation_updates:
         settings["validation_updates"] = model.validation_updates
+    if allows_short_pass(model):
+        settings["short_pass"] = "auto"
     return settings
+
+
+def allows_short_pass(model: FlowNetwork) -> bool:
+    """Return whether a network's settings allow the short pass, which also needs the included flow weights.
+
+    A checkpoint with heads must state this, so that the checkpoints of earlier releases keep their flow.
+    """
+    return model.validation_finish == "rigid" and (not model.heads or model._heads_allow_short_pass)
 
 
 def load_model(source: Path | str | Mapping[str, Any], arch: str | None = None) -> FlowNetwork:
@@ -203,8 +220,7 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
             raise ValueError(
                 f"{error}; for a plugin's network, also name the architecture ({names})"
             ) from error
-        if broken := [name for name, tensor in state.items() if not tensor.isfinite().all()]:
-            raise ValueError(f"the weights hold NaN or Inf, in {shorten(broken)}: use an earlier checkpoint")
+        require_finite(state)
         model = build_empty_model(found, extras_of(state))
         model.load_state_dict(state)
     if "semraft" in tensors:  # In third-party checkpoints, these keys may mean something else.
@@ -216,6 +232,8 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
             model.has_stale_mixtures = tensors.get("flow_loss") == "l1"
         model.validation_start = tensors.get("start", "zero")
         model.validation_finish = tensors["finish"] if tensors.get("finish") in ("fused", "rigid") else "none"
+        if model.heads and tensors.get("short_pass") == "auto":
+            model._heads_allow_short_pass = True
     elif model.has_uncertainty and isinstance(tensors.get("hyper_parameters"), Mapping):
         _apply_ptlflow_settings(model, tensors["hyper_parameters"])
     return model
@@ -256,8 +274,9 @@ def load_state(source: Path | str | Mapping[str, Any]) -> tuple[str, dict[str, T
         raise ValueError(
             f"the checkpoint has the custom architecture {checkpoint['arch']!r}, which is not built in"
         )
-    check(checkpoint["model"], "semraft", checkpoint["arch"])
-    return checkpoint["arch"], dict(checkpoint["model"])
+    state = restore_counters(checkpoint["model"])
+    check(state, "semraft", checkpoint["arch"])
+    return checkpoint["arch"], state
 
 
 def checked_checkpoint(path: Path | str, source: Any, shape: type[C]) -> C:

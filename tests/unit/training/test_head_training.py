@@ -13,6 +13,8 @@ from semraft.config import changed, load_config, parse_term
 from semraft.config.recipes import RECIPES
 from semraft.data.still_motion import move_still
 from semraft.distributed import OutOfTime
+from semraft.export.conversion import convert_weights
+from semraft.inference.settings import resolve_settings
 from semraft.models import hub
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model, inference_settings
@@ -24,6 +26,7 @@ from semraft.training.step import training_step
 from semraft.training.weight_warnings import weight_warnings
 from tests.e2e.test_training import lines, weights
 from tests.helpers import collate, make_sample
+from tests.unit.inference.scene.street import street
 
 CPU = torch.device("cpu")
 ALONE = changed(
@@ -76,6 +79,24 @@ def test_the_decoder_learns_and_the_flow_stays_the_same(tmp_path):
         prediction = after(*images, 2)
         assert torch.equal(prediction.flow, before(*images, 2).flow)
         torch.testing.assert_close(after.segment(images[1]), prediction.segmentation2, atol=1e-3, rtol=0)
+    pair = street()[:2]
+    assert np.array_equal(semraft.predict(after, *pair), semraft.predict(before, *pair))
+
+
+@pytest.mark.parametrize("is_of_earlier_release", [False, True])
+def test_a_checkpoint_with_heads_passes_on_its_kind_of_pass(is_of_earlier_release, tmp_path):
+    config = resolve_config(ALONE, CPU)
+    first = tmp_path / "first.pt"
+    initial_state(config, CPU).save(first, config)
+    stored = torch.load(first) | {"untrained_heads": []}
+    if is_of_earlier_release:
+        del stored["short_pass"]
+    torch.save(stored, first)
+    config = changed(config, model={"weights": str(first)})
+    initial_state(config, CPU).save(tmp_path / "second.pt", config)
+    convert_weights(semraft.load(first), tmp_path / "copy.safetensors", "semraft")
+    for name in ("first.pt", "second.pt", "copy.safetensors"):
+        assert resolve_settings(semraft.load(tmp_path / name)).short_pass != is_of_earlier_release
 
 
 @pytest.mark.parametrize(("along", "calls"), [("truth", 0), ("prediction", 1)])

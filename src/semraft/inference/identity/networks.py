@@ -12,6 +12,7 @@ from semraft.compat.members import in_stored_order
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.user_parts import LIBRARIES, digest_user_parts
 from semraft.models.custom import unwrap_module
+from semraft.models.heads import HEAD_PREFIXES
 from semraft.models.network import FlowNetwork
 from semraft.models.tensor_files import digest_of
 from semraft.models.weights import load_model
@@ -72,8 +73,10 @@ def fingerprint_of(network: FlowNetwork) -> str:
 
 
 def has_included_weights(network: FlowNetwork) -> bool:
-    """Return whether a network has exactly the included weights, from whichever file they were read."""
-    return fingerprint_of(network) == _fingerprint_included_weights()
+    """Return whether a network has exactly the included weights, apart from its heads."""
+    state = unwrap_module(network).state_dict()
+    of_flow = {name: tensor for name, tensor in state.items() if not name.startswith(HEAD_PREFIXES)}
+    return not network.plugin and digest_of(of_flow) == _fingerprint_included_weights()
 
 
 @cache
