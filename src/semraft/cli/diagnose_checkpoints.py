@@ -29,7 +29,7 @@ CAUSES = {
     "checkpoint, with a lower learning rate.",
     rule.INITIAL_WEIGHTS: "The run began with saturated weights. Start it from other weights.",
     rule.UNTRAINED_MASK: "The mask head has not learned. It is new, was left out when weights were loaded, "
-    "or gets no gradient.",
+    "or gets no gradient. A high learning rate or a dominant smoothness loss can also keep it flat.",
 }
 
 
@@ -81,7 +81,7 @@ def _cells(found: CheckpointDiagnosis) -> tuple[str, ...]:
     step = "-" if found.checkpoint.step is None else str(found.checkpoint.step)
     if (measured := found.upsampling) is None:
         return found.checkpoint.name, "-", "-", "-", "not measured", step
-    figures = (f"{measured.top_logit:.1f}", f"{measured.mean_logit:.1f}", f"{measured.top_weight:.2f}")
+    figures = (f"{measured.top_logit:z.1f}", f"{measured.mean_logit:z.1f}", f"{measured.top_weight:.2f}")
     return found.checkpoint.name, *figures, ", ".join(found.states) or "none", step
 
 

@@ -60,7 +60,7 @@ def saturated_upsampling(record: Record) -> Iterator[Finding]:
     if curve and (since := find_saturation(curve)) is not None:
         evidence = (
             f"one of nine neighbors gets {curve.top_weight[-1]:.0%} of the upsampling's weight, so the flow "
-            f"consists of blocks (the mean logit is {curve.mean_logit[-1]:.1f})"
+            f"consists of blocks (the mean logit is {curve.mean_logit[-1]:z.1f})"
         )
         yield Finding(SATURATED, int(curve.steps[since]), evidence)
 
@@ -124,4 +124,4 @@ def upsampling_notes(record: Record) -> Iterator[str]:
 
 def _describe_mean(curve: UpsamplingCurve) -> str:
     start, end = curve.mean_logit[[0, -1]]
-    return f"the upsampling's mean logit {'rose' if end > start else 'went'} from {start:.1f} to {end:.1f}"
+    return f"the upsampling's mean logit {'rose' if end > start else 'went'} from {start:z.1f} to {end:z.1f}"
