@@ -269,6 +269,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
     "semraft.models.weights": {
         "PREFIXES": "semraft.models.state_dicts:PREFIXES",
         "WRAPPERS": "semraft.models.state_dicts:WRAPPERS",
+        "shorten": "semraft.models.state_dicts:shorten",
         "CANDIDATES": "semraft.models.layouts:CANDIDATES",
         "Extras": "semraft.models.layouts:Extras",
         "PLAIN": "semraft.models.layouts:PLAIN",
