@@ -81,6 +81,16 @@ def test_objects_are_whole_vehicles_and_people_without_specks_and_the_hood():
         find(labels, object_classes=("sky",))
 
 
+def test_the_joined_cars_of_both_roadsides_are_not_the_own_vehicle():
+    labels = np.zeros((70, 101), np.uint8)
+    labels[30:] = CAR
+    labels[40:, 25:75] = 0
+    model = color_network()
+    source = DecoderSource(model, settings.resolve_settings(model))
+    assert source.find_objects(PALETTE[labels]).count == 1
+    assert source.find_objects(PALETTE[labels], fixed=labels == CAR).count == 0
+
+
 def test_probabilities_are_the_softmax_of_the_logits():
     model = random_network("segmentation")
     images = torch.randint(256, (2, 3, 64, 80), generator=torch.Generator().manual_seed(0)).byte()

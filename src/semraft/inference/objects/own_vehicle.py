@@ -25,9 +25,23 @@ MAX_COVERED_FRAC = 0.5
 
 def without_own_vehicle(objects: Instances, fixed: Mask | None) -> Instances:
     """Remove the camera's own vehicle from objects that have classes."""
-    named = zip(objects.boxes.tolist(), objects.classes or (), strict=True)
-    is_own = [is_own_vehicle(tuple(box), name, objects.ids.shape, fixed) for box, name in named]
+    size = objects.ids.shape
+    named = zip(objects.boxes.tolist(), objects.classes or (), _find_rows(objects), strict=True)
+    # Without its class, only the fixed pixels can show that a row belongs to the own vehicle.
+    is_own = [is_own_vehicle(box, "" if is_row else name, size, fixed) for box, name, is_row in named]
     return objects.select(~np.array(is_own, bool))
+
+
+def _find_rows(objects: Instances) -> np.ndarray:
+    """Return which objects are regions that leave the road before the camera free.
+
+    The cars on both sides of a street can join into one region, whose box is as wide as a windshield's.
+    """
+    if objects.is_region is None:
+        return np.zeros(objects.count, bool)
+    height, width = objects.ids.shape
+    ahead = objects.ids[int(LOW_FRAC * height) :, width // 2]
+    return np.asarray(objects.is_region & ~np.isin(np.arange(1, objects.count + 1), ahead))
 
 
 def without_windshield(objects: Instances, source: str) -> Instances:
