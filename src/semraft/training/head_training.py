@@ -5,6 +5,7 @@ from contextlib import suppress
 from statistics import median_high
 
 from semraft.config import DECODERS, Head, RunConfig
+from semraft.config.data import AugmentConfig
 from semraft.data.derived_occlusion import with_derived_occlusion
 from semraft.data.subsets import labeled_only, without_stills
 from semraft.losses.terms import TERMS
@@ -120,9 +121,16 @@ def record_frame_height(
         return
     heights = []
     for dataset in datasets:
+        scale = _find_reduction(config.data.augment_of(dataset.name))
         for index in spread(range(len(dataset)), MEASURED_FRAMES):
             with suppress(DamagedFile):  # The loader reports or skips it.
-                heights.append(len(dataset[index].image1))
+                heights.append(round(scale * len(dataset[index].image1)))
     for model in models:
         if heights and isinstance(model.decoder, UNetDecoder):
             model.decoder.frame_height.fill_(max(median_high(heights), config.data.crop[0]))
+
+
+def _find_reduction(augment: AugmentConfig) -> float:
+    """Return the largest scale of an augmentation that reduces most frames, and 1 for any other."""
+    resizes_most = augment.enabled and augment.scale_probability > 0.5
+    return min(2**augment.max_log2_scale, 1.0) if resizes_most else 1.0

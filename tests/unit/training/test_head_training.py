@@ -18,7 +18,7 @@ from semraft.inference.settings import resolve_settings
 from semraft.models import hub
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model, inference_settings
-from semraft.training.head_training import head_warnings
+from semraft.training.head_training import head_warnings, record_frame_height
 from semraft.training.loop import train
 from semraft.training.resuming import extend_run
 from semraft.training.state import initial_state, resolve_config
@@ -97,6 +97,17 @@ def test_a_checkpoint_with_heads_passes_on_its_kind_of_pass(is_of_earlier_releas
     convert_weights(semraft.load(first), tmp_path / "copy.safetensors", "semraft")
     for name in ("first.pt", "second.pt", "copy.safetensors"):
         assert resolve_settings(semraft.load(tmp_path / name)).short_pass != is_of_earlier_release
+
+
+@pytest.mark.parametrize(
+    ("log2_scale", "probability", "height"), [(-1, 0.8, 72), (-1, 0.2, 144), (1, 1, 144)]
+)
+def test_a_decoder_that_learns_on_reduced_frames_records_their_height(log2_scale, probability, height):
+    augment = {"min_log2_scale": -1.0, "max_log2_scale": log2_scale, "scale_probability": probability}
+    config = changed(ALONE, data={"augment": augment})
+    model = build_model(config.model, config.seed)
+    record_frame_height([model], config, [semraft.open_dataset("world", size=(144, 96))])
+    assert model.decoder.training_height == height
 
 
 @pytest.mark.parametrize(("along", "calls"), [("truth", 0), ("prediction", 1)])
