@@ -72,6 +72,8 @@ class Proposals(NamedTuple):
     rated: tuple[tuple[Positions, Rating], ...] = ()
     """The candidates of the background with their ratings, which are computed beside the objects."""
     discoveries: tuple[Discovery, ...] = ()
+    regions: frozenset[int] = frozenset()
+    """The objects that are regions of a class map or a plain mask, or that were split from one."""
 
 
 def propose(
@@ -167,6 +169,7 @@ def add_labels(plain: Proposals, objects: ObjectIds, hints: Hints, options: Scen
         affinities=matches.affinities,
         has_object_motion=np.zeros_like(boxed),
         boxed=boxed,
+        regions=hints.regions,
     )
     if options.object_motion and ids.any():
         found = _add_labeled_objects(found, matches._replace(objects=ids), prior, hints, options)

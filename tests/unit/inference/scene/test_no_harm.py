@@ -10,6 +10,7 @@ from benchmarks.tools.rendered_car import Thing, render_street
 import semraft
 from semraft import Instances
 from semraft.inference.objects.instances import number_parts
+from semraft.inference.objects.sources import instances_of_sample
 from tests.helpers import REAL_DATA, needs_real_data
 
 pytestmark = pytest.mark.extended  # The kernels of the fit take seconds to compile.
@@ -114,6 +115,41 @@ def test_the_matches_protect_a_second_car_in_a_mask_that_claims_to_be_one_car():
         return Instances(ids.clip(0, 1), ("car",))
 
     assert score_regions(things, (), to_one_car)[2] < score_regions(things)[2] + HARM_POINTS
+
+
+def to_region(mask):
+    return Instances(mask.astype(np.int32), ("car",), is_region=np.ones(1, bool))
+
+
+def test_a_region_with_a_hole_gives_the_flow_of_the_whole_car():
+    def to_whole(ids, names):
+        return to_region(ids > 0)
+
+    def to_hollow(ids, names):
+        return to_region(ids > cv2.erode(ids.astype(np.uint8), np.ones((15, 15), np.uint8)))
+
+    things = (Thing(-3, 7.5, np.pi, 0.7),)
+    assert score_regions(things, (), to_hollow) == score_regions(things, (), to_whole)
+
+
+def test_a_ragged_region_keeps_the_flow_without_labels():
+    def to_comb(ids, names):
+        y, x = np.indices(ids.shape)
+        return to_region((ids > 0) & ((x % 40 < 24) | (abs(y - y[ids > 0].mean()) < 4)))
+
+    things = (Thing(-3, 7.5, np.pi, 0.7),)
+    assert score_regions(things, (), to_comb) == score_regions(things)
+
+
+@needs_real_data
+def test_two_near_cars_of_a_mask_do_not_get_one_flow():
+    streets = semraft.open_dataset("kitti", REAL_DATA / "kitti2015_pairs", "val")
+    (sample,) = (streets.read(pair) for pair in streets.pairs if int(pair.id) == 5)
+    ids = instances_of_sample(sample).ids
+    farther = sample.valid & (ids == ids[250, 900])
+    flows = (semraft.estimate_scene(sample.image1, sample.image2, None, one).flow for one in (None, ids > 0))
+    plain, masked = (semraft.evaluate_flow(flow, sample.flow, farther)["fl"] for flow in flows)
+    assert masked < plain + HARM_POINTS
 
 
 def test_a_label_leaves_the_distant_flow_as_it_is():

@@ -7,10 +7,16 @@ import numpy as np
 
 from semraft.geometry import car_state as at
 from semraft.geometry.sizes import scaling
+from semraft.inference.scene.cars.fit import OUTLINE_STD_M
 from semraft.inference.scene.cars.shape import DIMENSIONS_M, HALF_WIDTH_M
 from semraft.inference.scene.cars.summary import CarFlow
 from semraft.inference.scene.cars.view import RoadView
-from semraft.inference.scene.contradiction import find_contradicted, outlier_limit, rate_label
+from semraft.inference.scene.contradiction import (
+    find_contradicted,
+    find_contradicted_parts,
+    outlier_limit,
+    rate_label,
+)
 from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.scene.matching import Box, Map, Positions, Region, length, local_mean
 from semraft.inference.scene.proposals import Proposals
@@ -26,6 +32,8 @@ MAX_GAP_M = 0.12
 """A larger distance from that outline does not count, so that the images can reveal a pole before the car."""
 TRUSTED_LIMITS = 4.0
 """A fully trusted flow keeps differences from the shape of about this many times an outlier's error."""
+REFLECTION_FRAC = 0.5
+"""A reflection has less than this fraction of its car's parallax. A nearer match may show the next car."""
 SHADOW_M = 1.5
 """How far a car's shadow is taken to reach beyond it."""
 
@@ -50,7 +58,10 @@ def paint_car(canvas: Canvas, car: CarFlow) -> Region:
     flow = car.flow + difference * (KEPT_STDS * car.std_px / (length(difference) + 1e-6)).clip(max=1)
     own = label.mask[car.box]
     if not label.is_box:
-        is_car = ~_find_contradicted(canvas, car, car.box, flow, own, car.reliability)
+        if label.number in canvas.proposals.regions:
+            is_car = _find_car_in_region(canvas, car, flow)
+        else:
+            is_car = ~_find_contradicted(canvas, car, car.box, flow, own, car.reliability)
         _paint(canvas, car.box, flow, is_car, label.number)
         _paint(canvas, car.box, flow, is_car & own & canvas.proposals.added[car.box], 0)
         return np.asarray(is_car & own)
@@ -68,6 +79,24 @@ def paint_car(canvas: Canvas, car: CarFlow) -> Region:
     ids[is_car & own] = label.number
     behind[is_car & own] = False
     return np.asarray(is_car)
+
+
+def _find_car_in_region(canvas: Canvas, car: CarFlow, flow: Positions) -> Region:
+    """Return the points that the shape covers, and at which the matches do not contradict its flow.
+
+    A region can spill over the car's outline, and can include a part of the next car.
+    """
+    pair = canvas.proposals.pair
+    own = car.label.mask[car.box]
+    earlier = canvas.earlier[:, *car.box]
+    at_infinity = canvas.proposals.geometry.camera.targets(np.zeros_like(pair.texture))
+    rotation = (at_infinity - pair.pixels)[:, *car.box]
+    is_distant = length(earlier - rotation) < REFLECTION_FRAC * length(flow - rotation)
+    weights = np.where(is_distant, car.reliability, 1)
+    is_other = find_contradicted_parts(pair, car.box, own, flow, earlier, weights)
+    # The votes of the next car must not reject this one too, so a whole area needs a clear majority.
+    is_other |= find_contradicted(pair, car.box, own, flow, earlier, np.inf, car.reliability)
+    return np.asarray((car.gaps_m < OUTLINE_STD_M) & ~is_other)
 
 
 def paint_shadow(canvas: Canvas, view: RoadView, car: CarFlow) -> None:

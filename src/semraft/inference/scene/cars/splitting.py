@@ -28,6 +28,8 @@ from semraft.inference.scene.segments import segment_flow
 
 SIZE_BONUS = 0.2
 """A part of a car fits more easily, so a misfit is lowered by this times the logarithm of the area."""
+MIN_SOLIDITY = 0.8
+"""The fraction of a car's convex hull that must be labeled. A more ragged region is a segmenter's error."""
 Chosen = Bool[np.ndarray, " segments"]
 
 
@@ -52,7 +54,7 @@ def split_regions(proposals: Proposals, targets: Positions, objects: ObjectIds, 
     """Replace each large region of cars with its near cars, which get new numbers.
 
     The rest of a region of cars loses its label. The rest of a region without a class stays one object,
-    because it may be anything.
+    because it may be anything. A hole in a region gets a label only as a part of a car.
 
     Args:
         targets: The flow without labels, on the half grid.
@@ -67,21 +69,41 @@ def split_regions(proposals: Proposals, targets: Positions, objects: ObjectIds, 
     last = max(int(objects.max()), len(hints.classes), len(hints.bodies))
     for box, mask in object_masks(ids):
         number = int(ids[box][mask][0])
-        if number not in hints.regions or not may_be_car(number, hints) or 4 * mask.sum() < MIN_PIXELS:
+        if number not in hints.regions or not may_be_car(number, hints) or not _is_large(mask):
             continue
         is_named = is_named_car(number, hints)
-        segments = segment_flow(mask, flow[:, *box], pair.image1[HALF][box])
+        filled = _fill_holes(objects, number)
+        region = resize_mask(filled, pair.size)[HALF]
+        segments = segment_flow(region[box], flow[:, *box], pair.image1[HALF][box])
         row = _Row(pair, view, box, segments, (ids > 0) & (ids != number))
         cars = list(_find_cars(row, MAX_MISFIT if is_named else MAX_UNNAMED_MISFIT))
         if len(cars) == 1 and np.array_equal(cars[0], segments > 0):  # It keeps its number, and so its track.
+            objects = np.where(filled, number, objects)
             continue
         numbers = np.zeros(ids.shape, np.int32)
         for car in cars:
             last += 1
             numbers[box][car] = last
-        numbers = _enlarge(numbers, ids == number, pair.size, objects.shape)
-        objects = np.where((objects == number) & (is_named | (numbers > 0)), numbers, objects)
+        numbers = _enlarge(numbers, region, pair.size, objects.shape)
+        objects = np.where(filled & (is_named | (numbers > 0)), numbers, objects)
     return objects
+
+
+def _is_large(mask: Region) -> bool:
+    """Return whether a region can hold a near car, of which the segmenter may have missed parts."""
+    return bool(4 * max(mask.sum(), MIN_SOLIDITY * _draw_hull(mask).sum()) >= MIN_PIXELS)
+
+
+def _fill_holes(objects: ObjectIds, number: int) -> Region:
+    """Return a region with the background that it encloses, because segmenters often miss a car's windows."""
+    own = objects == number
+    enclosed = own.astype(np.uint8, order="C")
+    for side in (0, -1):  # The image's border closes a window that it cuts.
+        if len(rows := np.flatnonzero(own[:, side])):
+            enclosed[rows[0] : rows[-1], side] = 1
+    contours, _ = cv2.findContours(enclosed, cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
+    cv2.drawContours(enclosed, contours, -1, 1, cv2.FILLED)
+    return np.asarray(own | ((enclosed > 0) & (objects == 0)))
 
 
 def _enlarge(numbers: ObjectIds, region: Region, small: tuple[int, ...], size: tuple[int, ...]) -> ObjectIds:
@@ -95,6 +117,7 @@ def _enlarge(numbers: ObjectIds, region: Region, small: tuple[int, ...], size: t
 def _find_cars(row: _Row, max_misfit: float) -> Iterator[Region]:
     """Yield the mask in the box of each near car, and remove it from the row."""
     segments = row.segments
+    is_labeled = (segments > 0) | row.nearer[row.box]
     row = row._replace(segments=segments.copy())
     bottoms = np.zeros(segments.max() + 1)
     np.maximum.at(bottoms, segments, np.indices(segments.shape)[0] + 1.0)
@@ -113,7 +136,8 @@ def _find_cars(row: _Row, max_misfit: float) -> Iterator[Region]:
         car = chosen[row.segments]
         row.segments[car] = 0
         row.nearer[row.box] |= car
-        if misfit < max_misfit and 4 * car.sum() >= MIN_PIXELS:
+        is_solid = is_labeled[_draw_hull(car)].mean() >= MIN_SOLIDITY
+        if is_solid and misfit < max_misfit and 4 * car.sum() >= MIN_PIXELS:
             yield car
 
 
@@ -137,11 +161,14 @@ def _list_candidates(row: _Row, seed: Chosen) -> list[Chosen]:
 
 def _fill_hull(row: _Row, chosen: Chosen) -> Chosen:
     """Add the segments that lie mostly inside the convex hull of the chosen ones, as a car's windows do."""
-    contours, _ = cv2.findContours(
-        chosen[row.segments].view(np.uint8), cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE
-    )
-    hull = cv2.fillConvexPoly(np.zeros(row.segments.shape, np.uint8), cv2.convexHull(np.vstack(contours)), 1)
-    return np.asarray(chosen | (2 * row.count_points(hull > 0) > row.count_points()))
+    hull = _draw_hull(chosen[row.segments])
+    return np.asarray(chosen | (2 * row.count_points(hull) > row.count_points()))
+
+
+def _draw_hull(mask: Region) -> Region:
+    contours, _ = cv2.findContours(mask.view(np.uint8), cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
+    hull = cv2.fillConvexPoly(np.zeros(mask.shape, np.uint8), cv2.convexHull(np.vstack(contours)), 1)
+    return np.asarray(hull > 0)
 
 
 def _fit_candidate(row: _Row, chosen: Chosen) -> tuple[float, list[Hypothesis]]:
