@@ -44,7 +44,7 @@ SLOW = {
     ("ee03b355", "checksums"),
     ("ee03b355", "requests"),
     ("ee03b355", "cars"),
-    ("ee03b355", "labels"),
+    ("ee03b355", "histories"),
     ("15d8aa31", "training"),
     ("15d8aa31", "labels"),
     ("15d8aa31", "prediction"),
@@ -56,7 +56,8 @@ SLOW = {
     ("15d8aa31", "cars"),
 }
 """The files that only `make test-all` opens. CI opens the same kind from another release, except
-for the jobs with cars, whose kernels take minutes to compile."""
+for the jobs with cars, whose kernels take minutes to compile, and for the histories. The runs and weights
+of the kind "edits" have a history too."""
 
 
 def files_of(kind, releases=RELEASES):
