@@ -34,6 +34,8 @@ TRUSTED_LIMITS = 4.0
 """A fully trusted flow keeps differences from the shape of about this many times an outlier's error."""
 REFLECTION_FRAC = 0.5
 """A reflection has less than this fraction of its car's parallax. A nearer match may show the next car."""
+REGION_RIM_M = 0.1
+"""Within this distance of the outline, a distant match may show the background instead of a reflection."""
 SHADOW_M = 1.5
 """How far a car's shadow is taken to reach beyond it."""
 
@@ -92,7 +94,7 @@ def _find_car_in_region(canvas: Canvas, car: CarFlow, flow: Positions) -> Region
     at_infinity = canvas.proposals.geometry.camera.targets(np.zeros_like(pair.texture))
     rotation = (at_infinity - pair.pixels)[:, *car.box]
     is_distant = length(earlier - rotation) < REFLECTION_FRAC * length(flow - rotation)
-    weights = np.where(is_distant, car.reliability, 1)
+    weights = np.where(is_distant & (car.gaps_m < -REGION_RIM_M), car.reliability, 1)
     is_other = find_contradicted_parts(pair, car.box, own, flow, earlier, weights)
     # The votes of the next car must not reject this one too, so a whole area needs a clear majority.
     is_other |= find_contradicted(pair, car.box, own, flow, earlier, np.inf, car.reliability)
