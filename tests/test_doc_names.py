@@ -55,7 +55,8 @@ def test_every_command_of_the_guide_gives_v1_its_original_strength(monkeypatch):
     monkeypatch.setattr(study_commands, "_run", lambda study, *_: trained.extend(study.variants.values()))
     monkeypatch.setattr("semraft.training.loop.train", lambda config, *_: trained.append(config))
     original = [
-        strength(VIPER.variants[name]) for name in ("v1", "v1-no-labels", "as-it-was", "v1-half-softmax")
+        strength(VIPER.variants[name])
+        for name in ("v1", "v1-no-labels", "as-it-was", "v1-half-softmax", "as-committed")
     ]
     toy = re.search(r'(?m)^TOY="(.*)"$', GUIDE.read_text("utf-8"))[1].replace("--weights small", "").split()
     with_v1 = set()

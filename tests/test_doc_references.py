@@ -92,7 +92,8 @@ def test_options_in_backticks_exist(page: Path) -> None:
         elif script := re.match(
             r"(?:python (?:-m )?)?((?:benchmarks|examples)(?:/\w+|\.(?!py\b)\w+)+)", code
         ):
-            files = ROOT.glob(f"{script[1].replace('.', '/')}*")
+            path = script[1].replace(".", "/")
+            files = [*ROOT.glob(f"{path}*"), ROOT / path / "__main__.py"]
             source = "".join(file.read_text("utf-8") for file in files if file.is_file())
             assert all(option in source or f"{option[2:]}:" in source for option in options), code
 

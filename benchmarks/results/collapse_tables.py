@@ -1,4 +1,4 @@
-"""Store the curves of the study `collapse`, and build the tables of docs/divergence.md.
+"""Store the curves of the study `collapse`, and build its table in docs/side-studies.md.
 
 semraft study run benchmarks/results/collapse.py
 python -m benchmarks.results.collapse_tables studies/collapse
@@ -14,7 +14,7 @@ from typing import Any
 from benchmarks.results.tables import Table
 
 from semraft.results.diagnosis.record import Record, read_record, until_step
-from semraft.results.diagnosis.upsampling import COLLAPSE, COLLAPSED_WEIGHT, TOP_LOGIT, TOP_WEIGHT
+from semraft.results.diagnosis.upsampling import COLLAPSE, TOP_LOGIT, TOP_WEIGHT
 from semraft.results.diagnosis.verdict import judge
 from semraft.training.monitor.monitor import is_judged
 
@@ -69,36 +69,9 @@ def build_study_table(runs: Sequence[Run]) -> Table:
     return Table(dict.fromkeys([*columns, "runs with a warning"], ""), rows)
 
 
-def build_head_table(runs: Sequence[Run]) -> Table:
-    """Describe the end of each run of benchmarks/results/mask_head.py."""
-    names = ("epe", TOP_LOGIT, TOP_WEIGHT)
-    rows = [["before training", "", "", 0.0, *(runs[0]["curve"][0][name] for name in names), "no"]]
-    for run in runs:
-        settings = run["settings"]
-        last = run["curve"][-1]
-        is_collapsed = last[TOP_WEIGHT] > COLLAPSED_WEIGHT
-        rows.append(
-            [
-                *(settings[name] for name in ("batch", "pan_px", "rate")),
-                last["step"] * settings["rate"],
-                *(last[name] for name in names),
-                "yes" if is_collapsed else "no",
-            ]
-        )
-    settings = {"batch": "d", "pan, px": "g", "learning rate": "g", "summed rate": ".1f"}
-    figures = ("held-out EPE, px", "top logit", "top weight", "collapsed")
-    return Table(settings | dict.fromkeys(figures, ".2f"), rows)
-
-
-def load(name: str) -> list[Run]:
-    """Read the stored runs of `collapse` or `mask_head`."""
-    runs: list[Run] = json.loads((RESULTS / f"{name}.json").read_text("utf-8"))
-    return runs
-
-
 def build_tables() -> dict[str, Table]:
-    """Return the tables of docs/divergence.md, by name."""
-    return {"collapse": build_study_table(load("collapse")), "mask-head": build_head_table(load("mask_head"))}
+    """Return the table of the stored runs, by name."""
+    return {"collapse": build_study_table(json.loads((RESULTS / "collapse.json").read_text("utf-8")))}
 
 
 def main() -> None:

@@ -11,6 +11,7 @@ import sys
 from pathlib import Path
 
 from benchmarks.results import collapse_tables, streets
+from benchmarks.results.mask_head import tables as mask_head_tables
 from benchmarks.results.tables import Table, load_tables
 
 ROOT = Path(__file__).parents[2]
@@ -28,7 +29,8 @@ def build_tables() -> dict[str, Table]:
     """Return all tables of the pages, by name."""
     stored = load_tables()
     of_the_study = streets.build_tables(streets.read_results(ROOT / "docs/results/streets.json"))
-    return stored | of_the_study | collapse_tables.build_tables() | {"headline": build_headline(stored)}
+    of_the_divergence = collapse_tables.build_tables() | mask_head_tables.build_tables()
+    return stored | of_the_study | of_the_divergence | {"headline": build_headline(stored)}
 
 
 def fill_page(text: str, tables: dict[str, Table]) -> str:

@@ -127,13 +127,11 @@ def test_every_command_has_a_toy_variant():
         return words[: {"study": 3 if words[1] == "run" else 2, "train": 2, "data": 2}.get(words[0], 1)]
 
     toys = [kind(words) for words in COMMANDS[FIRST_TOY:]]
-    toys.append(kind(STREETS))
-    toys.append(["study", "run", "benchmarks/results/collapse.py"])  # test_faults.py runs it.
     studies = [words for words in commands_of(DOCS.parent / "README.md") if words[:2] == ["study", "run"]]
     assert [words for words in COMMANDS[:FIRST_TOY] + studies if kind(words) not in toys] == []
 
 
-def test_the_readme_s_study_for_a_cpu_runs(toy, tmp_path, monkeypatch):
+def test_the_study_on_real_streets_runs(toy, tmp_path, monkeypatch):
     kitti = shutil.copytree(toy / "kitti", tmp_path / "kitti2012")
     (kitti / "training/image_2").rename(kitti / "training/colored_0")
     run_jobs_in_this_process(monkeypatch)

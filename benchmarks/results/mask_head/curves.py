@@ -6,8 +6,9 @@ from typing import TypedDict
 
 import numpy as np
 
+from semraft.results.diagnosis.upsampling import COLLAPSED_WEIGHT
+
 STORED = Path(__file__).parents[3] / "docs/results/mask_head.json"
-COLLAPSED_WEIGHT = 0.9
 
 Row = dict[str, float]
 Curve = list[Row]

@@ -38,8 +38,9 @@ class Run:
 QUICK = Run(schedule="constant", steps=2525, steps_after_collapse=150, score_every=25)
 INGREDIENTS = {
     **{f"v1-seed{seed}": replace(QUICK, seed=seed) for seed in SEEDS},
-    "float32": replace(QUICK, objective=Objective(is_half=False)),
-    "no-v1": replace(QUICK, objective=Objective(v1_weight=0)),
+    # The logits of these two runs do not rise, so they end well after the collapses above.
+    "float32": replace(QUICK, objective=Objective(is_half=False), steps=1500),
+    "no-v1": replace(QUICK, objective=Objective(v1_weight=0), steps=1500),
     "factor": replace(QUICK, objective=Objective(factor=0.25)),
     "half-motion": replace(QUICK, interval_s=0.1),
     "whole-error": replace(QUICK, error_frac=1),

@@ -1,10 +1,10 @@
 """The tables of docs/divergence.md and docs/answer.md on the mask head."""
 
 import numpy as np
-
 from benchmarks.results.mask_head.curves import Curve, Result, find_best, find_collapse, load_runs
-from benchmarks.results.mask_head.runs import SEEDS
+from benchmarks.results.mask_head.runs import SEEDS, SOUND
 from benchmarks.results.tables import Table
+
 from semraft.results.analysis.statistics import Sums, crossed_interval
 
 QUICK_TITLES = {
@@ -19,7 +19,12 @@ QUICK_TITLES = {
 
 def build_long_table(curve: Curve) -> Table:
     """Describe the start, the best step, the collapse and the end of a run."""
-    moments = {"start": curve[0], "best": find_best(curve), "collapse": find_collapse(curve), "end": curve[-1]}
+    moments = {
+        "start": curve[0],
+        "best": find_best(curve),
+        "collapse": find_collapse(curve),
+        "last step": curve[-1],
+    }
     rows = []
     for title, row in moments.items():
         if row:
@@ -43,6 +48,8 @@ def build_quick_table(runs: dict[str, Result]) -> Table:
     """Give the collapse of each quick run, and its error before and after it."""
     rows = []
     for name, title in QUICK_TITLES.items():
+        if name not in runs:
+            continue
         curve = runs[name]["curve"]
         last = curve[-1]
         collapse = find_collapse(curve)
@@ -96,8 +103,10 @@ def describe_difference(variant: Sums, reference: Sums) -> str:
 def build_tables() -> dict[str, Table]:
     """Return the tables of the stored runs, by name."""
     runs = load_runs()
-    return {
+    tables = {
         "mask-head-long": build_long_table(runs["original"]["curve"]),
         "mask-head-quick": build_quick_table(runs),
-        "mask-head-sound": build_sound_table(runs),
     }
+    if runs.keys() >= SOUND.keys():
+        tables["mask-head-sound"] = build_sound_table(runs)
+    return tables

@@ -1,6 +1,6 @@
 """The divergence studies, which test why training with V1 can get worse where the base loss does not.
 
-docs/divergence.md has the conclusions, and benchmarks/results/divergence.py has the other findings.
+docs/side-studies.md has the conclusions, and benchmarks/results/divergence.py has the other findings.
 """
 
 from dataclasses import replace
@@ -84,7 +84,7 @@ def _start(name: str, base: RunConfig, seeds: tuple[int, ...]) -> Study:
 DIVERGENCE = Study(
     name="divergence",
     about="each bug of the original study's code, each suspected cause of its divergence and each safeguard "
-    "(docs/divergence.md); several hours",
+    "(docs/side-studies.md); several hours",
     question="Does semantic smoothness V1 make training worse, and under which conditions?",
     experiment=True,
     variants={

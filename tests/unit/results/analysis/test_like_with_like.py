@@ -98,7 +98,7 @@ def test_the_demo_does_not_call_its_frames_vipers(tmp_path, monkeypatch):
     file.write_text(json.dumps(json.loads(file.read_text("utf-8")) | {"name": "viper-demo"}), "utf-8")
     answer = summarize_study(study)[1]["verdict"]["headline"]
     assert "viper" not in answer
-    assert '"objects" with "base"' in answer
+    assert 'lower with "objects" than with "base"' in answer
 
 
 @pytest.mark.parametrize("size", [(37, 53), (40, 60)])
