@@ -12,6 +12,9 @@ WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")
 WITHOUT_LABELS = {"adaptation", "held-out", "other-cameras", "sequences", "static-streets", "streams"}
 UNLABELED_REVISION = 11
 """The last change of the flow without labels, which tests/golden/test_unlabeled_flow.py guards."""
+WITH_INSTANCES = {"cars-drives", "cars-hard", "cars-world", "moving-objects"}
+INSTANCE_REVISION = 13
+"""The last change of the flow with instance masks or boxes."""
 
 
 @pytest.mark.parametrize("page", WITH_TABLES, ids=lambda page: page.name)
@@ -26,10 +29,12 @@ def test_every_table_is_marked_on_one_page():
 
 
 def test_the_scores_belong_to_the_present_method():
+    needed = dict.fromkeys(WITHOUT_LABELS, UNLABELED_REVISION)
+    needed |= dict.fromkeys(WITH_INSTANCES, INSTANCE_REVISION)
     stale = {
         name
         for name, table in load_tables().items()
-        if table.method_revision < (UNLABELED_REVISION if name in WITHOUT_LABELS else METHOD_REVISION)
+        if table.method_revision < needed.get(name, METHOD_REVISION)
     }
     assert not stale, "measure them with the commands in benchmarks/README.md"
 

@@ -80,7 +80,6 @@ def static_streets(options: argparse.Namespace) -> Table:
     samples = list(semraft.open_dataset("kitti-2012", options.data / "kitti2012_rebuilt", "val"))
     methods = {
         "DIS": dis,
-        "`raft-small.pth`": load_method(options.data / PUBLIC),
         "`--fast`": load_method(**FAST),
         "the default": load_method(),
     }
@@ -112,6 +111,7 @@ def traffic(options: argparse.Namespace) -> Table:
         ["DIS (`--fast`)", *average(map(method, samples) for method in from_dis)],
         ["the included weights", *average(map(method, samples) for method in from_network)],
     ]
+    rows[1][4] = rows[1][6] = "[see cars](cars.md#single-pairs)"  # That page has the Fl of the default.
     labels = [instances_of_sample(sample) for sample in samples]
     public = list(map(load_method(options.data / PUBLIC), samples))
     for name, factor in {"`raft-small.pth`": 1, "a quarter of its error": 0.25, "ground truth": 0}.items():

@@ -1,9 +1,10 @@
 """Measure what labels and a car's shape gain on real pairs, for docs/cars.md.
 
-    python -m benchmarks.results.cars --data FOLDER [--parts pairs hard drives world] [--store]
+    python -m benchmarks.results.cars --data FOLDER [--decoders RUN ...] [--parts PART ...] [--store]
 
 A near car has 4,000 pixels and a median true flow of 15 px. It is scored on its mask, also where
 the prediction gets only its box. Detection downloads two models, and its results are kept in `--cache`.
+docs/heads.md has the commands that train the decoders. Their rows are named after their folders.
 """
 
 import argparse
@@ -12,6 +13,7 @@ import tempfile
 import warnings
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
+from functools import partial
 from operator import attrgetter
 from pathlib import Path
 from typing import NamedTuple
@@ -27,11 +29,13 @@ from benchmarks.results.tables import Cell, Table, add_store_option, report_tabl
 import semraft
 from semraft import Instances, SceneOptions, runtime
 from semraft.data.datasets.kitti_raw import IMAGES
+from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.objects.instances import as_regions, split_into_parts
 from semraft.inference.objects.labeling.class_names import CAR, common_class
 from semraft.inference.objects.labeling.labeler import shared_labeler
 from semraft.inference.objects.own_vehicle import is_own_vehicle
 from semraft.inference.objects.sources import instances_of_sample
+from semraft.inference.settings import resolve_settings
 from semraft.sample import FlowSample
 
 WITH_PARKED_CARS = 3, 6, 15, 21, 33, 39, 48, 51, 60, 63, 75, 111, 126, 132, 138, 141, 151, 180
@@ -110,6 +114,19 @@ def to_loose_boxes(objects: Instances) -> dict[str, object]:
     return {"boxes": objects.boxes + np.hstack([-margins, margins]), "labels": objects.classes}
 
 
+def segment(source: DecoderSource, case: Case) -> Instances:
+    return source.find_objects(case.sample.image1)
+
+
+def load_decoders(runs: list[Path]) -> dict[str, Callable[[Case], object]]:
+    """Return the labels of `--objects decoder` for each run, as a function of the case."""
+    forms = {}
+    for run in runs:
+        model = semraft.load(run)
+        forms[f"decoder `{run.name}`"] = partial(segment, DecoderSource(model, resolve_settings(model)))
+    return forms
+
+
 def load_cases(options: argparse.Namespace) -> tuple[list[Case], list[Case]]:
     """Return KITTI 2015 with its own masks, and KITTI 2012 with the detector's."""
     streets = semraft.open_dataset("kitti-2012", options.data / "kitti2012_rebuilt", "val")
@@ -155,6 +172,12 @@ def score_forms(
     return {name: summarize(some) for name, some in scores.items()}
 
 
+def score_dataset(
+    year: int, cases: Iterable[Case], forms: dict[str, Callable[[Case], object]]
+) -> dict[str, list[Cell]]:
+    return {f"KITTI {year}, {name}": cells for name, cells in score_forms(cases, forms).items()}
+
+
 def to_table(rows: dict[str, list[Cell]], ways: tuple[str, str] = ("no labels", "labels")) -> Table:
     titles = [f"{region}: {way}" for region in ("all", "near cars") for way in ways]
     columns = dict.fromkeys(["Fl, %", *titles, "pairs that lose", "harmed cars"], ".1f")
@@ -174,13 +197,29 @@ def pairs(options: argparse.Namespace) -> Table:
         "its masks": get_labels,
         f"its masks, {NO_SHAPE}": get_labels,
         "its class maps": lambda case: class_maps / f"{case.sample.id}_10.png",
+        "a binary mask": lambda case: case.labels.ids > 0,
         "`detect`": lambda case: detect(case.sample, options.cache)[0],
     }
     of_parked = {"`detect`": get_labels, "class maps": lambda case: to_class_map(case.labels)}
-    rows = {}
-    for year, cases, forms in ((2015, traffic, of_traffic), (2012, parked, of_parked)):
-        rows |= {f"KITTI {year}, {name}": cells for name, cells in score_forms(cases, forms | boxes).items()}
-    return to_table(rows)
+    decoders = load_decoders(options.decoders)
+    rows = score_dataset(2015, traffic, of_traffic | boxes | decoders)
+    return to_table(rows | score_dataset(2012, parked, of_parked | boxes | decoders))
+
+
+def mirror(case: Case) -> Case:
+    """Flip a pair, its masks and its cars horizontally."""
+    sample, objects, cars = case
+    arrays = {name: getattr(sample, name)[:, ::-1].copy() for name in ("image1", "image2", "flow", "valid")}
+    arrays["flow"][..., 0] *= -1
+    flipped = FlowSample(id=sample.id, scene=sample.scene, dataset=sample.dataset, **arrays)
+    return Case(flipped, replace(objects, ids=objects.ids[:, ::-1].copy()), [car[:, ::-1] for car in cars])
+
+
+def mirrored(options: argparse.Namespace) -> Table:
+    """Score regions on the mirrored pairs, which shows how much of a score is due to chance."""
+    traffic, parked = (map(mirror, cases) for cases in load_cases(options))
+    forms = {"class maps": lambda case: to_class_map(case.labels)} | load_decoders(options.decoders)
+    return to_table(score_dataset(2015, traffic, forms) | score_dataset(2012, parked, forms))
 
 
 def cut_cars(cases: list[Case]) -> Iterator[Case]:
@@ -240,10 +279,11 @@ def world(options: argparse.Namespace) -> Table:
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in (pairs, hard, drives, world)}
+    parts = {part.__name__: part for part in (pairs, mirrored, hard, drives, world)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--data", type=Path, required=True)
     parser.add_argument("--cache", type=Path, help="An existing folder for the detections.")
+    parser.add_argument("--decoders", type=Path, nargs="+", default=[], help="Runs that have a decoder.")
     parser.add_argument("--parts", nargs="+", choices=parts, default=list(parts))
     add_store_option(parser)
     options = parser.parse_args()

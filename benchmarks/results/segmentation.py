@@ -1,4 +1,4 @@
-"""Score a decoder's classes in a video, for docs/head-results.md.
+"""Score a decoder's classes in a video, for docs/heads.md.
 
     python -m benchmarks.results.segmentation --data FOLDER --weights FILE [--parts alone control none ...]
 

@@ -2,7 +2,7 @@
 
     python -m benchmarks.tools.heads_picture RUN
 
-docs/head-results.md has the commands that train RUN. The scene has the median fraction of correct classes.
+docs/heads.md has the commands that train RUN. The scene has the median fraction of correct classes.
 """
 
 import sys
