@@ -6,8 +6,8 @@ import cv2
 import numpy as np
 from jaxtyping import Float32, Integer, UInt8
 
+from semraft.inference.scene.kernels import scene_numba
 from semraft.inference.scene.matching import Map, Positions, Region, length
-from semraft.ops.kernels.cpu import scene_numba
 
 REACH_PX = 40.0
 """The distance at which the influence of a pixel has fallen to 1/e in a region of one color."""

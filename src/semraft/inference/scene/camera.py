@@ -8,8 +8,8 @@ from numpy.typing import ArrayLike
 
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion
+from semraft.inference.scene.kernels import scene_numba
 from semraft.inference.scene.matching import Map, Positions, transform
-from semraft.ops.kernels.cpu import scene_numba
 
 Rays = Float[np.ndarray, "3 N"]
 

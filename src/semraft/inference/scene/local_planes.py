@@ -9,9 +9,9 @@ import numpy as np
 from jaxtyping import Float32
 
 from semraft.inference.scene.affinities import Affinities
+from semraft.inference.scene.kernels import planes_numba, scene_numba
 from semraft.inference.scene.matching import Map, Region
 from semraft.ops.kernels.compiled import in_threads
-from semraft.ops.kernels.cpu import planes_numba, scene_numba
 from semraft.ops.kernels.side_tasks import map_side_by_side
 
 ALONG_PATH = 50.0

@@ -9,8 +9,8 @@ from jaxtyping import Float, Float32, UInt8
 from semraft.geometry.derived import once_per_frame, to_gray
 from semraft.geometry.sizes import scaling
 from semraft.geometry.types import Region as Region
+from semraft.inference.scene.kernels import matching_numba
 from semraft.ops.bounds import in_frame
-from semraft.ops.kernels.cpu import matching_numba
 from semraft.ops.kernels.side_tasks import map_side_by_side, split_rows
 from semraft.sample import Image
 

@@ -8,8 +8,8 @@ import numpy as np
 from jaxtyping import Float, Float32
 
 from semraft.geometry.body import Body
+from semraft.inference.scene.kernels.fitting_numba import align_motion
 from semraft.inference.scene.matching import SLOPE_GAIN, Box, Features, ImagePair, Region, sample
-from semraft.ops.kernels.cpu.fitting_numba import align_motion
 
 Affine = Float[np.ndarray, "2 3"]
 """A matrix that maps (x, y, 1) in image 1 to (x, y) in image 2."""

@@ -6,9 +6,9 @@ from jaxtyping import Float32, Int16, UInt32
 
 from semraft.inference.scene.affinities import Affinities
 from semraft.inference.scene.camera import ParallaxModel
+from semraft.inference.scene.kernels import sweep_numba
 from semraft.inference.scene.matching import Features, ImagePair, Map, Region
 from semraft.ops.bounds import in_frame
-from semraft.ops.kernels.cpu import sweep_numba
 from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side, split_rows
 
 NEAREST = 1.6

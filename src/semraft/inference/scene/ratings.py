@@ -6,6 +6,7 @@ import cv2
 import numpy as np
 
 from semraft.inference.scene.camera import ParallaxModel
+from semraft.inference.scene.kernels import scene_numba
 from semraft.inference.scene.matching import (
     NEUTRAL_COST,
     ImagePair,
@@ -16,7 +17,6 @@ from semraft.inference.scene.matching import (
     sample,
 )
 from semraft.inference.scene.two_view import TwoView
-from semraft.ops.kernels.cpu import scene_numba
 
 CELL_PX = 4
 

@@ -19,13 +19,13 @@ from jaxtyping import Float32
 from semraft.geometry.sizes import scaling
 from semraft.inference.scene.affinities import tie_objects
 from semraft.inference.scene.evidence import COUNT, collect_evidence, describe_pair, rate_candidates
+from semraft.inference.scene.kernels import scene_numba
 from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.scene.matching import Map, length, local_mean
 from semraft.inference.scene.overrides import Weights, favor_agreement, favor_better_matches, favor_hood
 from semraft.inference.scene.proposals import Candidates, Proposals
 from semraft.inference.scene.ratings import to_cells
 from semraft.inference.scene.selector import CONFIDENCE, MOVING, load_selector
-from semraft.ops.kernels.cpu import scene_numba
 from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side, split_rows
 from semraft.sample import Flow
 

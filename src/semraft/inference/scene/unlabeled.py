@@ -13,6 +13,8 @@ import numpy as np
 from jaxtyping import Float32
 
 from semraft.geometry.derived import once_per_frame
+from semraft.inference.scene.kernels import matching_numba
+from semraft.inference.scene.kernels.fitting_numba import grow_group
 from semraft.inference.scene.matches import can_distinguish
 from semraft.inference.scene.matching import (
     CLEAR_GAIN,
@@ -31,8 +33,6 @@ from semraft.inference.scene.matching import (
 )
 from semraft.inference.scene.object_motion import MAX_SEARCH_PX, Affine, Points, align, fit_affine, to_motion
 from semraft.inference.scene.two_view import TwoView
-from semraft.ops.kernels.cpu import matching_numba
-from semraft.ops.kernels.cpu.fitting_numba import grow_group
 from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side, split_rows
 
 MIN_PATCH_CORRELATION = 0.7

@@ -3,7 +3,7 @@
 import numpy as np
 from jaxtyping import Float
 
-from semraft.ops.kernels.cpu.fitting_numba import fit_reweighted
+from semraft.inference.scene.kernels.fitting_numba import fit_reweighted
 
 
 def fit_robustly(

@@ -23,7 +23,7 @@ from semraft.inference.scene.carried_labels import carry_labels
 from semraft.inference.scene.cars import stage
 from semraft.inference.scene.cars.shape import build_faces, build_solids
 from semraft.inference.scene.cars.view import find_view
-from semraft.ops.kernels.cpu.car_view_numba import measure_gaps, place_car
+from semraft.inference.scene.kernels.car_view_numba import measure_gaps, place_car
 from semraft.video.sequence.jobs.resume import _to_array
 from semraft.video.sequence.pairs.tasks import Handover
 from tests.helpers import REAL_DATA, needs_real_data

@@ -5,10 +5,10 @@ import pytest
 
 from semraft.geometry.body import Body
 from semraft.inference.scene import CameraMotion, Hints, RoadMotion, SceneOptions
+from semraft.inference.scene.kernels import scene_numba
 from semraft.inference.scene.matching import HALF, NEUTRAL_COST, dilate, length, prepare_pair
 from semraft.inference.scene.object_motion import search_affine
 from semraft.inference.scene.proposals import add_labels, propose
-from semraft.ops.kernels.cpu import scene_numba
 from tests.unit.inference.scene.street import CAMERA_HEIGHT_M, CROSSING, LENS, street
 
 

@@ -11,10 +11,10 @@ import pytest
 from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.data.frames import FramePair
-from semraft.ops.kernels.cpu.drive_numba import match_patches, trace_path
 from semraft.video.drive.camera import speed
 from semraft.video.drive.camera.follower import CameraFollower, warm_up
 from semraft.video.drive.camera.repeats import Repeats
+from semraft.video.drive.drive_numba import match_patches, trace_path
 from tests.helpers import REAL_DATA, needs_real_data
 
 FOOTAGE = {

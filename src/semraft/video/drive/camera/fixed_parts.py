@@ -13,8 +13,8 @@ import numpy as np
 
 from semraft.geometry.types import CameraMotion, RoadMotion
 from semraft.inference.scene.matching import Gray, Map, Region, dilate, sample
-from semraft.ops.kernels.cpu.drive_numba import trace_path
 from semraft.video.drive.camera.road import road_homography
+from semraft.video.drive.drive_numba import trace_path
 
 MEMORY_FRAMES = 75
 """The means cover about this many frames of driving."""

@@ -16,7 +16,7 @@ from semraft.inference.scene.corners import (
     Points,
     Values,
 )
-from semraft.ops.kernels.cpu.fitting_numba import fit_epipolar
+from semraft.inference.scene.kernels.fitting_numba import fit_epipolar
 from semraft.video.drive.robust import fit_robustly
 
 CLEAR_PX = 0.4

@@ -18,7 +18,7 @@ from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion, RoadMotion
 from semraft.inference.scene.corners import Values
 from semraft.inference.scene.matching import Map, Region, dilate, sample
-from semraft.ops.kernels.cpu.drive_numba import match_patches, smooth_rows
+from semraft.video.drive.drive_numba import match_patches, smooth_rows
 
 LEVEL_STEP = 0.02
 LEVELS = (0.03 * np.expm1(LEVEL_STEP * np.arange(256))).astype(np.float32)

@@ -14,8 +14,6 @@ import numpy as np
 from semraft.config.formats import FORMATS
 from semraft.data.file_names import in_order
 from semraft.data.frames import VIDEOS, WHOLE, FramePair, files_below
-from semraft.data.frames.chapters import group_chapters
-from semraft.data.frames.clip_names import parse_clip_name
 from semraft.data.frames.reading import is_video, name_selected, open_pairs, pairs_at
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.times import describe_unusual_rate
@@ -25,6 +23,8 @@ from semraft.inference.scene.dense import opencv_flow
 from semraft.notices import inform, option, warn
 from semraft.storage.hashes import digest_files
 from semraft.storage.paths import absolute_path, below_common_folder
+from semraft.video.sequence.chapters import group_chapters
+from semraft.video.sequence.clip_names import parse_clip_name
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.writers.overlay import choose_scale, is_overlay
 

@@ -14,7 +14,6 @@ import numpy as np
 from semraft.config.formats import formats_that_need
 from semraft.data.frames import Cut, FramePairs
 from semraft.data.frames.image_files import name_files
-from semraft.data.frames.lengths import read_length
 from semraft.data.frames.reading import name_selected, pairs_at
 from semraft.engine.worker import WorkerLost
 from semraft.inference.identity.networks import NetworkIdentity
@@ -29,6 +28,7 @@ from semraft.video.sequence.jobs.job import Job
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.photographs import find_photographs, segment_photographs, segment_unpaired
 from semraft.video.sequence.jobs.summary import JobResult
+from semraft.video.sequence.lengths import read_length
 from semraft.video.sequence.scheduling.disk import Extent, has_space, require_space
 from semraft.video.sequence.scheduling.meter import Meter
 

@@ -20,9 +20,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.data.frames.clip_names import DATE, WORD, ClipName, parse_clip_name
-from semraft.data.frames.lengths import read_length
 from semraft.data.frames.sequences import mask_numbers
+from semraft.video.sequence.clip_names import DATE, WORD, ClipName, parse_clip_name
+from semraft.video.sequence.lengths import read_length
 
 GOPRO = re.compile(r"G(?:OPR|[HXP]\d\d)(\d{4})")
 """GoPro's names, whose last number identifies the recording."""

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from semraft.data.frames import chapters
-from semraft.data.frames.lengths import VideoLength
+from semraft.video.sequence import chapters
+from semraft.video.sequence.lengths import VideoLength
 
 CARDS = {
     "Viofo": [

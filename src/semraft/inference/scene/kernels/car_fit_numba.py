@@ -5,8 +5,8 @@ import math
 import numpy as np
 
 from semraft.geometry.car_state import SIZE
+from semraft.inference.scene.kernels.car_view_numba import Faces, measure_gaps, move_surface, place_car
 from semraft.ops.kernels.compiled import kernel
-from semraft.ops.kernels.cpu.car_view_numba import Faces, measure_gaps, move_surface, place_car
 
 Arrays = tuple[np.ndarray, ...]
 

@@ -5,7 +5,7 @@ import numpy as np
 import pytest
 from scipy import ndimage
 
-from semraft.ops.kernels.cpu import fitting_numba
+from semraft.inference.scene.kernels import fitting_numba
 from semraft.video.drive.robust import fit_robustly
 
 

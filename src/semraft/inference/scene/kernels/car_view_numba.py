@@ -8,8 +8,7 @@ import math
 import numpy as np
 
 from semraft.geometry import car_state as at
-from semraft.ops.kernels.compiled import kernel
-from semraft.ops.kernels.cpu.car_rays_numba import (
+from semraft.inference.scene.kernels.car_rays_numba import (
     BACK,
     CLOSEST,
     DEPTH,
@@ -19,6 +18,7 @@ from semraft.ops.kernels.cpu.car_rays_numba import (
     SEEN,
     cast_rays,
 )
+from semraft.ops.kernels.compiled import kernel
 
 Faces = tuple[np.ndarray, np.ndarray, np.ndarray, int]
 Placed = tuple[np.ndarray, np.ndarray, np.ndarray]

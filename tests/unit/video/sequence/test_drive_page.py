@@ -10,11 +10,11 @@ import pytest
 
 from semraft.results.report.drive_index import find_drives, read_summary, render_index
 from semraft.results.report.drive_log import CAUSES, ROW, Encounter
-from semraft.results.report.drive_map import draw_map
-from semraft.results.report.drive_page import write_drive_page
 from semraft.results.report.figures import format_clock
 from semraft.results.report.viewer import FILES, make_server
 from semraft.system import IS_LINUX
+from semraft.video.sequence.writers.drive_map import draw_map
+from semraft.video.sequence.writers.drive_page import write_drive_page
 from tests.unit.results.analysis.page import Page
 
 HOSTILE = "<img src=x onerror=alert(1)>\"'&amp;#?%41"

@@ -12,9 +12,9 @@ from jaxtyping import Float64
 
 from semraft.results.report.drive_index import DriveSummary
 from semraft.results.report.drive_log import CAUSES, Encounter, printable
-from semraft.results.report.drive_map import draw_map
 from semraft.results.report.figures import Chart, Curve, Mark, format_clock
 from semraft.results.report.page import write_html
+from semraft.video.sequence.writers.drive_map import draw_map
 
 KM_H_PER_M_S = 3.6
 MAX_POINTS = 2400

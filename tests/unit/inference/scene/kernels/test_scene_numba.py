@@ -4,8 +4,8 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.ops.kernels.cpu import scene_numba
-from semraft.ops.kernels.cpu.scene_numba import LANES
+from semraft.inference.scene.kernels import scene_numba
+from semraft.inference.scene.kernels.scene_numba import LANES
 
 HEIGHT, WIDTH = 5, 7
 

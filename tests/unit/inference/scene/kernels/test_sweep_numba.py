@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from scipy import ndimage
 
-from semraft.ops.kernels.cpu import sweep_numba
+from semraft.inference.scene.kernels import sweep_numba
 
 HEIGHT, WIDTH, LEVELS = 5, 7, 48
 
