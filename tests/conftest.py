@@ -114,7 +114,7 @@ def no_waiting_for_the_disk() -> Iterator[None]:
 def no_notice_of_waiting() -> Iterator[None]:
     """Keep the speed of the machine from adding a warning to the output of a run."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("semraft.training.run_timer.MIN_WAITING_S", float("inf"))
+        patch.setattr("semraft.training.progress.run_timer.MIN_WAITING_S", float("inf"))
         yield
 
 

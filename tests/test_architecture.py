@@ -59,7 +59,7 @@ UPWARD_IMPORTS = {
     ("semraft.config.run", "semraft.compat.configs"),
     ("semraft.results.analysis.runs", "semraft.compat.object_scores"),
     ("semraft.training.state", "semraft.compat.optimizer_groups"),
-    ("semraft.training.release", "semraft.compat.resumed_data"),
+    ("semraft.training.records.release", "semraft.compat.resumed_data"),
     ("semraft.studies.status", "semraft.compat.job_logs"),
     ("semraft.inference.identity.networks", "semraft.compat.members"),
     ("semraft.export.submission_record", "semraft.compat.submissions"),

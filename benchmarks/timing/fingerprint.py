@@ -17,7 +17,7 @@ import numpy as np
 import semraft
 from semraft.data.datasets import own_files
 from semraft.storage.checksums import FRAME_ROLES
-from semraft.training.data_fingerprints import sampled_pairs, truth_checksums
+from semraft.training.records.data_fingerprints import sampled_pairs, truth_checksums
 
 PAIRS = {"train": 13_000, "val": 200}
 SOURCES = {"image1": "a.jpg", "image2": "a.jpg", "flow": "a.flo", "labels1": "a.png", "labels2": "a.png"}

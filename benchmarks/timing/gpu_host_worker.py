@@ -31,12 +31,11 @@ from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import objective
 from semraft.sample import Estimate, FlowBatch, Prediction
 from semraft.sample.samples import map_fields
-from semraft.training import loop, run_data, window_metrics
+from semraft.training import loop, run_data, window_metrics  # Earlier releases know only these paths.
 from semraft.training.monitor import gradient_stats, monitor
 from semraft.training.monitor.gradient_stats import read_statistics
 from semraft.training.session import Session
 from semraft.training.step_result import StepResult
-from semraft.training.window_metrics import batch_metrics
 
 STEP_S = 0.125
 SCHEDULER = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
@@ -191,7 +190,7 @@ class Host:
         health_s, health = timed(
             read_statistics, {"one": torch.ones(())}, self.prediction, batch, self.config.loss
         )
-        log_s, logged = timed(batch_metrics, Prediction(flows=[self.prediction.flow]), batch)
+        log_s, logged = timed(window_metrics.batch_metrics, Prediction(flows=[self.prediction.flow]), batch)
         return health_s / 60 + log_s / self.config.log_every, digest([repr((health, logged)).encode()])
 
     def between_launches(self, steps: int):

@@ -278,7 +278,7 @@ def test_a_step_waits_for_its_device_once(told: Told) -> None:
         from semraft.config.recipes import RECIPES
         from semraft.training.monitor.gradient_stats import separates_terms
         from semraft.training.monitor.monitor import Monitor
-        from semraft.training.window_metrics import add_step, window_means
+        from semraft.training.progress.window_metrics import add_step, window_means
         from semraft.training.monitor.step_stats import line_of
         from semraft.runs import directory
         from pathlib import Path

@@ -10,7 +10,7 @@ import pytest
 import semraft
 from semraft.cli.demo_drive import describe_drive
 from semraft.runs.pair_scores import read_pair_scores
-from semraft.training.release import rules_of_study
+from semraft.training.records.release import rules_of_study
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.releases.history import RELEASES
 from tests.releases.stored import files_of, last_checkpoint, read_json

@@ -35,9 +35,9 @@ from semraft.studies.experiments.faults import altered_training
 from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
 from semraft.studies.study import differing_fields, settings_of
 from semraft.training import loop
-from semraft.training.initial_weights import has_started_from
-from semraft.training.release import rules_of_run
-from semraft.training.resuming import Resumption, check_initial_weights, extend_run, plan_resumption
+from semraft.training.records.initial_weights import has_started_from
+from semraft.training.records.release import rules_of_run
+from semraft.training.records.resuming import Resumption, check_initial_weights, extend_run, plan_resumption
 
 
 def train(

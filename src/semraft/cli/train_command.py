@@ -21,7 +21,7 @@ from semraft.notices import flag_of
 from semraft.runs.checkpoints import kept_checkpoints
 from semraft.runs.request import output_of, read_base, require_run
 from semraft.runs.study_layout import study_of
-from semraft.training.resuming import extend_run, plan_resumption
+from semraft.training.records.resuming import extend_run, plan_resumption
 
 OWN_OPTIONS = ("--from", "--resume", "--extend", "--peak", "--max-minutes", *map(flag_of, RESUMABLE_FIELDS))
 """The options whose values this module reads without the parser."""
@@ -122,7 +122,7 @@ def train(arguments: Sequence[str]) -> None:
     else:
         loop.train(config, run, resume, max_minutes)
     if is_main:
-        from semraft.training.score_lines import summary_lines
+        from semraft.training.progress.score_lines import summary_lines
 
         print(*summary_lines(run, config), f"run: {run}", sep="\n")
 
@@ -173,7 +173,7 @@ def _profile(config: RunConfig, as_json: bool) -> None:
         raise ValueError(f"--profile does not write a run: remove --output {config.output}")
     if int(os.environ.get("WORLD_SIZE", "1")) > 1:
         raise ValueError("--profile measures one process: start it without torchrun")
-    from semraft.training.profile import profile
+    from semraft.training.progress.profile import profile
 
     found = profile(config)
     print(dumps(found.to_json(), indent=2) if as_json else found.table())

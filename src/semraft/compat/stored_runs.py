@@ -13,7 +13,7 @@ from semraft.plugins.registry import defines_network
 from semraft.results.analysis.study_file import STUDY, read_study
 from semraft.studies.folder import load_stored_study, started_variants
 from semraft.studies.study import START, Study, with_seeds
-from semraft.training.release import ReleaseRules, rules_of_study
+from semraft.training.records.release import ReleaseRules, rules_of_study
 
 
 def as_begun(wanted: RunConfig, stored: RunConfig) -> RunConfig:

@@ -28,10 +28,10 @@ from semraft.studies.plan import jobs_of, plugin_changes
 from semraft.studies.preflight import started_jobs
 from semraft.studies.study import Study
 from semraft.training import run_data
-from semraft.training.data_changes import find_changes, find_lost_scores
 from semraft.training.head_training import adapt_to_heads
-from semraft.training.refused_files import read_refused_files
-from semraft.training.release import ReleaseRules, rules_of_study
+from semraft.training.records.data_changes import find_changes, find_lost_scores
+from semraft.training.records.refused_files import read_refused_files
+from semraft.training.records.release import ReleaseRules, rules_of_study
 from semraft.training.required_roles import join_roles, recorded_roles, required_by
 
 

@@ -16,7 +16,7 @@ from semraft.studies.job import Job
 from semraft.studies.precision import fixes_precision
 from semraft.studies.study import JOBS, Study, protocol_changes, settings_of, with_seeds
 from semraft.studies.weights import weights_checksums
-from semraft.training.release import rules_of_study
+from semraft.training.records.release import rules_of_study
 
 
 def load_stored_study(folder: Path) -> Study:

@@ -41,7 +41,7 @@ from semraft.system.files import remove_file, when_closed
 from semraft.system.locks import NO_LOCKS, take_inheritable
 from semraft.system.processes import ProcessGroup
 from semraft.system.quoting import shell_command
-from semraft.training.resuming import has_finished
+from semraft.training.records.resuming import has_finished
 
 STOPPED = -signal.SIGTERM
 """The exit code of a job that did not start because the study was stopped."""

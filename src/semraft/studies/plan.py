@@ -26,7 +26,7 @@ from semraft.studies.job import Job, clear_initial_scores, if_idle, is_running
 from semraft.studies.precision import clear_other_precisions, with_first_precision
 from semraft.studies.preflight import check_comparable, require_recorded_protocol, started_jobs
 from semraft.studies.study import START, Study, protocol_changes, settings_of
-from semraft.training.resuming import find_latest_checkpoint
+from semraft.training.records.resuming import find_latest_checkpoint
 
 
 def jobs_of(study: Study, folder: Path) -> list[Job]:

@@ -28,7 +28,7 @@ from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_init
 from semraft.studies.progress import run_jobs
 from semraft.studies.study import JOBS, START, Study, override
 from semraft.studies.weights import copied_weights, require_same_weights, with_stored_spelling
-from semraft.training.resuming import restore_last_checkpoint
+from semraft.training.records.resuming import restore_last_checkpoint
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

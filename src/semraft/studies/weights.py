@@ -73,7 +73,7 @@ def require_same_weights(
 
 def _is_start_of(weights: str, jobs: Sequence[Job], study: Study) -> bool:
     """Return whether a file holds the tensors that the first of these runs has started from."""
-    from semraft.training.initial_weights import has_started_from  # It imports torch.
+    from semraft.training.records.initial_weights import has_started_from  # It imports torch.
 
     file = _file_of(weights)
     run = next((job.run for job in jobs if (job.run / ENVIRONMENT).exists()), None)

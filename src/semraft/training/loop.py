@@ -16,7 +16,7 @@ from semraft.system.workers import is_spawned_worker
 from semraft.training.device import training_device
 from semraft.training.monitor.gradient_stats import separates_terms
 from semraft.training.open_session import open_session
-from semraft.training.refused_files import record_refused_file
+from semraft.training.records.refused_files import record_refused_file
 from semraft.training.session import OpenBatches
 from semraft.training.state import TrainingState
 from semraft.training.step import training_step

@@ -37,26 +37,31 @@ from semraft.storage.hashes import file_sha256
 from semraft.storage.own_code import find_edits
 from semraft.storage.records import read_json
 from semraft.training import run_data
-from semraft.training.clearml_tracker import ClearMLSession, check_credentials
-from semraft.training.code_changes import record_code_changes
-from semraft.training.data_changes import record_changes, require_same_data
+from semraft.training.checks.decoder_classes import label_warnings, settle_classes
+from semraft.training.checks.gradient_checks import terms_on_frozen_encoder, try_shares
+from semraft.training.checks.plugin_checks import try_plugin_parts, try_validation_pair
+from semraft.training.checks.weight_warnings import weight_warnings
 from semraft.training.decoded_fields import for_training, for_validation
-from semraft.training.decoder_classes import label_warnings, settle_classes
-from semraft.training.extended_runs import keep_planned_weights, record_extension, require_finished_extension
-from semraft.training.gradient_checks import terms_on_frozen_encoder, try_shares
 from semraft.training.gradient_sums import NoShare
 from semraft.training.head_training import head_warnings, record_frame_height
-from semraft.training.initial_weights import tensors_digest, weights_without_heads
 from semraft.training.monitor.backlog import Backlog
 from semraft.training.monitor.monitor import Monitor
-from semraft.training.plugin_checks import try_plugin_parts, try_validation_pair
-from semraft.training.provenance import fingerprints
+from semraft.training.progress.clearml_tracker import ClearMLSession, check_credentials
+from semraft.training.progress.run_timer import Feeding, RunTimer
+from semraft.training.records.code_changes import record_code_changes
+from semraft.training.records.data_changes import record_changes, require_same_data
+from semraft.training.records.extended_runs import (
+    keep_planned_weights,
+    record_extension,
+    require_finished_extension,
+)
+from semraft.training.records.initial_weights import tensors_digest, weights_without_heads
+from semraft.training.records.provenance import fingerprints
+from semraft.training.records.refused_files import read_refused_files
+from semraft.training.records.release import rules_of_run
+from semraft.training.records.resuming import restore_last_checkpoint
 from semraft.training.recovery import keep_start
-from semraft.training.refused_files import read_refused_files
-from semraft.training.release import rules_of_run
 from semraft.training.required_roles import roles_of_run
-from semraft.training.resuming import restore_last_checkpoint
-from semraft.training.run_timer import Feeding, RunTimer
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
 from semraft.training.shared_batch_norm import share_batch_norm
 from semraft.training.state import (
@@ -65,7 +70,6 @@ from semraft.training.state import (
     resolve_config,
     resumed_model,
 )
-from semraft.training.weight_warnings import weight_warnings
 
 
 @contextmanager

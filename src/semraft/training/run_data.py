@@ -35,7 +35,10 @@ from semraft.models.heads import given_by
 from semraft.notices import option, warn
 from semraft.runs.schema import TRAIN_SUFFIX, RequiredRoles, RunData, condition_of
 from semraft.sample import DamagedFile, FlowDataset
-from semraft.training.data_fingerprints import (
+from semraft.training.checks.weighted_classes import check_weighted_classes
+from semraft.training.head_training import adapt_to_heads, check_head_training
+from semraft.training.mixed_fields import complete_mixture
+from semraft.training.records.data_fingerprints import (
     Use,
     fingerprint,
     read_files,
@@ -43,11 +46,8 @@ from semraft.training.data_fingerprints import (
     truth_checksums,
     use_of,
 )
-from semraft.training.head_training import adapt_to_heads, check_head_training
-from semraft.training.mixed_fields import complete_mixture
-from semraft.training.release import ReleaseRules
+from semraft.training.records.release import ReleaseRules
 from semraft.training.required_roles import ALL_ROLES, required_by
-from semraft.training.weighted_classes import check_weighted_classes
 
 TAKEN_WHOLE = ("kitti", "kitti-2012")
 """Validation sets whose pairs are all scored, instead of a random subset."""

@@ -29,18 +29,18 @@ from semraft.system.files import remove_file, stays_open
 from semraft.system.interrupts import raise_interrupt
 from semraft.system.quoting import shell_command
 from semraft.system.signals import STOP_SIGNALS
-from semraft.training.clearml_tracker import ClearMLSession
-from semraft.training.gradient_checks import describe_failed_step
+from semraft.training.checks.gradient_checks import describe_failed_step
 from semraft.training.head_training import supervised_heads
 from semraft.training.monitor.backlog import postponed
 from semraft.training.monitor.monitor import Monitor, is_judged
+from semraft.training.progress.clearml_tracker import ClearMLSession
+from semraft.training.progress.run_timer import RunTimer
+from semraft.training.progress.score_lines import validation_line
+from semraft.training.progress.window_metrics import add_step, end_window, metrics_of
+from semraft.training.records.resuming import has_finished
 from semraft.training.recovery import goes_back, keep_sound
-from semraft.training.resuming import has_finished
-from semraft.training.run_timer import RunTimer
-from semraft.training.score_lines import validation_line
 from semraft.training.state import TrainingState, link_checkpoint
 from semraft.training.step_result import StepResult
-from semraft.training.window_metrics import add_step, end_window, metrics_of
 
 MAX_IDLE_STEPS = 100
 """Number of consecutive zero-gradient steps that stops a run. A few are normal with sparse ground truth."""

@@ -8,7 +8,7 @@ from semraft.cli.main import run
 from semraft.config import RunConfig, WorldConfig
 from semraft.data import open_dataset
 from semraft.data.incomplete import describe_incomplete
-from semraft.training.data_changes import require_same_data
+from semraft.training.records.data_changes import require_same_data
 from semraft.training.run_data import data_record
 
 

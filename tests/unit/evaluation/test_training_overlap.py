@@ -20,7 +20,7 @@ from semraft.models.raft import raft_tiny
 from semraft.sample import FlowDataset
 from semraft.shipped import public, weights_file
 from semraft.training import loop
-from semraft.training.weight_warnings import weight_warnings
+from semraft.training.checks.weight_warnings import weight_warnings
 from tests.unit.data.fake_trees import enlarge_frames, write_sintel
 from tests.unit.training.test_loop import CONFIG
 

@@ -16,7 +16,7 @@ from semraft.distributed import OutOfTime
 from semraft.models.weights import build_model
 from semraft.plugins.registry import use_plugins
 from semraft.studies.study import Study, override
-from semraft.training.weight_warnings import weight_warnings
+from semraft.training.checks.weight_warnings import weight_warnings
 from tests.unit.plugins import networks
 from tests.unit.plugins.made import plugin_of
 

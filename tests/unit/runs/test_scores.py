@@ -3,7 +3,7 @@
 import pytest
 
 from semraft.runs.scores import DECODER_FROZEN, FLOW_FROZEN, best_score, score_of
-from semraft.training.score_lines import validation_line
+from semraft.training.progress.score_lines import validation_line
 
 VALIDATIONS = {
     1: {"epe": 1.0, "miou_pct": 30.0, "covered_f1_pct": 10.0},

@@ -23,7 +23,7 @@ from semraft.studies.hardware import local_engine
 from semraft.studies.job import run_job
 from semraft.studies.study import START, override
 from semraft.system.locks import take_inheritable
-from semraft.training.release import rules_of_run
+from semraft.training.records.release import rules_of_run
 from tests.unit.plugins.made import plugin_of
 from tests.unit.studies.test_preflight import prints
 from tests.unit.studies.test_runner import BASE, FAKE, STUDY

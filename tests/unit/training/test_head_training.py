@@ -18,12 +18,12 @@ from semraft.inference.settings import resolve_settings
 from semraft.models import hub
 from semraft.models.raft import RAFT
 from semraft.models.weights import build_model, inference_settings
+from semraft.training.checks.weight_warnings import weight_warnings
 from semraft.training.head_training import head_warnings, record_frame_height
 from semraft.training.loop import train
-from semraft.training.resuming import extend_run
+from semraft.training.records.resuming import extend_run
 from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import training_step
-from semraft.training.weight_warnings import weight_warnings
 from tests.e2e.test_training import lines, weights
 from tests.helpers import collate, make_sample
 from tests.unit.inference.scene.street import street

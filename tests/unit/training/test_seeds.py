@@ -5,7 +5,7 @@ import torch
 
 from semraft.config import RunConfig, changed, parse_term
 from semraft.sample import FlowDataset, NamedClass
-from semraft.training.decoder_classes import settle_classes
+from semraft.training.checks.decoder_classes import settle_classes
 from semraft.training.state import initial_state
 
 OWN_CLASSES = (NamedClass("cone", (255, 128, 0), None), NamedClass("bump", (0, 0, 255), None))

@@ -23,7 +23,7 @@ from semraft.models.weights import build_model
 from semraft.runs.directory import require_new_run
 from semraft.sample import DamagedFile
 from semraft.training import loop, open_session, run_data
-from semraft.training.weight_warnings import weight_warnings
+from semraft.training.checks.weight_warnings import weight_warnings
 from tests.systems import needs_symlinks
 from tests.unit.data.fake_trees import write_viper
 from tests.unit.training.test_loop import CONFIG

@@ -18,7 +18,7 @@ from semraft.studies.experiments.faults.fault_config import AS_IT_WAS
 from semraft.studies.job import Job
 from semraft.studies.preflight import StudyStopped, check_comparable
 from semraft.studies.study import differing_fields, settings_of
-from semraft.training.provenance import fingerprints
+from semraft.training.records.provenance import fingerprints
 from semraft.training.run_data import training_data
 
 STUDY = STUDIES["divergence"]

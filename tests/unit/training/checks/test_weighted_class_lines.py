@@ -6,7 +6,7 @@ import pytest
 
 from semraft.config import LossConfig
 from semraft.config.term import parse_term
-from semraft.training.weighted_classes import describe_weighted_classes
+from semraft.training.checks.weighted_classes import describe_weighted_classes
 from tests.unit.data.yard import COMMON, OWN, open_yard
 
 

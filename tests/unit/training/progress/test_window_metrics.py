@@ -10,7 +10,7 @@ from semraft.config import LossConfig, parse_term
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.losses.objective import Objective
 from semraft.sample import Prediction
-from semraft.training.window_metrics import add_step, batch_metrics, window_means
+from semraft.training.progress.window_metrics import add_step, batch_metrics, window_means
 from tests.helpers import collate, make_sample, result_of
 
 

@@ -24,10 +24,10 @@ from semraft.training import run_data
 from semraft.training.decoded_fields import for_validation
 from semraft.training.monitor.backlog import Backlog
 from semraft.training.monitor.monitor import Monitor
-from semraft.training.run_timer import Feeding, RunTimer
+from semraft.training.progress.run_timer import Feeding, RunTimer
+from semraft.training.progress.window_metrics import add_step
 from semraft.training.state import TrainingState
 from semraft.training.step import training_step
-from semraft.training.window_metrics import add_step
 
 TIMED_STEPS = 3
 TIMED_PAIRS = 2

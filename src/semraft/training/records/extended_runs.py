@@ -15,7 +15,7 @@ from semraft.runs.schema import Environment
 from semraft.runs.study_layout import study_of
 from semraft.storage.records import read_json
 from semraft.system.quoting import shell_command
-from semraft.training.resuming import has_finished
+from semraft.training.records.resuming import has_finished
 from semraft.training.state import link_checkpoint
 
 

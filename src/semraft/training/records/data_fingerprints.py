@@ -18,7 +18,7 @@ from semraft.runs.schema import ReadFiles, TruthChecksums
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, FlowSample, Pair, spread
 from semraft.storage.checksums import FRAME_ROLES, file_checksum
 from semraft.training.read_fields import LABELS, deciding_fields, scored_fields, source_roles, trained_fields
-from semraft.training.refused_files import RefusedFile
+from semraft.training.records.refused_files import RefusedFile
 
 MAX_SAMPLED_PAIRS = 256
 MAX_SAMPLED_BYTES = 500_000_000

@@ -1,6 +1,6 @@
 """The runs of test_clearml_tracker.py. They need a separate process, because the SDK has global state.
 
-python -m tests.unit.training.clearml_runs SCENARIO FOLDER
+python -m tests.unit.training.progress.clearml_runs SCENARIO FOLDER
 """
 
 import json

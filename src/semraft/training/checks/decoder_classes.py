@@ -25,9 +25,13 @@ from semraft.ops.class_lists import (
     training_lookup,
 )
 from semraft.sample import IGNORE_LABEL, ClassList, DamagedFile, FlowDataset, OwnTable, spread
+from semraft.training.checks.weighted_classes import (
+    describe_weighted_classes,
+    named_classes,
+    require_kept_classes,
+)
 from semraft.training.head_training import supervised_heads
 from semraft.training.state import TrainingState
-from semraft.training.weighted_classes import describe_weighted_classes, named_classes, require_kept_classes
 
 MEASURED_LABELS = 20
 """Number of samples per dataset whose ignored pixels are counted."""

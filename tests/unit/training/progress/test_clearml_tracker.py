@@ -11,12 +11,12 @@ from types import SimpleNamespace
 import pytest
 
 from semraft.runs.directory import Tracker
-from semraft.training.clearml_layout import hyperparameters, plot_title
+from semraft.training.progress.clearml_layout import hyperparameters, plot_title
 from tests.patience import PATIENCE_S
-from tests.unit.training.clearml_runs import DIVERGES, STEPS, STOP_STEP
+from tests.unit.training.progress.clearml_runs import DIVERGES, STEPS, STOP_STEP
 
 pytest.importorskip("clearml", reason="needs the extra `clearml`")
-from tests.unit.training.clearml_server import Server
+from tests.unit.training.progress.clearml_server import Server
 
 pytestmark = pytest.mark.extended
 
@@ -42,7 +42,7 @@ def run_scenario(name, folder, **variables):
             "OMP_NUM_THREADS": "1",
             **variables,
         }
-        command = [sys.executable, "-m", "tests.unit.training.clearml_runs", name, str(folder)]
+        command = [sys.executable, "-m", "tests.unit.training.progress.clearml_runs", name, str(folder)]
         try:
             done = subprocess.run(
                 command, env=environment, capture_output=True, text=True, timeout=PATIENCE_S, process_group=0

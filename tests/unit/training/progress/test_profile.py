@@ -14,8 +14,9 @@ from semraft.cli import main
 from semraft.config import LossConfig, RunConfig, parse_term
 from semraft.data.loader import training_batches
 from semraft.sample import FlowBatch
-from semraft.training import profile, run_data
-from semraft.training.profile import APART, BASE, READ, Profile, parts_of
+from semraft.training import run_data
+from semraft.training.progress import profile
+from semraft.training.progress.profile import APART, BASE, READ, Profile, parts_of
 from semraft.training.state import initial_state
 from semraft.training.step import training_step
 from tests.unit.training.test_loop import CONFIG

@@ -21,7 +21,7 @@ from semraft.runs.schema import Environment, RunData, changed_truth
 from semraft.sample import OPTIONAL_FIELDS, DamagedFile, FlowDataset, OwnTable
 from semraft.storage.checksums import FRAME_ROLES
 from semraft.storage.records import read_json
-from semraft.training.data_fingerprints import (
+from semraft.training.records.data_fingerprints import (
     Use,
     classes_digest,
     fingerprints_with,
@@ -30,7 +30,7 @@ from semraft.training.data_fingerprints import (
     truth_checksums,
     use_of,
 )
-from semraft.training.refused_files import RefusedFile
+from semraft.training.records.refused_files import RefusedFile
 
 
 class _Set(NamedTuple):

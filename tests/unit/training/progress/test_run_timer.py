@@ -14,12 +14,13 @@ from semraft.results.report.report import write_report
 from semraft.runs.times import read_times
 from semraft.sample import FlowDataset
 from semraft.system.clocks import Cost
-from semraft.training import loop, open_session, run_timer, session
+from semraft.training import loop, open_session, session
 from semraft.training.monitor.monitor import Monitor
-from semraft.training.run_timer import Feeding, RunTimer
+from semraft.training.progress import run_timer
+from semraft.training.progress.run_timer import Feeding, RunTimer
+from semraft.training.progress.time_estimate import waiting_s
 from semraft.training.state import TrainingState
 from semraft.training.step import training_step
-from semraft.training.time_estimate import waiting_s
 from tests.unit.training.test_loop import CONFIG
 
 FILES = FlowDataset(name="viper", split="train", pairs=(), read=Mock())

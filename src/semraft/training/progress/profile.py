@@ -23,13 +23,13 @@ from semraft.data.loader import training_batches
 from semraft.models.kernel_choice import use_kernels
 from semraft.runs.times import format_shares, format_total, shares_pct
 from semraft.training import run_data
+from semraft.training.checks.decoder_classes import settle_classes
+from semraft.training.checks.plugin_checks import try_plugin_parts
 from semraft.training.decoded_fields import for_training
-from semraft.training.decoder_classes import settle_classes
-from semraft.training.plugin_checks import try_plugin_parts
-from semraft.training.run_timer import MAX_WAITING_PCT, Feeding
+from semraft.training.progress.run_timer import MAX_WAITING_PCT, Feeding
+from semraft.training.progress.time_estimate import TIMED_STEPS, estimate_run
 from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import training_step
-from semraft.training.time_estimate import TIMED_STEPS, estimate_run
 
 WARM_UP_STEPS = 2
 """Steps that are not measured, because they compile kernels and reserve memory."""

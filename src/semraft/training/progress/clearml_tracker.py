@@ -30,7 +30,7 @@ from semraft.runs.directory import (
 )
 from semraft.runs.schema import VerdictFile
 from semraft.storage.records import read_json, read_text
-from semraft.training.clearml_layout import flow_image, hyperparameters, plot_title
+from semraft.training.progress.clearml_layout import flow_image, hyperparameters, plot_title
 
 PROJECT = "semraft"
 FOLDER = "clearml"

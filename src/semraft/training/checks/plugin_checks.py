@@ -19,7 +19,7 @@ from semraft.sample import FlowBatch, Prediction, join_predictions
 from semraft.storage.own_code import find_edits
 from semraft.storage.records import DamagedFile
 from semraft.storage.user_code import CodeLocation, PluginError, report_errors
-from semraft.training.gradient_checks import (
+from semraft.training.checks.gradient_checks import (
     EPSILON_ADVICE,
     describe_singular_loss,
     find_terms_without_gradient,

@@ -6,8 +6,8 @@ from itertools import count
 import pytest
 
 from semraft.notices import SemraftWarning
-from semraft.training.data_changes import find_changes
-from semraft.training.data_fingerprints import truth_checksums
+from semraft.training.records.data_changes import find_changes
+from semraft.training.records.data_fingerprints import truth_checksums
 from tests.unit.data.test_loader import make_dataset, read
 
 

@@ -76,7 +76,7 @@ def check_initial_weights(run: Path, weights: str, steps: int) -> None:
         return
     if read_json(run / ENVIRONMENT, Environment).get("weights_sha256") in (None, file_sha256(file)):
         return
-    from semraft.training.initial_weights import has_started_from
+    from semraft.training.records.initial_weights import has_started_from
 
     if has_started_from(run, file):
         return

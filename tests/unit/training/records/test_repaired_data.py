@@ -7,7 +7,7 @@ import pytest
 import semraft
 from semraft.cli.main import run
 from semraft.data.mixture import sample_address
-from semraft.training.data_changes import require_same_data
+from semraft.training.records.data_changes import require_same_data
 from semraft.training.run_data import data_record
 from tests.unit.data.streets import frame, labels, save
 

@@ -1,0 +1,1 @@
+"""The checks of a run's gradients, plugins, initial weights and classes."""

@@ -1,0 +1,1 @@
+"""What a run records about its code, data and weights, and how it resumes from those records."""
