@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from semraft.inference.objects import to_instances
-from semraft.inference.objects.text_files import read_text_file
+from semraft.inference.objects.readers.text_files import read_text_file
 from semraft.sample import DamagedFile
 from tests.property import test_table_laws
 from tests.unit.inference.objects.drawn import FRAME, HEIGHT, SIZE, WIDTH, open_for_video

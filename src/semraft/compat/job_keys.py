@@ -16,7 +16,7 @@ import torch
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.objects import ObjectOptions, ObjectSource
-from semraft.inference.objects.file_source import FileSource
+from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.settings import Settings
 from semraft.storage.hashes import hash_file
 from semraft.video.sequence.jobs.clips import Clip

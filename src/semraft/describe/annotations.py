@@ -20,7 +20,7 @@ from semraft.describe.labelme import draw_shapes, extract_image
 from semraft.describe.splits import split_of_file, split_of_folder
 from semraft.describe.unread_formats import describe_unread
 from semraft.inference.objects.detections import Detection, DetectionFile, exact_region
-from semraft.inference.objects.json_files import read_json_file
+from semraft.inference.objects.readers.json_files import read_json_file
 from semraft.notices import join_some
 from semraft.sample import IGNORE_LABEL, DamagedFile, Labels
 from semraft.sample.classes import MAX_CLASSES

@@ -40,7 +40,7 @@ from semraft.evaluation.training_overlap import training_overlap
 from semraft.evaluation.validate import predictor_with
 from semraft.inference.decoder_objects import names_decoder
 from semraft.inference.loading import load
-from semraft.inference.objects.file_source import FileSource
+from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.segmentation import require_decoder
 from semraft.inference.settings import Finish, NamedStart, require_one_of, resolve_settings
 from semraft.models.custom import CustomNetwork, as_network

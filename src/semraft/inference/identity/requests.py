@@ -13,8 +13,8 @@ from typing import Any
 from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.objects import ObjectOptions, ObjectSource
-from semraft.inference.objects.file_source import FileSource
 from semraft.inference.objects.labeling.label_folder import LabelRequest
+from semraft.inference.objects.readers.file_source import FileSource
 from semraft.notices import option, warn
 from semraft.storage.checksums import file_checksum
 from semraft.storage.hashes import digest_files

@@ -14,7 +14,6 @@ from torch import Tensor
 
 from semraft.config.label_models import ObjectOptions
 from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH, has_same_aspect, resize_labels
-from semraft.inference.objects.class_scores import MAX_COLOR_CHANNELS, mask_threshold
 from semraft.inference.objects.detections import (
     MIN_SCORE,
     Detection,
@@ -26,11 +25,12 @@ from semraft.inference.objects.detections import (
     remove_repeats,
     require_ordered,
 )
-from semraft.inference.objects.encodings import decode_array, decode_scores
-from semraft.inference.objects.file_source import FileSource
 from semraft.inference.objects.instances import Instances, Size
-from semraft.inference.objects.matching import InputFrames
 from semraft.inference.objects.own_vehicle import MAX_COVERED_FRAC, without_windshield
+from semraft.inference.objects.readers.class_scores import MAX_COLOR_CHANNELS, mask_threshold
+from semraft.inference.objects.readers.encodings import decode_array, decode_scores
+from semraft.inference.objects.readers.file_source import FileSource
+from semraft.inference.objects.readers.matching import InputFrames
 from semraft.notices import warn
 from semraft.storage.paths import user_path
 

@@ -9,12 +9,12 @@ from jaxtyping import Int32
 
 from semraft.config.label_models import ObjectOptions
 from semraft.inference.objects.detections import Detection
-from semraft.inference.objects.file_source import FileSource
 from semraft.inference.objects.instances import Instances, number_values
 from semraft.inference.objects.labeling.fovea import place_fovea
 from semraft.inference.objects.labeling.labeler import instances_of_classes, shared_labeler, without_overlaps
-from semraft.inference.objects.matching import FrameKey, InputFrames
 from semraft.inference.objects.own_vehicle import is_own_vehicle, without_own_vehicle
+from semraft.inference.objects.readers.file_source import FileSource
+from semraft.inference.objects.readers.matching import FrameKey, InputFrames
 from semraft.notices import inform, option, warn
 from semraft.ops.classes import CLASSES
 from semraft.runtime import choose_precision

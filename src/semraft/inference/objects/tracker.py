@@ -12,7 +12,7 @@ from semraft.geometry.camera import Camera
 from semraft.geometry.derived import to_gray
 from semraft.inference.objects.instances import Instances, box_overlaps, match_greedily, number_parts
 from semraft.inference.objects.labeling.class_names import is_car
-from semraft.inference.objects.matching import FrameKey
+from semraft.inference.objects.readers.matching import FrameKey
 from semraft.inference.objects.sources import ObjectSource
 from semraft.notices import warn
 from semraft.sample import Flow, Image, Mask

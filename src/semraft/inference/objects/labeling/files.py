@@ -5,9 +5,9 @@ from tqdm import tqdm
 from semraft.data.files.pictures import write_ids, write_image, write_palette
 from semraft.data.frames import Frames
 from semraft.data.labels.taxonomy import PALETTE
-from semraft.inference.objects.file_source import INSTANCES_FOLDER
 from semraft.inference.objects.labeling.label_folder import LabelFolder
 from semraft.inference.objects.labeling.labeler import Labeler
+from semraft.inference.objects.readers.file_source import INSTANCES_FOLDER
 from semraft.notices import option, warn
 
 

@@ -12,7 +12,7 @@ from semraft.inference.identity.digests import digest
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.identity.requests import EDITS, USER_PARTS, Request, as_stored
 from semraft.inference.objects import ObjectSource
-from semraft.inference.objects.file_source import FileSource
+from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor

@@ -15,7 +15,7 @@ from semraft.geometry.camera import Camera
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.identity.networks import NetworkIdentity
 from semraft.inference.objects import ObjectSource
-from semraft.inference.objects.file_source import FileSource
+from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.segmentation import has_decoder, has_occlusion_head
 from semraft.inference.settings import Settings
 from semraft.models.custom import require_warm_start

@@ -21,7 +21,7 @@ from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.finishing import Keep, estimate_pair, split_objects, to_full_size, with_scene
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
 from semraft.inference.objects import Instances, ObjectSource, Tracker, moving_regions
-from semraft.inference.objects.file_source import FileSource
+from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.objects.sources import ModelSource
 from semraft.inference.objects.traffic import Outlook, follow_traffic
 from semraft.inference.scene.bars import find_picture

@@ -26,7 +26,7 @@ from semraft.inference.objects.instances import (
     number_values,
     split_into_parts,
 )
-from semraft.inference.objects.masks import COLOR, read_pixels, to_values
+from semraft.inference.objects.readers.masks import COLOR, read_pixels, to_values
 from semraft.ops.classes import THINGS
 from semraft.sample import SourceClass
 from semraft.storage.paths import absolute_path

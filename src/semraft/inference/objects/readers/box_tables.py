@@ -10,7 +10,8 @@ from typing import Any
 import numpy as np
 
 from semraft.config.formats import IMAGES
-from semraft.inference.objects.box_rows import (
+from semraft.inference.objects.detections import Detection, DetectionFile, FrameDetections, box_around
+from semraft.inference.objects.readers.box_rows import (
     KNOWN_TITLES,
     NUMBER,
     explain,
@@ -20,8 +21,7 @@ from semraft.inference.objects.box_rows import (
     parse_whole,
     with_point,
 )
-from semraft.inference.objects.detections import Detection, DetectionFile, FrameDetections, box_around
-from semraft.inference.objects.mixed_sequences import SourcedRow, check_one_sequence
+from semraft.inference.objects.readers.mixed_sequences import SourcedRow, check_one_sequence
 from semraft.storage.table_rows import (
     DELIMITERS,
     SPACES,

@@ -15,8 +15,8 @@ from typing import NamedTuple
 from semraft.data.frames.folders import LABEL_WORDS
 from semraft.data.frames.sequences import DECIMAL, order_by_decimals
 from semraft.inference.objects.instances import Size
-from semraft.inference.objects.label_files import LabelFiles
-from semraft.inference.objects.numbering import describe_ambiguity, label_numbers
+from semraft.inference.objects.readers.label_files import LabelFiles
+from semraft.inference.objects.readers.numbering import describe_ambiguity, label_numbers
 from semraft.notices import option, warn
 from semraft.storage.paths import absolute_path
 

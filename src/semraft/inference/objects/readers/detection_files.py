@@ -11,8 +11,6 @@ import yaml
 
 from semraft.config.label_models import ObjectOptions
 from semraft.data.frames import IMAGES
-from semraft.inference.objects.box_rows import MOT_TRUTHS
-from semraft.inference.objects.box_tables import LIST, TABLE
 from semraft.inference.objects.detections import (
     MAX_OBJECTS,
     MIN_SCORE,
@@ -25,9 +23,11 @@ from semraft.inference.objects.detections import (
     require_ordered,
 )
 from semraft.inference.objects.instances import Instances, Size
-from semraft.inference.objects.json_files import read_json_file
-from semraft.inference.objects.matching import FrameKey, LabelNames
-from semraft.inference.objects.text_files import (
+from semraft.inference.objects.readers.box_rows import MOT_TRUTHS
+from semraft.inference.objects.readers.box_tables import LIST, TABLE
+from semraft.inference.objects.readers.json_files import read_json_file
+from semraft.inference.objects.readers.matching import FrameKey, LabelNames
+from semraft.inference.objects.readers.text_files import (
     find_yolo_layout,
     read_text_file,
     read_user_text,

@@ -7,9 +7,9 @@ import numpy as np
 import pytest
 
 from semraft import SemraftWarning
-from semraft.inference.objects import text_files
 from semraft.inference.objects.detections import Detection, paint
-from semraft.inference.objects.run_lengths import run_length_detection
+from semraft.inference.objects.readers import text_files
+from semraft.inference.objects.readers.run_lengths import run_length_detection
 from semraft.sample import DamagedFile
 from tests.unit.inference.objects.drawn import (
     BOXES,
@@ -201,7 +201,7 @@ def test_nearer_and_smaller_boxes_stay_visible():
     ids=range(17),
 )
 def test_a_malformed_file_is_named_with_the_place(name, text, place, tmp_path, monkeypatch):
-    monkeypatch.setattr("semraft.inference.objects.detection_files.MAX_OBJECTS", 20)
+    monkeypatch.setattr("semraft.inference.objects.readers.detection_files.MAX_OBJECTS", 20)
     with pytest.raises(DamagedFile, match=f"{name}.*{place}") as raised:
         open_for_video(write(tmp_path, name, text))
     assert "\n" not in str(raised.value)

@@ -8,7 +8,7 @@ import pytest
 
 from semraft import SemraftWarning
 from semraft.inference.objects import InputFrames
-from semraft.inference.objects.matching import LabelNames, match_frames
+from semraft.inference.objects.readers.matching import LabelNames, match_frames
 from tests.unit.inference.objects.drawn import CARS, FRAME, assert_two_cars, open_for_video
 
 

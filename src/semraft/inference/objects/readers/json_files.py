@@ -11,7 +11,6 @@ import cv2
 import msgspec
 import numpy as np
 
-from semraft.inference.objects.box_tables import LIST, read_named_rows
 from semraft.inference.objects.detections import (
     NO_BOX,
     Detection,
@@ -21,8 +20,9 @@ from semraft.inference.objects.detections import (
     make_box,
     paint,
 )
-from semraft.inference.objects.run_lengths import run_length_detection
-from semraft.inference.objects.text_files import read_user_text
+from semraft.inference.objects.readers.box_tables import LIST, read_named_rows
+from semraft.inference.objects.readers.run_lengths import run_length_detection
+from semraft.inference.objects.readers.text_files import read_user_text
 from semraft.sample import Mask
 from semraft.storage.npz import MAX_PIXELS
 from semraft.storage.records import Count, DamagedFile

@@ -11,8 +11,6 @@ import numpy as np
 from semraft.config.data import ID_TABLES
 from semraft.config.label_models import ObjectOptions
 from semraft.data.files.pictures import read_ids
-from semraft.inference.objects.class_numbers import describe_class_numbers
-from semraft.inference.objects.class_scores import as_stack, assigns_every_pixel
 from semraft.inference.objects.detections import MAX_OBJECTS
 from semraft.inference.objects.instances import (
     Instances,
@@ -21,7 +19,9 @@ from semraft.inference.objects.instances import (
     number_values,
     split_into_parts,
 )
-from semraft.inference.objects.masks import (
+from semraft.inference.objects.readers.class_numbers import describe_class_numbers
+from semraft.inference.objects.readers.class_scores import as_stack, assigns_every_pixel
+from semraft.inference.objects.readers.masks import (
     COLOR,
     Blending,
     fill_from_nearest,
@@ -29,7 +29,7 @@ from semraft.inference.objects.masks import (
     read_pixels,
     to_values,
 )
-from semraft.inference.objects.public_labels import (
+from semraft.inference.objects.readers.public_labels import (
     MIN_BACKGROUND_FRAC,
     MOTS_CLASSES,
     MOTS_IGNORE,

@@ -8,7 +8,8 @@ from itertools import islice, takewhile, zip_longest
 from pathlib import Path
 from statistics import median_low
 
-from semraft.inference.objects.box_rows import (
+from semraft.inference.objects.detections import DetectionFile, FrameDetections
+from semraft.inference.objects.readers.box_rows import (
     NUMBER,
     Row,
     explain,
@@ -18,9 +19,8 @@ from semraft.inference.objects.box_rows import (
     parse_row,
     with_point,
 )
-from semraft.inference.objects.box_tables import find_box_header, read_box_table, unambiguous_rows
-from semraft.inference.objects.detections import DetectionFile, FrameDetections
-from semraft.inference.objects.yolo_rows import YoloLayout, infer_layout
+from semraft.inference.objects.readers.box_tables import find_box_header, read_box_table, unambiguous_rows
+from semraft.inference.objects.readers.yolo_rows import YoloLayout, infer_layout
 from semraft.sample import spread
 from semraft.storage.records import DamagedFile
 from semraft.storage.spreadsheet import decode_text

@@ -9,8 +9,8 @@ import numpy as np
 from semraft.data.files import jpeg, png
 from semraft.data.files.channels import alpha_holds_ids, read_samples
 from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
-from semraft.inference.objects.class_scores import as_stack, assigns_every_pixel
 from semraft.inference.objects.instances import Instances, number_values, split_into_parts
+from semraft.inference.objects.readers.class_scores import as_stack, assigns_every_pixel
 from semraft.storage.npz import ANY_SHAPE, read_npy
 from semraft.storage.records import read_bytes
 

@@ -9,7 +9,7 @@ from semraft import SemraftWarning
 from semraft.inference.objects import to_instances
 from semraft.sample import DamagedFile
 from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.inference.objects.test_masks import EXACT, WHITE
+from tests.unit.inference.objects.readers.test_masks import EXACT, WHITE
 
 pytestmark = pytest.mark.filterwarnings("error")
 

@@ -17,20 +17,20 @@ from semraft.data.files import png
 from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames import IMAGES, files_below, single_frames
 from semraft.data.labels.label_sizes import resize_labels
-from semraft.inference.objects.detection_files import (
+from semraft.inference.objects.detections import Detection, is_wanted, mask_detection, paint
+from semraft.inference.objects.instances import Instances, Size
+from semraft.inference.objects.own_vehicle import MAX_COVERED_FRAC, without_windshield
+from semraft.inference.objects.readers.detection_files import (
     SAMPLED_FRAMES,
     DetectionFiles,
     check_boxes,
     find_class_list,
     naming,
 )
-from semraft.inference.objects.detections import Detection, is_wanted, mask_detection, paint
-from semraft.inference.objects.encodings import choose_reader, read_own_instances
-from semraft.inference.objects.instances import Instances, Size
-from semraft.inference.objects.masks import NotAMask, read_pixels, to_values
-from semraft.inference.objects.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
-from semraft.inference.objects.own_vehicle import MAX_COVERED_FRAC, without_windshield
-from semraft.inference.objects.text_files import NOT_XML
+from semraft.inference.objects.readers.encodings import choose_reader, read_own_instances
+from semraft.inference.objects.readers.masks import NotAMask, read_pixels, to_values
+from semraft.inference.objects.readers.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
+from semraft.inference.objects.readers.text_files import NOT_XML
 from semraft.notices import option, warn
 from semraft.sample import DamagedFile, spread
 from semraft.storage.output_folder import written_before

@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 
 from semraft.inference.objects.detections import MAX_COORDINATE, Box, Detection, make_box
-from semraft.inference.objects.run_lengths import run_length_detection
+from semraft.inference.objects.readers.run_lengths import run_length_detection
 from semraft.storage.table_rows import keyword
 
 NUMBER = re.compile(r"[-+]?(\d+[.,]?\d*|[.,]\d+)([eE][-+]?\d+)?")

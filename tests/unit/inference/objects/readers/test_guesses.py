@@ -15,7 +15,7 @@ from semraft.inference.objects import Tracker, to_instances, to_instances_per_pa
 from semraft.inference.objects.sources import objects_of_sample
 from semraft.sample import FlowSample
 from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.inference.objects.test_detection_files import (
+from tests.unit.inference.objects.readers.test_detection_files import (
     MOT,
     POLYGONS,
     SEGMENTS,

@@ -1,0 +1,1 @@
+"""The readers of a user's masks, class maps and boxes, and the matching of their files to frames."""
