@@ -147,11 +147,45 @@ class HillRoute(route.Route):
         return now
 
 
+def build_street(
+    scene: SceneBuilder, street: Street, motion: route.Motion, duration_s: float
+) -> Shaped[np.ndarray, " Q"]:
+    """Sample the patches of a street with traffic that is long enough for a drive."""
+    kinds = ("city", "city", "suburb", "suburb", "country")
+    kind = "country" if motion.speed > 20 else scene.rng.choice(kinds)
+    surroundings = route.build_surroundings(scene, street, kind, motion, duration_s)
+    _add_traffic(scene, street, motion, duration_s)
+    return np.concatenate([surroundings, scene.take_patches()])
+
+
+def _add_traffic(scene: SceneBuilder, street: Street, motion: route.Motion, duration_s: float) -> None:
+    """Add oncoming, overtaking and preceding vehicles."""
+    rng, length = scene.rng, motion.distance_m(duration_s)
+    for lane, x in enumerate(street.lane_x):
+        if lane == street.own_lane:
+            gap = rng.uniform(10, 45)
+            if rng.random() < 0.6:
+                closing = min(rng.uniform(-2, 6), (gap - 8) / duration_s)
+                route.add_vehicle(
+                    scene, x, gap, 0.0, max(motion.speed - closing, length / duration_s - closing, 0.0)
+                )
+            continue
+        oncoming = lane < len(street.lane_x) // 2
+        speed = max(rng.uniform(0.6, 1.4) * motion.speed, rng.uniform(2, 9))
+        if lane in (0, len(street.lane_x) - 1) and motion.speed < 15 and rng.random() < 0.25:
+            speed = 0.0
+        passed = length - (-speed if oncoming else speed) * duration_s
+        z, spacing = min(passed, 0) - rng.uniform(20, 45), rng.uniform(15, 70)
+        while z < max(passed, 0) + 60:
+            route.add_vehicle(scene, x + rng.uniform(-0.2, 0.2), z, math.pi * oncoming, speed)
+            z += rng.uniform(10, spacing)
+
+
 def draw_route(scene: SceneBuilder, footage: Footage, duration_s: float) -> route.Route:
     """Sample a route with the crossing traffic, the separate markings and the hill that a footage needs."""
     rng, motion, length = scene.rng, footage.motion, footage.motion.distance_m(duration_s)
     street = layout.draw_street(rng)
-    patches = route.build_street(scene, street, motion, duration_s)
+    patches = build_street(scene, street, motion, duration_s)
     if not length or (duration_s < 0.5 and motion.speed < 12 and rng.random() < 0.2):
         for side in rng.sample((-1, 1), rng.randrange(1, 3)):
             ahead_m = length + 12 + 2 * side + rng.uniform(-3, 3)

@@ -99,15 +99,6 @@ def decode_image(
     return to_8_bits(image.astype(np.uint16, copy=False), bits)
 
 
-def has_16_bits(data: bytes) -> bool:
-    """Return whether the bytes of a PNG, PPM or PGM file hold 16 bits per channel."""
-    if of_png := png.peek_header(data):
-        return of_png.depth == 16
-    header = _PNM.match(data)
-    largest = header and re.match(rb"(?:\s|#[^\n]*)*(\d{1,9})", data[header.end() : header.end() + 1024])
-    return bool(largest and int(largest[1]) > 255)
-
-
 def read_full_depth(
     path: Path, upright: bool = False
 ) -> UInt8[np.ndarray, "H W 3"] | UInt16[np.ndarray, "H W 3"]:

@@ -94,17 +94,6 @@ def speeds_m_s(patches: Shaped[np.ndarray, " Q"]) -> Float64[np.ndarray, " Q"]:
     return np.asarray(np.linalg.norm(patches["position2"] - patches["position1"], axis=1) / _STEP_S)
 
 
-def build_street(
-    scene: bodies.SceneBuilder, street: bodies.Street, motion: Motion, duration_s: float
-) -> Shaped[np.ndarray, " Q"]:
-    """Sample the patches of a street with traffic that is long enough for a drive."""
-    kinds = ("city", "city", "suburb", "suburb", "country")
-    kind = "country" if motion.speed > 20 else scene.rng.choice(kinds)
-    surroundings = build_surroundings(scene, street, kind, motion, duration_s)
-    _add_traffic(scene, street, motion, duration_s)
-    return np.concatenate([surroundings, scene.take_patches()])
-
-
 def build_surroundings(
     scene: bodies.SceneBuilder, street: bodies.Street, kind: str, motion: Motion, duration_s: float
 ) -> Shaped[np.ndarray, " Q"]:
@@ -157,28 +146,3 @@ def add_vehicle(scene: bodies.SceneBuilder, x: float, z: float, heading: float, 
     body = bodies.moving_body(scene, x, z, heading, speed * _STEP_S, 0.0, LARGE_VEHICLE if large else CAR)
     add_parts = bodies.add_large_vehicle if large else bodies.add_car
     add_parts(scene, body._replace(turn2=(heading + turn, 0.0)))
-
-
-def _add_traffic(
-    scene: bodies.SceneBuilder, street: bodies.Street, motion: Motion, duration_s: float
-) -> None:
-    """Add oncoming, overtaking and preceding vehicles."""
-    rng, length = scene.rng, motion.distance_m(duration_s)
-    for lane, x in enumerate(street.lane_x):
-        if lane == street.own_lane:
-            gap = rng.uniform(10, 45)
-            if rng.random() < 0.6:
-                closing = min(rng.uniform(-2, 6), (gap - 8) / duration_s)
-                add_vehicle(
-                    scene, x, gap, 0.0, max(motion.speed - closing, length / duration_s - closing, 0.0)
-                )
-            continue
-        oncoming = lane < len(street.lane_x) // 2
-        speed = max(rng.uniform(0.6, 1.4) * motion.speed, rng.uniform(2, 9))
-        if lane in (0, len(street.lane_x) - 1) and motion.speed < 15 and rng.random() < 0.25:
-            speed = 0.0
-        passed = length - (-speed if oncoming else speed) * duration_s
-        z, spacing = min(passed, 0) - rng.uniform(20, 45), rng.uniform(15, 70)
-        while z < max(passed, 0) + 60:
-            add_vehicle(scene, x + rng.uniform(-0.2, 0.2), z, math.pi * oncoming, speed)
-            z += rng.uniform(10, spacing)
