@@ -18,7 +18,7 @@ from semraft.data import open_dataset
 from semraft.results.report.drive_index import read_summary
 from semraft.runs.pair_scores import read_pair_scores
 from semraft.studies.experiments.catalog import STUDIES
-from semraft.video.drive.calibration.camera_file import read_camera
+from semraft.video.drive.camera_parameters.camera_file import read_camera
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.releases.documented import stable_table, value_of
 from tests.releases.history import RELEASES, ROOT

@@ -112,6 +112,10 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.inference.objects.run_lengths": "semraft.inference.objects.readers.run_lengths",
     "semraft.inference.objects.text_files": "semraft.inference.objects.readers.text_files",
     "semraft.inference.objects.yolo_rows": "semraft.inference.objects.readers.yolo_rows",
+    "semraft.video.drive.calibration": "semraft.video.drive.camera_parameters",
+    "semraft.video.sequence.calibration.lens": "semraft.video.sequence.calibration.lens_search",
+    "semraft.video.drive.objects.verdict": "semraft.video.drive.objects.motion_verdict",
+    "semraft.results.analysis.verdict": "semraft.results.analysis.study_verdict",
     # Paths of the first release.
     "semraft.recipes": "semraft.compat.recipes",
     "semraft.cli.__main__": "semraft.__main__",
@@ -124,7 +128,7 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "FEWEST_SEEDS": "MIN_SEEDS",
         "doubt": "explain_undecided",
         "sentence": "semraft.compat.retired:sentence",
-        "verdict": "semraft.results.analysis.verdict:verdict",
+        "verdict": "semraft.results.analysis.study_verdict:verdict",
     },
     "semraft.results.analysis.statistics": {
         "FEWEST_SCENES": "MIN_SCENES",

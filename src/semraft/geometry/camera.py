@@ -143,12 +143,12 @@ class Camera:
         ]
 
 
-def describe_source(certainty: Certainty) -> str:
+def describe_certainty(certainty: Certainty) -> str:
     """Return "stated", "measured", "weakly measured" or "assumed" for a focal length or a height."""
     is_weak = certainty.source == "measured" and certainty.std > WEAK_STD
     return "weakly measured" if is_weak else certainty.source
 
 
 def _describe(certainty: Certainty) -> str:
-    source = describe_source(certainty)
+    source = describe_certainty(certainty)
     return f"{source}, +-{certainty.std:.0%}" if certainty.std else source

@@ -15,7 +15,7 @@ from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
 from semraft.runs.find import is_run
 from semraft.shipped import TORCHVISION, public
-from semraft.storage.user_code import PluginError, PluginRecord, describe_change, describe_missing
+from semraft.storage.user_code import PluginError, PluginRecord, describe_missing, describe_plugin_change
 
 
 def build_custom(arch: str, recorded: Sequence[PluginRecord] = ()) -> FlowNetwork:
@@ -24,7 +24,7 @@ def build_custom(arch: str, recorded: Sequence[PluginRecord] = ()) -> FlowNetwor
         known = [*ARCHITECTURES, *CUSTOM_ARCHITECTURES]
         raise PluginError(describe_missing("architecture", arch, recorded, known))
     model = CUSTOM_ARCHITECTURES[arch]()
-    if model.plugin and (change := describe_change(model.plugin, recorded)):
+    if model.plugin and (change := describe_plugin_change(model.plugin, recorded)):
         warn(change)
     return model
 

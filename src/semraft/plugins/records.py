@@ -14,7 +14,7 @@ from semraft.runs.directory import ENVIRONMENT
 from semraft.runs.schema import Environment, edits_of
 from semraft.storage.own_code import differing_files
 from semraft.storage.records import read_json
-from semraft.storage.user_code import PluginRecord, describe_change, describe_missing, plugin_options
+from semraft.storage.user_code import PluginRecord, describe_missing, describe_plugin_change, plugin_options
 
 
 def parts_of(config: RunConfig) -> list[tuple[str, str]]:
@@ -69,7 +69,7 @@ def require_parts(config: RunConfig, recorded: Sequence[PluginRecord] = ()) -> N
 
 def describe_changes(config: RunConfig, recorded: Sequence[PluginRecord]) -> list[str]:
     """Return one line for each plugin of a run whose code differs from the last recorded version."""
-    return [line for plugin in used_plugins(config) if (line := describe_change(plugin, recorded))]
+    return [line for plugin in used_plugins(config) if (line := describe_plugin_change(plugin, recorded))]
 
 
 def describe_new_edits(edits: Mapping[str, str], environment: Environment) -> list[str]:

@@ -66,7 +66,7 @@ def describe_missing(kind: str, name: str, recorded: Sequence[PluginRecord], kno
     return f"unknown {kind} {name!r}: choose from {', '.join(known)}, or define it with {option('plugins')}"
 
 
-def describe_change(plugin: PluginRecord, recorded: Sequence[PluginRecord]) -> str:
+def describe_plugin_change(plugin: PluginRecord, recorded: Sequence[PluginRecord]) -> str:
     """Return a warning if a plugin differs from its last recorded version, or else an empty string."""
     earlier = [other for other in recorded if set(other["parts"]) & set(plugin["parts"])]
     if not earlier or not (files := changed_files(plugin, earlier[-1])):

@@ -43,8 +43,8 @@ from semraft.results.analysis.study_file import (
     selected_variants,
 )
 from semraft.results.analysis.study_runs import as_planned, protocol_of, with_moved_starts
+from semraft.results.analysis.study_verdict import verdict
 from semraft.results.analysis.variants import Counted, comparable, mean_metrics, variants
-from semraft.results.analysis.verdict import verdict
 from semraft.results.analysis.wording import terms_of, weighted_classes
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.runs.schema import TRAIN_SUFFIX

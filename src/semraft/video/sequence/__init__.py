@@ -6,5 +6,5 @@ The entry points are `Stream` and `predict_files`. The subpackages are:
 - `jobs`: the resumable job of one input.
 - `scheduling`: the threads, processes and disk space of the jobs.
 - `writers`: the output files.
-- `calibration`: applying the estimators of `drive/calibration` to videos.
+- `calibration`: applying the estimators of `drive/camera_parameters` to videos.
 """

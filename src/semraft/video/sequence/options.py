@@ -22,8 +22,8 @@ from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
 from semraft.sample import Mask, required
 from semraft.storage.paths import user_path
-from semraft.video.drive.calibration.camera_entries import normalize_name
-from semraft.video.drive.calibration.camera_file import COEFFICIENTS, MODELS, read_camera
+from semraft.video.drive.camera_parameters.camera_entries import normalize_name
+from semraft.video.drive.camera_parameters.camera_file import COEFFICIENTS, MODELS, read_camera
 
 Intrinsics = np.ndarray | Sequence[float] | Sequence[Sequence[float]]
 MAX_FIXED_FRAC = 0.6

@@ -23,7 +23,7 @@ from semraft.data.labels.class_table import COMMON
 from semraft.storage.spreadsheet import format_csv
 from semraft.video.adaptation import adapt as module
 from semraft.video.adaptation import frames, targets
-from semraft.video.drive.calibration.camera_file import write_camera
+from semraft.video.drive.camera_parameters.camera_file import write_camera
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.pairs.steps import Steps

@@ -14,11 +14,11 @@ from semraft.video.drive.camera.travel import Travel
 from semraft.video.drive.objects.facts import CameraFacts
 from semraft.video.drive.objects.kinds import KINDS
 from semraft.video.drive.objects.labels import mark_moving, useful_labels
+from semraft.video.drive.objects.motion_verdict import decide_motion
 from semraft.video.drive.objects.motions import describe_objects
 from semraft.video.drive.objects.reading import read_track
 from semraft.video.drive.objects.track_filter import Lane, Measurement, State, Track
 from semraft.video.drive.objects.tracks import LOST_S, follow_objects
-from semraft.video.drive.objects.verdict import decide_motion
 from tests.unit.inference.scene.street import CAMERA_HEIGHT_M, FOCAL_PX, HEIGHT, LENS, WIDTH, texture
 
 CAMERA = CameraMotion(LENS, np.eye(3), np.array([0, 0, -1.0]))

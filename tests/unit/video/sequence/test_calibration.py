@@ -14,7 +14,7 @@ from semraft.cli.main import run
 from semraft.data.frames import Cut, FramePair
 from semraft.geometry.camera import Certainty
 from semraft.geometry.rectification import Rectifier
-from semraft.video.drive.calibration.camera_file import read_camera, write_camera
+from semraft.video.drive.camera_parameters.camera_file import read_camera, write_camera
 from semraft.video.sequence.jobs import job
 from semraft.video.sequence.jobs.publisher import Publisher
 from semraft.video.sequence.pairs.pinhole import Pinhole

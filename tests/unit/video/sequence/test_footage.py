@@ -9,7 +9,7 @@ import pytest
 import semraft
 from semraft.data.frames import WHOLE, FramePairs
 from semraft.data.frames.reading import open_pairs, pairs_at
-from semraft.video.sequence.calibration import lens, scale
+from semraft.video.sequence.calibration import lens_search, scale
 from semraft.video.sequence.calibration.calibrate import EFFORT
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.chapters import group_chapters
@@ -65,10 +65,10 @@ def test_long_footage_is_searched_in_windows_that_hold_a_turn(monkeypatch, clips
         scanned.append((footage.found.frames, len(window) / rate, len(window) // stride))
         return np.zeros(0)
 
-    monkeypatch.setattr(lens, "_scan", scan)
+    monkeypatch.setattr(lens_search, "_scan", scan)
     pairs = range(seconds * rate)
     footages = [Footage(FramePairs(frames=at, count=0), WHOLE, pairs, pairs, 1 / rate) for at in range(clips)]
-    lens.measure_lens(semraft.Camera(size=(64, 96), intrinsics=np.eye(3)), footages, EFFORT, None)
+    lens_search.measure_lens(semraft.Camera(size=(64, 96), intrinsics=np.eye(3)), footages, EFFORT, None)
     places, durations_s, frames = np.array(scanned).T
     assert durations_s.min() >= min(seconds, 20)
     assert 0.9 * EFFORT.scanned < frames.sum() <= EFFORT.scanned

@@ -7,6 +7,7 @@ import numpy as np
 from semraft.geometry.body import Body
 from semraft.video.drive.objects.facts import CameraFacts
 from semraft.video.drive.objects.kinds import Kind
+from semraft.video.drive.objects.motion_verdict import Verdict, decide_motion
 from semraft.video.drive.objects.track_filter import (
     Lane,
     State,
@@ -16,7 +17,6 @@ from semraft.video.drive.objects.track_filter import (
     measure_zero_velocity,
     static_velocity,
 )
-from semraft.video.drive.objects.verdict import Verdict, decide_motion
 
 CORRIDOR_M = 1.0
 """Half the width of the camera's vehicle."""

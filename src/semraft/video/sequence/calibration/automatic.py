@@ -6,10 +6,10 @@ from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import ObjectSource
 from semraft.notices import inform
-from semraft.video.drive.calibration.frames import FrameShape
-from semraft.video.drive.calibration.height import with_measured_height
+from semraft.video.drive.camera_parameters.frames import FrameShape
+from semraft.video.drive.camera_parameters.height import with_measured_height
 from semraft.video.sequence.calibration.footage import Footage
-from semraft.video.sequence.calibration.lens import Effort, measure_lens
+from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
 from semraft.video.sequence.calibration.scale import measure_cars
 from semraft.video.sequence.calibration.stated import describe_stated, state_camera
 from semraft.video.sequence.jobs.clips import Clip

@@ -16,11 +16,11 @@ from semraft.inference.objects import open_objects
 from semraft.notices import inform, option, warn
 from semraft.outputs.checks import require_writable
 from semraft.storage.paths import PathName, expand_home, user_path, user_paths
-from semraft.video.drive.calibration.camera_file import is_own_file, write_camera
-from semraft.video.drive.calibration.frames import FrameShape, scale_camera
-from semraft.video.drive.calibration.height import with_known_scale, with_measured_height
+from semraft.video.drive.camera_parameters.camera_file import is_own_file, write_camera
+from semraft.video.drive.camera_parameters.frames import FrameShape, scale_camera
+from semraft.video.drive.camera_parameters.height import with_known_scale, with_measured_height
 from semraft.video.sequence.calibration.footage import Footage
-from semraft.video.sequence.calibration.lens import Effort, measure_lens
+from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
 from semraft.video.sequence.calibration.scale import fit_known_speed, measure_cars, measure_speed
 from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.jobs.clips import Clip, find_recordings

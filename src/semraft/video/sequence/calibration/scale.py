@@ -10,10 +10,10 @@ from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import CameraMotion, Hints
 from semraft.inference.objects import ObjectSource
 from semraft.sample import Mask
-from semraft.video.drive.calibration.height import SPEEDOMETER_STD, measure_heights, with_known_scale
 from semraft.video.drive.camera.follower import WARM_UP_PAIRS, CameraFollower, warm_up
 from semraft.video.drive.camera.road import ground_axes
 from semraft.video.drive.camera.state import DriveState
+from semraft.video.drive.camera_parameters.height import SPEEDOMETER_STD, measure_heights, with_known_scale
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.pairs.pinhole import Pinhole
 

@@ -3,9 +3,9 @@
 from dataclasses import replace
 from pathlib import Path
 
-from semraft.geometry.camera import STATED, WEAK_STD, Camera, describe_source
+from semraft.geometry.camera import STATED, WEAK_STD, Camera, describe_certainty
 from semraft.notices import inform, option, warn
-from semraft.video.drive.calibration.frames import (
+from semraft.video.drive.camera_parameters.frames import (
     FrameShape,
     as_fisheye,
     assume_camera,
@@ -13,7 +13,7 @@ from semraft.video.drive.calibration.frames import (
     check_principal_point,
     scale_camera,
 )
-from semraft.video.drive.calibration.kitti import find_kitti_camera
+from semraft.video.drive.camera_parameters.kitti import find_kitti_camera
 from semraft.video.sequence.options import StreamOptions
 
 MAX_PINHOLE_DEG = 95.0
@@ -113,7 +113,7 @@ def describe_uncertain_scale(camera: Camera) -> str:
     """Return the warning for a drive's page if the lens or the height is assumed or weakly measured."""
     values = {"lens": camera.focal_certainty, "camera's height": camera.height_certainty}
     reasons = [
-        f"the {name} is {describe_source(certainty)}"
+        f"the {name} is {describe_certainty(certainty)}"
         for name, certainty in values.items()
         if certainty.source == "assumed" or certainty.std > WEAK_STD
     ]

@@ -17,7 +17,7 @@ from semraft.inference.revision import METHOD_REVISION
 from semraft.inference.settings import Settings
 from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import inform, warn
-from semraft.video.drive.calibration.kitti import find_kitti_camera
+from semraft.video.drive.camera_parameters.kitti import find_kitti_camera
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.options import StreamOptions

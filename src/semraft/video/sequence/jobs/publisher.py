@@ -17,7 +17,7 @@ from semraft.sample import Estimate
 from semraft.storage.atomic import errors_with_path
 from semraft.storage.hashes import digest_files
 from semraft.system.files import move_file, when_closed
-from semraft.video.drive.calibration.camera_file import write_camera
+from semraft.video.drive.camera_parameters.camera_file import write_camera
 from semraft.video.sequence.calibration.automatic import is_calibrated
 from semraft.video.sequence.calibration.stated import describe_assumed
 from semraft.video.sequence.jobs.clips import Clip
@@ -29,7 +29,7 @@ from semraft.video.sequence.jobs.resume import (
     Workspace,
     write_description,
 )
-from semraft.video.sequence.jobs.summary import describe_outcomes, list_outcomes
+from semraft.video.sequence.jobs.summary import describe_incomplete_pairs, list_outcomes
 from semraft.video.sequence.pairs.steps import Steps
 from semraft.video.sequence.pairs.tasks import Task
 from semraft.video.sequence.writers.captions import Captions, caption_pair
@@ -175,7 +175,7 @@ class Publisher:
             objects = source.description if source else ""
             write_page(page, self.clip.name, self.workspace.path / LOG, progress.logbook, found, objects)
             sizes[self._page] = page.stat().st_size
-        found.notices += describe_outcomes(progress, self.options.formats)
+        found.notices += describe_incomplete_pairs(progress, self.options.formats)
         self.progress = replace(
             progress,
             steps=None,

@@ -70,7 +70,7 @@ def list_outcomes(facts: PairFacts, is_drive: bool) -> list[str]:
     return [outcome for outcome, is_true in applies.items() if is_true]
 
 
-def describe_outcomes(progress: Progress, formats: Collection[str]) -> list[str]:
+def describe_incomplete_pairs(progress: Progress, formats: Collection[str]) -> list[str]:
     """Return the notices about the pairs whose results lack something."""
     no_masks = ", and they have no _moving.png" if "moving" in formats else ""
     consequences = {

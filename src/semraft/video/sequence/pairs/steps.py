@@ -32,12 +32,12 @@ from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
 from semraft.ops.kernels.side_tasks import SideTask, count_spare_threads, joining_side_tasks
 from semraft.sample import Estimate, Image, Mask, required
-from semraft.video.drive.calibration.frames import FrameShape, scale_camera
 from semraft.video.drive.camera.agreement import adopt_travel
 from semraft.video.drive.camera.depth import use_known_depth
 from semraft.video.drive.camera.follower import CameraFollower, warm_up
 from semraft.video.drive.camera.mounting import REMEDIES
 from semraft.video.drive.camera.state import Step
+from semraft.video.drive.camera_parameters.frames import FrameShape, scale_camera
 from semraft.video.drive.depth_map import DepthSources, keep_measured_depth
 from semraft.video.drive.objects.facts import CameraFacts
 from semraft.video.drive.objects.labels import mark_moving, useful_labels

@@ -10,11 +10,11 @@ from scipy.spatial.transform import Rotation
 from semraft import Camera, Instances
 from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.types import Hints
-from semraft.video.drive.calibration.adjustment import LensFit, fit_lens
-from semraft.video.drive.calibration.corner_tracks import Observations
-from semraft.video.drive.calibration.height import measure_heights, with_measured_height
-from semraft.video.drive.calibration.lens import is_usable, with_measured_lens
-from semraft.video.drive.calibration.turns import find_turns
+from semraft.video.drive.camera_parameters.adjustment import LensFit, fit_lens
+from semraft.video.drive.camera_parameters.corner_tracks import Observations
+from semraft.video.drive.camera_parameters.height import measure_heights, with_measured_height
+from semraft.video.drive.camera_parameters.lens import is_usable, with_measured_lens
+from semraft.video.drive.camera_parameters.turns import find_turns
 
 CAMERA = Camera(size=(360, 640), intrinsics=centered_intrinsics((360, 640)))
 

@@ -10,8 +10,8 @@ import pytest
 import yaml
 
 from semraft import SemraftWarning
-from semraft.video.drive.calibration.camera_file import read_camera
-from tests.unit.video.drive.calibration.test_camera_file import DISTORTION, ROS, K, camera_for, read
+from semraft.video.drive.camera_parameters.camera_file import read_camera
+from tests.unit.video.drive.camera_parameters.test_camera_file import DISTORTION, ROS, K, camera_for, read
 
 pytestmark = pytest.mark.filterwarnings("error::semraft.SemraftWarning")
 

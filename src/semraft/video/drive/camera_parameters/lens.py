@@ -6,7 +6,7 @@ from dataclasses import replace
 import numpy as np
 
 from semraft.geometry.camera import Camera, Certainty
-from semraft.video.drive.calibration.adjustment import LensFit
+from semraft.video.drive.camera_parameters.adjustment import LensFit
 
 INFLATION = 3.0
 """The factor on a fit's standard deviation, which accounts for the correlated errors of its corners."""

@@ -7,7 +7,7 @@ import numpy as np
 
 from semraft.inference.scene.corners import Values, follow_both_ways
 from semraft.inference.scene.matching import Gray
-from semraft.video.drive.calibration.corner_tracks import find_corners
+from semraft.video.drive.camera_parameters.corner_tracks import find_corners
 
 SCAN_PIXELS = 30_000
 """Frames are reduced to this size to find the turns."""

@@ -14,9 +14,13 @@ from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.geometry.sizes import scaling
 from semraft.notices import inform, option, warn
 from semraft.storage.atomic import write_text
-from semraft.video.drive.calibration.camera_entries import find_entries, normalize_name, read_numbers
-from semraft.video.drive.calibration.camera_syntax import parse_document, read_text, reject_unsupported_format
-from semraft.video.drive.calibration.frames import check_principal_point
+from semraft.video.drive.camera_parameters.camera_entries import find_entries, normalize_name, read_numbers
+from semraft.video.drive.camera_parameters.camera_syntax import (
+    parse_document,
+    read_text,
+    reject_unsupported_format,
+)
+from semraft.video.drive.camera_parameters.frames import check_principal_point
 
 MODELS: dict[str, LensModel] = {
     "plumbbob": "plumb_bob",

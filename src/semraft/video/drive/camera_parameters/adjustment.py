@@ -15,7 +15,7 @@ from scipy import linalg, sparse
 from scipy.spatial.transform import Rotation
 
 from semraft.inference.scene.corners import Points, Values
-from semraft.video.drive.calibration.corner_tracks import Observations
+from semraft.video.drive.camera_parameters.corner_tracks import Observations
 
 SPAN = 12
 """A corner is used in this many key frames. With fewer, a steady turn gives too short a focal length."""
