@@ -276,7 +276,7 @@ def _complete_answer(numbers: Summary, runs: Sequence[Run]) -> None:
     found["labels"] = [r["labels"] for r in claims if r["split"] == claims[0]["split"]][:MAX_LISTED]
     # If one seed trains on a few pairs and is scored on them, the question is whether the variants fit them.
     has_one_seed = all(len(seeds) == 1 for seeds in numbers["variants"].values())
-    has_few_pairs = all(run.config.get("data", {}).get("train_pairs") for run in runs)
+    has_few_pairs = all(run.config.get("data.train_pairs") for run in runs)
     scores_training = any(split.endswith(TRAIN_SUFFIX) for _, split in changes)
     found["checks_fit"] = has_one_seed and has_few_pairs and scores_training
     comparing = [] if found["checks_fit"] else [found["answer"]]
