@@ -3,7 +3,7 @@
     python examples/train_v1.py data/viper data/kitti2015 --out v1.pth
     python examples/train_v1.py data/viper data/kitti2015 --out base.pth --no-v1
 
-Given the same batches and precision, the weights equal those of `semraft train viper-v1` up to rounding.
+Given the same batches and precision, `semraft train viper-v1` computes the same weights up to rounding.
 """
 
 import argparse

@@ -18,7 +18,7 @@ from semraft.studies.experiments.faults.half_softmax import SCALED_GRADIENT, ups
 
 
 class Objective(NamedTuple):
-    """What a run minimizes. The defaults are those of the original study's runs that diverged."""
+    """What a run minimizes. The defaults follow the original study's runs that diverged."""
 
     v1_weight: float = 1.0
     has_labels: bool = True

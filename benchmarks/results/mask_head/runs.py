@@ -11,7 +11,7 @@ SEEDS = (1, 2, 3)
 
 @dataclass(frozen=True, kw_only=True)
 class Run:
-    """One run. The defaults are those of the original study's runs that diverged."""
+    """One run. The defaults follow the original study's runs that diverged."""
 
     objective: Objective = Objective()  # noqa: RUF009 (A tuple is immutable.)
     interval_s: float = 0.2
