@@ -57,16 +57,18 @@ def test_the_kernels_push_the_logits_up_only_in_float16(generator):
 
 
 @pytest.mark.extended
-def test_a_run_resumes_exactly(tmp_path, monkeypatch, generator):
+def test_a_run_resumes_exactly_with_any_number_of_threads(tmp_path, monkeypatch, generator):
     crops = [make_crop(generator) for _ in range(10)]
     monkeypatch.setattr(training, "load_crops", lambda *_: crops)
     monkeypatch.setattr(training, "PRETRAINING_STEPS", 2)
     run = replace(QUICK, steps=4, score_every=2)
     whole = training.train("whole", run, tmp_path, "")
     half = training.train("resumed", replace(run, steps=2), tmp_path, "")
-    resumed = training.train("resumed", run, tmp_path, "")
+    resumed = training.train("resumed", run, tmp_path, "", threads=2)
     assert [row["step"] for row in resumed["curve"]] == [0, 2, 4]
     assert resumed["scenes"] == whole["scenes"] != half["scenes"]
+    heads = [torch.load(tmp_path / "runs" / name / "head-4.pt") for name in ("whole", "resumed")]
+    torch.testing.assert_close(*heads, rtol=0, atol=0)
 
 
 def test_a_quick_run_can_reach_the_summed_rate_of_the_original_schedule():

@@ -26,6 +26,13 @@ def main() -> None:
     parser.add_argument("folder", type=Path)
     parser.add_argument("runs", nargs="+", help="The names of the runs, or patterns.")
     parser.add_argument("--weights", required=True, help="The RAFT small whose states a new FOLDER gets.")
+    parser.add_argument(
+        "--threads",
+        type=int,
+        choices=(1, 2, 3, 6),
+        default=1,
+        help="The number of crops to compute at a time.",
+    )
     add_store_option(parser)
     options = parser.parse_args()
     names = []
@@ -35,12 +42,12 @@ def main() -> None:
         names += matches
     keep_freed_memory()
     torch.set_flush_denormal(True)  # Collapsed weights would otherwise be slow to compute.
-    # The threads of torch and NumPy would wait for each other. Start one process per core instead.
+    # The threads of torch and NumPy would wait for each other.
     torch.set_num_threads(1)
     threadpool_limits(1)
     for name in names:
         try:
-            result = train(name, RUNS[name], options.folder, options.weights)
+            result = train(name, RUNS[name], options.folder, options.weights, options.threads)
         except (OSError, ValueError) as error:
             parser.exit(1, f"error: {error}\n")
         print(name, describe_outcome(result["curve"]))

@@ -1,5 +1,6 @@
 """The loss of the mask head, and a faster way to its gradient."""
 
+from functools import partial
 from typing import NamedTuple
 
 import numpy as np
@@ -10,11 +11,13 @@ from torch import Tensor
 from torch.nn import functional as F
 
 from semraft.losses import semantic_smoothness_v1
+from semraft.models.encoder import STRIDE
 from semraft.models.update import MaskHead, upsample_convex
 from semraft.ops.kernels.cpu import fused_winograd
 from semraft.ops.kernels.cpu.panels import to_pixels
 from semraft.sample import IGNORE_LABEL
 from semraft.studies.experiments.faults.half_softmax import SCALED_GRADIENT, upsample_with_half_softmax
+from semraft.system.threads import thread_pool
 
 
 class Objective(NamedTuple):
@@ -43,34 +46,60 @@ def select_v1_pixels(crop: Crop, objective: Objective) -> tuple[Tensor, Tensor]:
     return crop.labels1, crop.valid & (crop.labels1 == crop.labels2) & (crop.labels1 != IGNORE_LABEL)
 
 
-def set_gradient(head: MaskHead, batch: list[Crop], objective: Objective) -> None:
-    """Give the head the gradient of the batch's mean `compute_loss`, faster than autograd does."""
+def set_gradient(head: MaskHead, batch: list[Crop], objective: Objective, threads: int = 1) -> None:
+    """Give the head the gradient of the batch's mean `compute_loss`, faster than autograd does.
+
+    The crops' gradients are added in their order, so the result does not depend on `threads`.
+    """
+    differentiate = partial(_differentiate_head, head, objective=objective, batch_size=len(batch))
+    gradients = thread_pool(threads).map(differentiate, batch)
+    for parameter, *parts in zip(head.parameters(), *gradients, strict=True):
+        parameter.grad = sum(parts).view_as(parameter).contiguous()
+
+
+def _differentiate_head(head: MaskHead, crop: Crop, objective: Objective, batch_size: int) -> list[Tensor]:
+    """Return one crop's part of each parameter's gradient."""
     first, _, last = head.layers
     matrix = objective.factor * last.weight.detach().flatten(1).numpy()
     bias = objective.factor * last.bias.detach().numpy()
-    of_matrix = np.zeros_like(matrix)
-    of_bias = np.zeros_like(bias)
-    head.zero_grad()
-    for crop in batch:
-        features = fused_winograd.convolve_with_gradients(crop.hidden, first.weight, first.bias).relu_()
-        pixels = to_pixels(features)
-        rows = pixels.reshape(-1, last.in_channels)
-        # NumPy multiplies matrices faster than torch on AMD's processors.
-        of_logits = _differentiate(rows @ matrix.T, bias, crop, objective, len(batch))
-        of_matrix += of_logits.T @ rows
-        of_bias += np.ones(len(rows), np.float32) @ of_logits
-        features.backward(torch.from_numpy(of_logits @ matrix).view(pixels.shape).permute(0, 3, 1, 2))
-    last.weight.grad = objective.factor * torch.from_numpy(of_matrix).view_as(last.weight)
-    last.bias.grad = objective.factor * torch.from_numpy(of_bias)
+    features = fused_winograd.convolve_with_gradients(crop.hidden, first.weight, first.bias.detach())
+    pixels = to_pixels(features).reshape(-1, last.in_channels)
+    locations = _find_used_locations(crop.valid[0].numpy())
+    rows = kernels.gather_rectified(pixels, locations)
+
+    # NumPy multiplies matrices faster than torch on AMD's processors.
+    of_logits, of_bias = _differentiate_logits(rows @ matrix.T, bias, locations, crop, objective, batch_size)
+    of_matrix = of_logits.T @ rows
+
+    of_pixels = np.zeros_like(pixels)
+    of_first_bias = kernels.scatter_rectified(of_logits @ matrix, rows, locations, of_pixels)
+    of_features = torch.from_numpy(of_pixels).view(1, *features.shape[2:], -1).permute(0, 3, 1, 2)
+    (of_first,) = torch.autograd.grad(features, first.weight, of_features)
+    others = (of_first_bias, objective.factor * of_matrix, objective.factor * of_bias)
+    return [of_first, *map(torch.from_numpy, others)]
 
 
-def _differentiate(
-    logits: np.ndarray, bias: np.ndarray, crop: Crop, objective: Objective, batch_size: int
-) -> np.ndarray:
-    """Overwrite the logits of a crop, which lack their bias, with their gradient."""
+def _find_used_locations(valid: np.ndarray) -> np.ndarray:
+    """Return the flat indices of the locations with a valid pixel, or with its left or upper neighbor."""
+    is_used = valid.copy()
+    is_used[:-1] |= valid[1:]
+    is_used[:, :-1] |= valid[:, 1:]
+    in_rows = is_used.reshape(-1, STRIDE, valid.shape[1]).any(axis=1)
+    return np.flatnonzero(in_rows.reshape(-1, STRIDE).any(axis=1))
+
+
+def _differentiate_logits(
+    logits: np.ndarray,
+    bias: np.ndarray,
+    locations: np.ndarray,
+    crop: Crop,
+    objective: Objective,
+    batch_size: int,
+) -> tuple[np.ndarray, np.ndarray]:
+    """Return the gradients of the logits and of their bias. `logits` lacks the bias, and is overwritten."""
     neighbors = F.unfold(crop.cells, 3, padding=1)[0].T.contiguous().view(-1, 2, 9).numpy()
-    flow = np.empty(crop.truth.shape[1:], np.float32)
-    kernels.upsample(logits, bias, neighbors, objective.is_half, flow)
+    flow = np.zeros(crop.truth.shape[1:], np.float32)
+    kernels.upsample(logits, bias, locations, neighbors, objective.is_half, flow)
 
     labels, counted = select_v1_pixels(crop, objective)
     targets = (part[0].numpy() for part in (crop.truth, crop.valid, labels, counted))
@@ -81,5 +110,7 @@ def _differentiate(
     largest = per_pixel * (1 + 4 * objective.v1_weight) * crop.cells.abs().sum(dim=1).max().item()
     scale = 2.0 ** np.floor(np.log2(SCALED_GRADIENT / max(largest, 1e-20)))
     of_flow *= np.float32(per_pixel * scale)
-    kernels.differentiate_upsampling(logits, neighbors, objective.is_half, of_flow, 1 / scale)
-    return logits
+    of_bias = kernels.differentiate_upsampling(
+        logits, locations, neighbors, objective.is_half, of_flow, 1 / scale
+    )
+    return logits, of_bias

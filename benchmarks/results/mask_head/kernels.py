@@ -1,7 +1,7 @@
 """Numba kernels for the convex upsampling and the loss.
 
 Their reference is `gradient.compute_loss`. A location has 9 x 64 logits: one for each neighbor and pixel.
-`of_x` is the gradient of x.
+`of_x` is the gradient of x. Only the `locations` that the loss reads are computed, with one row for each.
 """
 
 import numpy as np
@@ -33,27 +33,47 @@ def exp(values):
 
 
 @exact_kernel
-def upsample(weights, bias, neighbors, is_half, flow):
+def gather_rectified(features, locations):
+    """Return the ReLU of the features at the locations."""
+    rows = np.empty((len(locations), features.shape[1]), np.float32)
+    for index, location in enumerate(locations):
+        for channel in range(features.shape[1]):
+            rows[index, channel] = max(features[location, channel], np.float32(0))
+    return rows
+
+
+@exact_kernel
+def scatter_rectified(of_rows, rows, locations, of_features):
+    """Write the gradient of `gather_rectified`, and return its sum over the locations."""
+    channels = rows.shape[1]
+    total = np.zeros(channels, np.float32)
+    for index, location in enumerate(locations):
+        for channel in range(channels):
+            gradient = of_rows[index, channel] * np.float32(rows[index, channel] > 0)
+            of_features[location, channel] = gradient
+            total[channel] += gradient
+    return total
+
+
+@exact_kernel
+def upsample(weights, bias, locations, neighbors, is_half, flow):
     """Write the upsampled flow. `weights` holds the logits without their bias, and gets their softmax."""
     _, height, width = flow.shape
-    columns = width // 8
     pixels = np.empty(64, np.float32)
-    for row in range(height // 8):
-        for column in range(columns):
-            location = row * columns + column
-            for at in range(0, 576, 64):
-                store(
-                    weights, 576 * location + at, load(weights, 576 * location + at, 64) + load(bias, at, 64)
-                )
-            for part in (0, 32):
-                _softmax(weights, 576 * location + part, is_half)
-            for channel in range(2):
-                total = load(weights, 576 * location, 64) * neighbors[location, channel, 0]
-                for k in range(1, 9):
-                    total += load(weights, 576 * location + 64 * k, 64) * neighbors[location, channel, k]
-                store(pixels, 0, total)
-                for y in range(8):
-                    store(flow, (channel * height + 8 * row + y) * width + 8 * column, load(pixels, 8 * y, 8))
+    for index, location in enumerate(locations):
+        row, column = divmod(location, width // 8)
+        first = 576 * index
+        for at in range(0, 576, 64):
+            store(weights, first + at, load(weights, first + at, 64) + load(bias, at, 64))
+        for part in (0, 32):
+            _softmax(weights, first + part, is_half)
+        for channel in range(2):
+            total = load(weights, first, 64) * neighbors[location, channel, 0]
+            for k in range(1, 9):
+                total += load(weights, first + 64 * k, 64) * neighbors[location, channel, k]
+            store(pixels, 0, total)
+            for y in range(8):
+                store(flow, (channel * height + 8 * row + y) * width + 8 * column, load(pixels, 8 * y, 8))
 
 
 @inlined
@@ -109,30 +129,32 @@ def differentiate_loss(flow, truth, valid, labels, counted, v1_weight):
 
 
 @exact_kernel
-def differentiate_upsampling(weights, neighbors, is_half, of_flow, unscale):
-    """Overwrite `weights` with the gradient of the logits, multiplied by `unscale`."""
+def differentiate_upsampling(weights, locations, neighbors, is_half, of_flow, unscale):
+    """Overwrite `weights` with the logits' gradient times `unscale`, and return their bias's gradient."""
     _, height, width = of_flow.shape
-    columns = width // 8
-    products = np.empty((9, 8), np.float32)
-    for row in range(height // 8):
-        for column in range(columns):
-            location = row * columns + column
+    of_bias = np.zeros(576, np.float32)
+    of_pixels = np.empty((2, 64), np.float32)
+    products = np.empty((9, 16), np.float32)
+    for index, location in enumerate(locations):
+        row, column = divmod(location, width // 8)
+        for channel in range(2):
             for y in range(8):
-                of_u = load(of_flow, (8 * row + y) * width + 8 * column, 8)
-                of_v = load(of_flow, (height + 8 * row + y) * width + 8 * column, 8)
-                first = 576 * location + 8 * y
-                total = of_u * 0
-                for k in range(9):
-                    of_weight = of_u * neighbors[location, 0, k] + of_v * neighbors[location, 1, k]
-                    weight = load(weights, first + 64 * k, 8)
-                    if is_half:
-                        product = round_to_half(round_to_half(of_weight) * weight)
-                    else:
-                        product = of_weight * weight
-                    store(products, 8 * k, product)
-                    total += product
-                for k in range(9):
-                    of_logit = load(products, 8 * k, 8) - load(weights, first + 64 * k, 8) * total
-                    if is_half:
-                        of_logit = round_to_half(of_logit)
-                    store(weights, first + 64 * k, of_logit * unscale)
+                at = (channel * height + 8 * row + y) * width + 8 * column
+                store(of_pixels, 64 * channel + 8 * y, load(of_flow, at, 8))
+        for part in range(0, 64, 16):
+            of_u = load(of_pixels, part, 16)
+            of_v = load(of_pixels, 64 + part, 16)
+            first = 576 * index + part
+            total = of_u * 0
+            for k in range(9):
+                of_weight = of_u * neighbors[location, 0, k] + of_v * neighbors[location, 1, k]
+                weight = load(weights, first + 64 * k, 16)
+                product = round_to_half(round_to_half(of_weight) * weight) if is_half else of_weight * weight
+                store(products, 16 * k, product)
+                total += product
+            for k in range(9):
+                of_logit = load(products, 16 * k, 16) - load(weights, first + 64 * k, 16) * total
+                of_logit = (round_to_half(of_logit) if is_half else of_logit) * unscale
+                store(weights, first + 64 * k, of_logit)
+                store(of_bias, part + 64 * k, load(of_bias, part + 64 * k, 16) + of_logit)
+    return of_bias

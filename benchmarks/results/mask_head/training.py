@@ -45,7 +45,7 @@ def is_finished(run: Run, curve: Curve) -> bool:
     return curve[-1]["step"] >= end or curve[-1]["cpu_s"] >= 3600 * run.max_cpu_hours
 
 
-def train(name: str, run: Run, folder: Path, weights: str) -> Result:
+def train(name: str, run: Run, folder: Path, weights: str, threads: int = 1) -> Result:
     """Train a run until it is finished, and resume it if `folder` has its state."""
     training = load_crops(folder, weights, "train", run.interval_s, run.error_frac)
     held_out = load_crops(folder, weights, "val", run.interval_s, run.error_frac)
@@ -65,7 +65,9 @@ def train(name: str, run: Run, folder: Path, weights: str) -> Result:
         stop = last["step"] + run.score_every if curve else 0
         for step in range(last["step"], stop):
             optimizer.param_groups[0]["lr"] = run.rate_at(step)
-            set_gradient(head, draw_batch(training, STUDY.optim.batch, run.seed, step), run.objective)
+            set_gradient(
+                head, draw_batch(training, STUDY.optim.batch, run.seed, step), run.objective, threads
+            )
             optimizer.step()
         on_training = score(head, scored, run.objective.factor)
         curve.append(
