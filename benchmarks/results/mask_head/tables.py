@@ -2,7 +2,7 @@
 
 import numpy as np
 from benchmarks.results.mask_head.curves import Curve, Result, find_best, find_collapse, load_runs
-from benchmarks.results.mask_head.runs import SEEDS, SOUND
+from benchmarks.results.mask_head.runs import SEEDS
 from benchmarks.results.tables import Table
 
 from semraft.results.analysis.statistics import Sums, crossed_interval
@@ -103,10 +103,8 @@ def describe_difference(variant: Sums, reference: Sums) -> str:
 def build_tables() -> dict[str, Table]:
     """Return the tables of the stored runs, by name."""
     runs = load_runs()
-    tables = {
+    return {
         "mask-head-long": build_long_table(runs["original"]["curve"]),
         "mask-head-quick": build_quick_table(runs),
+        "mask-head-sound": build_sound_table(runs),
     }
-    if runs.keys() >= SOUND.keys():
-        tables["mask-head-sound"] = build_sound_table(runs)
-    return tables

@@ -2,6 +2,7 @@
 
 import pytest
 from benchmarks.results.mask_head.curves import find_best, find_collapse, load_runs
+from benchmarks.results.mask_head.runs import SOUND
 
 from semraft.config import RunConfig
 from semraft.results.diagnosis.record import Record, series
@@ -26,7 +27,7 @@ def test_the_warning_comes_before_the_error_has_risen_by_3_percent(name):
     pytest.fail("no warning came before the collapse")
 
 
-@pytest.mark.parametrize("name", ["float32", "no-v1"])
+@pytest.mark.parametrize("name", ["float32", "no-v1", *SOUND])
 def test_a_control_gets_no_warning(name):
     curve = CURVES[name]
     assert not any(warns(curve[:count]) for count in range(1, len(curve) + 1))
