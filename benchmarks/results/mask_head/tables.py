@@ -48,8 +48,6 @@ def build_quick_table(runs: dict[str, Result]) -> Table:
     """Give the collapse of each quick run, and its error before and after it."""
     rows = []
     for name, title in QUICK_TITLES.items():
-        if name not in runs:
-            continue
         curve = runs[name]["curve"]
         last = curve[-1]
         collapse = find_collapse(curve)
