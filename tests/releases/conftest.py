@@ -17,6 +17,7 @@ WRITERS = {
     "histories": "write_histories.py",
     "cars": "write_cars.py",
     "edits": "write_edits.py",
+    "scales": "write_scales.py",
 }
 """The script that writes each kind of files."""
 

@@ -54,6 +54,16 @@ SLOW = {
     ("15d8aa31", "requests"),
     ("15d8aa31", "histories"),
     ("15d8aa31", "cars"),
+    ("f8811813", "training"),
+    ("f8811813", "labels"),
+    ("f8811813", "prediction"),
+    ("f8811813", "classes"),
+    ("f8811813", "objects"),
+    ("f8811813", "checksums"),
+    ("f8811813", "requests"),
+    ("f8811813", "histories"),
+    ("f8811813", "cars"),
+    ("f8811813", "edits"),
 }
 """The files that only `make test-all` opens. CI opens the same kind from another release, except
 for the jobs with cars, whose kernels take minutes to compile, and for the histories. The runs and weights

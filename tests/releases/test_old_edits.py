@@ -10,7 +10,7 @@ from semraft.evaluation.training_overlap import training_overlap
 from semraft.results.diagnosis.record import read_record
 from tests.releases.history import RELEASES
 from tests.releases.stored import files_of, read_json
-from tests.releases.test_old_files import assert_pickled_fields_are_restored, assert_same_protocols
+from tests.releases.test_old_files import assert_pickled_fields_are_restored
 from tests.releases.write_edits import JOB, NEIGHBOR, WITH_PLUGIN
 from tests.releases.write_files import run, run_and_stop
 
@@ -58,8 +58,3 @@ def test_pickles_keep_their_regions_and_their_possible_cars():
     assert (objects.is_region.tolist(), objects.may_be_car.tolist()) == ([True, False], [False, True])
     assert (hints.regions, hints.possible_cars, options.car_shape) == ({1}, {2}, False)
     assert_pickled_fields_are_restored()
-
-
-@pytest.mark.filterwarnings("ignore:.*holds an earlier version of the study")
-def test_the_built_in_studies_have_the_same_protocols(monkeypatch):
-    assert_same_protocols(monkeypatch)

@@ -76,7 +76,6 @@ def write_edits() -> None:
     write_files.write_frames()
     run(f"predict frames {JOB}")
     write_pickles()
-    write_files.prepare_built_in_studies()
 
 
 if __name__ == "__main__":
