@@ -116,6 +116,7 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.video.sequence.calibration.lens": "semraft.video.sequence.calibration.lens_search",
     "semraft.video.drive.objects.verdict": "semraft.video.drive.objects.motion_verdict",
     "semraft.results.analysis.verdict": "semraft.results.analysis.study_verdict",
+    "semraft.video.drive.robust": "semraft.inference.scene.robust",
     # Paths of the first release.
     "semraft.recipes": "semraft.compat.recipes",
     "semraft.cli.__main__": "semraft.__main__",

@@ -5,7 +5,7 @@ from typing import Literal, NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Float
+from jaxtyping import Float, Float64, Real
 
 from semraft.geometry.lens import CAMERA_HEIGHT_M
 from semraft.geometry.sizes import Matrix
@@ -96,7 +96,7 @@ class Camera:
         if self.model == "equidistant":
             pixels = cv2.fisheye.distortPoints(rays[None], self.intrinsics, coefficients)
         else:
-            points = np.c_[rays, np.ones(len(rays))]
+            points = to_homogeneous(rays)
             pixels = cv2.projectPoints(points, np.zeros(3), np.zeros(3), self.intrinsics, coefficients)[0]
         return np.asarray(pixels).reshape(-1, 2)
 
@@ -152,3 +152,8 @@ def describe_certainty(certainty: Certainty) -> str:
 def _describe(certainty: Certainty) -> str:
     source = describe_certainty(certainty)
     return f"{source}, +-{certainty.std:.0%}" if certainty.std else source
+
+
+def to_homogeneous(points: Real[np.ndarray, "N 2"]) -> Float64[np.ndarray, "N 3"]:
+    """Append the coordinate 1 to each point."""
+    return np.column_stack([points, np.ones(len(points))])

@@ -10,6 +10,7 @@ from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion
 from semraft.inference.scene.kernels import scene_numba
 from semraft.inference.scene.matching import Map, Positions, transform
+from semraft.inference.scene.robust import geman_mcclure_weight
 
 Rays = Float[np.ndarray, "3 N"]
 
@@ -126,7 +127,7 @@ def _fit_fundamental(
         matrices = np.concatenate([guesses, matrices[best]])
     for _ in range(10 if len(matrices) > 1 else 5):
         distances, norms = _sampson_distances(matrices, first, second)
-        weights = 1 / (norms * (1 + (distances / tolerance) ** 2)) ** 2
+        weights = geman_mcclure_weight((distances / tolerance) ** 2) / norms**2
         matrices = _with_rank_two(np.linalg.eigh((equations.T * weights[:, None]) @ equations)[1][..., 0])
     distances, _ = _sampson_distances(matrices, first, second)
     winner = np.minimum(distances, 2 * tolerance).sum(axis=1).argmin()

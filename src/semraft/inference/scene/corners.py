@@ -6,6 +6,7 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float
 
+from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.sizes import Matrix
 from semraft.inference.scene.matching import Gray, Region, dilate
 
@@ -43,7 +44,7 @@ class CornerTracks(NamedTuple):
 
     def rays(self, intrinsics: Matrix) -> tuple[np.ndarray, np.ndarray]:
         """Return the starts and the ends as rays (N, 3) with a depth of 1."""
-        first, second = (np.c_[xy, np.ones(len(xy))] @ np.linalg.inv(intrinsics).T for xy in self[:2])
+        first, second = (to_homogeneous(xy) @ np.linalg.inv(intrinsics).T for xy in self[:2])
         return first, second
 
 

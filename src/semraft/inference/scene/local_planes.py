@@ -11,6 +11,7 @@ from jaxtyping import Float32
 from semraft.inference.scene.affinities import Affinities
 from semraft.inference.scene.kernels import planes_numba, scene_numba
 from semraft.inference.scene.matching import Map, Region
+from semraft.inference.scene.robust import cauchy_weight
 from semraft.ops.kernels.compiled import in_threads
 from semraft.ops.kernels.side_tasks import map_side_by_side
 
@@ -50,7 +51,7 @@ def fit_local_planes(
         if is_repeated:
             # Reflections, windows and gaps match behind their surface, so only such matches lose weight.
             behind_px = np.maximum(fit - parallax, 0) * px_per_unit
-            weights = known / (1 + behind_px**2)
+            weights = known * cauchy_weight(behind_px**2)
         in_threads(planes_numba.weighted_moments, len(fit), parallax, weights, moments)
         map_side_by_side(lambda group: scene_numba.spread_along_links(group, *links, channels), moments)
         in_threads(

@@ -9,10 +9,12 @@ import cv2
 import numpy as np
 from jaxtyping import Float, Float32
 
+from semraft.geometry.camera import to_homogeneous
 from semraft.inference.scene.camera import ParallaxModel, to_pixels
 from semraft.inference.scene.dense import dense_inverse_search
 from semraft.inference.scene.matching import NEUTRAL_COST, Box, ImagePair, Positions, Region, length, sample
 from semraft.inference.scene.object_motion import Motion
+from semraft.inference.scene.robust import cauchy_weight
 
 NEAR_POINTS = 500
 """The size on the half grid from which an object is also fitted as a rigid body."""
@@ -55,7 +57,7 @@ def fit_rigid_body(
     weights = np.ones(len(values))
     for _ in range(6):
         surface = np.linalg.lstsq((known * weights).T, values * weights, rcond=None)[0]
-        weights = 1 / np.sqrt(1 + ((surface @ known - values) * scale) ** 2)
+        weights = np.sqrt(cauchy_weight(((surface @ known - values) * scale) ** 2))
     return camera.targets(np.tensordot(surface.astype(np.float32), terms, 1))
 
 
@@ -76,12 +78,11 @@ def _fit_epipole(
     unit_px = 300.0
     x, y = targets.mean(axis=1)
     to_image = np.array([[unit_px, 0, x], [0, unit_px, y], [0, 0, 1]])
-    points = (np.vstack([xy, np.ones(xy.shape[1])]) for xy in (starts, targets))
-    first, second = (np.linalg.solve(to_image, one).T for one in points)
+    first, second = (np.linalg.solve(to_image, to_homogeneous(xy.T).T).T for xy in (starts, targets))
     lines = np.cross(first, second)
     weights = np.ones(len(first))
     for _ in range(8):
         epipole = np.linalg.eigh((lines.T * weights) @ lines)[1][:, 0]
         norms = length(first.T[:2] * epipole[2] - first.T[2] * epipole[:2, None]) + 1e-3
-        weights = 1 / (norms**2 + (unit_px * lines @ epipole) ** 2)
+        weights = cauchy_weight((unit_px * lines @ epipole / norms) ** 2) / norms**2
     return np.asarray(to_image @ epipole, np.float32)

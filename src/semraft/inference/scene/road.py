@@ -1,10 +1,14 @@
 """Detection of the road's plane."""
 
+from typing import NamedTuple
+
 import numpy as np
 from jaxtyping import Bool, Float
 
+from semraft.geometry.camera import to_homogeneous
 from semraft.inference.scene.camera import ParallaxModel
 from semraft.inference.scene.matching import ImagePair, Map, Positions, Region, length, transform
+from semraft.inference.scene.robust import RobustLoss, fit_robustly
 
 LOWER_FRAC = 0.4
 """The lower fraction of the image in which the road plane is estimated."""
@@ -23,6 +27,18 @@ MAX_ROLL = 0.2
 _MIN_POINTS = 50
 _MAX_POINTS = 1500
 _HYPOTHESES = 200
+_SCALES_PX = (1.0,) * 5
+
+Plane = Float[np.ndarray, " 3"]
+"""The coefficients of a plane's parallax a x + b y + c."""
+
+
+class _Samples(NamedTuple):
+    """The static matches that the road is fitted to, at their homogeneous pixels."""
+
+    points: Float[np.ndarray, "N 3"]
+    parallax: Float[np.ndarray, " N"]
+    px_per_unit: Float[np.ndarray, " N"]
 
 
 def static_matches(pixels: Positions, camera: ParallaxModel, matches: Positions) -> tuple[Map, Map, Region]:
@@ -52,25 +68,49 @@ def find_road(
     x, y, values, scale = (array[voters[grid] & on_line] for array in (*pixels, parallax, px_per_unit))
     if len(values) < _MIN_POINTS:
         return None
-    points = np.c_[x, y, np.ones(len(x))]
-    triples = np.random.default_rng(0).integers(len(values), size=(_HYPOTHESES, 3))
-    planes = (np.linalg.pinv(points[triples]) @ values[triples][..., None])[..., 0]
-    height, width = pair.size
+    samples = _Samples(to_homogeneous(np.c_[x, y]), values, scale)
+    plane = _propose_plane(samples, camera, pair.size)
+    if plane is None:
+        return None
+    plane = _refine_plane(samples, plane)
+    if not _is_acceptable(samples, plane, pair.size[1]):
+        return None
+    road: Map = transform(plane[None], pair.pixels)[0]
+    return road if _below_frac(pair, camera, matches, voters, road) < max_below_frac else None
+
+
+def _propose_plane(samples: _Samples, camera: ParallaxModel, size: tuple[int, int]) -> Plane | None:
+    """Find a level plane along the camera's path by RANSAC, with an L1 loss that is truncated at 1 px."""
+    points, parallax, px_per_unit = samples
+    triples = np.random.default_rng(0).integers(len(points), size=(_HYPOTHESES, 3))
+    planes = (np.linalg.pinv(points[triples]) @ parallax[triples][..., None])[..., 0]
+    height, width = size
     normals = np.c_[planes[:, :2] * 0.6 * width, planes @ [width / 2, height / 2, 1]]  # For a typical lens.
     is_along = np.abs(planes @ camera.epipole) < MAX_CLIMB * np.linalg.norm(normals, axis=1)
     planes = planes[_could_be_road(planes, width) & is_along]
     if len(planes) == 0:
         return None
-    plane = planes[np.minimum(np.abs(planes @ points.T - values) * scale, 1).sum(axis=1).argmin()]
-    for _ in range(5):
-        weights = scale / (1 + ((points @ plane - values) * scale) ** 2)
-        plane = np.linalg.lstsq(points * weights[:, None], values * weights, rcond=None)[0]
-    on_plane = np.abs(points @ plane - values) < 1 / scale + CAMBER_FRAC * values
-    if on_plane.mean() < MIN_ROAD_FRAC or not _could_be_road(plane[None], width)[0]:
-        return None
-    road: Map = transform(plane[None], pair.pixels)[0]
-    is_road = np.median((values * scale)[on_plane]) > MIN_ROAD_PX
-    return road if is_road and _below_frac(pair, camera, matches, voters, road) < max_below_frac else None
+    costs = np.minimum(np.abs(planes @ points.T - parallax) * px_per_unit, 1).sum(axis=1)
+    return np.asarray(planes[costs.argmin()])
+
+
+def _refine_plane(samples: _Samples, plane: Plane) -> Plane:
+    """Minimize the robust loss of the plane's errors in pixels."""
+    px_per_unit = samples.px_per_unit[:, None].astype(float)
+    rows = (samples.points * px_per_unit)[:, None]
+    wanted = samples.parallax[:, None] * px_per_unit
+    return fit_robustly(rows, wanted, plane, _SCALES_PX, RobustLoss.GEMAN_MCCLURE, ridge=0.0)[0]
+
+
+def _is_acceptable(samples: _Samples, plane: Plane, width: int) -> bool:
+    """Return whether a plane is level, holds enough of the matches, and moves by more than noise."""
+    if not np.isfinite(plane).all() or not _could_be_road(plane[None], width)[0]:
+        return False
+    points, parallax, px_per_unit = samples
+    on_plane = np.abs(points @ plane - parallax) < 1 / px_per_unit + CAMBER_FRAC * parallax
+    if on_plane.mean() < MIN_ROAD_FRAC:
+        return False
+    return bool(np.median((parallax * px_per_unit)[on_plane]) > MIN_ROAD_PX)
 
 
 def _below_frac(

@@ -10,6 +10,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
+from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion, Hints, RoadMotion, SceneOptions, Status
@@ -172,7 +173,7 @@ def _fit_drive(
     points = _sample_matches(pair, matches, use, MAX_POINTS // 2 if known else MAX_POINTS)
     if len(points[0]) < MIN_POINTS:
         return None, 0.0
-    first, second = (np.linalg.solve(intrinsics, np.c_[xy, np.ones(len(xy))].T) for xy in points)
+    first, second = (np.linalg.solve(intrinsics, to_homogeneous(xy).T) for xy in points)
     start = known.camera if known else None
     homography, translation, inlier_frac = fit_motion(first, second, intrinsics, start)
     found = TwoView(

@@ -13,6 +13,7 @@ from semraft.inference.scene.cars.patch import Patch, resize_planes
 from semraft.inference.scene.cars.view import RoadView
 from semraft.inference.scene.contradiction import outlier_limit
 from semraft.inference.scene.matching import Box, Map, Positions
+from semraft.inference.scene.robust import cauchy_weight, geman_mcclure_weight
 
 TEMPERATURE = 2.0
 """The costs are divided by this, because the errors of neighboring matches are not independent."""
@@ -67,7 +68,7 @@ def summarize_fit(
     errors = (corners.whitening * (corners.targets - targets[on_corners])).sum(axis=1)
     slopes = (corners.whitening[0] * best.relief[on_corners]).sum(axis=0)
     squared = (errors**2).sum(axis=0)
-    weights = corners.weights / (1 + squared / 4) ** 2
+    weights = corners.weights * geman_mcclure_weight(squared / 4)
     points = rays * best.depths_m / np.float32(DENT_RADIUS_M)
     halves = (points**2).sum(axis=0) / 2
     exponents = points[on_grid].T @ points[on_corners] - halves[on_grid][:, None] - halves[on_corners]
@@ -80,7 +81,7 @@ def summarize_fit(
     of_state = ((spread @ best.derivatives) ** 2).sum(axis=(0, 1))[on_grid]
     of_choice = np.average(((each - targets) ** 2).sum(axis=1), axis=0, weights=odds)[on_grid]
     of_relief = RELIEF_STD_M**2 * (best.relief[on_grid] ** 2).sum(axis=0) / precisions
-    support = float((corners.weights / (1 + squared)).sum())
+    support = float((corners.weights * cauchy_weight(squared)).sum())
     inflation = 1 + (CHANCE_SUPPORT / (support + 0.1)) ** 2
     std_px = np.sqrt((of_state + of_choice + of_relief) * inflation)
 

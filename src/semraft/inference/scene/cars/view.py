@@ -5,6 +5,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float, Float32, Int32
 
+from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.car_state import State
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion
@@ -81,7 +82,7 @@ def find_view(camera: CameraMotion, road: Map | None) -> RoadView | None:
         travel = None
     if road is not None:
         y, x = 2 * np.mgrid[: road.shape[0] : 8, : road.shape[1] : 8].reshape(2, -1)
-        slopes = np.linalg.lstsq(np.c_[x, y, np.ones(len(x))], road[::8, ::8].ravel(), rcond=None)[0]
+        slopes = np.linalg.lstsq(to_homogeneous(np.c_[x, y]), road[::8, ::8].ravel(), rcond=None)[0]
         down = camera.intrinsics.T @ slopes
         travel = float(np.linalg.norm(down))
     right = np.cross(down, forward)

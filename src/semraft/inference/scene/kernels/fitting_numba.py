@@ -59,7 +59,8 @@ def fit_reweighted(equations, scales, power, ridge, solution, misses):
 def align_motion(features, wanted, terms, base, slope_gain, coefficients):
     """Take robust Gauss-Newton steps until the brightness at `coefficients @ terms + base` is `wanted`.
 
-    `features` (H, W, 4) hold the brightness, and its slopes times `slope_gain`. `terms` is (N, M).
+    `features` (H, W, 4) hold the brightness, and its slopes times `slope_gain`. `terms` is (N, M). The
+    loss is Cauchy's.
     """
     height, width = features.shape[:2]
     count = terms.shape[1]

@@ -13,9 +13,9 @@ from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import interpolate, reduced_size, resize_flow, shrink
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.inference.scene.matching import Map, Positions, Region, length, local_mean, sample, transform
+from semraft.inference.scene.robust import RobustLoss, cauchy_weight, fit_robustly
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.sample import Image, required
-from semraft.video.drive.robust import fit_robustly
 
 MIN_GRID_PIXELS, GRID_PIXELS = 20_000, 52_000
 """Within these limits, the depth is propagated on a grid of every third pixel."""
@@ -108,7 +108,7 @@ def _rate_match(
     difference = sample(grays[1], np.ascontiguousarray(targets)) - grays[0]
     residuals = local_mean(np.abs(difference - local_mean(difference, 7)), 5) / np.float32(mismatch)
     is_visible = cv2.remap((~is_fixed).view(np.uint8), targets[0], targets[1], cv2.INTER_NEAREST) > 0
-    return np.where(is_visible, 1 / (1 + residuals * residuals), np.float32(unseen))
+    return np.where(is_visible, cauchy_weight(residuals * residuals), np.float32(unseen))
 
 
 def _paste(scene: Scene, fixed: Region, region: Region, flow: Positions, inverse_depth: Map) -> Scene:
@@ -165,7 +165,9 @@ def _align(carried: Map, depth: Map, tolerance: Map, pixels: Positions, both: Re
     wanted = depth.ravel()[some] / limits
     start = np.eye(4)[0]
     scales = (8, 4, 2, 1, 0.5, 0.5)
-    factors, residuals = fit_robustly(rows.T[:, None], wanted[:, None], start, scales, power=1, ridge=1e-3)
+    factors, residuals = fit_robustly(
+        rows.T[:, None], wanted[:, None], start, scales, RobustLoss.CAUCHY, ridge=1e-3
+    )
     if (residuals < 1).mean() < MIN_AGREEING_FRAC or not 0.2 < factors[0] < 5:
         return None
     return np.asarray(np.tensordot(factors.astype(np.float32), terms, 1))

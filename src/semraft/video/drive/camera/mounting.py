@@ -9,6 +9,7 @@ from typing import Literal
 
 import numpy as np
 
+from semraft.geometry.camera import to_homogeneous
 from semraft.inference.scene.corners import CornerTracks, GrayPair, Values
 from semraft.video.drive.camera.heading import Heading
 from semraft.video.drive.camera.odometry import Odometry
@@ -110,7 +111,7 @@ def check_mounting(
 def _vote_for_road(odometry: Odometry, level: float, size: tuple[int, ...]) -> Values:
     """Return whether the corners show a road on one side, above, and on the other side."""
     intrinsics = odometry.camera.intrinsics
-    rays = np.c_[odometry.starts, np.ones(len(odometry.starts))] @ np.linalg.inv(intrinsics).T
+    rays = to_homogeneous(odometry.starts) @ np.linalg.inv(intrinsics).T
     offsets = rays @ ground_axes(odometry.camera, Tilt())[:, 1:]
     heights = np.abs(offsets).max(axis=1) * level / odometry.inverse_depth
     # The sides are numbered from below, through one side and above, to the other side.

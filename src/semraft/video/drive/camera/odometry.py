@@ -6,6 +6,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
+from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion
 from semraft.inference.scene.corners import (
@@ -17,7 +18,7 @@ from semraft.inference.scene.corners import (
     Values,
 )
 from semraft.inference.scene.kernels.fitting_numba import fit_epipolar
-from semraft.video.drive.robust import fit_robustly
+from semraft.inference.scene.robust import RobustLoss, fit_robustly
 
 CLEAR_PX = 0.4
 """The minimum parallax that can be distinguished from noise."""
@@ -63,7 +64,7 @@ class Odometry:
 
         Hardly anything static is nearer to the line of travel than the road.
         """
-        rays = np.c_[self.starts, np.ones(len(self.starts))] @ np.linalg.inv(self.camera.intrinsics).T
+        rays = to_homogeneous(self.starts) @ np.linalg.inv(self.camera.intrinsics).T
         off_axis = np.linalg.norm(np.cross(rays, self.heading), axis=1)
         return 0.7 * float(np.quantile(self.inverse_depth / off_axis, 0.75))
 
@@ -156,7 +157,8 @@ def fit_rotation(tracks: CornerTracks, intrinsics: Matrix) -> tuple[Matrix, Valu
     x, y = first[:, :2].T
     slopes = intrinsics[0, 0] * np.stack([np.c_[-x * y, 1 + x * x, -y], np.c_[-1 - y * y, x * y, x]], axis=1)
     flow = intrinsics[0, 0] * (second - first)[:, :2]
-    angles, squares = fit_robustly(slopes, flow, np.zeros(3), (4, 2, 1, 0.5, 0.2, 0.1, 0.1))
+    scales_px = (4, 2, 1, 0.5, 0.2, 0.1, 0.1)
+    angles, squares = fit_robustly(slopes, flow, np.zeros(3), scales_px, RobustLoss.GEMAN_MCCLURE)
     return cv2.Rodrigues(angles)[0], np.sqrt(squares)
 
 
@@ -193,7 +195,7 @@ def distance_ratio(before: Odometry, now: Odometry) -> tuple[float, float] | Non
         return None
     camera = before.camera
     partners = apart_px.argmin(axis=1)[is_shared]
-    rays = np.c_[before.starts[partners], np.ones(len(partners))] @ np.linalg.inv(camera.intrinsics).T
+    rays = to_homogeneous(before.starts[partners]) @ np.linalg.inv(camera.intrinsics).T
     depths = rays @ camera.rotation[2] / before.inverse_depth[partners] + camera.translation[2]
     ratios = np.log(now.inverse_depth[is_shared] * np.maximum(depths, 0.1))
     # A track with little parallax suffers most from an error of the rotation.

@@ -14,10 +14,12 @@ import cv2
 import numpy as np
 from jaxtyping import Float
 
+from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion, RoadMotion
 from semraft.inference.scene.corners import Values
 from semraft.inference.scene.matching import Map, Region, dilate, sample
+from semraft.inference.scene.robust import cauchy_weight
 from semraft.video.drive.drive_numba import match_patches, smooth_rows
 
 LEVEL_STEP = 0.02
@@ -89,7 +91,7 @@ class Tilt:
         )
         weights = near.max(axis=1, initial=0) / (2 + matches.odds.max(axis=1)) / (widths + LEVEL_STEP**2)
         # The errors of the patches are correlated, so their total weight is limited.
-        weights *= 1 / (1 + (residuals / 0.1) ** 2) / max(2, len(weights) / 16)
+        weights *= cauchy_weight((residuals / 0.1) ** 2) / max(2, len(weights) / 16)
         places = matches.places - weights @ matches.places / (weights.sum() + 1e-9)
         keep = np.exp(-duration_s / TILT_MEMORY_S)
         prior = keep**2 * self.covariance + (1 - keep**2) * np.diag(USUAL_TILT**2)
@@ -154,7 +156,7 @@ def match_road(
     costs = np.empty((len(centers), len(LEVELS)), np.float32)
     match_patches(far, patches, at_infinity, dips.clip(0), epipole.astype(np.float32), LEVELS, 0.8, costs)
 
-    *ground, dip = to_ground @ np.c_[centers, np.ones(len(centers))].T
+    *ground, dip = to_ground @ to_homogeneous(centers).T
     places = np.transpose(ground / dip)
     odds = _odds_of_road(costs, patches, unmoved, dip, priors)
     smooth_rows(odds, _patch_errors(places) / LEVEL_STEP)

@@ -14,7 +14,9 @@ from jaxtyping import Float, Integer
 from scipy import linalg, sparse
 from scipy.spatial.transform import Rotation
 
+from semraft.geometry.camera import to_homogeneous
 from semraft.inference.scene.corners import Points, Values
+from semraft.inference.scene.robust import RobustLoss, fit_robustly, geman_mcclure_weight
 from semraft.video.drive.camera_parameters.corner_tracks import Observations
 
 SPAN = 12
@@ -144,6 +146,7 @@ def _guess_steps(seen: Observations, focal_px: float) -> Float[np.ndarray, "F 4 
     """Initialize each rotation from its two frames, assuming a pinhole that moves by 1 along its axis."""
     steps = np.tile(np.eye(4), (seen.frames.max(), 1, 1))
     is_linked = np.r_[np.diff(seen.corners) == 0, False]
+    scales = tuple(scale_px / focal_px for scale_px in (8.0, 4.0, 2.0, 1.0))
     growth = 0.0
     for frame, step in enumerate(steps):
         at = np.flatnonzero(is_linked & (seen.frames == frame))
@@ -154,11 +157,13 @@ def _guess_steps(seen: Observations, focal_px: float) -> Float[np.ndarray, "F 4 
         across = (x * (second - first)[:, 1] - y * (second - first)[:, 0]) / radius
         slopes = np.c_[x, y, -(x * x + y * y)] / radius[:, None]
         angles = np.array([0, -np.median((second - first)[:, 0]), 0])
-        for scale_px in (8.0, 4.0, 2.0, 1.0):
-            weights = 1 / np.hypot(1, (slopes @ angles - across) * focal_px / scale_px)
-            angles = np.linalg.lstsq(slopes * weights[:, None], across * weights)[0]
+        angles, _ = fit_robustly(
+            slopes[:, None], across[:, None], angles, scales, RobustLoss.CAUCHY, ridge=0.0
+        )
+        if not np.isfinite(angles).all():
+            raise linalg.LinAlgError("the corners of a frame do not determine its rotation")
         step[:3, :3] = cv2.Rodrigues(angles)[0]
-        turned = np.c_[second, np.ones(len(at))] @ step[:3, :3].T
+        turned = to_homogeneous(second) @ step[:3, :3].T
         growth += np.median(((turned[:, :2] / turned[:, 2:] - first) * first).sum(axis=1))
     steps[:, 2, 3] = 1 if growth >= 0 else -1  # A rear camera sees the scene shrink.
     return steps
@@ -205,8 +210,7 @@ def _project(unknowns: _Unknowns, links: _Links, with_cameras: bool = False) -> 
 
 
 def _weigh(residuals: Points, scale_px: float) -> Values:
-    """Return the Geman-McClure weights, which approach 0 for gross outliers."""
-    return np.asarray(1 / (1 + (residuals * residuals).sum(axis=1) / scale_px**2) ** 2)
+    return geman_mcclure_weight((residuals * residuals).sum(axis=1) / scale_px**2)
 
 
 def _cost(residuals: Points, scale_px: float) -> float:

@@ -6,6 +6,7 @@ from dataclasses import replace
 import numpy as np
 
 from semraft.geometry.camera import Camera, Certainty
+from semraft.inference.scene.robust import cauchy_weight
 from semraft.video.drive.camera_parameters.adjustment import LensFit
 
 INFLATION = 3.0
@@ -51,7 +52,7 @@ def combine_fits(fits: Sequence[LensFit]) -> tuple[np.ndarray, np.ndarray]:
     mean = np.median(lenses, axis=0)
     for _ in range(5):
         squares = ((lenses - mean) / stds) ** 2
-        weights = 1 / (1 + squares[:, :1] / 9) / stds**2
+        weights = cauchy_weight(squares[:, :1] / 9) / stds**2
         mean = (weights * lenses).sum(axis=0) / weights.sum(axis=0)
     scatter = (weights * (lenses - mean) ** 2).sum(axis=0) / max(len(fits) - 1, 1)
     return mean, np.sqrt(np.maximum(scatter, 1) / weights.sum(axis=0) + SHARED_STD**2)

@@ -10,11 +10,12 @@ import cv2
 import numpy as np
 
 from semraft.geometry.body import Body, Vector
+from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.sizes import Matrix
 from semraft.inference.scene.corners import Points
 from semraft.inference.scene.patch_tracking import sample_patch, track_corners
+from semraft.inference.scene.robust import RobustLoss, fit_robustly, geman_mcclure_weight
 from semraft.sample import Flow, Mask
-from semraft.video.drive.robust import fit_robustly
 
 PATCH_PX = 80
 """An object is matched in a patch of about this size."""
@@ -99,7 +100,7 @@ def _fit_shift(body: Body, starts: Points, targets: Points, noise_px: float) -> 
 
     A point's own depth changes the length of its flow but not the direction, so the direction counts more.
     """
-    rays = np.c_[starts, np.ones(len(starts))] @ (body.rotation @ np.linalg.inv(body.intrinsics)).T
+    rays = to_homogeneous(starts) @ (body.rotation @ np.linalg.inv(body.intrinsics)).T
     ends = (targets - body.intrinsics[:2, 2]) / body.intrinsics.diagonal()[:2]
     flows = ends * rays[:, 2:] - rays[:, :2]
     noise = noise_px / body.intrinsics[0, 0]
@@ -116,8 +117,9 @@ def _fit_shift(body: Body, starts: Points, targets: Points, noise_px: float) -> 
     values = wanted[pairs].reshape(-1, 4, 1)
     trials = np.linalg.solve(some.swapaxes(1, 2) @ some + np.eye(3), some.swapaxes(1, 2) @ values)[..., 0]
     costs = np.square(rows @ trials.T - wanted[..., None]).sum(axis=1).clip(max=9).sum(axis=0)
-    shift, residuals = fit_robustly(rows, wanted, trials[costs.argmin()], (3, 3, 3, 3))
-    weights = 1 / (1 + residuals / 9) ** 2
+    start = trials[costs.argmin()]
+    shift, residuals = fit_robustly(rows, wanted, start, (3, 3, 3, 3), RobustLoss.GEMAN_MCCLURE)
+    weights = geman_mcclure_weight(residuals / 9)
     normal = (rows * weights[:, None, None]).reshape(-1, 3).T @ rows.reshape(-1, 3) + np.eye(3)
     scatter = max(weights @ residuals / weights.sum(), 0.3) * max(weights.sum() / INDEPENDENT_POINTS, 1)
     return Shift(shift, scatter * np.linalg.inv(normal), float((residuals < 9).sum()))

@@ -6,20 +6,22 @@ import pytest
 from scipy import ndimage
 
 from semraft.inference.scene.kernels import fitting_numba
-from semraft.video.drive.robust import fit_robustly
+from semraft.inference.scene.robust import RobustLoss, cauchy_weight, fit_robustly, geman_mcclure_weight
 
 
-@pytest.mark.parametrize("power", [1, 2])
-def test_a_robust_fit_equals_reweighted_least_squares(power):
+@pytest.mark.parametrize(
+    ("loss", "weigh"), [(RobustLoss.CAUCHY, cauchy_weight), (RobustLoss.GEMAN_MCCLURE, geman_mcclure_weight)]
+)
+def test_a_robust_fit_equals_reweighted_least_squares(loss, weigh):
     rng = np.random.default_rng(0)
     rows = rng.normal(size=(40, 2, 3))
     wanted = rows @ (1, -2, 3) + rng.standard_cauchy((40, 2))
     expected = np.ones(3)
     for scale in (4, 2, 1):
-        weights = (1 + ((rows @ expected - wanted) ** 2).sum(axis=1) / scale**2) ** -power
+        weights = weigh(((rows @ expected - wanted) ** 2).sum(axis=1) / scale**2)
         weighted = (rows * weights[:, None, None]).reshape(-1, 3).T
         expected = np.linalg.solve(weighted @ rows.reshape(-1, 3) + np.eye(3) / 2, weighted @ wanted.ravel())
-    found, misses = fit_robustly(rows, wanted, np.ones(3), (4, 2, 1), power, ridge=0.5)
+    found, misses = fit_robustly(rows, wanted, np.ones(3), (4, 2, 1), loss, ridge=0.5)
     np.testing.assert_allclose(found, expected)
     np.testing.assert_allclose(misses, ((rows @ expected - wanted) ** 2).sum(axis=1))
 
