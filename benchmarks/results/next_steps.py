@@ -37,4 +37,5 @@ study = replace(
     VIPER_NEXT,
     name="next-steps",
     variants={name: shorten(VIPER_NEXT.variants[name]) for name in VARIANTS},
+    against={},
 )

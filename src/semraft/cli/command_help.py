@@ -48,7 +48,14 @@ def paragraphs_of(function: Callable[..., object]) -> list[str]:
 def wrap(text: str, start: str = "") -> list[str]:
     """Break a text into lines that are aligned behind `start`."""
     indent = " " * len(start)
-    return textwrap.wrap(text, WIDTH, initial_indent=start, subsequent_indent=indent, break_on_hyphens=False)
+    return textwrap.wrap(
+        text,
+        WIDTH,
+        initial_indent=start,
+        subsequent_indent=indent,
+        break_on_hyphens=False,
+        break_long_words=False,
+    )
 
 
 def format_section(title: str, arguments: Iterable[Argument], column: int = COLUMN) -> list[str]:

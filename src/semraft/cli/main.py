@@ -32,6 +32,7 @@ from semraft.cli.predict_command import predict
 from semraft.cli.predict_help import predict_help
 from semraft.cli.spellings import translate_spellings
 from semraft.cli.streams import accept_any_text, is_output_closed
+from semraft.cli.study_help import study_help
 from semraft.cli.train_command import train
 from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig
@@ -190,7 +191,7 @@ def run(arguments: Sequence[str]) -> int:
             function = COMMANDS[command]
             options = translate_spellings(command, function, options)
             if HELP_FLAGS & set(options) and command != "train":  # Its help depends on the recipe.
-                print(_format_help(command, everything="--help-all" in options))
+                print(_format_help(command, options))
                 raise SystemExit(0)
             if command in ("train", "study run"):  # These options depend on the recipe or study.
                 return function(options) or 0
@@ -220,10 +221,12 @@ def _exit_code(error: Exception) -> int | None:
     return 1 if isinstance(error, OSError) else None
 
 
-def _format_help(command: str, everything: bool) -> str:
+def _format_help(command: str, options: Sequence[str]) -> str:
     if command == "predict":
-        return predict_help(everything)
-    return command_help(command, study_commands.RunOptions if command == "study run" else COMMANDS[command])
+        return predict_help(everything="--help-all" in options)
+    if command == "study run":
+        return study_help(options)
+    return command_help(command, COMMANDS[command])
 
 
 make_callable(__name__)

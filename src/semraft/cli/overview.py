@@ -21,6 +21,11 @@ GROUP_PURPOSES = {
     "study": "A study trains several variants with several seeds, and tests which is better.",
 }
 """The description of each first word of the two-word commands."""
+ORIGINAL_STUDY = (
+    "`semraft study run viper` repeats the original study, which trained RAFT on VIPER with and without the "
+    "semantic loss V1. `semraft study list` shows its other experiments, and "
+    "docs/how-to/run-the-original-study.md gives the command of each."
+)
 COLUMN = 19
 
 
@@ -33,4 +38,6 @@ def format_overview(commands: Mapping[str, Callable[..., object]], group: str = 
     for title, names in sections.items():
         rows = [Argument(name, paragraphs_of(commands[name])[0]) for name in names]
         lines += format_section(title, rows, COLUMN)
+    if group != "data":
+        lines += ["", *wrap(ORIGINAL_STUDY)]
     return "\n".join([*lines, "", f"`semraft {prefix}COMMAND --help` lists the options of a command."])

@@ -12,7 +12,7 @@ from semraft.plugins.other_networks import GRADIENT_SCALES, without_feature_term
 from semraft.plugins.registry import defines_network
 from semraft.results.analysis.study_file import STUDY, read_study
 from semraft.studies.folder import load_stored_study, started_variants
-from semraft.studies.study import START, Study, with_seeds
+from semraft.studies.study import START, OptionalReferences, Study, with_seeds
 from semraft.training.records.release import ReleaseRules, rules_of_study
 
 
@@ -98,15 +98,18 @@ def study_as_begun(study: Study, folder: Path) -> Study:
 
 
 def with_begun_variants(study: Study, folder: Path, only: str) -> Study:
-    """Return a built-in study as the version that began it defined it, if that version had other variants.
+    """Return a built-in study with the variants and the comparisons of the version that began it.
 
     Resuming therefore never starts days of training for a new variant, unless `only` asks for that variant.
     """
     stored = read_study(folder)
     begun = set(stored["variants"])
     asks_for_more = only and not all(fnmatch.filter(begun, pattern) for pattern in only.split(","))
-    if stored["name"] != study.name or begun == set(study.variants) or asks_for_more:
+    if stored["name"] != study.name:
         return study
+    if begun == set(study.variants) or asks_for_more:
+        of_added = {name: reference for name, reference in study.against.items() if name not in begun}
+        return replace(study, against=OptionalReferences(stored["against"] | of_added))
     added = ", ".join(name for name in study.variants if name not in begun)
     without = f" without {added}" if added else ""
     warn(f"{folder} holds an earlier version of the study {study.name}, which is continued{without}")

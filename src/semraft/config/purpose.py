@@ -11,7 +11,7 @@ class Purpose(Enum):
     ORIGINAL = "The original study and its next steps"
     START = "Get started on synthetic driving scenes (no download)"
     OWN_DATA = "Train on your own data"
-    PUBLIC_DATA = "Train on public datasets"
+    PUBLIC_DATA = "Train or validate on public datasets"
     PRETRAINING = "Pre-train on synthetic scenes"
     EXPERIMENT = "Experiments"
     FAULT = "Experiments with injected faults"
@@ -19,7 +19,7 @@ class Purpose(Enum):
 
 
 def purpose_of(config: RunConfig, experiment: bool = False) -> Purpose:
-    """Return the group of a recipe or study, based on the data that it trains on.
+    """Return the group of a recipe or study, based on the data that it needs.
 
     Args:
         config: The recipe's configuration, or the configuration of the study's base variant.
@@ -32,6 +32,6 @@ def purpose_of(config: RunConfig, experiment: bool = False) -> Purpose:
         return Purpose.EXPERIMENT
     if "files" in datasets:
         return Purpose.OWN_DATA
-    if datasets - {"world", "shapes"}:
+    if datasets.union(config.data.validation) - {"world", "shapes"}:
         return Purpose.PUBLIC_DATA
     return Purpose.PRETRAINING if "shapes" in datasets and not config.model.has_frozen_flow else Purpose.START

@@ -25,6 +25,13 @@ NAMES = ("recipe", "seed", "output")
 """The configuration fields that identify a run. The study sets them for each job."""
 
 
+class OptionalReferences(dict[str, str]):
+    """A value of `Study.against` whose entries apply only if the study has both of their variants.
+
+    A built-in study can thus gain a comparison without breaking a user's copy that has fewer variants.
+    """
+
+
 @accepts_old_pickles
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Study:
@@ -85,6 +92,9 @@ class Study:
             require_deciding_metric(self.metric, f"study {self.name}")
         if self.base not in self.variants:
             raise ValueError(f"study {self.name}: base {self.base!r} is not among {', '.join(self.variants)}")
+        if isinstance(self.against, OptionalReferences):
+            present = (pair for pair in self.against.items() if set(pair) <= self.variants.keys())
+            object.__setattr__(self, "against", OptionalReferences(present))
         if unknown := [name for pair in self.against.items() for name in pair if name not in self.variants]:
             raise ValueError(f"study {self.name}: `against` names {unknown[0]!r}, which is not a variant")
         if wrong := [name for name in self.optional if name not in self.variants or name == self.base]:

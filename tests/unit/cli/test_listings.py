@@ -33,6 +33,7 @@ from semraft.config.recipes import WORLD
                 "viper": Purpose.ORIGINAL,
                 "smoke": Purpose.START,
                 "files": Purpose.OWN_DATA,
+                "streets": Purpose.PUBLIC_DATA,
                 "divergence-seeds": Purpose.EXPERIMENT,
                 "origin": Purpose.SUPERSEDED,
             },
@@ -64,3 +65,4 @@ def test_listings_are_grouped_by_purpose(command, expected, capsys, monkeypatch)
 def test_a_new_recipe_is_grouped_by_its_data():
     assert purpose_of(changed(WORLD, data={"train": "world:0.5,files:0.5"})) is Purpose.OWN_DATA
     assert purpose_of(changed(WORLD, data={"train": "world,spring"})) is Purpose.PUBLIC_DATA
+    assert purpose_of(changed(WORLD, data={"validation": ("kitti-2012",)})) is Purpose.PUBLIC_DATA

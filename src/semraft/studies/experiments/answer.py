@@ -67,7 +67,7 @@ _VARIANTS = {
 ANSWER = Study(
     name="answer",
     about="fine-tune with semantic losses under four kinds of ground truth (docs/side-studies.md); "
-    "seven minutes or more per run on one core",
+    "seven minutes or more per run on one core; the main answer (docs/answer.md) is from the study streets",
     question="Do semantic labels improve a network that has already learned flow?",
     experiment=True,
     variants={

@@ -128,7 +128,7 @@ STUDIES = {
             name="demo",
             superseded_by="viper-demo",
             about="adapt the included weights to darker and faster scenes without their ground truth, with "
-            "V1, census, and census with labels",
+            "V1, census, and census with labels; this is not the study of `semraft demo`",
             question="Can RAFT adapt to darker, faster scenes without ground truth, and do labels help?",
             variants={
                 "base": _demo(),

@@ -5,7 +5,7 @@ from semraft.config.recipes import OBJECT_WEIGHT, ORIGINAL_V1, RECIPES
 from semraft.studies.experiments.faults.altered_recipes import with_original_bugs
 from semraft.studies.experiments.faults.fault_config import HALF_SOFTMAX, UNSCALED_MASK
 from semraft.studies.experiments.objects import objects_and_control
-from semraft.studies.study import START, Study
+from semraft.studies.study import START, OptionalReferences, Study
 
 SEEDS = (0, 42, 1234)
 """The seeds of the original study."""
@@ -23,7 +23,7 @@ _NEXT_STEPS = (
     "warp-predicted",
     "heads",
 )
-"""The recipes `viper-NAME` that the study `viper-next` compares with `viper-baseline`."""
+"""The recipes `viper-NAME` that the study `viper-next` trains beside `viper-baseline`."""
 _FULL_STUDY = (
     "semraft study run viper --data.root viper=data/viper,kitti=data/kitti2015 --weights raft-things"
 )
@@ -212,6 +212,7 @@ VIPER_NEXT = Study(
     base="base",
     seeds=SEEDS,
     may_differ=(*_OF_HEADS, "num_updates"),
+    against=OptionalReferences({"temporal": "segmentation", "warp-backward": "warp-flow"}),
 )
 
 _OVERFIT = changed(RECIPES["viper-overfit-100"].config, data={"validate_on_train": True})

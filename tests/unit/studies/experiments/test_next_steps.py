@@ -1,0 +1,31 @@
+"""The study `viper-next` makes the guide's comparisons, and its stored and copied versions keep working."""
+
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from semraft.compat.stored_runs import with_begun_variants
+from semraft.studies.experiments.original import VIPER_NEXT
+from semraft.studies.folder import store_study
+
+GUIDE = Path(__file__).parents[4] / "docs/how-to/run-the-original-study.md"
+
+
+def test_the_guide_names_the_reference_of_each_variant():
+    listed = dict(re.findall(r"(?m)^\| [^|]+ \| `([\w-]+)` \| `([\w-]+)` \|", GUIDE.read_text("utf-8")))
+    steps = VIPER_NEXT.variants.keys() - {"base", "objects-no-labels"}
+    assert listed == {name: VIPER_NEXT.against.get(name, "base") for name in steps}
+
+
+@pytest.mark.parametrize("against", [{}, VIPER_NEXT.against], ids=["earlier", "present"])
+def test_a_stored_study_keeps_its_comparisons(against, tmp_path):
+    store_study(tmp_path, replace(VIPER_NEXT, against=against))
+    assert with_begun_variants(VIPER_NEXT, tmp_path, "").against == against
+
+
+def test_a_copy_with_fewer_variants_keeps_the_comparisons_among_them():
+    names = ("base", "temporal", "warp-flow", "warp-backward")
+    copy = replace(VIPER_NEXT, variants={name: VIPER_NEXT.variants[name] for name in names})
+    assert copy.against == {"warp-backward": "warp-flow"}
