@@ -114,4 +114,4 @@ def test_every_dependency_is_listed() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
     groups = [project["dependencies"], *project["optional-dependencies"].values()]
     required = {re.split(r"[^\w-]", requirement)[0] for group in groups for requirement in group}
-    assert required <= set(re.findall(r"[\w-]+", (ROOT / "docs" / "dependencies.md").read_text("utf-8")))
+    assert required <= set(re.findall(r"[\w-]+", (ROOT / "docs/how-to/install.md").read_text("utf-8")))

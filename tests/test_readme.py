@@ -121,7 +121,9 @@ def test_the_first_example_needs_no_file(tmp_path: Path) -> None:
     pair = names["pair"]
     errors_px = np.linalg.norm(names["flow"] - pair.flow, axis=-1)[pair.valid]
     assert errors_px.mean() < 0.5 * np.linalg.norm(pair.flow, axis=-1)[pair.valid].mean()
-    assert np.array_equal(semraft.read_image(tmp_path / "flow.png"), semraft.flow_to_image(names["flow"]))
+    frame, colors = np.hsplit(semraft.read_image(tmp_path / "flow.png"), 2)
+    assert np.array_equal(frame, pair.image1)
+    assert np.array_equal(colors, semraft.flow_to_image(names["flow"]))
 
 
 def test_no_page_replaces_the_editable_installation() -> None:

@@ -1,4 +1,4 @@
-"""Store the curves of the study `collapse`, and build its table in docs/side-studies.md.
+"""Store the curves of the study `collapse`, and build its table in docs/divergence.md.
 
 semraft study run benchmarks/results/collapse.py
 python -m benchmarks.results.collapse_tables studies/collapse

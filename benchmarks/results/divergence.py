@@ -1,4 +1,4 @@
-"""Print the results of docs/side-studies.md from the folder of a divergence study.
+"""Print the results of docs/divergence.md from the folder of a divergence study.
 
     semraft study run divergence        # 35 variants with 3 seeds, 2.5 hours on two cores
     semraft study run divergence-seeds  # the main variants with 8 seeds

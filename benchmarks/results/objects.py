@@ -1,4 +1,4 @@
-"""Score the labeled objects of real and synthetic drives, for docs/moving-objects.md.
+"""Score the labeled objects of real and synthetic drives, for docs/drives.md.
 
     python -m benchmarks.results.objects --data FOLDER [--parts traffic drives jam kitti synthetic] [--store]
 

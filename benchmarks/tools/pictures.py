@@ -20,9 +20,10 @@ import cv2
 import numpy as np
 from benchmarks.tools.footage import Footage, Motion, drive
 from benchmarks.tools.rendered_car import render_car
-from benchmarks.tools.wheel_check import find_commands
+from benchmarks.tools.wheel_check import find_block, find_commands
 
 import semraft
+from semraft.cli import demo_drive
 from semraft.cli.main import run
 from semraft.inference.objects.sources import objects_of_sample
 from semraft.inference.scene import Hints, SceneOptions
@@ -169,6 +170,26 @@ def overlay(frame: int) -> None:
     save("overlay.jpg", tiles, 2, 720)
 
 
+def demo(frame: int) -> None:
+    """Draw a frame of the demo's drive beside its overlay."""
+    with tempfile.TemporaryDirectory() as folder:
+        demo_drive.predict_drive(Path(folder, "drive"), "cpu")
+        tiles = {
+            "the demo's synthetic drive": read_frame(f"{folder}/drive/{demo_drive.VIDEO}", frame),
+            "semraft's overlay, given the true labels and camera": read_frame(
+                f"{folder}/drive/{demo_drive.OVERLAY}", frame
+            ),
+        }
+    save("demo.jpg", tiles, 2, demo_drive.SIZE[1])
+
+
+def first_flow() -> None:
+    """Run the README's first example, and keep its image."""
+    with tempfile.TemporaryDirectory() as folder, chdir(folder):
+        exec(find_block("README.md", "semraft.predict"), {})
+        shutil.copy("flow.png", PICTURES / "first-flow.png")
+
+
 def car() -> None:
     """Show the fit of a car's shape to a rendered car that leaves the image."""
     first, second = (render_car(frame, -3.0, 6.9, np.pi, 0.9, (376, 1000)) for frame in (0, 1))
@@ -221,6 +242,8 @@ def main() -> None:
     stages(7)
     failure(0)
     overlay(32)
+    demo(13)
+    first_flow()
     if options.report:
         first_screen(options.report)
 

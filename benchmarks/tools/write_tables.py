@@ -12,11 +12,12 @@ from pathlib import Path
 
 from benchmarks.results import collapse_tables, streets
 from benchmarks.results.mask_head import tables as mask_head_tables
-from benchmarks.results.tables import Table, load_tables
+from benchmarks.results.tables import Cell, Table, load_tables
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
 MARKED = re.compile(r"^(<!-- table: (?P<name>\S+) -->)\n(?:\|.*\n|\n)*(<!-- end -->)$", re.MULTILINE)
+RECOMMENDED_DECODER = "decoder `camvid-half`"
 
 
 def build_headline(stored: dict[str, Table]) -> Table:
@@ -25,9 +26,22 @@ def build_headline(stored: dict[str, Table]) -> Table:
     return Table(dict.fromkeys(["outliers, %", *list(held_out.columns)[1:]], ".1f"), held_out.rows)
 
 
+def shorten_cars(table: Table) -> Table:
+    """Give each dataset's scores without labels once, and keep only the recommended decoder."""
+    by_dataset: dict[str, list[list[Cell]]] = {}
+    for title, all_before, all_after, near_before, near_after, *counts in table.rows:
+        dataset, _, labels = str(title).replace(RECOMMENDED_DECODER, "the decoder").partition(", ")
+        baseline = [f"**{dataset}**, no labels", all_before, near_before, "", ""]
+        if not labels.startswith("decoder"):
+            by_dataset.setdefault(dataset, [baseline]).append([labels, all_after, near_after, *counts])
+    columns = dict.fromkeys(["Fl, %", "all", "near cars", *list(table.columns)[-2:]], ".1f")
+    return Table(columns, [row for rows in by_dataset.values() for row in rows])
+
+
 def build_tables() -> dict[str, Table]:
     """Return all tables of the pages, by name."""
     stored = load_tables()
+    stored |= {name: shorten_cars(stored[name]) for name in ("cars-pairs", "cars-mirrored")}
     of_the_study = streets.build_tables(streets.read_results(ROOT / "docs/results/streets.json"))
     of_the_divergence = collapse_tables.build_tables() | mask_head_tables.build_tables()
     return stored | of_the_study | of_the_divergence | {"headline": build_headline(stored)}

@@ -62,7 +62,6 @@ def done_on_less(command: list[str]) -> list[str]:
 @pytest.mark.parametrize(
     "page",
     [
-        pytest.param("check-data.md", marks=pytest.mark.extended),
         pytest.param("train-on-public-data.md", marks=pytest.mark.extended),
         pytest.param("../reliability.md", marks=pytest.mark.extended),
         pytest.param("../reference/diagnosis.md", marks=pytest.mark.extended),

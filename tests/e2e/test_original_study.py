@@ -199,10 +199,18 @@ def test_the_next_steps_have_their_own_scores_and_plots(toy):
     controls = {result["variant"]: result["control"] for result in summary["verdict"]["variants"]}
     assert controls["segmentation"] == controls["warp-flow"] == "base"
     assert controls["warp-predicted"] is None
+    compared = {(entry["variant"], entry["against"], entry["metric"]) for entry in summary["comparisons"]}
+    assert ("temporal", "segmentation", "temporal_consistency_pct") in compared
+    assert ("warp-backward", "warp-flow", "epe_boundary") in compared
     for page in ("report.html", "runs/v1-seed0/diagnosis.html"):
         text = (toy / "study" / page).read_text("utf-8")
         assert "flow_loss at each iteration" in text
         assert "semantic_loss at each iteration" in text
+
+
+def test_the_diagnosis_lists_the_check_of_the_resized_labels(toy, capsys):
+    assert main.run(["diagnose", str(toy / "overfit/runs/v1-seed0"), "--checks"]) == 0
+    assert "label-resize" in capsys.readouterr().out
 
 
 def test_the_reports_command_compares_two_versions(toy, monkeypatch):

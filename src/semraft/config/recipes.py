@@ -209,7 +209,7 @@ def _movers_recipes() -> dict[str, Recipe]:
 
 
 def _divergence_recipes() -> dict[str, Recipe]:
-    """Build the recipes that test whether V1 makes training worse (docs/side-studies.md).
+    """Build the recipes that test whether V1 makes training worse (docs/divergence.md).
 
     Like the original code, they have no matching term. World seed 4 is for choosing settings, and seed 5 is
     for reporting results.

@@ -22,7 +22,8 @@ def test_outliers_are_counted_on_objects_and_on_the_rest(tmp_path):
 
 def test_the_page_has_the_numbers_of_the_results_file():
     page = (DOCS / "side-studies.md").read_text(encoding="utf-8")
-    assert table(json.loads((DOCS / "results/real_drives.json").read_text("utf-8"))) in page
-    assert (
-        table_of_regions(json.loads((DOCS / "results/real_drives_refined.json").read_text("utf-8"))) in page
-    )
+    others = json.loads((DOCS / "results/real_drives.json").read_text("utf-8"))
+    refined = json.loads((DOCS / "results/real_drives_refined.json").read_text("utf-8"))
+    assert table(others | refined) in page
+    near_cars = table_of_regions(refined).split("|")[-2]
+    assert near_cars.replace(" (", " points (").strip() in page

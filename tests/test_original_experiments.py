@@ -1,0 +1,60 @@
+"""The README and its guide give the command of each experiment of the original study."""
+
+import fnmatch
+import re
+from pathlib import Path
+
+import pytest
+import torch
+from benchmarks.tools.wheel_check import find_block
+
+import semraft
+from semraft.studies.experiments.catalog import STUDIES
+from tests.test_docs import ROOT, commands_in
+
+GUIDE = "docs/how-to/run-the-original-study.md"
+
+
+def commands_in_table(page: str) -> list[list[str]]:
+    """Return the commands in the table of a page. test_docs.py parses them."""
+    cells = re.findall(r"(?m)\| `(semraft .*)` \|$", (ROOT / page).read_text("utf-8"))
+    return [command for cell in cells for command in commands_in(cell)]
+
+
+def test_the_guide_has_the_commands_of_the_readme_and_the_other_experiments() -> None:
+    assert f"]({GUIDE})" in (ROOT / "README.md").read_text("utf-8")
+    in_readme, in_guide = (set(map(" ".join, commands_in_table(page))) for page in ("README.md", GUIDE))
+    assert len(in_readme) == 7
+    assert in_readme < in_guide
+    others = (
+        "--checks",
+        "--seeds 0",
+        "--step 50000",
+        "as-committed",
+        "viper+virtual-kitti",
+        "viper-iterations",
+    )
+    assert [part for part in others if not any(part in command for command in in_guide)] == []
+
+
+@pytest.mark.parametrize(
+    "command", [one for one in commands_in_table(GUIDE) if "--only" in one], ids=" ".join
+)
+def test_a_selection_names_variants_and_includes_their_references(command: list[str]) -> None:
+    study = STUDIES[command[2]]
+    patterns = command[command.index("--only") + 1].split(",")
+    matches = [fnmatch.filter(study.variants, pattern) for pattern in patterns]
+    assert all(matches)
+    first, *others = (name for names in matches for name in names)
+    assert {study.against.get(name, study.base) for name in others} <= {first, *others}
+
+
+def test_a_checkpoint_without_the_factor_is_saved_as_it_was_trained(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    model = semraft.raft_tiny()
+    torch.save(model.state_dict(), "60000_raft-viper.pth")
+    exec(find_block("docs/divergence.md", "semraft.load"), {})
+    saved = semraft.load("60000_as-trained.pth", device="cpu")
+    torch.testing.assert_close(saved.mask_head.layers[-1].weight, 4 * model.mask_head.layers[-1].weight)
