@@ -17,6 +17,7 @@ import numpy as np
 from tqdm import tqdm
 
 from semraft.data.checks.ignored_pixels import ignored_warning
+from semraft.evaluation.batches import BatchPredictor, split_into_batches
 from semraft.evaluation.head_scores import HeadScores, score_heads, with_mean_iou
 from semraft.evaluation.photometric import photometric_error
 from semraft.evaluation.strata import measure_sample, native_strata, scored_classes
@@ -212,25 +213,36 @@ def score_pairs(
 ) -> Scores:
     """Score a predictor on each of the pairs at `indices`.
 
-    `predict` is called in the current thread, on one sample at a time and in order. Other threads read the
-    pairs ahead and score the flows. A non-finite prediction counts as an infinite error, and is reported as
-    `non_finite`. If `damaged` is "skip", a pair that cannot be read is listed in `skipped`.
+    `predict` is called in the current thread and in order, on one sample at a time unless it is a
+    `BatchPredictor`. Other threads read the pairs ahead and score the flows. A non-finite prediction counts
+    as an infinite error, and is reported as `non_finite`. If `damaged` is "skip", a pair that cannot be read
+    is listed in `skipped`.
 
     Raises:
         ValueError: A prediction has the wrong shape.
     """
     skipped: list[Problem] = []
+    predictor = as_batch_predictor(predict)
     label = f"{dataset.name} {dataset.split}"
     with tqdm(total=len(indices), desc=label, unit="pair", disable=not progress) as bar:
 
         def predictions() -> Iterator[tuple[FlowSample, Estimate]]:
-            for sample in readable(dataset, indices, damaged, skipped):
-                found = predict(sample)
-                yield sample, found if isinstance(found, Estimate) else Estimate(flows=found)
-                bar.update()
+            samples = readable(dataset, indices, damaged, skipped)
+            for batch in split_into_batches(samples, predictor.max_pixels):
+                yield from zip(batch, predictor.predict_batch(batch), strict=True)
+                bar.update(len(batch))
 
         score = partial(_score, dataset=dataset)
         return Scores(list(_in_background(score, predictions(), ahead=scorers())), skipped)
+
+
+def as_batch_predictor(predict: Predict) -> BatchPredictor:
+    """Wrap a plain function as a predictor of single samples, and return a `BatchPredictor` as it is."""
+
+    def predict_each(samples: Sequence[FlowSample]) -> list[Estimate]:
+        return [one if isinstance(one, Estimate) else Estimate(flows=one) for one in map(predict, samples)]
+
+    return predict if isinstance(predict, BatchPredictor) else BatchPredictor(predict_each, max_pixels=0)
 
 
 def readers() -> int:

@@ -101,11 +101,11 @@ def score_with_finish(
     def counted(sample: FlowSample) -> Estimate:
         found = predict(sample)
         assert isinstance(found, Estimate)
-        if finish == "rigid" and found.moving1 is None and not is_still(sample):
+        if found.moving1 is None and not is_still(sample):
             unrefined.append(sample.id)
         return found
 
-    result = score(counted)
+    result = score(counted if finish == "rigid" else predict)
     if objects and objects.source:
         objects.source.finish()
     description = objects and objects.description + ("" if car_shape else ", without a car's shape")

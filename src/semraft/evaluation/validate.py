@@ -1,7 +1,8 @@
 """Validation of a network during training, on the run's fixed subsets of the validation sets."""
 
 import math
-from collections.abc import Callable, Collection, Mapping
+from collections import defaultdict
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,10 +13,11 @@ from torch import nn
 from semraft.config import Precision, RunConfig
 from semraft.data.labels.native_classes import convert_labels
 from semraft.distributed import Processes, all_gather_objects, by_all, process_count
+from semraft.evaluation.batches import BATCH_PIXELS, BatchPredictor, accepts_batches
 from semraft.evaluation.evaluate import Evaluation, Scores, pair_rows, pooled, score_pairs, write_per_sample
 from semraft.evaluation.geometry import SampleObjects
 from semraft.inference.finishing import estimate_pair, split_objects
-from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, run_model, to_estimate
+from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, PairInput, run_batch, select_pair, to_estimate
 from semraft.inference.segmentation import has_decoder, is_segmented_unchanged, segment_frame
 from semraft.inference.settings import Finish, Settings, Start, TopPadding, resolve_settings
 from semraft.models.network import FlowNetwork, get_class_list
@@ -25,7 +27,7 @@ from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
 from semraft.runs.pair_scores import write_pair_scores
 from semraft.runs.scores import EPE, PHOTOMETRIC, deciding_score, score_of, zero_flow_name
-from semraft.sample import ClassList, Estimate, FlowDataset, FlowSample, Image, Labels
+from semraft.sample import ClassList, Estimate, FlowDataset, FlowSample, Image, Labels, Prediction
 from semraft.sample.datasets import is_still
 from semraft.storage.atomic import atomic_write
 from semraft.storage.paths import portable_name
@@ -43,7 +45,7 @@ def network_predictor(
     *,
     objects: SampleObjects | None = None,
     fast: bool = False,
-) -> Callable[[FlowSample], Estimate]:
+) -> BatchPredictor:
     """Resolve the settings of a network, and return its `predictor_with` them."""
     needs_geometry = option("objects") if objects else ""
     settings = resolve_settings(
@@ -54,62 +56,98 @@ def network_predictor(
 
 def predictor_with(
     model: FlowNetwork, settings: Settings, objects: SampleObjects | None = None
-) -> Callable[[FlowSample], Estimate]:
+) -> BatchPredictor:
     """Wrap a network as a predictor that returns its flow, its error per iteration and its heads' outputs.
 
     Without post-processing, only the last flow is copied from the device, where the other errors are summed.
     A decoder segments each frame alone, as `semraft predict` does. A still image gets zero flow.
     """
     segment = _Segmenter(model, settings)
+    is_processed = settings.finish != "none" or settings.max_side is not None
 
-    def predict(sample: FlowSample) -> Estimate:
+    def predict(samples: Sequence[FlowSample]) -> list[Estimate]:
+        alike = defaultdict(list)
+        for index, sample in enumerate(samples):
+            alike[sample.image1.shape, _top_padding(sample), needed_outputs(sample)].append(index)
+        found: dict[int, Estimate] = {}
+        for (_, _, outputs), indices in alike.items():
+            estimates = predict_alike([samples[index] for index in indices], outputs)
+            found.update(zip(indices, estimates, strict=True))
+        return [found[index] for index in range(len(samples))]
+
+    def needed_outputs(sample: FlowSample) -> tuple[HeadOutput, ...] | None:
+        """Return the outputs of the heads that come with the flow, or None if no flow is needed."""
         if not has_decoder(model):
-            return predict_pair(sample, HEAD_OUTPUTS)
+            return HEAD_OUTPUTS
         if is_still(sample):
-            zero = np.zeros_like(sample.flow)
-            return Estimate(flows=[zero], labels1=segment(sample.image1), classes=get_class_list(model))
+            return None
         images = sample.image1, sample.image2
         if sample.valid.any() and all(is_segmented_unchanged(model, image, settings) for image in images):
-            return predict_pair(sample, HEAD_OUTPUTS)
-        found = predict_pair(sample, ["occlusion"])
-        labels1, labels2 = map(segment, images)
-        return replace(found, labels1=labels1, labels2=labels2, classes=get_class_list(model))
+            return HEAD_OUTPUTS
+        return ("occlusion",)
 
-    def predict_pair(sample: FlowSample, outputs: Collection[HeadOutput]) -> Estimate:
-        padding: TopPadding = "none" if sample.dataset in PADDED_BELOW else "half"
-        if settings.finish != "none" or settings.max_side is not None:
-            ids, hints = split_objects(objects and objects.objects_of(sample))
-            return estimate_pair(
-                model,
-                sample.image1,
-                sample.image2,
-                settings,
-                objects=ids,
-                hints=hints,
-                keep="last" if settings.fast else "all",
-                top_padding=padding,
-                labels=(sample.labels1, sample.labels2),
-                outputs=outputs,
-            )
-        prediction = run_model(
-            model,
-            sample.image1,
-            sample.image2,
-            settings.num_updates,
-            precision=settings.precision,
-            top_padding=padding,
-            labels1=sample.labels1,
-            labels2=sample.labels2,
-            start=settings.start,
-            outputs=outputs,
-        )
-        *before, last = prediction.flows
-        flow_gt = torch.from_numpy(sample.flow).to(last.device).permute(2, 0, 1)[None]
-        valid = torch.from_numpy(sample.valid).to(last.device)[None]
-        errors_px = endpoint_error_sums(before, flow_gt, valid)
-        return replace(to_estimate(replace(prediction, flows=[last])), errors_px=errors_px)
+    def predict_alike(samples: list[FlowSample], outputs: Collection[HeadOutput] | None) -> list[Estimate]:
+        if outputs is None:
+            return list(map(segment.estimate_still, samples))
+        if is_processed:
+            found = [_predict_processed(model, sample, settings, outputs, objects) for sample in samples]
+        else:
+            found = _predict_plain(model, samples, settings, outputs)
+        return found if "labels" in outputs else list(map(segment.add_labels, samples, found))
 
-    return predict
+    # Post-processing makes choices, which could turn the rounding of a batch into another flow.
+    return BatchPredictor(predict, BATCH_PIXELS if not is_processed and accepts_batches(model) else 0)
+
+
+def _top_padding(sample: FlowSample) -> TopPadding:
+    return "none" if sample.dataset in PADDED_BELOW else "half"
+
+
+def _predict_processed(
+    model: FlowNetwork,
+    sample: FlowSample,
+    settings: Settings,
+    outputs: Collection[HeadOutput],
+    objects: SampleObjects | None,
+) -> Estimate:
+    ids, hints = split_objects(objects and objects.objects_of(sample))
+    return estimate_pair(
+        model,
+        sample.image1,
+        sample.image2,
+        settings,
+        objects=ids,
+        hints=hints,
+        keep="last" if settings.fast else "all",
+        top_padding=_top_padding(sample),
+        labels=(sample.labels1, sample.labels2),
+        outputs=outputs,
+    )
+
+
+def _predict_plain(
+    model: FlowNetwork, samples: Sequence[FlowSample], settings: Settings, outputs: Collection[HeadOutput]
+) -> list[Estimate]:
+    """Predict samples of one size and padding as a batch, without post-processing."""
+    prediction = run_batch(
+        model,
+        [PairInput(sample.image1, sample.image2, sample.labels1, sample.labels2) for sample in samples],
+        settings.num_updates,
+        precision=settings.precision,
+        top_padding=_top_padding(samples[0]),
+        start=settings.start,
+        outputs=outputs,
+    )
+    return [_with_errors(select_pair(prediction, index), sample) for index, sample in enumerate(samples)]
+
+
+def _with_errors(prediction: Prediction, sample: FlowSample) -> Estimate:
+    """Convert a pair's prediction to an estimate that has the errors of the earlier flows in their place."""
+    *before, last = prediction.flows
+    flow_gt = torch.from_numpy(sample.flow).to(last.device).permute(2, 0, 1)[None]
+    valid = torch.from_numpy(sample.valid).to(last.device)[None]
+    errors_px = endpoint_error_sums(before, flow_gt, valid)
+    return replace(to_estimate(replace(prediction, flows=[last])), errors_px=errors_px)
 
 
 class _Segmenter:
@@ -120,7 +158,19 @@ class _Segmenter:
         self._settings = settings
         self._last: tuple[Image, Labels] | None = None
 
-    def __call__(self, image: Image) -> Labels:
+    def estimate_still(self, sample: FlowSample) -> Estimate:
+        """Return the labels of a still image, with zero flow."""
+        zero = np.zeros_like(sample.flow)
+        return Estimate(
+            flows=[zero], labels1=self._segment(sample.image1), classes=get_class_list(self._model)
+        )
+
+    def add_labels(self, sample: FlowSample, found: Estimate) -> Estimate:
+        """Add the labels of both frames to an estimate."""
+        labels1, labels2 = map(self._segment, (sample.image1, sample.image2))
+        return replace(found, labels1=labels1, labels2=labels2, classes=get_class_list(self._model))
+
+    def _segment(self, image: Image) -> Labels:
         if self._last is None or not np.array_equal(self._last[0], image):
             self._last = image, segment_frame(self._model, image, self._settings)
         return self._last[1]
@@ -141,9 +191,9 @@ def validate(
 ) -> dict[str, Evaluation]:
     """Score every validation subset. All processes must call this function, and all receive the full result.
 
-    The processes divide the pairs among themselves, and the rows equal the rows of a single process. With
-    `keep_pairs`, the main process saves the first pairs of each subset with their predicted flow for the
-    report. `before_pair` is called before each pair and may raise an exception.
+    The processes divide the pairs among themselves, and the rows equal the rows of a single process up to
+    rounding. With `keep_pairs`, the main process saves the first pairs of each subset with their predicted
+    flow for the report. `before_pair` is called before each pair or batch, and may raise an exception.
 
     Raises:
         DamagedFile: A pair cannot be read and `data.damaged` is "refuse".
@@ -159,15 +209,18 @@ def validate(
             first = indices[: config.saved_pairs] if keep_pairs else ()
             kept = {dataset.pairs[index].id for index in first}
 
-            def predict_and_keep(sample: FlowSample, split: str = split, kept: set[str] = kept) -> Estimate:
+            def predict_and_keep(
+                samples: Sequence[FlowSample], split: str = split, kept: set[str] = kept
+            ) -> list[Estimate]:
                 before_pair()
-                found = predict(sample)
-                if sample.id in kept:
-                    keep_pair(run / directory.PAIRS / split, sample, found, validation[split][0].classes)
-                return found
+                estimates = predict.predict_batch(samples)
+                for sample, found in zip(samples, estimates, strict=True):
+                    if sample.id in kept:
+                        keep_pair(run / directory.PAIRS / split, sample, found, validation[split][0].classes)
+                return estimates
 
             own[split] = score_pairs(
-                predict_and_keep,
+                replace(predict, predict_batch=predict_and_keep),
                 dataset,
                 share_of(indices, processes.rank, processes.count, len(first)),
                 damaged=config.data.damaged,

@@ -1,10 +1,10 @@
-"""Run a network on one image pair: padding, the initial flow, and the conversion to NumPy arrays."""
+"""Run a network on image pairs: padding, the initial flow, and the conversion to NumPy arrays."""
 
 import threading
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 import torch
@@ -25,6 +25,7 @@ from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.conv2d import autocast
 from semraft.ops.occlusion import occlusion_mask
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
+from semraft.sample.samples import map_fields
 
 EARLY_UPDATES = 6
 """The number of iterations per coarse scale, and the iteration whose flow initializes DIS in the fusion.
@@ -37,6 +38,20 @@ HEAD_OUTPUTS: tuple[HeadOutput, ...] = ("labels", "occlusion")
 _NETWORK_TURN = threading.RLock()
 _MAPS = ("backward_flow", "occlusion", "segmentation1", "segmentation2", "uncertainty")
 """The optional fields of a `Prediction` that have a value for each pixel."""
+
+
+class PairInput(NamedTuple):
+    """What a network reads of a pair."""
+
+    image1: Image
+    image2: Image
+    labels1: Labels | None
+    labels2: Labels | None
+
+    def resized(self, size: tuple[int, int]) -> "PairInput":
+        """Return the pair at another height and width."""
+        labels = (None if one is None else resize_mask(one, size) for one in (self.labels1, self.labels2))
+        return PairInput(resize(self.image1, size), resize(self.image2, size), *labels)
 
 
 def is_reentrant(network: FlowNetwork) -> bool:
@@ -64,7 +79,6 @@ def padding_of(
     return (left, right, top, bottom) if top_padding == "half" else (left, right, 0, top + bottom)
 
 
-@torch.inference_mode()
 def run_model(
     model: FlowNetwork,
     image1: Image,
@@ -89,11 +103,39 @@ def run_model(
     Raises:
         ValueError: Such a network gets no labels.
     """
+    return run_batch(
+        model,
+        [PairInput(image1, image2, labels1, labels2)],
+        num_updates,
+        precision=precision,
+        keep=keep,
+        top_padding=top_padding,
+        backward=backward,
+        start=start,
+        outputs=outputs,
+    )
+
+
+@torch.inference_mode()
+def run_batch(
+    model: FlowNetwork,
+    pairs: Sequence[PairInput],
+    num_updates: int,
+    *,
+    precision: Precision,
+    keep: Literal["all", "last"] | int = "all",
+    top_padding: TopPadding,
+    backward: bool = False,
+    start: Start,
+    outputs: Collection[HeadOutput],
+) -> Prediction:
+    """Do what `run_model` does for several pairs of one size, in one call of the network."""
+    frames1, frames2, labels1, labels2 = zip(*pairs, strict=True)
     parameter = reference_tensor(model)
     if model.has_default_device and parameter.device.type == "cpu" and torch.accelerator.is_available():
         model.has_default_device = False
         warn('the network runs on the CPU, although there is a GPU: pass device="auto" or "cpu" to `load`')
-    height, width = image1.shape[:2]
+    height, width = frames1[0].shape[:2]
     padding = padding_of(height, width, "half" if model.pads_evenly else top_padding, size_multiple_of(model))
     left, _, top, _ = padding
 
@@ -101,7 +143,7 @@ def run_model(
         here = values.to(parameter.device).to(parameter.dtype)
         return F.pad(here, padding, mode="replicate")
 
-    def on_cells(flow: Float[torch.Tensor, "1 2 _ _"]) -> Float[torch.Tensor, "1 2 _ _"]:
+    def on_cells(flow: Float[torch.Tensor, "B 2 _ _"]) -> Float[torch.Tensor, "B 2 _ _"]:
         """Convert a flow in pixels of the images, at any resolution, to the grid of the feature maps."""
         pixels = F.interpolate(flow.to(parameter), (height, width), mode="bilinear", align_corners=False)
         return F.avg_pool2d(padded(pixels), STRIDE) / STRIDE
@@ -111,20 +153,16 @@ def run_model(
     half = (height + 1) // 2, (width + 1) // 2
     if isinstance(begins, np.ndarray):  # Copy the array, because torch rejects negative strides.
         first = on_cells(torch.from_numpy(np.array(begins, order="C")).permute(2, 0, 1)[None])
+        first = first.expand(len(pairs), -1, -1, -1)
     elif begins == "coarse" and min(half) >= MIN_SIZE_PX:
-        half1, half2 = (resize(image, half) for image in (image1, image2))
-        small1, small2 = (None if one is None else resize_mask(one, half) for one in (labels1, labels2))
-        coarse = run_model(
+        coarse = run_batch(
             model,
-            half1,
-            half2,
+            [pair.resized(half) for pair in pairs],
             min(num_updates, EARLY_UPDATES),
             precision=precision,
             keep="last",
             top_padding=top_padding,
             backward=backward,
-            labels1=small1,
-            labels2=small2,
             start="coarse",
             outputs=(),
         )
@@ -132,11 +170,10 @@ def run_model(
         first = on_cells(coarse.flow * growth)
         if coarse.backward_flow is not None:
             first_back = on_cells(coarse.backward_flow * growth)
-    tensors = (torch.from_numpy(np.ascontiguousarray(image)) for image in (image1, image2))
-    images = [padded(image.permute(2, 0, 1)[None]) for image in tensors]
+    images = [padded(_stack(frames).permute(0, 3, 1, 2)) for frames in (frames1, frames2)]
     is_conditioned = model.conditioning == "truth"
     classes = [
-        padded(torch.tensor(labels)[None]).long() if is_conditioned and labels is not None else None
+        padded(_stack(labels)).long() if is_conditioned and all(one is not None for one in labels) else None
         for labels in (labels1, labels2)
     ]
     shortcuts: dict[str, Any] = {}
@@ -148,7 +185,9 @@ def run_model(
     ):
         shortcuts = {"with_decoder": False} if outputs else {"with_heads": False}
     with evaluation_mode(model), autocast(parameter.device, precision):
-        if features := shared_features(model, (image1, image2), images, (precision, padding)):
+        if len(pairs) == 1 and (
+            features := shared_features(model, pairs[0][:2], images, (precision, padding))
+        ):
             shortcuts["features"] = features
         prediction: Prediction = model(
             *images,
@@ -172,6 +211,17 @@ def run_model(
     # Without an initial flow such as SEA-RAFT's, the position of a flow gives its iteration.
     flows = prediction.flows[-num_updates:] if isinstance(inner, IterativeNetwork) else prediction.flows
     return replace(prediction, flows=[flow[window] for flow in flows], mixtures=None, **others)
+
+
+def _stack(arrays: Sequence[np.ndarray]) -> torch.Tensor:
+    return torch.from_numpy(np.array(arrays, order="C"))
+
+
+def select_pair(prediction: Prediction, index: int) -> Prediction:
+    """Return the prediction for one pair of a batch that `run_batch` has predicted."""
+    part = slice(index, index + 1)
+    flows = [flow[part] for flow in prediction.flows]
+    return map_fields(prediction, torch.Tensor, lambda values: values[part], flows=flows)
 
 
 def _copy_outputs(prediction: Prediction) -> Prediction:
