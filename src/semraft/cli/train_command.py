@@ -94,6 +94,7 @@ def train(arguments: Sequence[str]) -> None:
     if first in ("--resume", "--from"):
         with fast_imports():
             from semraft.plugins.records import recorded_plugins, require_parts
+            from semraft.training import loop  # Only the first `fast_imports` of a process has an effect.
 
             require_parts(config, recorded_plugins(earlier))
     if "--print-config" in arguments:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from tqdm import tqdm
 
+from semraft.engine.bytecode import cache_bytecode
 from semraft.engine.tasks import Engine
 from semraft.notices import warn
 from semraft.results.analysis.initial import NAME
@@ -35,6 +36,7 @@ def run_jobs(jobs: Sequence[Job], base: str, engine: Engine) -> dict[str, str]:
         with if_idle(job) as is_idle:
             if is_idle:
                 remove_file(device_log_of(job))  # It may describe another machine.
+    cache_bytecode()
     with engine() as submit:
         failed = _watch(jobs, missing, JobQueue(missing, submit), base)
     # Another command may have finished a run that failed here.

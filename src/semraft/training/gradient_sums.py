@@ -24,6 +24,7 @@ from semraft.losses.reduction import refinement_sum
 from semraft.losses.schedules import is_measured
 from semraft.losses.shares import Gradients, NoGradient, share_gradients, update_shares
 from semraft.models.network import FlowNetwork
+from semraft.training.adamw import with_strides_of
 from semraft.training.state import TrainingState
 
 
@@ -100,7 +101,7 @@ class GradientSums:
         if self.config.loss.has_surgery:
             total, self.kept_frac = combine(self.flow, self.terms, self.config.loss)
             for parameter, gradient in zip(trained, total, strict=True):
-                parameter.grad = None if gradient is None else _with_strides_of(parameter, gradient)
+                parameter.grad = None if gradient is None else with_strides_of(parameter, gradient)
             for parameter in self.state.model.optional_parameters():
                 parameter.grad = torch.zeros_like(parameter) if parameter.grad is None else parameter.grad
         elif self.separate_terms:
@@ -137,16 +138,6 @@ def _added(earlier: Gradients, found: Gradients) -> Gradients:
         else:
             sums.append(old + new)
     return sums
-
-
-def _with_strides_of(parameter: Tensor, gradient: Tensor) -> Tensor:
-    """Give a gradient the strides of its parameter, which CUDA's fused AdamW requires.
-
-    `backward()` does this itself, but `torch.autograd.grad` returns the layout of the convolution.
-    """
-    return (
-        gradient if gradient.stride() == parameter.stride() else torch.empty_like(parameter).copy_(gradient)
-    )
 
 
 def zero_gradient_for_idle_heads(model: FlowNetwork) -> Float[Tensor, ""]:

@@ -12,6 +12,7 @@ from jaxtyping import Float
 from torch import Tensor
 
 from semraft.models.heads import OUTPUT_LAYERS
+from semraft.training.adamw import EagerAdamW
 
 MOMENTUM = 0.9
 ITERATIONS = 5
@@ -36,7 +37,7 @@ def orthogonalize(matrix: Float[Tensor, "M N"]) -> Float[Tensor, "M N"]:
     return x
 
 
-class AdamWWithMuon(torch.optim.AdamW):
+class AdamWWithMuon(EagerAdamW):
     """AdamW, except that Muon updates the parameter groups with the entry `muon`."""
 
     def add_param_group(self, param_group: dict[str, Any]) -> None:

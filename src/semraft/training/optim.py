@@ -8,6 +8,7 @@ from torch import Tensor, nn
 
 from semraft.config import OptimConfig
 from semraft.models.heads import HEAD_PREFIXES
+from semraft.training.adamw import EagerAdamW, can_fuse
 from semraft.training.muon import AdamWWithMuon, is_hidden_matrix
 
 
@@ -16,11 +17,11 @@ def make_optimizer(
 ) -> torch.optim.AdamW:
     """Create AdamW for the trainable parameters of a model, and for `extra` ones without weight decay.
 
-    On a GPU the optimizer is fused: one kernel updates all weights, and the step counters are on the device.
+    The optimizer is fused if `can_fuse` allows it. Its step counters are then on the device.
     """
     groups = _parameter_groups(model, config)
-    fused = any(parameter.device.type != "cpu" for group in groups for parameter in group["params"])
-    optimizer = (AdamWWithMuon if groups[-1].get("muon") else torch.optim.AdamW)(
+    fused = can_fuse([parameter for group in groups for parameter in group["params"]])
+    optimizer = (AdamWWithMuon if groups[-1].get("muon") else EagerAdamW)(
         groups[:1],
         lr=config.rate_at(0),
         weight_decay=config.weight_decay,
@@ -87,8 +88,8 @@ def move_average(average: nn.Module, model: nn.Module, decay: float) -> None:
     # Unlike `buffers()`, the state dict omits a network's caches, whose shapes may change.
     state = average.state_dict(keep_vars=True)
     names = {value: name for name, value in state.items() if isinstance(value, Tensor)}
-    kept = {name: value.detach() for value, name in names.items()}
-    seen = model.state_dict()
+    kept = {name: value for value, name in names.items()}
+    seen = model.state_dict(keep_vars=True)
     floats = [name for name, value in kept.items() if value.is_floating_point()]
     torch._foreach_lerp_([kept[name] for name in floats], [seen[name] for name in floats], 1 - decay)
     for name in kept.keys() - floats:

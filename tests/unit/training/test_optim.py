@@ -78,13 +78,32 @@ def test_the_average_of_a_few_steps_is_of_these_steps() -> None:
     assert all(parameter.grad_fn is None for parameter in average.parameters())
 
 
-def test_a_gpu_checkpoint_resumes_with_the_new_device_s_settings() -> None:
+def test_an_unfused_checkpoint_resumes_with_the_fused_kernel() -> None:
     model = nn.Linear(2, 3)
     optimizer = make_optimizer(model, OptimConfig())
     saved = optimizer.state_dict()
-    saved["param_groups"][0]["fused"] = True
+    saved["param_groups"][0]["fused"] = None
     optimizer.load_state_dict(saved)
-    assert optimizer.param_groups[0]["fused"] is None
+    assert optimizer.param_groups[0]["fused"]
+
+
+@pytest.mark.parametrize("dtype", [torch.float64, torch.complex128])
+def test_the_update_is_torchs_with_gradients_and_moments_of_any_layout(dtype, generator) -> None:
+    model = nn.Linear(5, 3, bias=False, dtype=dtype)
+    expected = nn.Parameter(model.weight.detach().clone())
+    config = OptimConfig(steps=3, learning_rate=0.1)
+    optimizer = make_optimizer(model, config)
+    plain = torch.optim.AdamW(
+        [expected], config.rate_at(0), eps=config.epsilon, weight_decay=config.weight_decay
+    )
+    for _ in range(config.steps):
+        expected.grad = torch.randn(5, 3, generator=generator, dtype=dtype).T
+        model.weight.grad = expected.grad.clone()
+        optimizer.step()
+        plain.step()
+        moments = optimizer.state[model.weight]
+        moments["exp_avg"] = moments["exp_avg"].T.contiguous().T
+    torch.testing.assert_close(model.weight, expected, rtol=0, atol=1e-12)
 
 
 def test_parameters_on_the_cpu_wait_for_the_overflow_flag_of_the_scaler():

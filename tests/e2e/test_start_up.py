@@ -1,0 +1,38 @@
+"""A run of a study starts without work that it does not need."""
+
+import subprocess
+import sys
+from importlib.util import cache_from_source
+from pathlib import Path
+
+import pytest
+
+from semraft.engine import bytecode
+from tests.patience import PATIENCE_S
+
+TRAIN_AND_RESUME = """
+import sys
+from semraft.cli.main import run
+
+options = "--optim.steps 1 --optim.batch 1 --data.crop 64 64 --data.world.size 64 72 --data.workers 0"
+assert run(f"train world-semantic-v1 --out run --device cpu --data.validation-pairs 1 {options}".split()) == 0
+assert run("train --resume run --extend 1".split()) == 0
+print(*sys.modules)
+"""
+
+
+@pytest.mark.extended
+def test_a_run_does_not_import_torchs_compiler(tmp_path):
+    command = [sys.executable, "-c", TRAIN_AND_RESUME]
+    modules = subprocess.check_output(command, cwd=tmp_path, timeout=PATIENCE_S).splitlines()[-1].split()
+    assert b"torch.optim" in modules
+    assert not {b"torch._dynamo", b"sympy", b"torchvision", b"transformers"}.intersection(modules)
+
+
+@pytest.mark.parametrize("is_disabled", [False, True])
+def test_bytecode_is_written_if_python_would_not_keep_it(tmp_path, monkeypatch, is_disabled):
+    (tmp_path / "module.py").write_bytes(b"VALUE = 1")
+    monkeypatch.setattr(bytecode, "PACKAGE", tmp_path)
+    monkeypatch.setattr(sys, "dont_write_bytecode", is_disabled)
+    bytecode.cache_bytecode()
+    assert Path(cache_from_source(tmp_path / "module.py")).exists() == is_disabled
