@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 
 from semraft import Instances, SemraftWarning
-from semraft.cli import demo_command, demo_drive
+from semraft.cli import demo_command, demo_drive, demo_helper
 from semraft.config import changed
 from semraft.inference.objects.labeling.labeler import Labeler
 from semraft.results.report.viewer import Server
@@ -71,6 +71,7 @@ def shrink_commands(patch):
     patch.setitem(STUDIES, "viper-demo", replace(study, variants={"base": base}))
     patch.setattr(demo_command, "PAIRS", {"train": 1, "val": 1})
     patch.setattr(demo_command, "SIZE", (64, 72))
+    patch.setattr(demo_helper, "usable_cores", lambda: 1)
     patch.setattr(demo_drive, "FRAMES", 2)
     patch.setattr(demo_drive, "SIZE", (64, 96))
     for module in (adapt, targets):

@@ -1,24 +1,29 @@
 """The command `semraft demo`."""
 
 import os
-from contextlib import suppress
+from contextlib import nullcontext, suppress
+from functools import partial
 from pathlib import Path
 
 from semraft.cli import data_commands, fast_imports, study_commands
-from semraft.cli.demo_drive import describe_drive, predict_drive, read_drive_scores
+from semraft.cli.demo_drive import OVERLAY, describe_drive, predict_drive, read_drive_scores
+from semraft.cli.demo_helper import working_ahead
 from semraft.cli.options import Device
+from semraft.config import RunConfig, changed
 from semraft.notices import inform
 from semraft.outputs.checks import require_output_folder, require_unused
 from semraft.results.analysis.study_file import INITIAL, RUNS, STUDY, read_study
 from semraft.storage.records import read_json
 from semraft.studies.study import JOBS, START
 
+STUDY_NAME = "viper-demo"
+REPORT = "report.html"
 DATA = "synthetic-viper"
 DRIVE = "drive"
 PAIRS = {"train": 250, "val": 128}
 SIZE = (128, 256)
 SEED = 0
-OUTPUTS = (DATA, STUDY, JOBS, RUNS, START, INITIAL, "summary.json", "report.html")
+OUTPUTS = (DATA, STUDY, JOBS, RUNS, START, INITIAL, "summary.json", REPORT)
 """The files and folders of the demo's study."""
 
 EARLIER_STUDY = "viper-mini"
@@ -44,14 +49,38 @@ def demo(out: Path = Path("demo"), device: Device = "cpu", details: bool = False
         require_unused((out / name for name in OUTPUTS), "choose another --out")
     if pairs == EARLIER_PAIRS or ((out / STUDY).is_file() and read_study(out)["name"] == EARLIER_STUDY):
         return _run_study(EARLIER_STUDY, out, device, details)
-    if read_drive_scores(out / DRIVE) is None:
+    write_data = partial(
+        data_commands.synthesize, out / DATA, "viper", PAIRS["train"], PAIRS["val"], SIZE, SEED
+    )
+    needs_drive = read_drive_scores(out / DRIVE) is None
+    if needs_drive:
         require_unused([out / DRIVE], "choose another --out")
-        inform("predicting the flow of a synthetic drive")
-        predict_drive(out / DRIVE, device)
-    print(f"{describe_drive(out / DRIVE)}\n", flush=True)
-    if not is_begun:
-        data_commands.synthesize(out / DATA, "viper", PAIRS["train"], PAIRS["val"], SIZE, SEED)
-    return _run_study("viper-demo", out, device, details)
+        inform(_describe_plan(out.resolve()))
+    with working_ahead(write_data, _trial_config(out)) if needs_drive and not is_begun else nullcontext():
+        if needs_drive:
+            predict_drive(out / DRIVE, device)
+        print(f"{describe_drive(out / DRIVE)}\n", flush=True)
+        inform("preparing the study")
+    if _stored_pairs(out / DATA) is None:
+        write_data()
+    return _run_study(STUDY_NAME, out, device, details)
+
+
+def _describe_plan(out: Path) -> str:
+    return (
+        "The demo has two parts. Ctrl-C stops it, and the same command resumes it.\n"
+        f"1. It predicts the flow of a synthetic drive, and writes the video {out / DRIVE / OVERLAY}\n"
+        f"2. It trains with and without labels for some minutes, and writes the report {out / REPORT}\n"
+        "The first use on a machine also compiles kernels, which takes about a minute.\n"
+    )
+
+
+def _trial_config(out: Path) -> RunConfig:
+    """Return the study's last variant, which is V1 and needs the most kernels."""
+    from semraft.studies.experiments.catalog import STUDIES
+
+    *_, config = STUDIES[STUDY_NAME].variants.values()
+    return changed(config, data={"root": str(out / DATA)})
 
 
 def _run_study(name: str, out: Path, device: str, details: bool) -> int:
@@ -63,6 +92,8 @@ def _run_study(name: str, out: Path, device: str, details: bool) -> int:
 
 def _stored_pairs(folder: Path) -> dict[str, int] | None:
     """Return the number of pairs by split if a folder holds complete data of the demo's layout and seed."""
+    if not folder.exists():  # The first lines of a new demo need not wait for the import.
+        return None
     with fast_imports():
         from semraft.data.synthetic.world.export import ANSWERS
 

@@ -2,12 +2,15 @@
 
 import io
 import json
+import logging
 import tempfile
-from contextlib import redirect_stdout
+from collections.abc import Iterator
+from contextlib import contextmanager, redirect_stdout
 from pathlib import Path
 from typing import TypedDict
 
-from semraft.cli import data_commands
+from semraft.cli import data_commands, fast_imports
+from semraft.notices import logger
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json
 from semraft.system.files import replace_file
@@ -31,12 +34,16 @@ class DriveScores(TypedDict):
 
 def predict_drive(folder: Path, device: str) -> None:
     """Write a drive, its overlay and its scores to a folder, which appears only when it is complete."""
-    from semraft.inference.loading import choose_network
-    from semraft.video.sequence.predict_files import predict_files
+    with fast_imports():
+        from semraft.inference.loading import choose_network
+        from semraft.video.sequence.predict_files import predict_files
 
     network = choose_network(device=device)
     folder.parent.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(prefix=f"{folder.name}.partial-", dir=folder.parent) as partial:
+    with (
+        tempfile.TemporaryDirectory(prefix=f"{folder.name}.partial-", dir=folder.parent) as partial,
+        _only_warnings(),
+    ):
         video = Path(partial, "kept", VIDEO)
         flows = Path(partial, "flow")
         with redirect_stdout(io.StringIO()):  # The command would print the temporary paths.
@@ -52,6 +59,20 @@ def predict_drive(folder: Path, device: str) -> None:
         )
         write_text(video.with_name(SCORES), json.dumps(_score(video, flows), indent=2) + "\n")
         replace_file(video.parent, folder)
+
+
+@contextmanager
+def _only_warnings() -> Iterator[None]:
+    """Omit what a job reports about a user's video, such as its time stamps and the free disk space."""
+
+    def is_warning(record: logging.LogRecord) -> bool:
+        return record.levelno >= logging.WARNING
+
+    logger.addFilter(is_warning)  # A higher level would hide the progress bar too.
+    try:
+        yield
+    finally:
+        logger.removeFilter(is_warning)
 
 
 def _score(video: Path, flows: Path) -> DriveScores:

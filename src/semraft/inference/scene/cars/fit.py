@@ -93,6 +93,15 @@ def fit_hypotheses(
     return sorted(fitted, key=attrgetter("cost"))
 
 
+def compile_fit() -> None:
+    """Compile the kernel of the fit before the first car appears. It takes longer than any other kernel."""
+    state = np.zeros(at.SIZE)
+    matrix = np.eye(3)
+    outline = NO_MATCHES.rays, NO_MATCHES.targets, NO_MATCHES.weights
+    arguments = state, state, state, tuple(build_faces()), matrix, outline, tuple(NO_MATCHES), 1, matrix
+    fit_state.compile(tuple(map(fit_state.typeof_pyval, arguments)))
+
+
 def measure_misfit(view: RoadView, best: Hypothesis, outline: OutlineTerm) -> float:
     """Return the cost of a pose per measurement of its visible outline. It is about 0.4 for a car's mask."""
     inside, outside = outline.precisions
