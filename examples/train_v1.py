@@ -3,10 +3,13 @@
     python examples/train_v1.py data/viper data/kitti2015 --out v1.pth
     python examples/train_v1.py data/viper data/kitti2015 --out base.pth --no-v1
 
+Each validation also keeps its weights, such as v1-step5000.pth, for `semraft diagnose`.
 Given the same batches and precision, `semraft train viper-v1` computes the same weights up to rounding.
 """
 
 import argparse
+import os
+import sys
 from pathlib import Path
 
 import torch
@@ -22,6 +25,8 @@ UNLABELED = 255
 
 def v1_loss(flows, batch):
     """Penalize the differences between the flow of neighboring pixels that have the same class."""
+    if batch.labels1 is None or batch.labels2 is None:
+        raise ValueError(f"V1 needs both frames' labels in {batch.ids}: unpack all labels, or pass --no-v1")
     labels = batch.labels1  # (B, H, W)
     valid = batch.trusted()  # The pixels of the flow loss, whose ground truth is shorter than 400 px.
     counted = valid & (labels == batch.labels2) & (labels != UNLABELED)
@@ -47,15 +52,20 @@ def viper_batches(args):
 
 def train(args, batches):
     """Fine-tune the network on the batches, and save and validate it at regular intervals."""
-    device = torch.device(args.device)
-    use_float16 = device.type == "cuda"
-    kitti = semraft.open_dataset("kitti", args.kitti, "val")
     args.out.parent.mkdir(parents=True, exist_ok=True)
+    is_writable = all(os.access(path, os.W_OK) for path in (args.out, args.out.parent) if path.exists())
+    if not is_writable or args.out.is_dir() or args.out.suffix == ".safetensors":
+        raise ValueError(f"--out {args.out}: expected a writable file for torch.save, such as v1.pth")
+    kitti = semraft.open_dataset("kitti", args.kitti, "val")
 
-    model = semraft.load(args.weights, device=device)
+    model = semraft.load(args.weights, device=args.device)  # This reports a GPU that torch cannot use.
+    device = next(model.parameters()).device
+    use_float16 = device.type == "cuda"
+    print(f"training on {device}")
+    model.recompute = "auto"  # Activations that do not fit into memory are recomputed in the backward pass.
     model.train()
     model.freeze_batch_norm()  # Fine-tuning keeps the pretrained statistics.
-    optimizer = torch.optim.AdamW(model.parameters(), LEARNING_RATE, weight_decay=1e-5)
+    optimizer = torch.optim.AdamW(model.parameters(), LEARNING_RATE, weight_decay=1e-5, fused=True)
     schedule = torch.optim.lr_scheduler.OneCycleLR(
         optimizer,
         max_lr=LEARNING_RATE,
@@ -71,9 +81,9 @@ def train(args, batches):
         with torch.autocast(device.type, torch.float16, enabled=use_float16):
             flows = model(batch.image1, batch.image2, num_updates=12).flows  # 12 tensors (B, 2, H, W)
 
-        loss = sequence_loss(flows, batch.flow, batch.valid, gamma=GAMMA)
-        if args.v1:
-            loss = loss + V1_WEIGHT * v1_loss(flows, batch)  # Change this line to try another loss.
+        flow_loss = sequence_loss(flows, batch.flow, batch.valid, gamma=GAMMA)
+        v1 = v1_loss(flows, batch) if args.v1 else 0.0  # Change this line to try another loss.
+        loss = flow_loss + V1_WEIGHT * v1
 
         optimizer.zero_grad()
         scaler.scale(loss).backward()
@@ -84,11 +94,13 @@ def train(args, batches):
         schedule.step()
 
         if step == 1 or step % 100 == 0:
-            print(f"step {step}: loss {loss.item():.3f}")
+            print(f"step {step}: loss {loss:.3f}, flow loss {flow_loss:.3f}, V1 {v1:.4g}", flush=True)
         if step % 5000 == 0 or step == args.steps:
+            torch.save(model.state_dict(), args.out.with_stem(f"{args.out.stem}-step{step}"))
             torch.save(model.state_dict(), args.out)
             scores = semraft.evaluate(args.out, kitti, num_updates=24, device=device).metrics
-            print(f"step {step}: KITTI EPE {scores['epe']:.2f} px, Fl {scores['fl']:.1f} %")
+            epe = scores["epe_image_mean"]  # As in RAFT, all pairs count equally.
+            print(f"step {step}: KITTI EPE {epe:.2f} px, Fl {scores['fl']:.1f} %", flush=True)
 
 
 def parse_args(argv=None):
@@ -96,7 +108,7 @@ def parse_args(argv=None):
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("viper", help="the folder of VIPER")
     parser.add_argument("kitti", help="the folder of KITTI 2015")
-    parser.add_argument("--out", type=Path, required=True, help="the file for the trained weights")
+    parser.add_argument("--out", type=Path, required=True, help="the file for the last weights")
     parser.add_argument("--no-v1", dest="v1", action="store_false", help="train with only the flow loss")
     parser.add_argument("--weights", default="raft-things", help="a file, or a name from `semraft weights`")
     parser.add_argument("--steps", type=int, default=100_000)
@@ -104,11 +116,14 @@ def parse_args(argv=None):
     parser.add_argument("--crop", type=int, nargs=2, default=(288, 960), metavar=("HEIGHT", "WIDTH"))
     parser.add_argument("--workers", type=int, default=8)
     parser.add_argument("--seed", type=int, default=0)
-    parser.add_argument("--device", default="cuda" if torch.cuda.is_available() else "cpu")
+    parser.add_argument("--device", default="auto", help="cpu, cuda, cuda:N, or auto for a GPU that works")
     return parser.parse_args(argv)
 
 
 if __name__ == "__main__":
     args = parse_args()
     torch.manual_seed(args.seed)
-    train(args, viper_batches(args))
+    try:
+        train(args, viper_batches(args))
+    except (ValueError, OSError) as error:
+        sys.exit(f"error: {error}")

@@ -1,5 +1,6 @@
 """The script examples/train_v1.py trains like the recipe `viper-v1`."""
 
+import re
 import runpy
 import sys
 from copy import deepcopy
@@ -19,6 +20,7 @@ from semraft.losses.objective import objective
 from semraft.training import loop
 from semraft.training.step import training_step
 from tests.helpers import collate, make_sample
+from tests.unit.evaluation.test_checkpoint_series import steps_of
 
 PATH = str(Path(__file__).parents[2] / "examples" / "train_v1.py")
 SCRIPT = SimpleNamespace(**runpy.run_path(PATH))
@@ -99,3 +101,55 @@ def test_the_script_runs_with_and_without_v1(toy, tmp_path, monkeypatch, capsys)
         assert "step 1: KITTI EPE" in capsys.readouterr().out
         trained.append(read_weights(out))
     assert not torch.equal(*trained)
+
+
+@pytest.mark.parametrize("field", ["labels1", "labels2"])
+def test_v1_is_refused_if_one_pair_lacks_labels(field, toy):
+    sample = semraft.open_dataset("viper", toy / "viper")[0]
+    batch = semraft.collate([sample, replace(sample, **{field: None})])
+    with pytest.raises(ValueError, match=r"labels.*--no-v1"):
+        SCRIPT.v1_loss([batch.flow], batch)
+
+
+@pytest.mark.parametrize("name", ["", "v1.safetensors"])
+def test_an_unusable_output_is_refused_before_training(name, toy, tmp_path, monkeypatch):
+    monkeypatch.setattr(sys, "argv", [PATH, *arguments(toy, tmp_path / name, "--workers", 0)])
+    monkeypatch.setattr(semraft, "load", None)
+    with pytest.raises(SystemExit, match="--out"):
+        runpy.run_path(PATH, run_name="__main__")
+
+
+def test_a_card_that_torch_cannot_use_is_named(toy, tmp_path, monkeypatch):
+    monkeypatch.setattr(torch.accelerator, "is_available", lambda: False)
+    monkeypatch.setattr("semraft.runtime.unusable_gpu", lambda _: "an RTX 4070 is present")
+    args = SCRIPT.parse_args(
+        ["", str(toy / "kitti"), "--out", str(tmp_path / "v1.pth"), "--weights", "small"]
+    )
+    with pytest.warns(semraft.SemraftWarning, match="RTX 4070"):
+        SCRIPT.train(args, [])
+
+
+@pytest.mark.extended
+def test_each_validation_is_reported_and_kept(toy, tmp_path, monkeypatch, capsys):
+    """The first step overflows, which must not make torch warn about the order of the schedule."""
+    model = semraft.load()
+    scaler = torch.amp.GradScaler("cpu", init_scale=3e38, backoff_factor=1e-38)
+    scores = SimpleNamespace(metrics={"epe": 1, "epe_image_mean": 2, "fl": 3})
+    monkeypatch.setattr(semraft, "load", lambda *_, **__: model)
+    monkeypatch.setattr(semraft, "evaluate", lambda *_, **__: scores)
+    monkeypatch.setattr(torch.amp, "GradScaler", lambda *_, **__: scaler)
+    batch = semraft.collate([semraft.open_dataset("viper", toy / "viper")[0]])
+    monkeypatch.setitem(SCRIPT.train.__globals__, "enumerate", lambda numbered, start: numbered)
+    SCRIPT.train(SCRIPT.parse_args(arguments(toy, tmp_path / "run.pth")), [(5000, batch), (10000, batch)])
+
+    printed = capsys.readouterr().out
+    total, flow_loss, v1 = map(float, re.search(r"loss (.+), flow loss (.+), V1 (.+)", printed).groups())
+    assert v1 > 0
+    assert total == pytest.approx(flow_loss + v1, abs=0.01)
+    assert printed.count("EPE 2.00") == 2
+    assert model.recompute == "auto"
+    files = sorted(map(str, tmp_path.iterdir()))
+    assert steps_of(dict.fromkeys(files)) == [[5000, 10000], [None]]
+    second, first, last = (torch.load(file).values() for file in files)
+    assert all(map(torch.equal, last, second))
+    assert not all(map(torch.equal, last, first))
