@@ -10,6 +10,7 @@ from numpy.typing import ArrayLike
 from torch import nn
 
 from semraft.config import Precision
+from semraft.config.data import IdTable
 from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.inference.conversions import (
     AnyImage,
@@ -25,6 +26,7 @@ from semraft.inference.finishing import Keep, estimate_pair, split_objects
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
 from semraft.inference.objects import (
     AnyObjects,
+    KnownTable,
     ObjectOptions,
     to_instances,
     to_instances_per_pair,
@@ -56,6 +58,7 @@ def predict(
     fast: bool = False,
     max_side: int | None = None,
     car_shape: bool = True,
+    label_table: IdTable | None = None,
 ) -> Any:
     """Predict the flow from image1 to image2, in pixels.
 
@@ -87,6 +90,7 @@ def predict(
             not rigid. This implies the finish "rigid".
         max_side: Reduce larger images to this longer side, in pixels. The flow is scaled back to their size.
         car_shape: Give each near car among the objects the flow of a car's shape.
+        label_table: The table of the classes in `objects`, as for `refine_flow`.
 
     Returns:
         A float32 array (H, W, 2). If image1 is a tensor, a tensor (2, H, W) or (B, 2, H, W) on its device.
@@ -110,9 +114,10 @@ def predict(
     starts: Sequence[Start] = (
         [start] * len(pairs) if isinstance(start, str) else to_flow_arrays("start", start, len(pairs))
     )
+    _warn_of_unused_table(objects, label_table)
     per_pair: Sequence[AnyObjects] = [objects] * len(pairs)
     if not _names_model(objects):
-        per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs])
+        per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs], label_table)
     flows = [
         estimate(
             network,
@@ -136,6 +141,11 @@ def predict(
 
 def _names_model(objects: AnyObjects) -> bool:
     return isinstance(objects, str) and objects in ("detect", "decoder")
+
+
+def _warn_of_unused_table(objects: AnyObjects, label_table: IdTable | None) -> None:
+    if label_table is not None and (objects is None or _names_model(objects)):
+        warn("label_table has no effect unless objects holds a segmenter's classes or scores")
 
 
 def segment(
@@ -196,6 +206,7 @@ def refine_flow(
     objects: AnyObjects = None,
     *,
     car_shape: bool = True,
+    label_table: IdTable | None = None,
 ) -> Any:
     """Improve the flow of any method with the geometry of a driving scene and the motions of its objects.
 
@@ -211,6 +222,8 @@ def refine_flow(
             `Instances`, or a result of supervision, Ultralytics or torchvision. A batch takes a list with an
             entry for each pair, or a tensor (B, H, W).
         car_shape: Give each near car among the objects the flow of a car's shape.
+        label_table: The table of a segmenter's class map or scores in `objects`, such as "train-ids" for
+            Cityscapes' 19 classes. By default it is recognized, which needs a typical street with a car.
 
     Returns:
         The refined flow in float32, of the same kind and shape as `flow`.
@@ -225,9 +238,10 @@ def refine_flow(
         >>> semraft.refine_flow(sample.image1, sample.image2, flow, sample.instances1).shape
         (160, 320, 2)
     """
+    _warn_of_unused_table(objects, label_table)
     pairs = to_image_pairs(image1, image2)
     flows = to_flow_arrays("flow", flow, len(pairs))
-    per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs])
+    per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs], label_table)
     refined = [
         estimate_scene(*images, given, ids, options=SceneOptions(car_shape=car_shape)).flow
         for images, given, ids in zip(pairs, flows, per_pair, strict=True)
@@ -248,6 +262,7 @@ def estimate_scene(
     intrinsics: ArrayLike | None = None,
     fixed: ArrayLike | None = None,
     options: SceneOptions = SceneOptions(),
+    label_table: IdTable | None = None,
 ) -> Scene:
     """Refine the flow of one image pair, and estimate the camera's motion, the depth and what moves.
 
@@ -265,6 +280,7 @@ def estimate_scene(
         fixed: A mask (H, W) that is nonzero where the image is fixed to the camera, such as on a hood or on
             text. These pixels get zero flow.
         options: The stages to run, and their thresholds.
+        label_table: The table of the classes in `objects`, as for `refine_flow`.
 
     Raises:
         ValueError: An argument has a wrong type or size, the flow holds NaN or Inf, or the images are smaller
@@ -277,10 +293,11 @@ def estimate_scene(
         ('driving', (160, 320))
     """
     first, second = _to_one_pair(image1, image2)
+    _warn_of_unused_table(objects, label_table)
     given = None if flow is None else np.array(to_flow_arrays("flow", flow, 1)[0].clip(-1e9, 1e9), np.float32)
     if given is not None and (size := given.shape[:2]) != first.shape[:2]:
         raise ValueError(f"flow has height and width {size}, but the images have {first.shape[:2]}")
-    instances = None if objects is None else to_instances(objects, first.shape)
+    instances = None if objects is None else to_instances(objects, first.shape, KnownTable(label_table))
     ids, hints = split_objects(instances, to_hints(intrinsics, fixed, first.shape))
     scene = refine_scene(first, second, given, ids, options, hints)
     _warn_if_rejected(scene)
@@ -320,6 +337,7 @@ def estimate(
     outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
     probabilities: bool = False,
     car_shape: bool = True,
+    label_table: IdTable | None = None,
 ) -> Estimate:
     """Predict one pair of images, and return the flow together with the classes and the occlusion.
 
@@ -369,9 +387,11 @@ def estimate(
         max_side=max_side,
         car_shape=car_shape,
     )
+    _warn_of_unused_table(objects, label_table)
     if _names_model(objects):
         objects = open_network_objects(network, settings, objects, None, ObjectOptions()).instances(0, first)
-    ids, hints = split_objects(None if objects is None else to_instances(objects, first.shape))
+    instances = None if objects is None else to_instances(objects, first.shape, KnownTable(label_table))
+    ids, hints = split_objects(instances)
     found = estimate_pair(
         network,
         first,

@@ -4,6 +4,7 @@ from semraft.config.label_models import ObjectOptions
 from semraft.inference.objects.conversion import AnyObjects, to_instances, to_instances_per_pair
 from semraft.inference.objects.instances import Instances
 from semraft.inference.objects.readers.matching import InputFrames
+from semraft.inference.objects.readers.public_labels import KnownTable
 from semraft.inference.objects.sources import ObjectSource, open_objects
 from semraft.inference.objects.tracker import FIRST_DISCOVERED_ID, Tracker, moving_regions
 
@@ -12,6 +13,7 @@ __all__ = [
     "AnyObjects",
     "InputFrames",
     "Instances",
+    "KnownTable",
     "ObjectOptions",
     "ObjectSource",
     "Tracker",

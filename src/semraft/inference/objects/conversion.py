@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 from torch import Tensor
 
+from semraft.config.data import IdTable
 from semraft.config.label_models import ObjectOptions
 from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH, has_same_aspect, resize_labels
 from semraft.inference.objects.detections import (
@@ -27,10 +28,17 @@ from semraft.inference.objects.detections import (
 )
 from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.own_vehicle import MAX_COVERED_FRAC, without_windshield
-from semraft.inference.objects.readers.class_scores import MAX_COLOR_CHANNELS, mask_threshold
-from semraft.inference.objects.readers.encodings import decode_array, decode_scores
+from semraft.inference.objects.readers.class_scores import (
+    MAX_COLOR_CHANNELS,
+    as_stack,
+    mask_threshold,
+    without_batch_axes,
+)
+from semraft.inference.objects.readers.encodings import decode_array
 from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.objects.readers.matching import InputFrames
+from semraft.inference.objects.readers.public_labels import KnownTable
+from semraft.inference.objects.readers.stacks import decode_scores
 from semraft.notices import warn
 from semraft.storage.paths import user_path
 
@@ -46,7 +54,7 @@ _COLUMNS_AFTER_BOX = {
 """What the matrices of detectors and trackers hold after the box, by their number of columns."""
 
 
-def to_instances(objects: AnyObjects, size: Size) -> Instances:
+def to_instances(objects: AnyObjects, size: Size, table: KnownTable | None = None) -> Instances:
     """Convert the objects of one frame.
 
     Args:
@@ -57,18 +65,21 @@ def to_instances(objects: AnyObjects, size: Size) -> Instances:
             supervision, Ultralytics or torchvision. Arrays may be tensors or lists, and images may have
             another resolution of the same aspect ratio.
         size: The height and width of the frame.
+        table: The label table of class maps and scores. It keeps a table that these objects reveal.
 
     Raises:
         ValueError: The objects have an unsupported type, or do not fit the frame.
     """
+    table = table or KnownTable()
     if isinstance(objects, str | os.PathLike):
         if not user_path(objects).is_file():
             hint = "pass semraft.label(image1) to detect them" if objects == "detect" else "pass a label file"
             raise ValueError(f"objects: {objects} is not a file; {hint}")
-        source = FileSource(user_path(objects), InputFrames([0], [0], size), ObjectOptions())
+        options = ObjectOptions(label_table=table.stated)
+        source = FileSource(user_path(objects), InputFrames([0], [0], size), options, table)
         return source.instances(0, np.empty(size[:2], np.uint8))
     try:
-        found = _convert(objects, size)
+        found = _convert(objects, size, table)
         if found.ids.shape != size[:2]:
             found = replace(found, ids=resize_labels(found.ids, size)).select()
     except ValueError as error:
@@ -78,14 +89,16 @@ def to_instances(objects: AnyObjects, size: Size) -> Instances:
     found = without_windshield(found, "objects")
     if np.count_nonzero(found.ids) > MAX_COVERED_FRAC * found.ids.size:
         warn(
-            "objects: the labels cover most of the frame, which is unusual for traffic. Label only what may "
-            "move, as in `objects=np.isin(classes, ids_of_people_and_vehicles)` for an array of classes. "
-            "For class scores, take their `argmax` first"
+            "objects: the labels cover most of the frame, which is unusual for traffic. Name the table of "
+            "their classes with `label_table`, or label only what may move, as in "
+            "`objects=np.isin(classes, ids_of_people_and_vehicles)`. For scores, take their `argmax` first"
         )
     return found
 
 
-def to_instances_per_pair(objects: AnyObjects, sizes: Sequence[Size]) -> list[Instances | None]:
+def to_instances_per_pair(
+    objects: AnyObjects, sizes: Sequence[Size], label_table: IdTable | None = None
+) -> list[Instances | None]:
     """Convert the objects of a batch of image pairs.
 
     A batch takes a list with an entry for each pair, or a tensor (B, H, W) or (B, N, H, W). Anything else
@@ -95,7 +108,10 @@ def to_instances_per_pair(objects: AnyObjects, sizes: Sequence[Size]) -> list[In
     is_stack = isinstance(objects, np.ndarray | Tensor) and objects.ndim >= 3
     is_batch = is_stack or is_list
     each = list(objects) if is_batch and len(objects) == len(sizes) else [objects] * len(sizes)
-    return [None if one is None else to_instances(one, size) for one, size in zip(each, sizes, strict=True)]
+    return [
+        None if one is None else to_instances(one, size, KnownTable(label_table))
+        for one, size in zip(each, sizes, strict=True)
+    ]
 
 
 def _is_row(value: Any) -> bool:
@@ -111,7 +127,7 @@ def _array(value: Any) -> np.ndarray:
     return np.asarray(value)
 
 
-def _convert(objects: Any, size: Size) -> Instances:
+def _convert(objects: Any, size: Size, table: KnownTable) -> Instances:
     if isinstance(objects, Instances):
         ids = objects.ids
         if ids.ndim != 2 or ids.dtype.kind not in "biu" or not 0 <= ids.min() <= ids.max() <= ids.size:
@@ -134,18 +150,18 @@ def _convert(objects: Any, size: Size) -> Instances:
         )
     if not array.size:
         return Instances.empty(size)
-    if array.ndim == 4 and len(array) == 1 and array.shape[1] > 1:  # A batch of one stack.
-        array = array[0]
-    if array.ndim == 3 and len(array) == 1:
-        array = array[0]
+    array = without_batch_axes(array)
     if array.ndim <= 2 and array.shape[-1] in _COLUMNS_AFTER_BOX:
         rows = np.atleast_2d(array)
         return _from_fields(size, **_boxes(objects, rows[:, :4]), **_name_columns(rows))
     if array.ndim == 2 and array.shape[1] < min(MIN_LABEL_WIDTH, size[1]):
         raise ValueError(f"has {array.shape[1]} columns: pass left, top, right, bottom, id, score and class")
+    if (stack := as_stack(array)) is not None:
+        masks = array if has_same_aspect(array.shape[1:], size) else stack
+        return decode_scores(stack, table) or _from_fields(size, masks=masks)
     if array.ndim > 2 and array.shape[-1] > MAX_COLOR_CHANNELS:
-        return decode_scores(array) or _from_fields(size, masks=array)
-    return decode_array(array)
+        return _from_fields(size, masks=array)
+    return decode_array(array, table)
 
 
 def _name_columns(rows: np.ndarray) -> dict[str, Any]:

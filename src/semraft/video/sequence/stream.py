@@ -9,13 +9,14 @@ from typing import Any, Literal, NamedTuple
 import numpy as np
 from torch import nn
 
+from semraft.config.data import IdTable
 from semraft.config.label_models import warn_of_unused
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.geometry.types import Scene
 from semraft.inference.conversions import AnyImage, FlowArray, to_images
 from semraft.inference.decoder_objects import open_network_objects
-from semraft.inference.objects import AnyObjects, Instances, ObjectOptions, to_instances
+from semraft.inference.objects import AnyObjects, Instances, KnownTable, ObjectOptions, to_instances
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.notices import warn
@@ -116,6 +117,8 @@ class Stream:
         average_classes: Average the decoder's class probabilities along the flow, which reduces flicker.
             The average starts again at a cut, and `independent` turns it off.
         car_shape: Give each near car among the objects the flow of a car's shape.
+        label_table: The table of a segmenter's class maps or scores, as for `refine_flow`. By default the
+            stream keeps the table of the first frame in which it recognizes one.
 
     Raises:
         ValueError: An option is invalid.
@@ -151,6 +154,7 @@ class Stream:
         fisheye: bool = False,
         average_classes: bool = True,
         car_shape: bool = True,
+        label_table: IdTable | None = None,
     ) -> None:
         self._detect = objects if callable(objects) else None
         uses_model = isinstance(objects, str) and objects in ("detect", "decoder")
@@ -179,11 +183,12 @@ class Stream:
         )
         network = as_network(model)
         settings = options.resolve(network, "" if objects is None else "objects")
+        self._table = KnownTable(label_table or options.object_options.label_table)
         source = None
         if isinstance(objects, str):
             source = open_network_objects(network, settings, objects, None, object_options, not independent)
             warn_of_unused(options.object_options, objects, is_tracked=not independent)
-        elif options.object_options != ObjectOptions():
+        elif replace(options.object_options, label_table=None) != ObjectOptions():
             warn('object_options has no effect unless objects is "detect" or "decoder"')
         self._steps = Steps(network, options, settings, source, outputs=options.head_outputs)
         self._class_names = network.class_names
@@ -227,10 +232,10 @@ class Stream:
             objects = self._detect(image.copy())  # A detector may draw on its image.
         if objects is not None and self._steps.settings.finish != "rigid":
             raise ValueError(f"objects requires finish 'rigid', but got {self._steps.settings.finish!r}")
-        instances = None if objects is None else deepcopy(to_instances(objects, image.shape))
+        instances = None if objects is None else deepcopy(to_instances(objects, image.shape, self._table))
         if self._latest is not None and self._latest.image.shape != image.shape:
             warn(f"frame {self._frames} has another size than the frame before it: the stream starts again")
-            self.reset()
+            self._forget_frames()
         self._steps.pinhole_for(image)
         before = self._latest
         self._latest = _Frame(image, instances, time_s)
@@ -280,7 +285,14 @@ class Stream:
         )
 
     def reset(self) -> None:
-        """Forget the past frames, as for another camera. Frame numbers and object ids go on counting."""
+        """Forget the past frames and a recognized label table, as for another camera.
+
+        Frame numbers and object ids go on counting.
+        """
+        self._table = KnownTable(self._table.stated)
+        self._forget_frames()
+
+    def _forget_frames(self) -> None:
         self._latest = None
         self._steps.forget_camera()
 

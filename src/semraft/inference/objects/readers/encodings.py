@@ -20,7 +20,7 @@ from semraft.inference.objects.instances import (
     split_into_parts,
 )
 from semraft.inference.objects.readers.class_numbers import describe_class_numbers
-from semraft.inference.objects.readers.class_scores import as_stack, assigns_every_pixel
+from semraft.inference.objects.readers.class_scores import cut_score_map
 from semraft.inference.objects.readers.masks import (
     COLOR,
     Blending,
@@ -33,13 +33,15 @@ from semraft.inference.objects.readers.public_labels import (
     MIN_BACKGROUND_FRAC,
     MOTS_CLASSES,
     MOTS_IGNORE,
+    KnownTable,
     Reader,
-    decode_public_labels,
     find_bitmask_reader,
     find_public_reader,
-    has_background,
     labels_scenery,
+    spell_value,
+    way_to_state,
 )
+from semraft.inference.objects.readers.stacks import find_stack_reader
 from semraft.notices import option, warn
 
 MIN_BORDER_FRAC = 0.75
@@ -107,13 +109,13 @@ def recognize_values(
         border = np.concatenate([edge for image in images for edge in (*image[[0, -1]], *image.T[[0, -1]])])
         if pixels > MIN_BACKGROUND_FRAC * counts.total() and np.mean(border == commonest) > MIN_BORDER_FRAC:
             background = commonest
-            notes.append(f"background {_spell(background)}")
+            notes.append(f"background {spell_value(background)}")
             if stated == "instances":
                 warn(f"{name}: {commonest} surrounds the objects, so it is read as the background")
             elif len(counts) == 2 and 0 in counts and commonest > 0:
                 warn(
                     f"{name}: {pixels / counts.total():.0%} of the mask is set, so it is read as inverted. "
-                    f"If the objects do fill the frame, pass {_way_to_state('mask')}"
+                    f"If the objects do fill the frame, pass {way_to_state('mask')}"
                 )
     values = counts.keys() - {background}
     void = outlines = tuple[int, ...]()
@@ -122,13 +124,13 @@ def recognize_values(
         is_void = stated == "classes" or value == _VOC_VOID or bool(shapes - {None})
         void, outlines = void + (value,) * is_void, outlines + (value,) * ("outline" in shapes)
         warn(
-            f"{name}: {_spell(value)} looks like pixels to ignore, so it is read as the background. If it is "
-            "an object, give it another number"
+            f"{name}: {spell_value(value)} looks like pixels to ignore, so it is read as the background. "
+            "If it is an object, give it another number"
             if is_void
             else f"{name}: {value} is shaped like an object and is read as one. If it is void, set it to 0"
         )
     values -= set(void)
-    notes += [f"{_spell(value)} is void" for value in void]
+    notes += [f"{spell_value(value)} is void" for value in void]
     noun = "color" if max(values, default=0) >= COLOR else "number"
     encoding = Encoding(f"one {noun} for each object", background, void, outlines=outlines)
     if len(values) == 1 and stated == "auto" and max(values) in (0, 1, *_WHITE):
@@ -142,15 +144,6 @@ def recognize_values(
         used = [set(found.tolist()) & values for found, _ in each]
         encoding = encoding._replace(are_tracks=any(len(own) < max(own, default=0) for own in used))
     return encoding._replace(description=encoding.description + (f" ({', '.join(notes)})" if notes else ""))
-
-
-def _way_to_state(kind: str) -> str:
-    flag = option("objects_format")
-    return f"{flag} {kind}" if flag.startswith("--") else "it as semraft.Instances(ids)"
-
-
-def _spell(value: int) -> str:
-    return str(tuple((value - COLOR).to_bytes(3))) if COLOR <= value < 2 * COLOR else str(value)
 
 
 def _void_candidates(values: set[int]) -> list[int]:
@@ -204,16 +197,20 @@ def _has_distant_parts(objects: Instances, least: int = 2) -> bool:
     return False
 
 
-def decode_array(array: np.ndarray) -> Instances:
+def decode_array(array: np.ndarray, table: KnownTable) -> Instances:
     """Return the objects of an image in memory.
 
     Each number is one object, unless the image is a mask or holds the labels of a public dataset.
     """
-    values, is_soft = to_values(array, "levels")
+    array = cut_score_map(array)
+    values, is_soft = to_values(array, "none" if table.stated else "levels")
     if is_soft and array.dtype.kind != "f":
         warn("objects: the values are blended along the edges, so they are read as a soft mask, not as ids")
-    if not is_soft and (known := decode_public_labels(values)) is not None:
-        return known
+    is_binary = array.dtype == bool
+    if not (is_soft or is_binary) and (decode := table.find_decoder([values])):
+        return decode(values)
+    if table.stated:
+        warn(f"objects: label_table is not applied, because {_why_no_table_fits(not is_soft, is_binary)}")
     has_numbers = not is_soft and (array.ndim == 2 or values.max() < COLOR)
     stated = "instances" if has_numbers and not _is_mask(values, array.dtype, "objects") else "auto"
     # One image does not show whether its numbers are the same in the next frame.
@@ -227,31 +224,6 @@ def decode_array(array: np.ndarray) -> Instances:
     if stated == "instances" and (reason := describe_class_numbers([values])):
         warn(f"objects: {reason}. {_STATE_THE_ARRAY}")
     return found
-
-
-def decode_scores(array: np.ndarray) -> Instances | None:
-    """Return the objects in a segmenter's scores for each class, or None if the array may hold masks.
-
-    Raises:
-        ValueError: The array holds scores, but it is unknown which of their classes may move.
-    """
-    if (stack := as_stack(array)) is None:
-        return None
-    is_complete = assigns_every_pixel(stack)
-    are_logits = stack.min() < 0  # Their offset is arbitrary, so even the best class may be negative.
-    if not is_complete and not are_logits:
-        return None
-    classes = stack.argmax(axis=0)
-    if (known := decode_public_labels(classes)) is not None:
-        return known
-    if is_complete and has_background(classes):
-        return Encoding("classes", are_classes=True).decode(classes)
-    remedy = "take their `argmax` over the classes, and pass `np.isin(classes, ids_of_people_and_vehicles)`"
-    if is_complete and not np.isin(stack, (0, 1, 255)).all():
-        raise ValueError(f"holds the scores of {len(stack)} classes of no known table: {remedy}")
-    if are_logits and np.mean(stack.max(axis=(1, 2)) <= 0) > 0.5:
-        warn(f"objects: most of the {len(stack)} masks are empty. If these are class scores, {remedy}")
-    return None
 
 
 def _is_mask(values: np.ndarray, dtype: np.dtype, name: str) -> bool:
@@ -271,13 +243,16 @@ def _is_mask(values: np.ndarray, dtype: np.dtype, name: str) -> bool:
     return is_mask
 
 
-def choose_reader(files: Sequence[Path], options: ObjectOptions) -> Reader:
+def choose_reader(files: Sequence[Path], options: ObjectOptions, known: KnownTable) -> Reader:
     """Infer the encoding from a sample of label images, and return a reader and its description.
 
     Raises:
         ValueError: The images are photographs, or hold classes that no known table can read.
     """
+    if of_stacks := find_stack_reader(files, options, known):
+        return of_stacks
     pixels = [read_pixels(file) for file in files]
+    is_binary = all(image.dtype == bool for image in pixels)
     stated = options.objects_format
     table = options.label_table
     if stated == "auto" and (bitmasks := find_bitmask_reader(pixels)):
@@ -291,8 +266,9 @@ def choose_reader(files: Sequence[Path], options: ObjectOptions) -> Reader:
     top = max(image.max() for image in images)
     if are_lossy and files[0].suffix.lower() != ".webp" and 1 < top < 50:
         raise ValueError("is a JPEG file of small numbers, which compression has changed: save them as PNG")
-    if are_exact and (stated == "auto" or table) and (known := find_public_reader(files, images, table)):
-        return known
+    may_be_public = are_exact and not is_binary and (stated == "auto" or table)
+    if may_be_public and (public := find_public_reader(files, images, known)):
+        return public
 
     stated = "classes" if stated == "auto" and options.object_classes else stated
     is_guessed = stated == "auto"
@@ -311,10 +287,11 @@ def choose_reader(files: Sequence[Path], options: ObjectOptions) -> Reader:
         if not encoding.are_classes and (reason := describe_class_numbers(images)):
             warn(
                 f"{files[0]}: {reason}. For classes, pass {option('objects_format', 'classes')} or the mask "
-                f"`classes > 0`. For objects, pass {_way_to_state('instances')}"
+                f"`classes > 0`. For objects, pass {way_to_state('instances')}"
             )
     if table:
-        warn(f"{files[0]}: {option('label_table')} is not applied, because {_why_no_table_fits(are_exact)}")
+        reason = _why_no_table_fits(are_exact, is_binary)
+        warn(f"{files[0]}: {option('label_table')} is not applied, because {reason}")
     return lambda file: encoding.decode(to_values(read_pixels(file), blending)[0]), encoding.description
 
 
@@ -336,7 +313,9 @@ def _require_background(decoded: Sequence[np.ndarray], are_exact: bool, has_tabl
     )
 
 
-def _why_no_table_fits(are_exact: bool) -> str:
+def _why_no_table_fits(are_exact: bool, is_binary: bool = False) -> str:
+    if is_binary:
+        return "a mask has no classes"
     if are_exact:
         return "some numbers lie outside 0 to 255"
     return "lossy compression or interpolation has changed the values"

@@ -30,6 +30,7 @@ from semraft.inference.objects.readers.detection_files import (
 from semraft.inference.objects.readers.encodings import choose_reader, read_own_instances
 from semraft.inference.objects.readers.masks import NotAMask, read_pixels, to_values
 from semraft.inference.objects.readers.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
+from semraft.inference.objects.readers.public_labels import KnownTable
 from semraft.inference.objects.readers.text_files import NOT_XML
 from semraft.notices import option, warn
 from semraft.sample import DamagedFile, spread
@@ -50,7 +51,10 @@ class MaskFiles:
 
     has_scores = False
 
-    def __init__(self, folder: Path, files: Sequence[Path], options: ObjectOptions) -> None:
+    def __init__(
+        self, folder: Path, files: Sequence[Path], options: ObjectOptions, table: KnownTable | None
+    ) -> None:
+        self._table = table or KnownTable(options.label_table or None)
         self.options, self.was_resized = options, False
         self.files = {file.relative_to(folder).with_suffix("").as_posix(): file for file in files}
         own = f"{INSTANCES_FOLDER}/{files[0].relative_to(folder).as_posix()}"
@@ -73,7 +77,7 @@ class MaskFiles:
             return sample, "one number for each object"
         files = [self.files[labels[frame][0]] for frame in sample]
         with naming(files[0]):
-            self.reader, description = choose_reader(files, self.options)
+            self.reader, description = choose_reader(files, self.options, self._table)
         return sample, description
 
     def read(self, names: Sequence[str], size: Size) -> Instances:
@@ -106,14 +110,16 @@ class FileSource:
 
     every = 1
 
-    def __init__(self, path: Path, frames: InputFrames, options: ObjectOptions) -> None:
+    def __init__(
+        self, path: Path, frames: InputFrames, options: ObjectOptions, table: KnownTable | None = None
+    ) -> None:
         with naming(path):
             folder, files = _list_files(path, frames, options.objects_format)
             self.inputs = list(files)
             """The files that are read."""
             self.files: MaskFiles | DetectionFiles
             if files[0].suffix.lower() in MASK_SUFFIXES:
-                self.files = MaskFiles(folder, files, options)
+                self.files = MaskFiles(folder, files, options, table)
             else:
                 self.files = DetectionFiles(folder, files, options, frames.size)
                 self.inputs += filter(None, [find_class_list(folder, files)])

@@ -10,7 +10,7 @@ from semraft.data.files import jpeg, png
 from semraft.data.files.channels import alpha_holds_ids, read_samples
 from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
 from semraft.inference.objects.instances import Instances, number_values, split_into_parts
-from semraft.inference.objects.readers.class_scores import as_stack, assigns_every_pixel
+from semraft.inference.objects.readers.class_scores import as_stack, cut_score_map, without_batch_axes
 from semraft.storage.npz import ANY_SHAPE, read_npy
 from semraft.storage.records import read_bytes
 
@@ -35,9 +35,11 @@ class NotAMask(ValueError):
 
 
 def read_pixels(path: Path) -> np.ndarray:
-    """Read a mask file as an array (H, W) or (H, W, C)."""
+    """Read a mask file as an array (H, W) or (H, W, C). Scores are reduced to a mask or to classes."""
     if path.suffix.lower() == ".npy":
-        return _read_array(path)
+        array = _read_array(path)
+        stack = as_stack(array)
+        return cut_score_map(array) if stack is None else np.asarray(stack.argmax(axis=0))
     if png.read_header(path) is None:
         colors = read_full_depth(path)
         return colors if np.ptp(colors, axis=2).any() else colors[..., 0]
@@ -54,19 +56,13 @@ def read_pixels(path: Path) -> np.ndarray:
     return samples
 
 
+def read_stack(path: Path) -> np.ndarray | None:
+    """Read the scores or masks (K, H, W) of a file, or return None if it holds an image."""
+    return as_stack(_read_array(path)) if path.suffix.lower() == ".npy" else None
+
+
 def _read_array(path: Path) -> np.ndarray:
-    """Read a .npy file without its batch axis. Class scores are reduced to the best class of each pixel."""
-    array = np.asarray(read_npy(path, ("", ANY_SHAPE)))
-    while array.ndim > 2 and len(array) == 1:
-        array = array[0]
-    if (stack := as_stack(array)) is None:
-        return array
-    if not assigns_every_pixel(stack):
-        raise ValueError(
-            f"has the shape {array.shape}: save one number per pixel (H, W), such as the `argmax` of a "
-            "segmenter's scores over the classes"
-        )
-    return np.asarray(stack.argmax(axis=0))
+    return without_batch_axes(np.asarray(read_npy(path, ("", ANY_SHAPE))))
 
 
 def is_lossy(path: Path) -> bool:
@@ -97,10 +93,7 @@ def to_values(pixels: np.ndarray, blending: Blending = "any") -> tuple[np.ndarra
     has_8_bits = pixels.dtype.itemsize == 1 or pixels.dtype.kind == "f"  # Only ids need wider integers.
     if pixels.dtype.kind == "f" and (pixels != np.rint(pixels)).any():
         blending = "any"
-        if pixels.min() < -0.5:  # Logits.
-            pixels = pixels > 0
-        else:
-            pixels = np.rint(pixels * 255 if pixels.max() < 1.5 else pixels).clip(0, 255)
+        pixels = np.rint(pixels * 255 if pixels.max() < 1.5 else pixels).clip(0, 255)
     if pixels.ndim == 3:
         pixels = _without_alpha(pixels if pixels.max() <= 255 else pixels >> 8)
     values = _pack(pixels) if pixels.ndim == 3 else pixels.astype(np.int64)

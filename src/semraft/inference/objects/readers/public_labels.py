@@ -5,11 +5,12 @@ from pathlib import Path
 
 import numpy as np
 
-from semraft.config.data import IdTable
+from semraft.config.data import ID_TABLES, IdTable
 from semraft.data.files import png
 from semraft.data.files.channels import CHANNELS
-from semraft.data.labels.label_counts import count_arrays, count_labels
+from semraft.data.labels.label_counts import LabelCounts, count_arrays, count_labels
 from semraft.data.labels.label_images import ClassGuess, classes_of_counts, is_panoptic
+from semraft.data.labels.label_tables import MAX_FOREIGN_FRAC
 from semraft.data.labels.public_classes import BDD100K_PANOPTIC_CLASSES, CITYSCAPES_CLASSES
 from semraft.data.labels.taxonomy import (
     VIPER_CLASSES,
@@ -27,12 +28,15 @@ from semraft.inference.objects.instances import (
     split_into_parts,
 )
 from semraft.inference.objects.readers.masks import COLOR, read_pixels, to_values
+from semraft.notices import join_some, option, warn
 from semraft.ops.classes import THINGS
 from semraft.sample import SourceClass
 from semraft.storage.paths import absolute_path
 
 Reader = tuple[Callable[[Path], Instances], str]
 """A function that reads the objects of a label image, and a description of the encoding."""
+Decode = Callable[[np.ndarray], Instances]
+"""A function that returns the objects of an image from `to_values`."""
 MIN_BACKGROUND_FRAC = 0.5
 MIN_TOP_ROW_FRAC = 0.9
 """A map of the whole scene labels this fraction of the top row, which people and vehicles hardly reach."""
@@ -53,19 +57,98 @@ def has_background(values: np.ndarray) -> bool:
     return bool(np.mean(values == 0) >= MIN_BACKGROUND_FRAC) and not labels_scenery(values)
 
 
-def decode_public_labels(values: np.ndarray) -> Instances | None:
-    """Return the people and vehicles if an image from `to_values` labels a scene as a public dataset does."""
-    if has_background(values) or values.min() < 0:
-        return None
-    if coding := _find_cityscapes_coding([values]):
-        return _coded(values, coding[0], _thing_names(CITYSCAPES_CLASSES))
-    if not _has_8_bits(values):
-        return None
-    guess = classes_of_counts(count_arrays([_to_samples(values)]))
-    if guess.sure == "guess":
-        return None
+class KnownTable:
+    """The label table of one source of labels, which the user has stated or an earlier frame has shown.
+
+    A table can be recognized only in a typical street with a car, so it is kept for the other frames.
+
+    Raises:
+        ValueError: The stated table is unknown.
+    """
+
+    def __init__(self, stated: IdTable | None = None) -> None:
+        if stated is not None and stated not in ID_TABLES:
+            raise ValueError(f"{option('label_table', stated)} is unknown: use {', '.join(ID_TABLES)}")
+        self.stated = stated
+        self.of_scores: dict[int, Decode] = {}
+        """How scores have been decoded, by their number of classes."""
+        self._classes: ClassGuess | None = None
+        self._coding: tuple[int, str] | None = None
+
+    def find_coding(self, images: Sequence[np.ndarray], is_named: bool = False) -> tuple[int, str] | None:
+        """Return the factor of the class in instances with Cityscapes' classes, and a description."""
+        if coding := _find_cityscapes_coding(images, is_named):
+            self._coding = coding
+        elif self._coding and not all(_fits_coding(image, self._coding[0]) for image in images):
+            return None
+        return self._coding
+
+    def find_classes(
+        self, images: Sequence[np.ndarray], counts: LabelCounts, name: str = ""
+    ) -> ClassGuess | None:
+        """Return the classes of 8-bit images, or None if their table is not known."""
+        kept = None if self.stated or counts.stated else self._classes
+        if kept and all(_fits_classes(image, kept) for image in images):
+            return kept
+        guess = classes_of_counts(counts, name, self.stated)
+        if guess.sure == "guess":
+            return None
+        self._classes = guess
+        return guess
+
+    def find_decoder(self, images: Sequence[np.ndarray]) -> Decode | None:
+        """Return the decoder of images in memory, or None unless they label a scene as a dataset does."""
+        if not (self.stated or self._classes) and all(map(has_background, images)):
+            return None
+        if coding := self.find_coding(images):
+            return lambda values: _coded(values, coding[0], _thing_names(CITYSCAPES_CLASSES))
+        if not all(map(_has_8_bits, images)):
+            return None
+        guess = self.find_classes(images, count_arrays(list(map(_to_samples, images))))
+        return None if guess is None else lambda values: self._decode_classes(values, guess)
+
+    def _decode_classes(self, values: np.ndarray, guess: ClassGuess) -> Instances:
+        ids, is_foreign = _look_up(values, guess)
+        if self.stated and is_foreign.any():
+            foreign = [spell_value(value) for value in np.unique(values[is_foreign]).tolist()]
+            raise ValueError(
+                f"holds values that {option('label_table', self.stated)} lacks ({join_some(foreign, 5)}): "
+                "name the segmenter's table"
+            )
+        return _regions_of_classes(ids, _thing_names(guess.classes))
+
+
+def _look_up(values: np.ndarray, guess: ClassGuess) -> tuple[np.ndarray, np.ndarray]:
+    """Return the class ids of an image, and the mask of the pixels whose values the table lacks."""
     ids = look_up_ids(_class_codes(values, guess), guess.table, guess.by_color)
-    return _regions_of_classes(ids, _thing_names(guess.classes))
+    return ids, ~np.isin(ids, [entry.id for entry in guess.classes])
+
+
+def _labels_only_objects(values: np.ndarray) -> bool:
+    """Return whether 0 also fills the top of an image, so that it cannot be the road."""
+    return has_background(values) and bool(np.mean(values[0] == 0) >= MIN_BACKGROUND_FRAC)
+
+
+def _fits_classes(values: np.ndarray, guess: ClassGuess) -> bool:
+    return not _labels_only_objects(values) and bool(_look_up(values, guess)[1].mean() <= MAX_FOREIGN_FRAC)
+
+
+def _fits_coding(values: np.ndarray, per_class: int) -> bool:
+    if values.max() < per_class and _CITYSCAPES_ROAD not in values:
+        return False
+    classes = np.where(values < per_class, values, values // per_class)
+    return not _labels_only_objects(values) and bool(classes.max() < len(CITYSCAPES_CLASSES))
+
+
+def spell_value(value: int) -> str:
+    """Format a value from `to_values` as a number or as a color."""
+    return str(tuple((value - COLOR).to_bytes(3))) if COLOR <= value < 2 * COLOR else str(value)
+
+
+def way_to_state(kind: str) -> str:
+    """Return how the caller states that labels have a format, such as "instances"."""
+    flag = option("objects_format")
+    return f"{flag} {kind}" if flag.startswith("--") else "it as semraft.Instances(ids)"
 
 
 def find_bitmask_reader(pixels: Sequence[np.ndarray]) -> Reader | None:
@@ -78,33 +161,40 @@ def find_bitmask_reader(pixels: Sequence[np.ndarray]) -> Reader | None:
 
 
 def find_public_reader(
-    files: Sequence[Path], images: Sequence[np.ndarray], table: IdTable | None
+    files: Sequence[Path], images: Sequence[np.ndarray], table: KnownTable
 ) -> Reader | None:
     """Return the reader of a public dataset's instances or classes, or None if no dataset matches.
 
     Args:
         files: A sample of lossless label files.
         images: Their values, from `to_values`.
-        table: The label table, if the user has stated it.
+        table: What is known about their label table.
     """
     values = np.unique(np.concatenate([np.unique(image) for image in images]))
-    if coding := _find_cityscapes_coding(images, files[0].stem.endswith("_instanceIds")):
+    if coding := table.find_coding(images, files[0].stem.endswith("_instanceIds")):
         per_class, description = coding
         names = _thing_names(CITYSCAPES_CLASSES)
         return lambda file: _coded(_read_values(file), per_class, names), description
     is_mots = np.isin(values, (0, MOTS_IGNORE)) | np.isin(values // 1000, list(MOTS_CLASSES))
     if values.any() and is_mots.all():
+        if MOTS_IGNORE not in values:  # Without this value, a tracker's ids look the same.
+            warn(
+                f"{files[0]}: the numbers are read as in MOTS, with cars from 1000 and pedestrians from "
+                f"2000. If they are only track ids, pass {way_to_state('instances')}"
+            )
         return lambda file: _coded(_read_values(file), 1000, MOTS_CLASSES, are_tracks=True), "MOTS instances"
     if not _has_8_bits(values):
         return None
     # A PNG file holds more than its values: a palette, and the list of classes if semraft wrote it.
     are_png = all(map(png.read_header, files))
     counts = count_labels(files) if are_png else count_arrays(list(map(_to_samples, images)))
-    is_named_viper = table == "viper-ids" or "inst" in files[0].parts + absolute_path(files[0]).parts[-3:]
+    is_named_viper = (
+        table.stated == "viper-ids" or "inst" in files[0].parts + absolute_path(files[0]).parts[-3:]
+    )
     if values.max() >= COLOR and is_named_viper and is_panoptic(counts.colors):
         return _read_viper_instances, "VIPER's instances"
-    guess = classes_of_counts(counts, files[0].name, table)
-    if guess.sure == "guess":
+    guess = table.find_classes(images, counts, files[0].name)
+    if guess is None:
         return None
     return lambda file: _read_classes(file, guess), f"classes ({guess.found})"
 
@@ -185,6 +275,8 @@ def _coded(values: np.ndarray, per_class: int, names: dict[int, str], are_tracks
 
 def _is_bdd_bitmask(images: Sequence[np.ndarray]) -> bool:
     """Return whether red holds a class, green four flags, and blue and alpha the number of an instance."""
+    if all(image.dtype.kind == "f" and image.max() <= 1 for image in images):  # Colors, divided by 255.
+        return False
     red, green, _, alpha = np.max([image.max(axis=(0, 1)) for image in images], axis=0)
     return bool(
         0 < red <= 40 and green < 16 and alpha and any((image[..., 3] % 255).any() for image in images)

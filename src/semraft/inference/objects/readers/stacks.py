@@ -1,0 +1,120 @@
+"""The reader of a stack (K, H, W), which holds class scores or instance masks, for arrays and files alike."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import numpy as np
+
+from semraft import notices
+from semraft.config.data import ID_TABLES, IdTable
+from semraft.config.label_models import ObjectOptions
+from semraft.data.labels.taxonomy import LABEL_TABLES
+from semraft.inference.objects.detections import mask_detection, paint, remove_repeats
+from semraft.inference.objects.instances import Instances, as_regions, split_into_parts
+from semraft.inference.objects.readers.class_scores import (
+    Scores,
+    assigns_every_pixel,
+    mask_threshold,
+    reduce_stack,
+)
+from semraft.inference.objects.readers.masks import read_pixels, read_stack
+from semraft.inference.objects.readers.public_labels import (
+    Decode,
+    KnownTable,
+    Reader,
+    has_background,
+    labels_scenery,
+)
+from semraft.notices import option, warn
+from semraft.sample import IGNORE_LABEL
+
+
+class UnknownClasses(ValueError):
+    """Scores of which it is unknown which classes may move."""
+
+
+def decode_scores(stack: np.ndarray, table: KnownTable) -> Instances | None:
+    """Return the objects in a segmenter's scores for each class, or None if the stack holds masks."""
+    if stack.dtype == bool and not assigns_every_pixel(stack):  # This saves the slow `argmax`.
+        return None
+    scores = reduce_stack(stack)
+    decode = _choose_decoder([scores], table)
+    return None if decode is None else decode(scores.classes)
+
+
+def find_stack_reader(files: Sequence[Path], options: ObjectOptions, table: KnownTable) -> Reader | None:
+    """Return the reader for a sample of files, or None if they are to be read as label images."""
+    sample = [reduce_stack(stack) for stack in map(read_stack, files) if stack is not None]
+    if len(sample) < len(files):
+        return None
+    if options.objects_format != "auto" or options.object_classes:
+        are_scores = any(one.is_complete or (one.are_logits and one.is_mostly_empty) for one in sample)
+        if are_scores:  # These options describe the image of the best classes.
+            return None
+    try:
+        decode = _choose_decoder(sample, table)
+    except UnknownClasses:
+        if all(labels_scenery(one.classes) for one in sample):
+            raise
+        decode = _decode_foreground  # As in a label image, near objects may hide most of the background.
+    if decode is None:
+        return _read_masks, "one mask for each object"
+    return lambda file: decode(read_pixels(file)), f"the scores of {sample[0].layers} classes"
+
+
+def _choose_decoder(sample: Sequence[Scores], table: KnownTable) -> Decode | None:
+    """Return the decoder for the best classes of some frames, or None if their layers are masks.
+
+    Raises:
+        UnknownClasses: The layers are classes of no known table, and class 0 is not the background.
+    """
+    layers = sample[0].layers
+    images = [one.classes for one in sample]
+    is_complete = 2 * sum(one.is_complete for one in sample) >= len(sample)
+    is_binary = all(one.is_binary for one in sample)
+    fits_stated = table.stated is not None and _has_classes(table.stated, layers)
+    if not (is_complete or any(one.are_logits for one in sample) or (fits_stated and not is_binary)):
+        return None
+    if table.stated and not fits_stated:
+        warn(f"{option('label_table', table.stated)} does not have {layers} classes, as the scores do")
+    decode = table.of_scores.get(layers)
+    if decode in (None, _decode_foreground):  # A road that fills the frame looks like a background.
+        decode = KnownTable(table.stated).find_decoder(images) or (decode if is_complete else None)
+    if decode is None and is_complete and all(map(has_background, images)):
+        decode = _decode_foreground
+    if decode is not None:
+        table.of_scores[layers] = decode
+    elif is_complete and not is_binary:
+        raise UnknownClasses(f"holds the scores of {layers} classes of no known table: {_remedy()}")
+    elif all(one.are_logits and one.is_mostly_empty for one in sample):
+        warn(f"objects: most of the {layers} masks are empty. If these are class scores, {_remedy()}")
+    return decode
+
+
+def _has_classes(table: IdTable, count: int) -> bool:
+    """Return whether a table has this many classes. A segmenter may add or omit a class for void."""
+    return abs(sum(entry.id != IGNORE_LABEL for entry in LABEL_TABLES[table]) - count) <= 1
+
+
+def _remedy() -> str:
+    other = "take their `argmax` over the classes, and pass `np.isin(classes, ids_of_people_and_vehicles)`"
+    if notices.is_command_line:
+        other = f"list the numbers of the classes that may move with {option('object_classes')}"
+    return f"name their table with {option('label_table')} ({', '.join(ID_TABLES)}), or {other}"
+
+
+def _decode_foreground(classes: np.ndarray) -> Instances:
+    """Return the connected regions of all classes except 0."""
+    ids, found = split_into_parts(classes)
+    return as_regions(Instances(ids, tuple(map(str, found.tolist()))))
+
+
+def _read_masks(file: Path) -> Instances:
+    stack = read_stack(file)
+    if stack is None or (stack.dtype.kind != "f" and not np.isin(stack, (0, 1, 255)).all()):
+        raise ValueError(
+            "is not a stack of scores or masks: save one number per pixel (H, W) in each file, such as the "
+            "`argmax` of a segmenter's scores over the classes"
+        )
+    masks = [mask_detection(mask) for mask in stack > mask_threshold(stack) if mask.any()]
+    return paint(remove_repeats(masks)[0], stack.shape[1:])
