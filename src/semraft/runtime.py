@@ -29,7 +29,7 @@ from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
 from semraft.notices import inform, option, warn
 from semraft.ops.kernels.conv2d import exact_float32
-from semraft.ops.kernels.gpu.hardware import advise_older_build, unusable_gpu
+from semraft.ops.kernels.gpu.hardware import advise_other_build, unusable_gpu
 from semraft.storage.versions import FORMAT_VERSIONS
 from semraft.system.limits import usable_cores, usable_memory
 from semraft.system.memory import keep_freed_memory as keep_freed_memory
@@ -132,7 +132,7 @@ def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
     except RuntimeError as error:  # For example, another process has the GPU in exclusive mode.
         return cpu, f"{device} cannot be used: {describe_error(error)}"
     if trial and (problem := misfit(device)):
-        return cpu, f"{device} cannot be used: {advise_older_build(problem)}"
+        return cpu, f"{device} cannot be used: {advise_other_build(problem, device.index)}"
     return device, ""
 
 

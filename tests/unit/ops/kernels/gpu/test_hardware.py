@@ -1,5 +1,6 @@
 """A GPU that is present but that torch cannot use, on simulated machines."""
 
+import re
 import warnings
 from pathlib import Path
 
@@ -92,3 +93,23 @@ def test_an_old_driver_stops_training_but_not_prediction(
     assert not (machine / "run").exists()
     with pytest.warns(UserWarning, match="too old"):
         assert runtime.choose_training_device("cpu").type == runtime.choose_device("auto").type == "cpu"
+
+
+@pytest.mark.parametrize(
+    ("card", "cuda", "problem", "advice"),
+    [
+        ("6.1, 581.57", None, "", ["cu126"]),
+        ("7.5, 581.57", None, "", ["cu130"]),
+        ("8.9, 560.35.03", None, "", ["cu126"]),
+        ("10.0, 570.86", None, "", ["driver 580", "cu130"]),
+        ("12.0, 570.86", "13.0", "too old", ["driver 580"]),
+        ("12.0, 581.57", "12.6", "no kernel image", ["cu130"]),
+        ("7.0, 581.57", "13.0", "no kernel image", ["cu126"]),
+        ("3.7, 470.82", "13.0", "too old", []),
+    ],
+)
+def test_the_advice_suits_the_card_and_its_driver(card, cuda, problem, advice, machine, monkeypatch):
+    (machine / "nvidia0").touch()
+    add_nvidia_smi(machine, card)
+    monkeypatch.setattr(torch.version, "cuda", cuda)
+    assert re.findall(r"driver 580|(?<=whl/)cu\d+", hardware.unusable_gpu(problem)) == advice
