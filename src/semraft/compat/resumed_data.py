@@ -29,6 +29,10 @@ class ReleaseRules(NamedTuple):
     """Up to 0.9.0, the training pairs were selected by their ids and paths, and not by their real files."""
     overlooks_sequences: bool = False
     """Up to 0.10.0, a sequence with images and no flow did not count as missing files."""
+    ignores_reduction: bool = False
+    """Up to 0.12.0, a decoder recorded the full height of frames that the augmentation reduces."""
+    has_no_short_pass: bool = False
+    """Up to 0.12.0, heads on the frozen included weights did not keep the short pass."""
 
     def tolerate_missing(self, data: DataConfig) -> DataConfig:
         """Return the settings for opening the data. The run's own record still reveals a lost file."""
@@ -61,4 +65,6 @@ def rules_of_release(release: str) -> ReleaseRules:
         compares_names=number < (0, 10),
         scales_plugin_weighting=number < (0, 9),
         overlooks_sequences=number < (0, 11),
+        ignores_reduction=number < (0, 13),
+        has_no_short_pass=number < (0, 13),
     )

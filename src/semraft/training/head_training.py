@@ -114,14 +114,17 @@ def head_warnings(config: RunConfig, model: FlowNetwork) -> list[str]:
 
 
 def record_frame_height(
-    models: Sequence[FlowNetwork], config: RunConfig, datasets: Sequence[FlowDataset]
+    models: Sequence[FlowNetwork],
+    config: RunConfig,
+    datasets: Sequence[FlowDataset],
+    ignores_reduction: bool = False,
 ) -> None:
     """Store the height of the training frames in a decoder, because it expects objects at that scale."""
     if "segmentation" not in supervised_heads(config):
         return
     heights = []
     for dataset in datasets:
-        scale = _find_reduction(config.data.augment_of(dataset.name))
+        scale = 1.0 if ignores_reduction else _find_reduction(config.data.augment_of(dataset.name))
         for index in spread(range(len(dataset)), MEASURED_FRAMES):
             with suppress(DamagedFile):  # The loader reports or skips it.
                 heights.append(round(scale * len(dataset[index].image1)))

@@ -195,7 +195,9 @@ def _prepare(
     # A resumed run's optimizer has the parameters of all terms, including terms that a rollback has dropped.
     state = initial_state(replace(config, model=model, loss=asked.loss), device)
     if not resume:
-        record_frame_height([state.model, state.scored], config, training)
+        record_frame_height([state.model, state.scored], config, training, rules.ignores_reduction)
+        if rules.has_no_short_pass and state.model.initial_settings:
+            state.model.initial_settings.pop("short_pass", None)
         if rules.has_earlier_batch_norm:
             state.use_earlier_batch_norm()
     record = None
