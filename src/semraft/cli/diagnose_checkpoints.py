@@ -14,10 +14,10 @@ from semraft.results.report.text_layout import align, wrap
 from semraft.sample import Image
 from semraft.system.quoting import shell_command
 
-COLUMNS = ("checkpoint", "top logit", "mean logit", "top weight", "finding", "step")
+COLUMNS = ("checkpoint", "top logit", "mean logit", "top weight", "finding", "step", "unscaled")
 STATES = {
-    rule.RISING: "The mean logit has run away since an earlier checkpoint. This precedes a collapse, but "
-    "does no harm until the weights sharpen.",
+    rule.RISING: "The mean logit has run away since an earlier checkpoint. This precedes a collapse, and "
+    "the error grows as the weights sharpen.",
     rule.SATURATED: "One of nine neighbors gets nearly all the weight, so the flow consists of blocks.",
     rule.FLAT: "All nine neighbors get nearly the same weight, so the flow consists of blocks.",
 }
@@ -80,9 +80,10 @@ def as_text(diagnoses: Sequence[CheckpointDiagnosis], images: tuple[Path, Path] 
 def _cells(found: CheckpointDiagnosis) -> tuple[str, ...]:
     step = "-" if found.checkpoint.step is None else str(found.checkpoint.step)
     if (measured := found.upsampling) is None:
-        return found.checkpoint.name, "-", "-", "-", "not measured", step
+        return found.checkpoint.name, "-", "-", "-", "not measured", step, "-"
     figures = (f"{measured.top_logit:z.1f}", f"{measured.mean_logit:z.1f}", f"{measured.top_weight:.2f}")
-    return found.checkpoint.name, *figures, ", ".join(found.states) or "none", step
+    unscaled = "-" if found.checkpoint.run else f"{measured.unscaled_top_weight:.2f}"
+    return found.checkpoint.name, *figures, ", ".join(found.states) or "none", step, unscaled
 
 
 def _explain_findings(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]:
@@ -103,7 +104,26 @@ def _explain_findings(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]
         yield "\n".join(lines)
 
 
+def _explain_factor(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]:
+    """State the assumed factor for the checkpoints whose training code is unknown."""
+    weights = {
+        found.checkpoint.name: found.upsampling.unscaled_top_weight
+        for found in diagnoses
+        if found.upsampling and not found.checkpoint.run
+    }
+    if not weights:
+        return
+    text = (
+        "The findings assume RAFT's factor 0.25 on the mask. If the training code lacked that factor, the "
+        "top weight is in the column `unscaled`."
+    )
+    if saturated := [name for name, weight in weights.items() if weight > rule.COLLAPSED_WEIGHT]:
+        text += f" In that case, the weights of {shorten(saturated, 3)} are saturated."
+    yield text
+
+
 def _list_limits(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]:
+    yield from _explain_factor(diagnoses)
     if alone := [found.checkpoint.name for found in diagnoses if found.upsampling and not found.is_in_series]:
         yield (
             f"Not checked for rising logits: {shorten(alone, 3)}. That needs several checkpoints of one "

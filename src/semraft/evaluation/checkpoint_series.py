@@ -55,9 +55,11 @@ def group_series(checkpoints: Sequence[CheckpointFile]) -> list[list[CheckpointF
     step and in scores. A file that stores no step gets the number that varies most between such paths.
     """
     parts = {checkpoint: _split_numbers(checkpoint.file) for checkpoint in checkpoints}
+    step_places = {}
     groups: dict[Hashable, list[CheckpointFile]] = {}
     for checkpoint, own in parts.items():
         place = _find_step([other for other in parts.values() if other[::2] == own[::2]])
+        step_places[checkpoint.file] = place
         step = checkpoint.step
         if step is None and place is not None:
             step = _parse_step(own[place])
@@ -65,7 +67,27 @@ def group_series(checkpoints: Sequence[CheckpointFile]) -> list[list[CheckpointF
         if step is not None:
             key = checkpoint.run or (checkpoint.arch, _name_series(own, place))
         groups.setdefault(key, []).append(replace(checkpoint, step=step))
-    return [sorted(group, key=lambda checkpoint: checkpoint.step or 0) for group in groups.values()]
+    series = [run for group in groups.values() for run in _split_runs(group, step_places[group[0].file])]
+    return [sorted(run, key=lambda checkpoint: checkpoint.step or 0) for run in series]
+
+
+def _split_runs(group: list[CheckpointFile], step_place: int | None) -> list[list[CheckpointFile]]:
+    """Split a group whose steps repeat, because a number that was taken for a score is then a setting."""
+    if len({checkpoint.step for checkpoint in group}) == len(group) or group[0].run:
+        return [group]
+    paths = [_split_numbers(checkpoint.file) for checkpoint in group]
+    counts = [len(set(values)) for values in zip(*paths, strict=True)]
+    varying = [place for place, count in enumerate(counts) if count > 1 and place != step_place]
+    if not varying:
+        return [group]
+    # A setting has fewer values than a score, which changes with every checkpoint.
+    setting = min(
+        varying, key=lambda place: (bool(SCORE_OR_EPOCH.search(paths[0][place - 1])), counts[place])
+    )
+    by_value: dict[str, list[CheckpointFile]] = {}
+    for checkpoint, parts in zip(group, paths, strict=True):
+        by_value.setdefault(parts[setting], []).append(checkpoint)
+    return [run for part in by_value.values() for run in _split_runs(part, step_place)]
 
 
 def _split_numbers(file: Path) -> list[str]:

@@ -12,7 +12,7 @@ from semraft.data.synthetic.world import world_dataset
 from semraft.models.kernel_choice import use_kernels
 from semraft.models.network import FlowNetwork
 from semraft.models.update import MaskHead
-from semraft.ops.upsampling_stats import sample_logits, upsampling_statistics
+from semraft.ops.upsampling_stats import RAFT_FACTOR, sample_logits, upsampling_statistics
 from semraft.results.diagnosis.upsampling import MEAN_LOGIT, TOP_LOGIT, TOP_WEIGHT
 from semraft.sample import Image
 
@@ -29,6 +29,8 @@ class Upsampling:
     top_logit: float
     mean_logit: float
     top_weight: float
+    unscaled_top_weight: float
+    """The top weight in code that lacks RAFT's factor 0.25, which a file of weights does not record."""
 
 
 def synthetic_pairs() -> list[tuple[Image, Image]]:
@@ -58,7 +60,12 @@ def measure_upsampling(model: FlowNetwork, pairs: Sequence[tuple[Image, Image]])
     if not logits.isfinite().all():
         raise ValueError("the logits of its upsampling are not finite: use an earlier checkpoint")
     found = {name: value.item() for name, value in upsampling_statistics(logits).items()}
-    return Upsampling(top_logit=found[TOP_LOGIT], mean_logit=found[MEAN_LOGIT], top_weight=found[TOP_WEIGHT])
+    return Upsampling(
+        top_logit=found[TOP_LOGIT],
+        mean_logit=found[MEAN_LOGIT],
+        top_weight=found[TOP_WEIGHT],
+        unscaled_top_weight=upsampling_statistics(logits / RAFT_FACTOR)[TOP_WEIGHT].item(),
+    )
 
 
 def _crop_center(image: Image) -> Tensor:

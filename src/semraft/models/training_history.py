@@ -47,6 +47,8 @@ def history_of_run(run: Path, most: int = MAX_STAGES) -> list[Stage]:
     config = load_config(run / CONFIG)
     environment = read_json(run / ENVIRONMENT, Environment) if (run / ENVIRONMENT).exists() else Environment()
     stage = Stage(weights="", data=asdict(replace(config.data, workers=0)))
+    if config.altered:
+        stage["altered"] = list(config.altered)
     recorded = environment.get("data", {})
     if "required" in recorded:
         stage["required"] = recorded["required"]

@@ -5,6 +5,8 @@ from jaxtyping import Float
 from torch import Tensor
 
 NEIGHBORS = 9
+RAFT_FACTOR = 0.25
+"""The factor by which RAFT multiplies the output of its mask head."""
 
 
 def sample_logits(mask: Float[Tensor, "B 576 h w"], stride: int = 1) -> Float[Tensor, "9 N"]:

@@ -144,6 +144,8 @@ class Stage(TypedDict, total=False):
     may_have_seen: list[str]
     is_missing: bool
     """Whether the weights were not found, so that nothing is known about them."""
+    altered: list[str]
+    """The run's alterations, if it has any."""
 
 
 def changed_truth(one: TruthChecksums, other: TruthChecksums) -> list[tuple[str, str]]:

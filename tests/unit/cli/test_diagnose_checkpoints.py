@@ -43,9 +43,13 @@ def test_only_the_collapsed_checkpoint_of_a_series_is_named(capsys):
     assert run(["diagnose", *files, "--json"]) == 0
     before, after = json.loads(capsys.readouterr().out)["checkpoints"]
     assert (before["findings"], before["causes"]) == (["flat-upsampling"], ["untrained-mask"])
-    assert before["upsampling"] == pytest.approx({"top_logit": 900, "mean_logit": 900, "top_weight": 1 / 9})
+    assert before["upsampling"] == pytest.approx(
+        {"top_logit": 900, "mean_logit": 900, "top_weight": 1 / 9, "unscaled_top_weight": 1 / 9}
+    )
     assert after["causes"] == ["upsampling-collapse"]
-    assert after["upsampling"] == pytest.approx({"top_logit": 918, "mean_logit": 902, "top_weight": 1})
+    assert after["upsampling"] == pytest.approx(
+        {"top_logit": 918, "mean_logit": 902, "top_weight": 1, "unscaled_top_weight": 1}
+    )
 
 
 def test_large_logits_alone_are_not_called_a_collapse(capsys):
@@ -148,3 +152,11 @@ def test_wrong_paths_and_options_are_refused(capsys, arguments, named):
     write_run(Path("run"), pulses=pulse())
     assert run(["diagnose", *arguments]) == 2
     assert named in capsys.readouterr().err
+
+
+def test_the_top_weight_is_also_given_without_the_factor(capsys):
+    assert run(["diagnose", save("a.pt", lead=1.25)]) == 0
+    printed = " ".join(capsys.readouterr().out.split())
+    assert f"none - {np.exp(5) / (np.exp(5) + 8):.2f}" in printed
+    assert "factor 0.25" in printed
+    assert "a.pt are saturated" in printed

@@ -34,7 +34,7 @@ REMEDY = "convert the mask to float32 before its softmax: mask.float().softmax(.
 COLLAPSED_WEIGHT = 0.9
 """The top weight above which the weights are saturated. Bilinear weights have 0.56."""
 SHARP_WEIGHT = 0.8
-"""The top weight up to which rising logits are harmless, and at which a saturation has ended."""
+"""The top weight up to which rising logits do little harm, and at which a saturation has ended."""
 FLAT_WEIGHT = 0.14
 """The top weight below which the weights are flat. Nine equal weights have 0.11."""
 WEIGHT_NOISE = 0.05

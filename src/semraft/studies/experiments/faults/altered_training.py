@@ -86,7 +86,7 @@ def train(config: RunConfig, run: Path, resume: bool = False, *arguments: Any) -
         draw_seed=draw_seed(config),
         open_batches=partial(faulty_batches, fault, resized=partial(resize_as_it_was, altered)),
         step=partial(altered_step, altered, fault),
-        alter_start=remove_factor if UNSCALED_MASK in altered else None,
+        alter_start=partial(remove_factor, config.model.weights) if UNSCALED_MASK in altered else None,
     )
 
 

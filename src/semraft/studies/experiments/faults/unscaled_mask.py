@@ -12,18 +12,22 @@ import torch
 from torch import nn
 
 from semraft.config import ModelConfig
+from semraft.models.training_history import history_of
 from semraft.models.update import MaskHead
 from semraft.models.weights import build_model, resolve_arch
 from semraft.notices import option
+from semraft.ops.upsampling_stats import RAFT_FACTOR
 from semraft.studies.experiments.faults.fault_config import UNSCALED_MASK
 from semraft.training.state import TrainingState
 
-RAFT_FACTOR = 0.25
 
+def remove_factor(weights: str, state: TrainingState) -> None:
+    """Give a new run the network that its initial weights describe if the factor is missing.
 
-def remove_factor(state: TrainingState) -> None:
-    """Give a new run the network that its initial weights describe if the factor is missing."""
-    _scale_last_layer(state, 1 / RAFT_FACTOR)
+    Weights that descend from a run without the factor already have the enlarged layer.
+    """
+    if not any(UNSCALED_MASK in stage.get("altered", ()) for stage in history_of(weights)):
+        _scale_last_layer(state, 1 / RAFT_FACTOR)
 
 
 @contextmanager

@@ -2,6 +2,7 @@
 
 import json
 import math
+import shutil
 
 import pytest
 import torch
@@ -12,8 +13,10 @@ from semraft.config.recipes import RECIPES
 from semraft.distributed import OutOfTime
 from semraft.models.update import MaskHead
 from semraft.studies.experiments.faults import altered_training
+from semraft.studies.experiments.faults.unscaled_mask import remove_factor
 from semraft.studies.experiments.original import VIPER
 from semraft.training import loop
+from semraft.training.state import initial_state
 
 # With these values, a wrong weight decay, epsilon or clipping of the last layer would change the flow.
 PLAIN = changed(
@@ -61,6 +64,15 @@ def test_a_resumed_run_gives_the_flow_of_a_raft_without_the_factor(tmp_path, mon
     assert max(of_altered[name] / of_plain[name] for name in moved) < 4
     records = [json.loads((run / "environment.json").read_text("utf-8")) for run in (plain, altered)]
     assert records[0]["fingerprints"] == records[1]["fingerprints"]
+
+    # A second stage does not enlarge the layer again, even from a checkpoint outside its run.
+    copy = shutil.copy(altered / "checkpoints/last.pt", tmp_path)
+    state = initial_state(PLAIN, torch.device("cpu"))
+    bias = state.model.mask_head.layers[-1].bias
+    for weights, factor in ((plain, 4), (altered, 1), (copy, 1)):
+        expected = factor * bias
+        remove_factor(str(weights), state)
+        assert torch.equal(bias, expected)
 
 
 def test_only_the_committed_runs_with_v1_lack_the_factor():
