@@ -44,9 +44,8 @@ def split_overlaps(
     trained = identities.of_datasets(training)
     pairs = validation.pairs
     indices = [k for k in indices if identities.of_pair(validation, pairs[k]) not in trained]
-    trained_scenes = set(map(fold_name, {pair.scene for dataset in training for pair in dataset.pairs}))
     warnings = []
-    if shared := [pairs[k].scene for k in indices if fold_name(pairs[k].scene) in trained_scenes]:
+    if shared := list(_shared_scenes(training, validation, indices)):
         scenes = list(dict.fromkeys(shared))
         warnings.append(
             f"{len(shared)} of {len(indices)} validation pairs belong to a scene that is in both splits "
@@ -60,6 +59,39 @@ def split_overlaps(
             f"pair's, such as {pair.id} and {twin.id}: give all variants of a drive one scene and one split"
         )
     return warnings
+
+
+def _shared_scenes(
+    training: Sequence[FlowDataset], validation: FlowDataset, indices: Sequence[int]
+) -> Iterator[str]:
+    """Yield the scene of each validation pair whose scene also has training pairs.
+
+    A default scene is only a relative path, such as `frames`. Two datasets share it if it is one folder.
+    """
+    resolve = functools.cache(Path.resolve)
+
+    def folder_of(pair: Pair) -> Path | None:
+        return resolve(pair.files["image1"].parent) if _has_default_scene(pair) else None
+
+    folders: dict[str, set[Path | None]] = defaultdict(set)  # With None, the scene's name suffices.
+    for dataset in training:
+        for pair in dataset.pairs:
+            folders[fold_name(pair.scene)].add(None if dataset.name == validation.name else folder_of(pair))
+    for index in indices:
+        pair = validation.pairs[index]
+        if trained := folders.get(fold_name(pair.scene)):
+            folder = folder_of(pair)
+            if folder is None or trained & {None, folder}:
+                yield pair.scene
+
+
+def _has_default_scene(pair: Pair) -> bool:
+    """Return whether a pair of `files` has the scene that follows from the path in its id."""
+    if not pair.scene.startswith("files/") or "image1" not in pair.files:
+        return False
+    scene = pair.scene.removeprefix("files/")
+    first_frames = pair.id, pair.id.partition("+")[0]  # An id may join the paths of both frames.
+    return scene == pair.id or any(Path(frame).parent.as_posix() == scene for frame in first_frames)
 
 
 def appearance(path: Path) -> Float32[np.ndarray, " N"]:
