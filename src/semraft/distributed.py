@@ -10,6 +10,7 @@ import itertools
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import timedelta
 from enum import IntEnum
@@ -35,6 +36,7 @@ PATIENCE = timedelta(hours=1)
 detected immediately."""
 LAUNCH = "srun --ntasks-per-node=1 torchrun ..., as shown in docs/how-to/slurm.md"
 _joins = itertools.count()
+_in_lockstep = ContextVar("in_lockstep", default=False)
 
 
 @accepts_old_pickles
@@ -124,6 +126,21 @@ def process_count() -> int:
     return torch.distributed.get_world_size() if torch.distributed.is_initialized() else 1
 
 
+@contextmanager
+def lockstep() -> Iterator[None]:
+    """State that all processes compute the same losses inside a `with` block, even without gradients."""
+    token = _in_lockstep.set(True)
+    try:
+        yield
+    finally:
+        _in_lockstep.reset(token)
+
+
+def is_computed_by_all(loss: Tensor) -> bool:
+    """Return whether other processes compute this loss too. A user's loop may validate in only one."""
+    return process_count() > 1 and (loss.requires_grad or _in_lockstep.get())
+
+
 def mean_over_processes(value: Float[Tensor, "*shape"]) -> Float[Tensor, "*shape"]:
     """Return the mean of a tensor over all processes, detached from the graph."""
     value = value.detach()
@@ -196,7 +213,7 @@ def joined_processes(device: torch.device, run: Path) -> Iterator[Processes]:
             "the processes of this run could not connect "
             f"({str(error).partition(chr(10))[0]}): start them all again"
         ) from error
-    with lost_processes_named(processes, run):
+    with lost_processes_named(processes, run), lockstep():
         try:
             yield processes
         except TrainingStopped:  # Every process raises it, so all reach the barrier.

@@ -29,12 +29,14 @@ def open_dataset(
 ) -> FlowDataset:
     """Open a split of a dataset. The result has a length, yields `FlowSample`s, and works in a DataLoader.
 
-    Pairs with a missing or empty file are left out with a warning, and are listed in `problems`.
+    Pairs with a missing or empty file are left out with a warning, and are listed in `problems`. Datasets
+    can be concatenated with `+`.
 
     Args:
         name: A name that `semraft datasets` lists.
         root: The folder of the dataset. The synthetic datasets `world` and `shapes` need none.
-        split: "train" or "val". CamVid also has "test".
+        split: "train" or "val". CamVid also has "test". KITTI, Sintel, HD1K and Spring publish ground truth
+            for only one split, so both names give the same pairs. Hold some out with a `Subset`.
         transform: A function that is applied to every sample, such as `Augment`.
         size: Height and width of the images of `world` or `shapes`.
         label_table: The table of the ids in the label files, if it is not the dataset's usual one.

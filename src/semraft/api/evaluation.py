@@ -3,16 +3,19 @@
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 from typing import Any, Literal
 
 import torch
 from torch import nn
+from torch.utils.data import Subset
 
 from semraft.config import (
     KernelChoice,
 )
 from semraft.config.data import IdTable, ScoredClasses, Split
 from semraft.config.label_models import ObjectOptions
+from semraft.data.torch_data import is_augmented
 from semraft.evaluation import evaluate_command
 from semraft.evaluation.baselines import BASELINES
 from semraft.evaluation.score_files import ScoreFiles
@@ -30,7 +33,7 @@ Method = nn.Module | PathName
 
 def evaluate(
     model: Method | Sequence[Method] | Mapping[str, Method] | None,
-    dataset: FlowDataset | str,
+    dataset: FlowDataset | Subset[Any] | str,
     *,
     root: PathName | None = None,
     pairs: int | None = None,
@@ -69,7 +72,7 @@ def evaluate(
         model: A module as for `predict`, which runs on its own device; weights as for `load`; or one of the
             baselines "zero", "constant", "farneback" and "dis". A list or a dict of these is scored on the
             same pairs. None scores only `flow`.
-        dataset: A dataset from `open_dataset`, or the name of a dataset.
+        dataset: A dataset from `open_dataset`, a `torch.utils.data.Subset` of one, or the name of a dataset.
         root: The folder of a dataset that is given by name.
         pairs: Score a fixed random subset of this many pairs. Default: all pairs.
         num_updates: Number of flow update iterations. Default: the value stored with the weights.
@@ -117,10 +120,10 @@ def evaluate(
         >>> len(result.per_sample), result.metrics["epe"] < 3
         (2, True)
     """
-    if not isinstance(dataset, str | FlowDataset):
-        raise ValueError(
-            f"dataset: expected a name or the result of open_dataset, got {type(dataset).__name__}"
-        )
+    if not isinstance(dataset, str):
+        dataset = _to_flow_dataset(dataset)
+        if is_augmented(dataset):
+            warn(f"{dataset.name} is augmented, so its scores are random: open it again without `transform`")
     if not isinstance(dataset, str) and (size or photographs or split != "val"):
         raise ValueError("split, size and photographs apply only to a dataset that is given by name")
     if not isinstance(dataset, str) and label_table not in (None, dataset.label_table):
@@ -162,6 +165,24 @@ def evaluate(
         warn(f"{dataset}: {len(first.skipped)} pairs are left out, such as {first.skipped[0].path}")
     files.write(results)
     return results if is_several or len(results) > 1 else first
+
+
+def _to_flow_dataset(dataset: object) -> FlowDataset:
+    """Return a dataset as it is, or the dataset that has only the pairs of a `Subset`."""
+    if isinstance(dataset, FlowDataset):
+        return dataset
+    # A subclass that changes its samples would be scored without those changes.
+    if not isinstance(dataset, Subset) or type(dataset).__getitem__ is not Subset.__getitem__:
+        raise ValueError(
+            "dataset: expected a name, the result of open_dataset or a Subset of it, got "
+            f"{type(dataset).__name__}"
+        )
+    whole = _to_flow_dataset(dataset.dataset)
+    if not len(dataset) or not all(-len(whole) <= index < len(whole) for index in dataset.indices):
+        raise ValueError(f"dataset: a Subset of {whole.name} needs one or more indices below {len(whole)}")
+    pairs = tuple(whole.pairs[index] for index in dataset.indices)
+    stills = whole.stills or all(pair.is_still for pair in pairs)
+    return replace(whole, pairs=pairs, problems=(), stills=stills)
 
 
 def _name_methods(given: Any) -> dict[str, Any]:

@@ -14,9 +14,11 @@ from semraft.data.block import block_of
 from semraft.data.checks.sample_checks import find_sample_fault
 from semraft.data.labels.sides import describe_unpaired, mirrored_ids, without_partner
 from semraft.data.labels.stale_ids import has_stale_ids
+from semraft.data.shared_memory import REMEDY
 from semraft.notices import warn
 from semraft.ops.class_lists import has_own_classes
 from semraft.sample import FlowBatch, FlowDataset, FlowSample, Pair
+from semraft.sample.samples import map_fields
 from semraft.storage.pickles import accepts_old_pickles
 
 Transform = Callable[[FlowSample], FlowSample]
@@ -29,8 +31,8 @@ def collate(samples: Sequence[FlowSample]) -> FlowBatch:
     int64 (B, H, W). An optional field is None if any sample lacks it. A DataLoader without a `collate_fn`
     uses this function too.
 
-    `class_ids1` and `class_ids2` are positions in the dataset's `classes`. They are None if a sample's other
-    fields were cropped or mirrored without them.
+    `class_ids1` and `class_ids2` are positions in the dataset's `classes`. They are None if the samples come
+    from datasets with different classes, or if a sample's other fields were cropped or mirrored without them.
 
     Raises:
         ValueError: There is no sample, a sample is invalid, or the samples differ in size.
@@ -51,7 +53,25 @@ def collate(samples: Sequence[FlowSample]) -> FlowBatch:
                 f"{sample.valid.shape}; open the dataset with transform=semraft.Augment(crop), or use a "
                 "batch size of 1"
             )
-    return block_of([_with_fitting_ids(sample) for sample in samples]).on(torch.device("cpu"))
+    prepare = _with_fitting_ids if _have_same_classes(samples) else FlowSample.without_class_ids
+    batch = block_of([prepare(sample) for sample in samples]).on(torch.device("cpu"))
+    if torch.utils.data.get_worker_info() is None:
+        return batch
+    # If the worker's queue found the shared memory full, it would drop the batch, and the loader would hang.
+    try:
+        return map_fields(batch, torch.Tensor, torch.Tensor.share_memory_)
+    except RuntimeError as error:
+        raise RuntimeError(
+            f"no shared memory for a batch ({error}): use fewer workers, or {REMEDY}"
+        ) from error
+
+
+def _have_same_classes(samples: Sequence[FlowSample]) -> bool:
+    """Compare the classes of samples. A sample that the user has built has only the name of its dataset."""
+    tables = {sample._class_names for sample in samples}
+    if all(tables):
+        return len(tables) == 1
+    return len({sample.dataset for sample in samples}) == 1
 
 
 def _with_fitting_ids(sample: FlowSample) -> FlowSample:
@@ -114,6 +134,11 @@ def with_transform(dataset: FlowDataset, transform: Transform) -> FlowDataset:
     return replace(
         dataset, read=partial(_read_transformed, dataset.read, transform), read_window=None, classes=()
     )
+
+
+def is_augmented(dataset: FlowDataset) -> bool:
+    """Return whether `with_transform` has given a dataset an `Augment`."""
+    return isinstance(dataset.read, partial) and any(isinstance(one, Augment) for one in dataset.read.args)
 
 
 def _read_augmented(

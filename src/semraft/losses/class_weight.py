@@ -117,7 +117,7 @@ def _weighted_means(
     sums = torch.cat([torch.where(chosen, weights * some, 0).flatten(1).sum(dim=1) for some in losses])
     divided = torch.ones_like(supervised) if normalize == "all" else supervised
     counts = torch.stack([chosen.sum(), supervised.sum(), divided.sum()])
-    per_chosen, per_supervised, per_divided = over_counts(sums.new_ones(3), counts).unbind()
+    per_chosen, per_supervised, per_divided = over_counts(sums.new_ones(3), counts, loss=sums).unbind()
     # The last factor keeps the ratio to a flow loss that is divided by all pixels.
     return sums * torch.minimum(per_chosen, per_supervised / min_frac) * (per_divided / per_supervised)
 

@@ -5,7 +5,7 @@ from typing import Literal
 from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
-from semraft.distributed import mean_over_processes
+from semraft.distributed import lockstep, mean_over_processes
 from semraft.losses import known_flow
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import SEGMENTS, Term, TermInputs
@@ -87,6 +87,7 @@ MOTION_MODEL = Term(
 )
 
 
+@lockstep()
 def motion_model_by_class(
     flow: Float[Tensor, "B 2 H W"],
     segments1: Int64[Tensor, "B H W"],

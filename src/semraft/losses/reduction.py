@@ -11,7 +11,7 @@ import torch
 from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
-from semraft.distributed import mean_over_processes, process_count
+from semraft.distributed import is_computed_by_all, mean_over_processes, process_count
 from semraft.losses import known_flow, pixel_counts
 
 Flows = Sequence[Float[Tensor, "B 2 H W"]] | Float[Tensor, "T B 2 H W"] | Float[Tensor, "B 2 H W"]
@@ -42,7 +42,7 @@ def refinement_means(pixel_loss: PixelLoss, flows: Flows) -> Float[Tensor, " T"]
     """Compute the masked mean of a per-pixel loss at each iteration.
 
     In distributed training the mean is over all processes, which exchange the pixel counts of all iterations
-    at once.
+    at once. In your own loop, a loss without gradients covers only its own process.
     """
     sums, counts = [], []
     for some in iterate_flows(flows):
@@ -87,16 +87,23 @@ def masked_mean(values: Float[Tensor, "*shape"], mask: Bool[Tensor, "*shape"]) -
 
 
 def over_counts(
-    sums: Float[Tensor, "*shape"], counts: Int64[Tensor, "*shape"] | Int64[Tensor, "1"]
+    sums: Float[Tensor, "*shape"],
+    counts: Int64[Tensor, "*shape"] | Int64[Tensor, "1"],
+    loss: Tensor | None = None,
 ) -> Float[Tensor, "*shape"]:
-    """Divide sums by their pixel counts, averaged over all processes.
+    """Divide sums by their pixel counts, averaged over all processes that compute the loss.
 
     A micro-batch divides by its fraction of the whole batch's counts. Weighted by that fraction, the results
     of all micro-batches add up to the batch's mean, as plain means over pairs do.
+
+    Args:
+        loss: The tensor that has the gradient, if the sums are only factors for it.
     """
     if micro_batch := pixel_counts.CURRENT.get():
         counts = micro_batch.exchange(counts)
         sums = sums / micro_batch.batch_frac
+    if not is_computed_by_all(sums if loss is None else loss):
+        return sums / counts.to(sums.dtype).clamp(min=1)
     return sums / mean_over_processes(counts.to(sums.dtype)).clamp(min=1 / process_count())
 
 

@@ -5,11 +5,11 @@ from typing import TypeVar
 
 from torch import Tensor, nn
 
-from semraft.config import DECODERS, Head
+from semraft.config import DECODERS, HEADS, Head
 from semraft.models.backbone import Backbone
 from semraft.models.decoder import UNetDecoder
 from semraft.models.heads import OcclusionHead, SegmentationDecoder, given_by, heads_of, make_head
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.models.occlusion_head import WarpOcclusionHead
 from semraft.sample import Prediction
 
@@ -53,13 +53,18 @@ class NetworkWithHeads(FlowNetwork):
     ) -> Network:
         """Add the given heads if they are missing, with initial weights determined by `seed`.
 
+        A new head is on the network's device. Add it before you create the optimizer.
+
         Raises:
-            ValueError: The network does not offer what a head reads.
+            ValueError: A name is unknown, or the network does not offer what a head reads.
         """
+        device = reference_tensor(self).device
         for head in heads:
+            if head not in HEADS:
+                raise ValueError(f"heads is {heads!r}: expected a list of names from {', '.join(HEADS)}")
             if head not in self.heads:
                 widths = (0, 0) if head == "warp-occlusion" else self._input_channels(head)
-                setattr(self, _attribute_of(head), make_head(head, *widths, seed, backbone))
+                setattr(self, _attribute_of(head), make_head(head, *widths, seed, backbone).to(device))
                 others = (other for other in self._added_heads if _attribute_of(other) != _attribute_of(head))
                 self._added_heads = (*others, head)
         return self

@@ -6,9 +6,10 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
+from torch.utils.data import ConcatDataset, Dataset
 
 from semraft.sample.classes import ClassList
 from semraft.sample.origin import Origin
@@ -239,7 +240,15 @@ class FlowDataset:
 
     def __getitem__(self, index: int) -> FlowSample:
         with unreadable_is_damaged(self.pairs[index]):
-            return self.read(self.pairs[index])
+            sample = self.read(self.pairs[index])
+        if not self.classes or not isinstance(sample, FlowSample):  # A user's reader may return any type.
+            return sample
+        return dataclasses.replace(sample, _class_names=tuple(entry.name for entry in self.classes))
+
+    def __add__(self, other: "FlowDataset | Dataset[FlowSample]") -> ConcatDataset[FlowSample]:
+        """Concatenate two datasets for a DataLoader, as PyTorch's datasets do."""
+        parts: list[Any] = [self, other]
+        return ConcatDataset(parts)
 
     def roles_of(self, pair: Pair) -> set[str]:
         """Return the roles of a pair's files, or of its original files if the dataset is packed."""

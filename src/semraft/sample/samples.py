@@ -101,6 +101,8 @@ class FlowSample:
     occluded_by_flow: Mask | None = None
     class_ids1: Labels | None = None
     class_ids2: Labels | None = None
+    _class_names: tuple[str, ...] = dataclasses.field(default=(), compare=False, repr=False)
+    """The names of the class ids, if the sample was taken from a dataset by its index."""
 
     def part(self, window: Window) -> "FlowSample":
         """Crop every array to a window without copying. The occlusion masks are not updated."""

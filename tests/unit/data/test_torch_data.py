@@ -46,3 +46,25 @@ def test_a_backward_flow_needs_no_mask(tmp_path):
     sample = open_yard(tmp_path)[0]
     crop = semraft.Augment((48, 80), AugmentConfig(enabled=False))
     assert crop(replace(sample, backward_flow=-sample.flow)).backward_valid.all()
+
+
+@pytest.mark.parametrize("classes", [OWN, COMMON])
+def test_a_batch_of_added_datasets_has_only_the_ids_of_one_table(classes, tmp_path):
+    both = open_yard(tmp_path / "a") + open_yard(tmp_path / "b", classes, transform=semraft.Augment(SIZE))
+    (batch,) = torch.utils.data.DataLoader(both, batch_size=9)
+    assert batch.labels1.shape == (4, *SIZE)
+    assert (batch.class_ids1 is None) == (batch.class_ids2 is None) == (classes != OWN)
+
+
+def test_a_worker_shares_its_batch_itself_so_that_a_failure_is_raised(tmp_path, monkeypatch):
+    def fail(tensor):
+        raise RuntimeError("No space left on device")
+
+    samples = list(open_yard(tmp_path))
+    assert not semraft.collate(samples).flow.is_shared()
+    monkeypatch.setattr(torch.utils.data, "get_worker_info", object)
+    batch = semraft.collate(samples)
+    assert all(tensor.is_shared() for tensor in (batch.flow, batch.valid, batch.class_ids2))
+    monkeypatch.setattr(torch.Tensor, "share_memory_", fail)
+    with pytest.raises(RuntimeError, match="--shm-size"):
+        semraft.collate(samples)
