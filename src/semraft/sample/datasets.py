@@ -13,7 +13,7 @@ from torch.utils.data import ConcatDataset, Dataset
 
 from semraft.sample.classes import ClassList
 from semraft.sample.origin import Origin
-from semraft.sample.samples import FlowSample, Window
+from semraft.sample.samples import FlowSample, Item, Window
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import DamagedFile
 
@@ -240,7 +240,9 @@ class FlowDataset:
 
     def __getitem__(self, index: int) -> FlowSample:
         with unreadable_is_damaged(self.pairs[index]):
-            sample = self.read(self.pairs[index])
+            return self._with_class_names(self.read(self.pairs[index]))
+
+    def _with_class_names(self, sample: Item) -> Item:
         if not self.classes or not isinstance(sample, FlowSample):  # A user's reader may return any type.
             return sample
         return dataclasses.replace(sample, _class_names=tuple(entry.name for entry in self.classes))
@@ -264,7 +266,8 @@ class FlowDataset:
         """
         with unreadable_is_damaged(pair):
             if self.read_window is not None:
-                return self.read_window(pair, choose)
-            sample = self.read(pair)
+                part, frame = self.read_window(pair, choose)
+                return self._with_class_names(part), frame
+            sample = self._with_class_names(self.read(pair))
         height, width = sample.valid.shape
         return sample.part(choose((height, width))), (height, width)

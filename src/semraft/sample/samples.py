@@ -102,7 +102,7 @@ class FlowSample:
     class_ids1: Labels | None = None
     class_ids2: Labels | None = None
     _class_names: tuple[str, ...] = dataclasses.field(default=(), compare=False, repr=False)
-    """The names of the class ids, if the sample was taken from a dataset by its index."""
+    """The names of the class ids, which a dataset adds so that `collate` can compare them."""
 
     def part(self, window: Window) -> "FlowSample":
         """Crop every array to a window without copying. The occlusion masks are not updated."""
