@@ -210,7 +210,7 @@ def test_the_next_steps_have_their_own_scores_and_plots(toy):
 
 def test_the_diagnosis_lists_the_check_of_the_resized_labels(toy, capsys):
     assert main.run(["diagnose", str(toy / "overfit/runs/v1-seed0"), "--checks"]) == 0
-    assert "label-resize" in capsys.readouterr().out
+    assert "label resize" in " ".join(capsys.readouterr().out.split())
 
 
 def test_the_reports_command_compares_two_versions(toy, monkeypatch):
