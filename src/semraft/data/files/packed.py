@@ -245,7 +245,7 @@ def read_packed_part(
         return _read_still(name, provides, pair, choose)
     own = PackedFile(pair.files["flow"])
     window = choose(own.frame)
-    arrays = own.read(window, pair._unread)
+    arrays: dict[str, Any] = own.read(window, pair._unread)
     for number in ("1", "2"):
         frame = PackedFile(pair.files[f"image{number}"])
         if frame.frame != own.frame:
