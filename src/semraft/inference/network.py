@@ -217,6 +217,7 @@ def _stack(arrays: Sequence[np.ndarray]) -> torch.Tensor:
     return torch.from_numpy(np.array(arrays, order="C"))
 
 
+@torch.inference_mode()
 def select_pair(prediction: Prediction, index: int) -> Prediction:
     """Return the prediction for one pair of a batch that `run_batch` has predicted."""
     part = slice(index, index + 1)
