@@ -8,15 +8,17 @@ from collections.abc import Callable, Iterator
 from copy import deepcopy
 from functools import cache, lru_cache
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 import pytest
-import torch
 from hypothesis import settings
 
-from tests import first_calls
+from tests import collection, first_calls
 from tests.progress import Progress
+
+if TYPE_CHECKING:  # The workers of xdist would wait while their controller imports torch.
+    import torch
 
 # Use the same examples in every run, so that a failure repeats on any machine. `make test-all` samples other
 # examples.
@@ -45,17 +47,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if "first_calls" in (config.getoption("jaxtyping_packages") or ""):
         first_calls.limit_checks(every_call=config.getoption("check_every_call"))
+    config.pluginmanager.register(collection)
     if config.getoption("numprocesses", None):
         config.pluginmanager.register(Progress(config))
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Leave all of tests/releases to `make test-extended`, because it unpacks and runs the old releases."""
-    releases = Path(__file__).with_name("releases")
-    for item in items:
-        if item.path.is_relative_to(releases):
-            item.add_marker("extended")
 
 
 def pytest_deselected(items: list[pytest.Item]) -> None:
@@ -96,6 +90,8 @@ def no_downloads(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 @pytest.fixture(autouse=True, scope="session")
 def no_unusable_gpu() -> Iterator[None]:
     """Hide a GPU that torch cannot use, for which `semraft train` would ask for --device cpu."""
+    import torch
+
     with pytest.MonkeyPatch.context() as patch:
         if not torch.cuda.is_available():
             patch.setenv("CUDA_VISIBLE_DEVICES", "")
@@ -181,5 +177,7 @@ def rng() -> np.random.Generator:
 
 
 @pytest.fixture
-def generator() -> torch.Generator:
+def generator() -> "torch.Generator":
+    import torch
+
     return torch.Generator().manual_seed(20230401)

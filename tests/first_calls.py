@@ -7,20 +7,21 @@ only `make test-all` does that.
 
 import inspect
 import math
-from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import is_dataclass
 from functools import cache, partial, wraps
-from typing import Any, ForwardRef, ParamSpecArgs, ParamSpecKwargs, get_args
+from types import SimpleNamespace
+from typing import Any, ForwardRef, ParamSpecArgs, ParamSpecKwargs, get_args, get_type_hints
 
 import jaxtyping
 from beartype import BeartypeConf, beartype
-from jaxtyping import jaxtyped
+from beartype.roar import BeartypeCallHintViolation
+from jaxtyping import AbstractArray, TypeCheckError, jaxtyped
 
 CHECKED_CALLS = 2
 """The number of calls per function that are checked after each `check_again`."""
 
-_calls: Counter[str] = Counter()
+_calls: dict[str, int] = {}
 
 # On Windows, NumPy has two types for a 32-bit integer, and jaxtyping knows only one of their names.
 for _kind in (jaxtyping.Int32, jaxtyping.Int, jaxtyping.Integer):
@@ -32,7 +33,8 @@ for _kind in (jaxtyping.UInt32, jaxtyping.Integer):
 def limit_checks(every_call: bool = False) -> None:
     """Replace the decorator that jaxtyping's import hook puts on semraft's functions and classes."""
     limit = math.inf if every_call else CHECKED_CALLS
-    jaxtyping.jaxtyped = lambda typechecker: partial(_in_first_calls, typechecker=typechecker, limit=limit)
+    # The hook's `typechecker` imports `tests` in each call, which is very slow while a plugin is loading.
+    jaxtyping.jaxtyped = lambda typechecker: partial(_in_first_calls, limit=limit)
 
 
 def check_again() -> None:
@@ -40,27 +42,28 @@ def check_again() -> None:
     _calls.clear()
 
 
-def _in_first_calls(function: Any, typechecker: Callable[..., Any], limit: float) -> Any:
+def _in_first_calls(function: Any, limit: float) -> Any:
     if inspect.isclass(function):
         if is_dataclass(function) and "__init__" in vars(function):
-            function.__init__ = _in_first_calls(function.__init__, typechecker, limit)
+            function.__init__ = _in_first_calls(function.__init__, limit)
         return function
     if function.__name__ == "find_spec":  # A check imports modules, which would call an import hook again.
         return function
     name = f"{function.__module__}:{function.__qualname__}"
-    if _calls[name] >= limit:  # A nested function is decorated whenever its definition runs.
+    if _calls.get(name, 0) >= limit:  # A nested function is decorated whenever its definition runs.
         return function
     # Building the checks is slow, and most functions that a process defines are never called.
-    with_checks = cache(partial(jaxtyped, function, typechecker=typechecker))
+    with_checks = cache(partial(checked, function))
     if any(map(_has_quotes, function.__annotations__.values())):
         with_checks()  # What a quoted annotation means depends on the time at which it is read.
 
     @wraps(function)
     def counted(*arguments: Any, **options: Any) -> Any:
         __tracebackhide__ = True
-        if _calls[name] >= limit or jaxtyping.config.jaxtyping_disable:
+        calls = _calls.get(name, 0)
+        if calls >= limit or jaxtyping.config.jaxtyping_disable:
             return function(*arguments, **options)
-        _calls[name] += 1
+        _calls[name] = calls + 1
         return with_checks()(*arguments, **options)
 
     return counted
@@ -71,39 +74,57 @@ def _has_quotes(hint: Any) -> bool:
 
 
 def checked(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap a function with a type check. This is the type checker for `--jaxtyping-packages`.
+    """Wrap a function with a check of its arguments and its result, which share the sizes of their axes.
 
-    jaxtyping passes two stubs for each function of semraft. The first has the annotations of the arguments,
-    and returns `Any`. The second also has the return annotation, and returns the function's result.
+    jaxtyping's own wrapper compiles two stubs for each function, and binds the arguments several times.
     """
-    return_hint = function.__annotations__.get("return", Any)
-    signature = cache(partial(inspect.signature, function))  # Most functions are never called.
+    signature = inspect.signature(function)
+    namespace = getattr(function, "__globals__", {})
+    hints = {name: _resolve(hint, namespace) for name, hint in function.__annotations__.items()}
 
-    def check_call(*arguments: Any, **options: Any) -> None:
-        if return_hint is Any:
-            _check_arguments(signature().bind(*arguments, **options))
-        else:
-            _check(function(*arguments, **options), return_hint)
+    def check(name: str, value: Any) -> None:
+        try:
+            _check(value, hints.get(name, Any))
+        except BeartypeCallHintViolation as error:
+            part = "the return value" if name == "return" else f"the parameter {name}"
+            raise TypeCheckError(f"{part} of {function.__qualname__} has a wrong type or shape") from error
+
+    @wraps(function)
+    def check_call(*arguments: Any, **options: Any) -> Any:
+        __tracebackhide__ = True
+        with jaxtyped("context"):
+            for name, given in signature.bind(*arguments, **options).arguments.items():
+                for value in _values_of(signature.parameters[name], given):
+                    check(name, value)
+            result = function(*arguments, **options)
+            check("return", result)
+        return result
 
     return check_call
 
 
-def _check_arguments(call: inspect.BoundArguments) -> None:
-    for name, given in call.arguments.items():
-        parameter = call.signature.parameters[name]
-        hint = parameter.annotation
-        if hint is parameter.empty or isinstance(hint, ParamSpecArgs | ParamSpecKwargs):
-            continue
-        values = [given]
-        if parameter.kind is parameter.VAR_POSITIONAL:
-            values = given
-        elif parameter.kind is parameter.VAR_KEYWORD:
-            values = given.values()
-        for value in values:
-            _check(value, hint)
+def _resolve(hint: Any, namespace: dict[str, Any]) -> Any:
+    """Evaluate the quoted parts of a hint. One that names something undefined allows any value."""
+    if isinstance(hint, ParamSpecArgs | ParamSpecKwargs):
+        return Any
+    if not _has_quotes(hint):
+        return hint
+    try:
+        holder = SimpleNamespace(__annotations__={"value": hint})
+        return get_type_hints(holder, namespace, include_extras=True)["value"]
+    except (NameError, AttributeError, TypeError):
+        return Any
+
+
+def _values_of(parameter: inspect.Parameter, given: Any) -> Iterable[Any]:
+    if parameter.kind is parameter.VAR_KEYWORD:
+        return given.values()
+    return given if parameter.kind is parameter.VAR_POSITIONAL else [given]
 
 
 def _check(value: Any, hint: Any) -> None:
+    if hint is Any or (type(hint) in (type, type(AbstractArray)) and isinstance(value, hint)):
+        return
     try:
         check = _shared_check(hint)
     except TypeError:  # The hint is not hashable.

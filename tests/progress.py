@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from tests.collection import QUICK
+
 EVERY_PCT = 2
 EVERY_S = 30.0
 
@@ -71,6 +73,8 @@ class Progress:
         for reason, count in left_out.most_common():
             named = f" ({', '.join(sorted(files[reason]))})" if files[reason] else ""
             terminalreporter.line(f"{count:4}  {reason}{named}")
+        if self.config.getoption("markexpr") == QUICK:
+            terminalreporter.line("      The files that hold only extended or slow tests are not counted.")
 
     def write(self, line: str) -> None:
         self.config.get_terminal_writer().line(line, red=line.startswith("FAILED"))

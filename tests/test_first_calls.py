@@ -6,7 +6,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from jaxtyping import Float, TypeCheckError, jaxtyped
+from jaxtyping import Float, TypeCheckError
 
 from semraft.ops.color import flow_to_color
 from tests import first_calls
@@ -23,7 +23,7 @@ def test_a_wrong_shape_is_refused_in_the_first_calls_of_a_test() -> None:
         flow_to_color(wrong)
 
 
-@jaxtyped(typechecker=first_calls.checked)
+@first_calls.checked
 def shorten(
     rows: Float[np.ndarray, " N"], *others: Float[np.ndarray, " N"], cut: int = 0, **scales: float
 ) -> Float[np.ndarray, " N"]:
@@ -33,9 +33,9 @@ def shorten(
 @pytest.mark.parametrize(
     ("others", "options", "named"),
     [
-        ([np.zeros(4)], {}, "parameters"),
-        ([], {"cut": 0.5}, "parameters"),
-        ([], {"scale": "2"}, "parameters"),
+        ([np.zeros(4)], {}, "parameter others"),
+        ([], {"cut": 0.5}, "parameter cut"),
+        ([], {"scale": "2"}, "parameter scales"),
         ([], {"cut": 1}, "return value"),
     ],
 )

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import numba
 import pytest
-from jaxtyping import jaxtyped
 from numba.core import caching
 
 from semraft.ops.kernels import compiled
@@ -68,7 +67,7 @@ def _divide(one, other):
 
 def test_kernels_compile_under_type_checks_and_only_checked_ones_raise(monkeypatch, tmp_path):
     monkeypatch.setattr(numba.config, "CACHE_DIR", str(tmp_path))
-    wrapped = jaxtyped(typechecker=checked)(_divide)
+    wrapped = checked(_divide)
     assert compiled.kernel(wrapped)(1.0, 0.0) == math.inf
     with pytest.raises(ZeroDivisionError):
         compiled.checked_kernel(wrapped)(1, 0)  # Another signature, because the cache ignores the options.
