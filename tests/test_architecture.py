@@ -209,6 +209,7 @@ def test_the_library_addresses_its_caller_through_notices() -> None:
             assert not re.search("stderr|warn", ast.unparse(node)), name
 
 
+@pytest.mark.extended
 def test_no_code_reads_variable_names_or_intercepts_every_attribute() -> None:
     hidden = re.compile(r"\b(locals|vars)\(\)|\b(f_locals|co_varnames|co_names)\b|def __getattribute__")
     found = [module for module, file in MODULES.items() if hidden.search(file.read_text("utf-8"))]

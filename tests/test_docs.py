@@ -219,6 +219,7 @@ difference (uint8[1, H, W, 3] image1, uint8[1, H, W, 3] image2) => (float[1, H, 
 """A network with the interface of `semraft export`, whose flow is the change in red and green."""
 
 
+@pytest.mark.extended
 def test_the_example_for_onnxruntime(tmp_path: Path) -> None:
     import onnx.parser
     import onnxruntime
@@ -262,6 +263,7 @@ def parsed_only(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(study_commands, "_run", lambda *_: {})
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("parsed_only")
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_commands_of_a_page_are_understood(page: Path) -> None:

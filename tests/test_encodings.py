@@ -4,6 +4,8 @@ import ast
 import re
 from pathlib import Path
 
+import pytest
+
 import semraft
 
 SOURCE = Path(semraft.__file__).parent
@@ -29,6 +31,7 @@ def uses_default_encoding(call: ast.Call) -> bool:
     return owner == "subprocess" and "text" in keywords
 
 
+@pytest.mark.extended
 def test_text_is_read_and_written_in_a_stated_encoding() -> None:
     found = [
         f"{file.relative_to(SOURCE)}:{node.lineno}"

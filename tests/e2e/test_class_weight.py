@@ -39,6 +39,7 @@ def train(tmp_path, rng):
     return train
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("classes", "expected_px"), [("", 150), (",classes=bus", 100), (",classes=left-wing:2+bus", 350)]
 )
@@ -49,6 +50,7 @@ def test_the_loss_averages_the_named_classes(train, tmp_path, classes, expected_
     assert value == pytest.approx(expected_px, abs=5)
 
 
+@pytest.mark.extended
 def test_a_native_class_can_be_named_if_all_classes_have_common_ones(train, tmp_path):
     commons = ("road", "large_vehicle", "large_vehicle", "sky")
     assert train("class-weight:0.2,classes=truck", commons=commons) == 0

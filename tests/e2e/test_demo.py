@@ -168,6 +168,7 @@ def test_a_demo_that_is_stopped_while_its_helper_renders_leaves_nothing_behind(
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.extended
 def test_the_true_flow_of_the_drive_matches_its_video(tmp_path):
     size = (96, 192)
     data_commands.synthesize(tmp_path / "drive.mp4", "video", size=size, seed=3, frames=3)

@@ -210,6 +210,7 @@ def test_the_decoders_objects_follow_the_common_classes(root):
         DecoderSource(color_network(classes=named("background cone")), settings)
 
 
+@pytest.mark.extended
 def test_the_terms_of_the_flow_do_not_need_common_classes(root, tmp_path):
     semraft.write_flow(root / "0.flo", np.ones((64, 96, 2), np.float32))
     table = "image1,image2,labels1,labels2,flow\n0.png,1.png,mask0.png,mask1.png,0.flo"

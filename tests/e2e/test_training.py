@@ -148,6 +148,7 @@ def test_killed_at_any_step_it_ends_with_the_same_weights(
     assert pulses[0] == pulses[1]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("processes", [1, pytest.param(2, marks=pytest.mark.slow)])
 def test_a_zero_time_limit_takes_one_step_in_every_process(processes: int, tmp_path: Path) -> None:
     run, start = tmp_path / "run", semraft if processes == 1 else on_two_processes
@@ -268,6 +269,7 @@ def test_invalid_arguments_give_a_clear_error(
     assert says in printed.err
 
 
+@pytest.mark.extended
 def test_a_wrong_call_ends_the_process_without_a_traceback() -> None:
     done = in_a_process_of_its_own("train", "--resume", "nowhere", check=False)
     assert (done.returncode, done.stdout) == (2, "")
@@ -276,6 +278,7 @@ def test_a_wrong_call_ends_the_process_without_a_traceback() -> None:
     assert "nowhere is not a run" in line
 
 
+@pytest.mark.extended
 def test_a_reader_that_has_had_enough_ends_it_quietly() -> None:
     """This imitates `semraft recipes | head -1`."""
     command = [sys.executable, "-m", "semraft", "recipes"]

@@ -24,6 +24,8 @@ from semraft.system.quoting import split_command
 from semraft.training.loop import train
 from semraft.training.state import link_checkpoint
 
+pytestmark = pytest.mark.extended
+
 SMALL = [
     *("--data.crop", "64", "64", "--optim.batch", "1", "--num-updates", "2", "--validation-updates", "2"),
     *("--data.workers", "0", "--device", "cpu", "--precision", "float32", "--saved-pairs", "0"),
@@ -118,7 +120,6 @@ def frames(tmp_path_factory):
     return root
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("recipe", ["files-frames", "files-unsupervised"])
 def test_frames_without_ground_truth_train(frames, tmp_path, recipe):
     run = tmp_path / "run"
@@ -135,7 +136,6 @@ def test_frames_without_ground_truth_train(frames, tmp_path, recipe):
     assert list((tmp_path / "flow").glob("*.flo"))
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("recipe", ["files-base", "files-semantic"])
 def test_supervised_recipes_name_the_unsupervised_ones(frames, tmp_path, recipe):
     options = ["--data.root", frames, *LABELS, "--model.arch", "tiny", "--optim.steps", 9]

@@ -25,6 +25,7 @@ def outline(page: Page) -> dict[str, list[object]]:
     }
 
 
+@pytest.mark.extended
 def test_report_outline(tmp_path: Path, request: pytest.FixtureRequest) -> None:
     runs = [
         make_run(tmp_path / f"{recipe}-seed{seed}", recipe, seed, epe)

@@ -58,6 +58,7 @@ def quarters(picture: torch.Tensor) -> list[float]:
     return [round(mean, 2) for mean in means.flatten().tolist()]
 
 
+@pytest.mark.extended
 def test_the_first_steps_of_training(request: pytest.FixtureRequest) -> None:
     """In float64, processors differ by 1e-16 per step, and 12 steps amplify that less than 1e5 times.
 
@@ -146,6 +147,7 @@ def exact_sample(pair: Pair) -> FlowSample:
     )
 
 
+@pytest.mark.extended
 def test_help_is_quick() -> None:
     code = "import sys; import semraft.cli.main as cli; cli.run(['--help']); print(*sys.modules)"
     done = subprocess.run(

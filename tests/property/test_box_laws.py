@@ -153,6 +153,7 @@ def assert_same(found, rows, kept):
     assert found.classes == (tuple(names) if {"c", "n"} & set(kept) else None)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("form", FORMS)
 def test_files(form, tmp_path):
     write, kept = FORMS[form]
@@ -187,6 +188,7 @@ COLUMN_SETS = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("titles", COLUMN_SETS)
 @settings(max_examples=10, deadline=None, derandomize=True)
 @given(form=test_table_laws.FORMS, key=st.sampled_from(["frame", "filename", "photo"]))

@@ -81,6 +81,7 @@ def test_no_command_loses_a_file(seed):
         assert [path for path in before if after.get(path) != before[path]] == []
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kept", ["best.pt", "last.pt", "step-000001.pt", ""])
 def test_a_run_stays_finished_without_its_checkpoints_and_its_data(kept):
     for path in (RUN / "checkpoints").iterdir():
@@ -93,12 +94,14 @@ def test_a_run_stays_finished_without_its_checkpoints_and_its_data(kept):
     assert contents() == before
 
 
+@pytest.mark.extended
 def test_a_missing_last_checkpoint_names_the_best_one():
     (RUN / "checkpoints/last.pt").unlink()
     with pytest.raises(ValueError, match=r"best\.pt"):
         semraft.load(RUN)
 
 
+@pytest.mark.extended
 def test_a_run_that_could_not_save_its_last_checkpoint_is_unfinished(monkeypatch):
     shutil.rmtree(RUN)
     options = ("--only", "base", "--validate-every", "2")
@@ -109,6 +112,7 @@ def test_a_run_that_could_not_save_its_last_checkpoint_is_unfinished(monkeypatch
     assert (RUN / "checkpoints/last.pt").exists()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("name", "code"), [("checkpoints/epoch=3.ckpt", 0), ("events.out.tfevents.1", 2)])
 def test_a_new_run_keeps_the_files_of_another_program(name, code):
     Path("other/checkpoints").mkdir(parents=True)

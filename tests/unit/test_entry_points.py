@@ -135,6 +135,7 @@ def test_a_second_viewer_is_refused_the_same_port(tmp_path: Path) -> None:
         make_server(tmp_path, server.server_address[1])
 
 
+@pytest.mark.extended
 def test_view_rewrites_the_report(tmp_path: Path) -> None:
     run = make_run(tmp_path / "run")
     pages = Pages(run)

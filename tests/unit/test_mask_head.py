@@ -13,6 +13,8 @@ from torch.nn import functional as F
 from semraft.models.update import MaskHead
 from semraft.sample import IGNORE_LABEL
 
+pytestmark = pytest.mark.extended
+
 
 def make_crop(generator, roughness_px=5.0):
     cells = 100 + roughness_px * torch.randn(1, 2, 7, 10, generator=generator)
@@ -38,7 +40,6 @@ def both_gradients(batch, objective):
     return [parameter.grad for parameter in head.parameters()], expected
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("objective", sorted({run.objective for run in RUNS.values()}), ids=str)
 def test_the_kernels_give_the_gradient_of_the_loss(objective, generator):
     """A difference near zero may get the other sign, which changes one of about 10,000 equal parts."""
@@ -47,7 +48,6 @@ def test_the_kernels_give_the_gradient_of_the_loss(objective, generator):
         assert (found - expected).norm() < 0.03 * expected.norm()
 
 
-@pytest.mark.extended
 def test_the_kernels_push_the_logits_up_only_in_float16(generator):
     batch = [make_crop(generator, roughness_px=0.02) for _ in range(2)]
     found, expected = (gradients[-1].sum().item() for gradients in both_gradients(batch, Objective()))
@@ -56,7 +56,6 @@ def test_the_kernels_push_the_logits_up_only_in_float16(generator):
     assert exact[-1].sum().abs() < -found / 100
 
 
-@pytest.mark.extended
 def test_a_run_resumes_exactly_with_any_number_of_threads(tmp_path, monkeypatch, generator):
     crops = [make_crop(generator) for _ in range(10)]
     monkeypatch.setattr(training, "load_crops", lambda *_: crops)

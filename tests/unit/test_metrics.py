@@ -122,6 +122,7 @@ def constant_error(error_px: float, dtype: type = np.float32) -> dict[str, float
     return evaluate_flow(flow, truth, np.ones((3, 5), dtype=bool))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("stratum", BELONGS)
 def test_every_stratum_equals_a_loop_over_pixels(rng: np.random.Generator, stratum: str) -> None:
     pairs = [make_pair(rng), make_pair(rng, 17, 40), make_pair(rng, 9, 13)]

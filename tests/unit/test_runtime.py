@@ -129,6 +129,7 @@ def test_a_device_that_computes_something_else_is_left(have: Have, monkeypatch: 
         runtime.choose_device("auto")
 
 
+@pytest.mark.extended
 def test_what_a_device_computes_is_compared_with_the_cpu(monkeypatch: pytest.MonkeyPatch) -> None:
     assert runtime.misfit(CPU) == ""
     assert runtime.misfit(torch.device("meta"))

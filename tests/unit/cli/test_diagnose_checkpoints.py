@@ -87,6 +87,7 @@ def diagnose(capsys, *paths):
     return json.loads(capsys.readouterr().out)
 
 
+@pytest.mark.extended
 def test_a_folder_shows_a_runaway_in_the_order_of_its_steps(capsys):
     for step, shift in {5000: 0.5, 20000: 12, 100000: 37}.items():
         save(f"out/checkpoints/{step}_v1.pth", shift=shift, lead=2)
@@ -97,6 +98,7 @@ def test_a_folder_shows_a_runaway_in_the_order_of_its_steps(capsys):
     assert [row["findings"] for row in rows] == [[], ["rising-logits"], ["rising-logits"], []]
 
 
+@pytest.mark.extended
 def test_runs_and_files_are_diagnosed_by_their_kind(capsys):
     write_run(Path("runs/good"), pulses=pulse())
     write_run(Path("runs/bad"), pulses=pulse({"rate_ratio": 30.0}))
@@ -112,6 +114,7 @@ def test_runs_and_files_are_diagnosed_by_their_kind(capsys):
         assert [Path(row["checkpoint"]).name for row in found["checkpoints"]] == ["model.safetensors"]
 
 
+@pytest.mark.extended
 def test_a_further_head_is_left_out_and_another_network_is_refused(capsys):
     state = torch.load(save("a.pt", lead=20))["model"]
     head = {f"seg_head.{layer}.weight": torch.zeros(2) for layer in range(4)}

@@ -320,6 +320,7 @@ def test_the_eraser_leaves_frame_1_alone_and_hides_what_moves_there() -> None:
     np.testing.assert_array_equal(result.occluded1, hidden)
 
 
+@pytest.mark.extended
 def test_erased_boxes_have_the_protocols_size_and_number() -> None:
     """Half of the pairs get one or two boxes of 50 to 100 px."""
     sample = still_sample(400, 600)

@@ -311,6 +311,7 @@ def test_workers_survive_a_parent_that_has_used_opencv_threads() -> None:
     assert len(list(training_batches([make_dataset()], [1.0], config, 42, OPTIM))) == 5
 
 
+@pytest.mark.extended
 def test_workers_leave_the_garbage_of_their_parent_alone(tmp_path: Path) -> None:
     """The destructor of a video decoder would wait forever for threads that the fork did not copy."""
 
@@ -361,6 +362,7 @@ def test_a_damaged_pair_stops_the_run_by_name(workers: int) -> None:
     assert str(caught.value) == native("/data/one/002.flo: is truncated")
 
 
+@pytest.mark.extended
 def test_a_damaged_pair_is_skipped_and_named() -> None:
     config = dataclasses.replace(CONFIG, damaged="skip")
     damaged = [make_dataset(damaged=(2, 5))]
@@ -405,6 +407,7 @@ def test_a_file_that_cannot_be_opened_is_damaged(number: int) -> None:
         raise OSError(errno.EMFILE, "Too many open files")
 
 
+@pytest.mark.extended
 def test_the_death_of_a_worker_is_an_error_of_the_next_batch() -> None:
     child_ended = signal.SIGINT if IS_WINDOWS else signal.SIGCHLD  # Windows has no SIGCHLD.
     before = signal.getsignal(child_ended)

@@ -149,6 +149,7 @@ def test_a_module_that_trains_when_it_is_imported_gets_no_workers(tmp_path, spaw
         assert_same(one, other)
 
 
+@pytest.mark.extended
 @needs_signals
 def test_workers_survive_a_stop_signal() -> None:
     """A terminal, torchrun and SLURM all send their signal to the loader workers as well."""

@@ -137,6 +137,7 @@ LAYOUTS: dict[Callable[[Path, list[Sequence]], None], Expected] = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("layout", LAYOUTS, ids=lambda layout: layout.__name__)
 def test_a_layout_is_found(
     layout: Callable[[Path, list[Sequence]], None], tmp_path: Path, drives: list[Sequence]
@@ -191,6 +192,7 @@ def test_three_frames_leave_a_pair_to_train_on(tmp_path: Path, drives: list[Sequ
     assert [row["split"] for row in describe(tmp_path).rows] == ["train", "train"]
 
 
+@pytest.mark.extended
 def test_nothing_is_overwritten(
     tmp_path: Path, drives: list[Sequence], capsys: pytest.CaptureFixture[str]
 ) -> None:

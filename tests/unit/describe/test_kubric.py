@@ -10,6 +10,7 @@ from semraft.sample import DamagedFile
 from tests.unit.data.yard import SIZE, open_yard
 
 
+@pytest.mark.extended
 def test_the_format_is_named_instead_of_training_without_flow(tmp_path, capsys):
     image = open_yard(tmp_path / "source")[0].image1
     scene = tmp_path / "scene"

@@ -35,6 +35,7 @@ def save_video(root, val=()):
         write(root / "ImageSets/Segmentation/val.txt", *map(str, val))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("has_names", [False, True])
 @pytest.mark.parametrize(
     ("val", "has_pairs"), [({2, 7}, False), ({0}, False), ({4, 5}, True), ({7, 8, 9}, True)]
@@ -108,6 +109,7 @@ def test_a_held_out_list_takes_the_frames_of_its_pairs_out_of_training(tmp_path)
     assert [pair.id for pair in training_data(config)[0][0].pairs] == ["0", "4"]
 
 
+@pytest.mark.extended
 def test_photographs_are_held_out_evenly_and_a_class_of_one_split_is_named(tmp_path, capsys):
     write(tmp_path / "class_names.txt", "background", "car", "road", "cone", "deer", "unused")
     for number in range(20):

@@ -63,6 +63,7 @@ def scored(
     )
 
 
+@pytest.mark.extended
 def test_every_pair_left_out_is_named(broken: Path, tmp_path: Path) -> None:
     evaluations = scored(broken, "skip")
     write_json(str(tmp_path / "out.json"), evaluations)
@@ -89,6 +90,7 @@ def test_a_missing_second_frame_is_skipped(broken: Path) -> None:
     assert [problem.kind for problem in result.skipped] == ["missing"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("native", [True, False])
 def test_a_checkpoint_is_scored_as_its_run_validated_it(
     native: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -110,6 +112,7 @@ def test_a_checkpoint_is_scored_as_its_run_validated_it(
     assert scored(root, "refuse")["zero"].to_json()["precision"] is None
 
 
+@pytest.mark.extended
 def test_held_out_pairs_are_those_of_the_run(tmp_path: Path) -> None:
     world, runs = WorldConfig(size=(64, 72), scenes=10), {}
     for draw_seed in (0, 1):
@@ -149,6 +152,7 @@ def test_held_out_pairs_are_those_of_the_run(tmp_path: Path) -> None:
         ids(*runs.values())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("layout", ["viper", "kitti"])
 def test_one_checkpoint_has_one_error(layout: Literal["viper", "kitti"], tmp_path: Path) -> None:
     root, path = tmp_path / layout, tmp_path / "last.pt"
@@ -168,6 +172,7 @@ def test_one_checkpoint_has_one_error(layout: Literal["viper", "kitti"], tmp_pat
     assert by_hand.metrics["epe"] == pytest.approx(validated, abs=1e-5)
 
 
+@pytest.mark.extended
 def test_settings_that_differ_from_the_run_are_reported(tmp_path: Path) -> None:
     root, path = tmp_path / "viper", tmp_path / "last.pt"
     synthesize(root, "viper", train=1, val=1, size=(64, 96), seed=0, progress=False)
@@ -201,6 +206,7 @@ def test_python_has_the_options_and_the_results_of_the_command(tmp_path):
     assert found["dis"].metrics["epe"] < found["zero"].metrics["epe"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("finish", "used"), [("as-validated", "none"), ("rigid", "rigid")])
 def test_equal_weights_get_equal_scores_whatever_settings_they_store(finish, used, monkeypatch):
     monkeypatch.setattr("semraft.inference.settings.NETWORK_PIXELS", 64 * 96)
@@ -214,6 +220,7 @@ def test_equal_weights_get_equal_scores_whatever_settings_they_store(finish, use
     assert ("finish='none'" in found["run"].common_settings) == (used == "none")
 
 
+@pytest.mark.extended
 def test_predict_refine_flow_evaluate_and_submit_give_one_flow(tmp_path):
     root = tmp_path / "kitti"
     synthesize(root, "kitti", train=1, val=0, size=(96, 192), seed=0, progress=False)

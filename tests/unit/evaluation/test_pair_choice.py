@@ -51,12 +51,14 @@ def test_the_split_of_a_run_may_name_its_datasets():
         evaluate("zero", held_out="kitti=0.1")
 
 
+@pytest.mark.extended
 def test_a_run_on_both_splits_holds_out_pairs_of_both():
     dataset = merge_splits(*(semraft.open_dataset("files", "yard", split) for split in ("train", "val")))
     rows = evaluate(store_run("run", train_split="all"), held_out="0.5").per_sample
     assert {row["id"] for row in rows} == held_out(dataset, DataConfig().draw_seed)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ["small", "raft-small", "constant"])
 def test_the_path_of_a_run_is_not_read_as_a_built_in_name(name):
     run = store_run(name)

@@ -129,6 +129,7 @@ def test_evaluate_counts_the_trained_pairs_after_the_data_has_moved(
     assert not overlap(run, "sintel", sintel, held_out=str(tmp_path / "val.txt"))
 
 
+@pytest.mark.extended
 def test_evaluate_prints_and_records_the_overlap(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

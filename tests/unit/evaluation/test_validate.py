@@ -31,6 +31,7 @@ def test_the_network_gets_frame_1_first_and_red_first(rng: np.random.Generator, 
     assert [image.mean((0, 2, 3)).tolist() for image in seen] == colors.tolist()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("updates", "finish"), [(3, "none"), (8, "fused")])
 def test_a_network_is_scored_as_its_flows_are(
     rng: np.random.Generator, updates: int, finish: inference.Finish

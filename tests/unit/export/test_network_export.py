@@ -273,6 +273,7 @@ def test_a_graph_whose_head_differs_replaces_no_file(tmp_path: Path, monkeypatch
     assert out.read_bytes() == b"earlier"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "arguments",
     ["a.pt2 --format onnx", "a.pt2 --opset 18", "a.onnx --opset 17", "a.pt2 --heads", "a.pt2 --size 100 128"],

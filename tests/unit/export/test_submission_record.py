@@ -40,6 +40,7 @@ def submit(tmp_path):
     return write
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("edited", ["mine.py", "submitted_shift.py"])
 def test_the_flow_of_older_code_is_not_handed_in(submit, tmp_path, monkeypatch, capsys, edited):
     monkeypatch.chdir(tmp_path)
@@ -88,6 +89,7 @@ def test_only_a_frame_without_flow_may_be_replaced(submit, tmp_path):
     assert contents(tmp_path) == before
 
 
+@pytest.mark.extended
 def test_a_record_of_an_earlier_release_resumes(submit, tmp_path):
     network = semraft.raft_tiny()
     call = ["sintel", str((tmp_path / "data").resolve()), digest_of(network.state_dict()), 1, "as-validated"]

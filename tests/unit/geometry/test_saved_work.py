@@ -19,6 +19,7 @@ from semraft.video.sequence.pairs import pinhole, steps
 from tests.unit.video.sequence.drives import SIZE, drive_pairs, turning_pairs
 
 
+@pytest.mark.extended
 def test_only_a_shared_image_keeps_what_is_derived_from_it_and_only_while_it_lives():
     image = np.zeros((8, 12, 3), np.uint8)
     assert to_gray(image).max() == 0
@@ -34,6 +35,7 @@ def test_only_a_shared_image_keeps_what_is_derived_from_it_and_only_while_it_liv
     assert [one() for one in gone] == [None, None]
 
 
+@pytest.mark.extended
 def test_a_stream_computes_the_features_of_each_frame_once_with_the_same_result(monkeypatch):
     calls, normalize = [], matching.normalize_contrast
     monkeypatch.setattr(matching, "normalize_contrast", lambda *given: calls.append(1) or normalize(*given))
@@ -110,6 +112,7 @@ def test_a_user_may_draw_on_the_frame_of_a_detector_and_change_the_camera_of_a_r
     np.testing.assert_array_equal(edited.flow, plain.flow)
 
 
+@pytest.mark.extended
 def test_the_mask_stays_fixed_if_the_only_label_is_too_small_to_be_used(monkeypatch):
     monkeypatch.setattr(steps, "useful_labels", lambda *_: None)
     mask = np.indices(SIZE).sum(axis=0) > 220

@@ -175,6 +175,7 @@ def test_a_start_keeps_its_unit_if_the_images_are_reduced(
     np.testing.assert_allclose(found, cv2.resize(expected, (192, 128)), atol=1e-2)
 
 
+@pytest.mark.extended
 def test_a_coarse_start_is_the_flow_of_the_frames_at_half_of_their_size(
     model: torch.nn.Module, rng: np.random.Generator
 ) -> None:
@@ -191,6 +192,7 @@ def test_a_coarse_start_is_the_flow_of_the_frames_at_half_of_their_size(
         np.testing.assert_allclose(flow, api.estimate(model, *pair, 7, start=start).flows[-1], atol=1e-3)
 
 
+@pytest.mark.extended
 def test_the_last_flow_is_fused_where_that_is_asked_for(
     model: torch.nn.Module, rng: np.random.Generator
 ) -> None:

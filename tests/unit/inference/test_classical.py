@@ -11,6 +11,7 @@ from semraft.inference import classical
 from semraft.metrics import evaluate_flow
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("index", [1, 4])
 def test_a_wrong_part_is_replaced_and_the_rest_is_kept(index: int) -> None:
     sample = scene(0, index, (192, 384))
@@ -42,6 +43,7 @@ def test_a_plane_is_continued_where_it_leaves_the_frame(monkeypatch: pytest.Monk
     assert mended < 0.5 * left
 
 
+@pytest.mark.extended
 def test_the_choice_along_a_row_is_the_best_there_is() -> None:
     rng = np.random.default_rng(1)
     for _ in range(5):

@@ -52,6 +52,7 @@ def test_black_bars_have_no_class():
     np.testing.assert_array_equal(semraft.segment(color_network(), PALETTE[labels]), labels)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("options", [{"finish": "none"}, {}, {"fast": True, "objects": "decoder"}])
 def test_a_pair_has_the_same_classes_with_every_finish(options, monkeypatch):
     monkeypatch.setattr(settings, "NETWORK_PIXELS", 64 * 96)

@@ -46,6 +46,7 @@ def reference(flow: Sequence[float], term: Sequence[float], config: LossConfig) 
     return kept
 
 
+@pytest.mark.extended
 @settings(deadline=None)
 @given(VECTORS, VECTORS, st.sampled_from(["sum", "gate", "project"]), st.sampled_from([0.0, 0.3, 2.0]))
 def test_laws(flow: np.ndarray, term: np.ndarray, combining: Combining, cap: float) -> None:

@@ -53,6 +53,7 @@ def test_segmentation_equals_the_loop(rng: np.random.Generator) -> None:
     )
 
 
+@pytest.mark.extended
 def test_temporal_consistency_equals_the_loop(rng: np.random.Generator) -> None:
     case = make(rng)
     scores = logits(rng), logits(rng)

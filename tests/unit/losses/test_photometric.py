@@ -98,6 +98,7 @@ def test_compiled_is_the_same(rng: np.random.Generator, monkeypatch: pytest.Monk
         torch.testing.assert_close(compiled, plain, atol=1e-6, rtol=1e-5)
 
 
+@pytest.mark.extended
 def test_the_census_difference_has_a_gradient_for_both_images(generator):
     grey1, grey2 = (torch.rand(*shape, 4, 5, generator=generator).double() for shape in ((2,), (2, 2)))
     assert torch.autograd.gradcheck(census_difference, (grey1.requires_grad_(), grey2.requires_grad_()))

@@ -181,6 +181,7 @@ def test_the_gradient_of_a_log_variance_is_that_of_the_formula() -> None:
     assert learnt.log_variances["smoothness"].grad is None
 
 
+@pytest.mark.extended
 def test_a_learned_weight_converges_to_its_optimum() -> None:
     """The optimum is exp(-s) = 1 / (2 L)."""
     learnt = TermWeights.initial(LEARNT.loss)

@@ -42,6 +42,7 @@ def labels(height: int = 66, width: int = 93) -> tuple[Tensor, Tensor]:
     return first, second
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("conditioning", "heads"), [("truth", ()), ("decoder", ("decoder",))])
 def test_at_first_it_changes_nothing(conditioning: Conditioning, heads: tuple[Head, ...]) -> None:
     plain, conditioned = tiny("none", *heads), tiny(conditioning, *heads)
@@ -56,6 +57,7 @@ def test_at_first_it_changes_nothing(conditioning: Conditioning, heads: tuple[He
     assert all(torch.equal(one, other) for one, other in zip(expected.flows, found.flows, strict=True))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("conditioning", "heads"), [("truth", ()), ("decoder", ("decoder",))])
 def test_it_learns_from_the_flow(conditioning: Conditioning, heads: tuple[Head, ...]) -> None:
     model = tiny(conditioning, *heads)
@@ -70,6 +72,7 @@ def test_it_learns_from_the_flow(conditioning: Conditioning, heads: tuple[Head, 
     assert all(parameter.grad is None for parameter in (model.decoder.parameters() if heads else ()))
 
 
+@pytest.mark.extended
 def test_which_labels_are_read() -> None:
     model, (first, second) = learnt(tiny("truth")), labels()
     with torch.no_grad():
@@ -117,6 +120,7 @@ def test_no_flow_without_the_labels_it_needs() -> None:
         ModelConfig(conditioning="decoder", heads=("occlusion",))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("conditioning", "heads"), [("truth", ()), ("decoder", ("occlusion", "decoder"))])
 @pytest.mark.usefixtures("as_command")
 def test_weights_tell_their_conditioning(

@@ -50,6 +50,7 @@ def test_the_fast_paths_belong_to_the_present_equations():
     assert found == equations.DIGESTS, "change the fast path in models/fast too, and then its digest"
 
 
+@pytest.mark.extended
 @NETWORKS
 @MODES
 def test_the_equations_equal_the_fast_paths(arch, trains):

@@ -44,6 +44,7 @@ def test_the_outputs_of_the_heads(
     assert (there.segmentation1 - there.segmentation2).abs().max() > 1e-3
 
 
+@pytest.mark.extended
 def test_the_network_is_the_same_without_heads(generator: torch.Generator) -> None:
     base, variant = tiny(), tiny(*BOTH)
     shared = [(name, value) for name, value in variant.state_dict().items() if not is_of_head(name)]
@@ -76,6 +77,7 @@ def test_occlusion_is_upsampled_as_flow_is_without_the_factor(generator: torch.G
     torch.testing.assert_close(occlusion[:, 8:56, 8:80], torch.ones(2, 48, 72), rtol=1e-5, atol=1e-5)
 
 
+@pytest.mark.extended
 def test_the_inputs_of_the_heads(generator: torch.Generator) -> None:
     model = tiny(*BOTH)
     prediction = model(*images(generator), 2)
@@ -115,6 +117,7 @@ def test_half_a_head_is_refused() -> None:
         load_state({"semraft": 1, "arch": "tiny", "model": state})
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("as_command")
 def test_weights_with_and_without_heads(tmp_path: Path) -> None:
     for heads in ((), BOTH):

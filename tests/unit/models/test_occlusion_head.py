@@ -50,6 +50,7 @@ def test_a_diverged_flow_does_not_affect_the_other_pair(head, batch):
     assert head(batch.image1, batch.image2, batch.flow)[1].isfinite().all()
 
 
+@pytest.mark.extended
 def test_the_head_learns_which_surface_is_covered(head, batch):
     image1, image2, flow, occluded, valid = (
         tensor[..., 12:36, 44:76]

@@ -123,6 +123,7 @@ def with_scaled_weights(arch, trains):
     return results(scaled(arch, by_weights), trains)
 
 
+@pytest.mark.extended
 @NETWORKS
 @MODES
 @pytest.mark.parametrize(
@@ -132,6 +133,7 @@ def test_every_way_to_scale_the_layers_equals_scaled_weights(arch, trains, chang
     assert_same(results(scaled(arch, change), trains), with_scaled_weights(arch, trains))
 
 
+@pytest.mark.extended
 @NETWORKS
 @pytest.mark.parametrize("is_global", [False, True], ids=["own", "global"])
 @pytest.mark.parametrize(
@@ -161,6 +163,7 @@ def test_every_kind_of_hook_fires_on_every_layer(arch, kind, trains, is_global, 
     assert_same(found, with_scaled_weights(arch, trains))
 
 
+@pytest.mark.extended
 @NETWORKS
 def test_a_hook_among_plain_layers_fires_and_its_output_is_not_overwritten(arch):
     model = scaled(arch, by_weights)
@@ -240,12 +243,14 @@ def test_other_norms_and_settings_take_effect(norm, settings, trains, generator)
     torch.testing.assert_close(block.state_dict(), twin.state_dict())
 
 
+@pytest.mark.extended
 def test_a_pruned_network_takes_several_steps_and_can_be_copied():
     model = scaled("tiny", by_pruning)
     assert_same(results(model, True), results(model, True))
     assert_same(results(network.copy_network(model), False), results(model, False))
 
 
+@pytest.mark.extended
 def test_recomputation_repeats_an_inserted_dropout():
     model = build("tiny")
     model.feature_encoder.stages.append(nn.Dropout())

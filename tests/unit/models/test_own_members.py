@@ -28,6 +28,7 @@ def streamed(model, frames):
     return result.flow
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "name", ["refine", "encode", "architecture", "flow_loss", "class_names", "class_list"]
 )

@@ -107,6 +107,7 @@ def test_wrong_calls_say_what_is_wrong(
         check_inputs(*images, arguments.get("num_updates", 12), arguments.get("flow_init"))
 
 
+@pytest.mark.extended
 @ALL_ARCHS
 def test_keeping_the_last_is_the_last(arch: str) -> None:
     torch.manual_seed(0)
@@ -190,6 +191,7 @@ def test_autocast_keeps_flow_in_float32(arch: str) -> None:
     assert not torch.equal(prediction.flow, prediction.flow.bfloat16().float())
 
 
+@pytest.mark.extended
 def test_autocast_gradients_are_float32_and_finite() -> None:
     torch.manual_seed(0)
     model = raft_tiny().train()
@@ -201,6 +203,7 @@ def test_autocast_gradients_are_float32_and_finite() -> None:
         assert parameter.grad.isfinite().all()
 
 
+@pytest.mark.extended
 def test_frozen_batch_norm_stays_frozen() -> None:
     torch.manual_seed(0)
     model = raft_large().freeze_batch_norm()
@@ -242,6 +245,7 @@ def test_cell_positions_are_x_then_y() -> None:
     assert cells[0, :, 1, 0].tolist() == [0, 1]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("arch", "kind"),
     combinations_of(
@@ -291,6 +295,7 @@ def test_recomputation_gives_the_same_gradients_in_other_types(arch: str, dtype:
         assert all(torch.equal(first, second) for first, second in zip(statistics[0], moved, strict=True))
 
 
+@pytest.mark.extended
 def test_computing_again_keeps_less() -> None:
     def kept_mb(mode: Recompute) -> float:
         model = raft_large().train()

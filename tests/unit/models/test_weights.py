@@ -160,6 +160,7 @@ def test_a_refusal_is_not_its_own_cause() -> None:
     assert refusal.value.__cause__ is None
 
 
+@pytest.mark.extended
 def test_files(tmp_path: Path) -> None:
     state = make_state("small")
     public = {"module." + name: value for name, value in revert(state, "princeton", "small").items()}

@@ -18,6 +18,7 @@ def slow_sum(flow: torch.Tensor, flow_gt: torch.Tensor, valid: torch.Tensor) -> 
     return math.fsum(endpoint_error(*(array.numpy() for array in arrays)).sum() for arrays in samples)
 
 
+@pytest.mark.extended
 @given(st.integers(0, 2**32 - 1), st.sampled_from([0.01, 1.0, 300.0]), st.sampled_from([0.0, 1.0, 500.0]))
 @settings(max_examples=25, deadline=None)
 def test_sums_are_those_of_the_definition(seed: int, error_px: float, length_px: float) -> None:

@@ -30,6 +30,7 @@ def test_a_plugin_that_returns_raft_keeps_every_term():
             assert configure(recipe, "--model.arch pretrained-plain").loss.terms == ()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ["viper-v1", "world-base", "sintel", "kitti"])
 @pytest.mark.parametrize("loss", ["", "--loss.flow l1"])
 def test_a_run_of_sea_raft_with_rafts_weights_is_the_recipe_again(name, loss):

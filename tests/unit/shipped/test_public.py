@@ -67,6 +67,7 @@ def mirror(content: bytes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> I
         yield state
 
 
+@pytest.mark.extended
 def test_weights_are_downloaded_once_into_the_cache_of_torch(mirror: Mirror) -> None:
     first, second = semraft.load("raft-small"), semraft.load("raft-small")
     assert mirror.requests == ["/models/raft_small_C_T_V2-01064c6d.pth"]

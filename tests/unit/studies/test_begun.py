@@ -97,6 +97,7 @@ def test_a_run_that_is_trained_outside_its_study_keeps_its_records():
     assert (job.run / "environment.json").exists()
 
 
+@pytest.mark.extended
 def test_a_start_gets_only_the_requested_seeds_and_those_with_a_run(plan):
     start = replace(STUDY, variants={"first": BASE}, base="first")
     study = replace(STUDY, variants={"base": changed(BASE, model={"weights": START})}, start=start)
@@ -121,6 +122,7 @@ def test_a_run_is_reported_although_another_command_has_stored_its_own_selection
     assert (stored["seeds"], stored["skipped"]) == ([1, 0], [])
 
 
+@pytest.mark.extended
 def test_new_runs_do_not_start_from_weights_that_have_changed(plan, capsys):
     study = with_all(model={"weights": "mine.pt"})
     Path("mine.pt").write_bytes(b"wrong")

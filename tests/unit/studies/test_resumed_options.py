@@ -16,6 +16,7 @@ from tests.unit.results.analysis.fake_runs import make_study
 from tests.unit.studies.test_runner import STUDY, engine
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("batch_norm", ["freeze", "train"])
 def test_a_study_resumes_with_micro_batches_unless_it_trains_batch_norm(tmp_path, monkeypatch, batch_norm):
     study = override(STUDY, lambda config: changed(config, model={"batch_norm": batch_norm}))

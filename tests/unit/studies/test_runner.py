@@ -48,6 +48,7 @@ def lines(job: Job) -> list[dict[str, float]]:
     return [json.loads(line) for line in (job.run / "metrics.jsonl").read_text("utf-8").splitlines()]
 
 
+@pytest.mark.extended
 def test_what_is_missing_is_run_and_what_is_done_is_not(tmp_path: Path) -> None:
     jobs = runner.prepare(STUDY, tmp_path)
     assert [job.name for job in jobs] == ["base-seed0", "other-seed0", "base-seed1", "other-seed1"]
@@ -135,6 +136,7 @@ def test_a_failed_job_is_reported_and_does_not_stop_the_others(
     assert [line["step"] for line in lines(jobs[2])] == [1, 2, 3, 4, 5, 6]
 
 
+@pytest.mark.extended
 def test_a_study_of_one_seed_twice_stops_after_the_first_steps(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -338,6 +340,7 @@ def test_the_first_seed_is_reported_before_the_rest(tmp_path: Path, monkeypatch:
     assert reported == [first, ["base-seed0", "base-seed1", "semantic-v1-seed0"]]
 
 
+@pytest.mark.extended
 def test_some_variants_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> None:
     monkeypatch.setattr(runner, "report", lambda *arguments: "")
     arguments = ["--out", str(tmp_path), "--launcher", shlex.join(FAKE), "--jobs", "2", "--optim.steps", "3"]
@@ -353,6 +356,7 @@ def test_some_variants_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ca
     assert [row["state"] for row in states(tmp_path).values()] == ["missing", "done"] * 2
 
 
+@pytest.mark.extended
 def test_an_earlier_version_of_a_built_in_study_is_continued(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(runner, "report", lambda *arguments: "")
     first, *_ = runner.prepare(replace(STUDY, name="smoke", seeds=(0,)), tmp_path, ["other"])
@@ -383,6 +387,7 @@ def test_a_variant_that_a_built_in_study_has_gained_runs_only_on_request(tmp_pat
     assert started_after([*earlier, "control"], "--only", "control") == {"base", "v1", "control"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("only", "said"), [("*", "--data.root kitti=FOLDER"), ("v2", "--only v2")])
 def test_a_wrong_call_is_refused_before_the_start_trains(
     only: str, said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
@@ -440,6 +445,7 @@ def test_a_single_finished_variant_is_reported_without_the_base(tmp_path, monkey
     assert runner.report(tmp_path, STUDY).startswith("its scores")
 
 
+@pytest.mark.extended
 def test_a_base_of_an_earlier_command_counts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runner, "write_report", lambda folders, page, details: "the page")
     own = [job for job in runner.prepare(STUDY, tmp_path) if job.variant == "base"]
@@ -462,6 +468,7 @@ def test_only_the_variants_that_ask_for_it_continue_from_the_start(tmp_path: Pat
     assert study.variants["v1"].model.weights == first_stage.model.weights == "mine.pt"
 
 
+@pytest.mark.extended
 def test_a_start_that_no_selected_variant_uses_is_not_trained(tmp_path, monkeypatch):
     variants = set()
 

@@ -138,6 +138,7 @@ def test_batch_norm_learns_nothing_and_all_else_does() -> None:
         torch.testing.assert_close(one, other, rtol=1e-3, atol=1e-4 * float(one.abs().max()) + 1e-8)
 
 
+@pytest.mark.extended
 def test_passes_run_in_the_precision_of_the_step() -> None:
     torch.manual_seed(0)
     model, batch = raft_tiny().train(), ramps()

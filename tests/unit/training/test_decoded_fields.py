@@ -62,6 +62,7 @@ def test_no_term_depends_on_a_field_that_is_left_out() -> None:
         assert totals[0] == totals[1], term
 
 
+@pytest.mark.extended
 def test_a_run_with_v1_never_decodes_instance_maps(tmp_path: Path) -> None:
     synthesize(tmp_path / "viper", "viper", train=1, val=1, size=(64, 96), seed=0)
     maps = list(tmp_path.glob("viper/*/inst/*/*.png"))

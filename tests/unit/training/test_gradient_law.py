@@ -35,6 +35,7 @@ def outputs_of(prediction):
     return {name: output for name, output in outputs.items() if output is not None}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("arch", "heads", "conditioning"), CASES)
 def test_every_output_and_every_layer_receives_a_gradient(arch, heads, conditioning):
     terms = tuple(parse_term(HEAD_TERMS.get(head, "segmentation:1")) for head in heads)

@@ -84,6 +84,7 @@ def test_the_decoder_learns_and_the_flow_stays_the_same(tmp_path):
     assert np.array_equal(semraft.predict(after, *pair), semraft.predict(before, *pair))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_of_earlier_release", [False, True])
 def test_a_checkpoint_with_heads_passes_on_its_kind_of_pass(is_of_earlier_release, tmp_path):
     config = resolve_config(ALONE, CPU)
@@ -120,6 +121,7 @@ def test_the_iterations_run_only_for_a_loss_that_reads_them(along, calls, monkey
     assert len(seen) == calls
 
 
+@pytest.mark.extended
 def test_micro_batches_give_the_gradient_of_the_whole_batch():
     config = changed(ALONE, optim={"clip_norm": 0.0})
     models = [take_step(changed(config, optim={"micro_batch": size}), pairs=3) for size in (0, 2)]
@@ -127,6 +129,7 @@ def test_micro_batches_give_the_gradient_of_the_whole_batch():
     assert (whole - split).norm() < 0.02 * whole.norm()
 
 
+@pytest.mark.extended
 def test_the_heads_have_their_own_learning_rate():
     """AdamW's first step changes a weight by the learning rate."""
     config = changed(ALONE, model={"freeze": ()}, optim={"head_lr": 0.01, "weight_decay": 0.0})
@@ -136,6 +139,7 @@ def test_the_heads_have_their_own_learning_rate():
         assert (after[name] - before[name]).abs().max() == pytest.approx(peak / 25, rel=0.05)
 
 
+@pytest.mark.extended
 def test_an_untrained_head_is_reported_in_training_and_when_it_is_loaded(tmp_path):
     config = with_only(changed(ALONE, model={"freeze": ()}, optim={"steps": 1}), "temporal-consistency:1")
     with pytest.warns(UserWarning, match="segmentation keeps its random weights"):

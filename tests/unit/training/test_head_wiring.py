@@ -54,6 +54,7 @@ def test_the_forward_pass_gives_each_head_its_inputs(batch):
     assert_segments_each_frame(prediction, model, batch)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("has_labels2", [True, False])
 def test_a_step_without_flow_segments_frame_2_for_a_loss_that_reads_it(has_labels2, batch):
     terms = ["segmentation:1"] if has_labels2 else ["segmentation:1", "temporal-consistency:1,along=truth"]

@@ -82,6 +82,7 @@ def test_a_resumed_run_takes_up_optimiser_schedule_scaler_and_window(
     assert json.loads((whole / "pulse.jsonl").read_text("utf-8"))["seen_samples"] == 4
 
 
+@pytest.mark.extended
 def test_other_ranks_do_not_accumulate_statistics(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     kept: list[int] = []
 
@@ -124,6 +125,7 @@ def validated_at(run: Path) -> list[int]:
     return [line["step"] for line in lines if line["split"] != "train"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("with_scaler", [False, True])
 def test_a_loss_that_is_not_finite_moves_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest, with_scaler: bool
@@ -141,6 +143,7 @@ def test_a_loss_that_is_not_finite_moves_nothing(
     assert not (tmp_path / "run" / "checkpoints" / "last.pt").exists()
 
 
+@pytest.mark.extended
 def test_the_network_is_trained_from_frame_1_to_frame_2(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -168,6 +171,7 @@ def test_the_network_is_trained_from_frame_1_to_frame_2(
         assert not torch.equal(first, second)
 
 
+@pytest.mark.extended
 def test_heads_change_nothing_that_variants_of_a_seed_share(tmp_path: Path) -> None:
     """Otherwise runs with and without heads could not be compared seed by seed."""
     records = []
@@ -197,6 +201,7 @@ def test_resuming_after_every_step_equals_an_uninterrupted_run(tmp_path: Path) -
     assert (sittings / "metrics.jsonl").read_text("utf-8") == (whole / "metrics.jsonl").read_text("utf-8")
 
 
+@pytest.mark.extended
 def test_a_run_stops_at_its_time_limit(tmp_path: Path) -> None:
     """Each step takes 20 seconds on the fake clock."""
     times_s = iter([100.0, 120.0, 140.0, 160.0, 180.0])
@@ -204,6 +209,7 @@ def test_a_run_stops_at_its_time_limit(tmp_path: Path) -> None:
         loop.train(CONFIG, tmp_path / "run", max_minutes=1.0, clock=lambda: next(times_s))
 
 
+@pytest.mark.extended
 def test_the_averaged_weights_are_validated_and_saved(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -223,6 +229,7 @@ def test_the_averaged_weights_are_validated_and_saved(
     assert any(not torch.equal(value, loaded[name]) for name, value in checkpoint["unaveraged"].items())
 
 
+@pytest.mark.extended
 def test_the_average_of_a_fine_tuning_begins_with_the_given_weights(tmp_path: Path) -> None:
     """The warm-up for random weights would give them a weight of 2 / 11 after one step, instead of 0.9."""
     start = build_model(CONFIG.model, 5).state_dict()

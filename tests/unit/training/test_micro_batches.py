@@ -90,11 +90,11 @@ def distance(found: Tensor, expected: Tensor) -> float:
     return float((found - expected).norm() / expected.norm())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("case", "sizes"),
     [
-        ("flow", (4,)),
-        *(pytest.param(case, (4,), marks=pytest.mark.extended) for case in CASES if case != "flow"),
+        *((case, (4,)) for case in CASES),
         *(pytest.param(case, (1, 2), marks=pytest.mark.slow) for case in CASES),
     ],
 )
@@ -138,6 +138,7 @@ def test_micro_batches_in_two_processes_give_the_gradient_of_the_batch(tmp_path:
             assert distance(torch.load(tmp_path / f"{case} {rank}"), whole) < ROUNDING
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("scaled")
 def test_the_monitor_sees_the_whole_batch_with_a_loss_scale() -> None:
     batch = uneven_batch(pairs=3)
@@ -162,6 +163,7 @@ def test_bfloat16_differs_only_by_its_rounding() -> None:
     assert distance(split, exact) < 1.5 * distance(whole, exact)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("term", "passes"),
     [("semantic-v1:1", [2, 1]), ("census:1", [2, 1, 2, 1]), ("smoothness:1,labels=decoder", [2, 1, 2, 1])],
@@ -218,6 +220,7 @@ TINY_RUN = ["--data.crop", "64", "64", "--data.world.size", "64", "72", "--data.
 TINY_RUN += ["--optim.steps", "1", "--num-updates", "1"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "error",
     [torch.OutOfMemoryError("CUDA out of memory"), RuntimeError("DefaultCPUAllocator: can't allocate")],
@@ -255,6 +258,7 @@ TERMS = {"largest": semraft.Term(values=own_mean), "masked": semraft.Term(values
 """
 
 
+@pytest.mark.extended
 def test_a_plugin_term_that_does_not_add_up_is_reported(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -266,6 +270,7 @@ def test_a_plugin_term_that_does_not_add_up_is_reported(
     assert "'largest'" in line
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("frozen", [("features",), ("context",), ("features", "context")])
 def test_frozen_encoders_have_no_backward_pass_and_change_no_other_gradient(frozen: tuple[str, ...]) -> None:
     config, batch = changed(BASE, num_updates=1, model={"recompute": "ends"}), uneven_batch(torch.float32, 2)

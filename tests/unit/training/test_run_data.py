@@ -138,6 +138,7 @@ def test_a_run_is_resumed_on_the_data_it_began_with(
     assert "! validation set viper-val has 1 pairs" in capsys.readouterr().err
 
 
+@pytest.mark.extended
 def test_resuming_asks_for_the_same_data(
     folders: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

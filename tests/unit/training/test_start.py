@@ -44,6 +44,7 @@ def test_the_architecture_is_read_from_the_weights(recipe: str) -> None:
     assert run_config(base, ["--seed", "1"], "train").model.arch == base.model.arch
 
 
+@pytest.mark.extended
 def test_a_run_records_the_architecture_of_its_weights(tmp_path: Path) -> None:
     assert build_model(ModelConfig(weights="small"), 0).arch == "small"
     assert ModelConfig().arch == "large"
@@ -51,6 +52,7 @@ def test_a_run_records_the_architecture_of_its_weights(tmp_path: Path) -> None:
     assert load_config(tmp_path / "config.json").model.arch == "small"
 
 
+@pytest.mark.extended
 def test_a_fine_tuning_recipe_reports_random_weights(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -118,6 +120,7 @@ def test_an_unreadable_first_batch_writes_nothing(tmp_path: Path) -> None:
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("as_command")
 def test_a_small_shared_memory_trains_without_workers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
@@ -128,6 +131,7 @@ def test_a_small_shared_memory_trains_without_workers(
     assert '"loader_workers": 0' in (run / "environment.json").read_text("utf-8")
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("as_command")
 def test_the_device_is_printed_and_the_options_of_the_arithmetic_act(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]

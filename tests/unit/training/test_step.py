@@ -7,6 +7,7 @@ from types import FrameType
 from typing import Any
 
 import numpy as np
+import pytest
 import torch
 
 import semraft
@@ -18,6 +19,7 @@ from tests.helpers import collate, make_sample
 SOURCE = Path(semraft.__file__).parent
 
 
+@pytest.mark.extended
 def test_a_step_runs_no_monitor_or_fault_code() -> None:
     config = replace(RECIPES["world-base"].config, precision="float32")
     state = initial_state(config, torch.device("cpu"))

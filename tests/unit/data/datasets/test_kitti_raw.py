@@ -208,6 +208,7 @@ def write_car_boxes(folder, car, kind="Car"):
     (folder / "tracking.txt").write_text("".join(lines))
 
 
+@pytest.mark.extended
 def test_a_moving_vehicle_gets_its_flow_from_its_boxes_and_the_images(tmp_path):
     def car(time):
         return 8 + 1.5 * time

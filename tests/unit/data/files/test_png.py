@@ -44,6 +44,7 @@ def chunks_of(pixels: np.ndarray, color_type: int, data: bytes, interlace: int =
     return [(b"IHDR", bytes(header)), (b"IDAT", data[:half]), (b"IDAT", data[half:]), (b"IEND", b"")]
 
 
+@pytest.mark.extended
 @settings(max_examples=150, deadline=None)
 @given(data=st.data())
 def test_every_filter_and_any_window(data: st.DataObject) -> None:

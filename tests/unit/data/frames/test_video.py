@@ -130,6 +130,7 @@ def packet_spans(path):
         return [(packet.pos, packet.size) for packet in container.demux() if packet.size]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ["a.mp4", "a.mkv", "a.avi"])
 @pytest.mark.parametrize("into_packet", [0.0, 0.5])
 def test_a_truncated_video_is_reported(tmp_path, name, into_packet):

@@ -310,6 +310,7 @@ def test_scenes_come_in_every_light() -> None:
     assert conditions == set(driving_scene.CONDITIONS)
 
 
+@pytest.mark.extended
 def test_no_texture_is_shared_between_the_splits() -> None:
     blocks = {}
     for split in ("train", "val"):

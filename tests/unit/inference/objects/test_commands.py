@@ -44,6 +44,7 @@ def assert_marks_the_car(path):
     assert marked[car].mean() > 0.99
 
 
+@pytest.mark.extended
 def test_predict_uses_the_objects_and_writes_the_moving_ones(pair, capsys):
     assert run([*pair, "--fast", "--objects", "objects.png", "--formats", "flo", "moving", "sheet"]) == 0
     assert "objects: objects.png" in capsys.readouterr().out
@@ -54,6 +55,7 @@ def test_predict_uses_the_objects_and_writes_the_moving_ones(pair, capsys):
     assert (first_tile != SCENE.image1).any(axis=2)[read_mask("out/1_moving.png")].all()
 
 
+@pytest.mark.extended
 def test_two_frames_get_the_labels_of_their_own_sequence(pair):
     for folder in ("b", "labels/a", "labels/b"):
         Path(folder).mkdir(parents=True)
@@ -83,6 +85,7 @@ def test_wrong_calls_get_one_line(pair, options, named, capsys):
     assert not Path("out").exists()
 
 
+@pytest.mark.extended
 def test_scenes_that_are_not_rigid_are_reported_once(tmp_path, rng, capsys):
     for number in range(3):
         write_image(tmp_path / f"{number}.png", rng.integers(0, 256, (64, 96, 3), np.uint8))
@@ -92,6 +95,7 @@ def test_scenes_that_are_not_rigid_are_reported_once(tmp_path, rng, capsys):
     assert not list(tmp_path.glob("out/*_moving.png"))
 
 
+@pytest.mark.extended
 def test_evaluate_refines_flow_files_and_uses_labels_only_on_request(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     for folder in ("image_2", "flow_occ", "instance", "predicted"):

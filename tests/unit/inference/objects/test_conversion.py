@@ -74,6 +74,7 @@ def test_detections_keep_their_properties(detections):
     )
 
 
+@pytest.mark.extended
 def test_a_path(tmp_path):
     cv2.imwrite(str(tmp_path / "mask.png"), CARS)
     assert_two_cars(to_instances(tmp_path / "mask.png", SIZE))

@@ -40,6 +40,7 @@ def refine_all(flows, labeled=False):
     ]
 
 
+@pytest.mark.extended
 def test_a_better_input_gives_a_better_result_and_none_is_harmed():
     results = []
     for kept in (1, 0.4, 0):
@@ -49,6 +50,7 @@ def test_a_better_input_gives_a_better_result_and_none_is_harmed():
     assert (np.diff(results, axis=0)[:, 0] < -0.1).all()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("fault", ["noise", "missed-objects"])
 def test_faults_of_an_otherwise_exact_flow_are_repaired(fault, rng):
     flows = []
@@ -59,10 +61,12 @@ def test_faults_of_an_otherwise_exact_flow_are_repaired(fault, rng):
     assert mean_scores(refine_all(flows, labeled=True))[1] < 0.35 * mean_scores(flows)[1]
 
 
+@pytest.mark.extended
 def test_labels_lower_the_error():
     assert (mean_scores(refine_all(poor_flows(), True)) < 0.95 * mean_scores(refine_all(poor_flows()))).all()
 
 
+@pytest.mark.extended
 def test_outliers_are_among_the_least_confident_pixels():
     is_flagged = []
     for one, flow in zip(samples(), poor_flows(), strict=True):
@@ -72,6 +76,7 @@ def test_outliers_are_among_the_least_confident_pixels():
     assert np.mean(is_flagged) > 0.65
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("motion", MOTIONS)
 def test_every_motion_of_the_camera_is_improved(motion):
     scene = street(motion, CROSSING)
@@ -105,6 +110,7 @@ def stage_case(stage):
     return scene, scene.flow + 0.8 if stage == "dis" else None, None, everywhere, others
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "stage", ["dis", "static_scene", "road", "object_motion", "near_objects", "unlabeled_objects", "subpixel"]
 )
@@ -117,6 +123,7 @@ def test_every_stage_gains(stage):
     assert on < (0.95 if stage == "subpixel" else 0.8) * off
 
 
+@pytest.mark.extended
 def test_a_label_acts_only_near_its_object():
     scene = street(car_m=CROSSING)
     arguments, corner = (*scene[:2], degraded(scene)), np.zeros((HEIGHT, WIDTH), int)
@@ -127,6 +134,7 @@ def test_a_label_acts_only_near_its_object():
     assert np.abs(semraft.refine_flow(*arguments, corner) - expected)[:, 100:].mean() < 0.02
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("motion", "car_m", "labeled"),
     [

@@ -2,6 +2,7 @@
 
 import cv2
 import numpy as np
+import pytest
 
 from semraft.inference.scene import CameraMotion, Hints, RoadMotion
 from semraft.inference.scene.pipeline import refine_scene
@@ -12,6 +13,7 @@ ROAD = RoadMotion(
 )
 
 
+@pytest.mark.extended
 def test_flat_road_does_not_take_the_flow_of_a_car_that_keeps_its_distance():
     scene = street(car_m=(0.0, 0.0, 0.8))
     car = scene.objects == 1

@@ -2,6 +2,7 @@
 
 import cv2
 import numpy as np
+import pytest
 
 import semraft
 from semraft.data.frames import FramePair
@@ -10,6 +11,8 @@ from semraft.inference.scene import Hints, SceneOptions
 from semraft.inference.scene.pipeline import refine_scene
 from tests.unit.inference.scene.street import CROSSING, LENS, street
 from tests.unit.inference.scene.test_bare_road import ROAD
+
+pytestmark = pytest.mark.extended
 
 CAR = Body(LENS, np.eye(3), np.array([0.15, 0, -0.08]), depth_m=10.0, length_m=0.1, inner=0.0)
 """The motion of the crossing car, as its track would give it."""

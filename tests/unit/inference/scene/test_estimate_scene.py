@@ -49,6 +49,7 @@ def test_a_veiled_road_gets_the_flow_of_the_road():
     assert unveiled.mean() < 0.3
 
 
+@pytest.mark.extended
 def test_black_bars_do_not_change_the_flow_of_the_picture():
     scene, model, margins = street(car_m=CROSSING), semraft.load(), ((24, 20), (8, 8), (0, 0))
     plain = estimate(model, *scene[:2], 2)
@@ -58,6 +59,7 @@ def test_black_bars_do_not_change_the_flow_of_the_picture():
     np.testing.assert_allclose(shift, (8, 24))
 
 
+@pytest.mark.extended
 def test_any_numbers_a_mask_and_a_batch_give_the_same_flow():
     scene = street(car_m=CROSSING)
     arguments = scene.image1, scene.image2, degraded(scene)
@@ -92,6 +94,7 @@ def test_large_images_are_matched_at_a_smaller_size():
     assert found.camera.focus_of_expansion == pytest.approx(2 * LENS[:2, 2], abs=4)
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 @pytest.mark.parametrize(
     "case",
@@ -143,6 +146,7 @@ def test_wrong_arguments_are_named():
         SceneOptions(max_pixels=0)
 
 
+@pytest.mark.extended
 def test_predict_refines_as_refine_flow_does_and_objects_imply_it():
     scene, model = street(car_m=CROSSING), semraft.load()
     alone = semraft.predict(model, *scene[:2], 3, finish="none")
@@ -169,6 +173,7 @@ def network_sizes(monkeypatch):
     return sizes
 
 
+@pytest.mark.extended
 def test_only_weights_that_were_validated_with_the_geometry_run_at_a_reduced_size(monkeypatch, network_sizes):
     scene, model = street(), semraft.load()
     monkeypatch.setattr(settings, "NETWORK_PIXELS", HEIGHT * WIDTH // 4)
@@ -180,6 +185,7 @@ def test_only_weights_that_were_validated_with_the_geometry_run_at_a_reduced_siz
     assert network_sizes == [(80, 192), (HEIGHT, WIDTH), (HEIGHT, WIDTH), (80, 192)]
 
 
+@pytest.mark.extended
 def test_fast_runs_the_network_only_where_the_scene_is_not_rigid(network_sizes, rng):
     scene, model = street(), semraft.raft_tiny()
     found = estimate(model, scene.image1, scene.image2, 1, fast=True, backward=True)
@@ -191,6 +197,7 @@ def test_fast_runs_the_network_only_where_the_scene_is_not_rigid(network_sizes, 
     assert network_sizes == [(64, 96)]
 
 
+@pytest.mark.extended
 def test_the_default_runs_all_iterations_only_on_request_or_if_the_scene_is_not_rigid(monkeypatch, rng):
     counts = []
     run_model = finishing.run_model

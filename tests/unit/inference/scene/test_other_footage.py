@@ -91,6 +91,7 @@ def test_a_hood_that_the_given_flow_misses_does_not_get_the_flow_of_the_road():
     assert np.linalg.norm(semraft.refine_flow(first, second, scene.flow)[-22:], axis=2).mean() < 2
 
 
+@pytest.mark.extended
 def test_a_truck_that_hides_most_of_the_view_does_not_start_a_stopped_camera():
     frames = [film([(wall(9), 130 - WIDTH, 0, 12)], time)[0] for time in range(15)]
     follower = CameraFollower()

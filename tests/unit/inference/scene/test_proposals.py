@@ -37,6 +37,7 @@ def test_a_labeled_car_gets_its_motion_even_if_the_flow_missed_it():
     assert length(found.candidates.affine - scene.targets)[scene.objects[HALF] == 1].mean() < 0.25
 
 
+@pytest.mark.extended
 def test_the_side_of_a_near_car_needs_a_rigid_body():
     scene = street(car_m=(0.0, 0.0, 1.3), is_near=True)
     found = proposals_of(scene, street(is_near=True).flow, scene.objects)
@@ -54,6 +55,7 @@ def test_a_parked_object_keeps_the_corners_that_a_smooth_body_lacks():
     assert np.median(length(found.candidates.near - scene.targets)[stepped[HALF]]) < 0.3
 
 
+@pytest.mark.extended
 def test_an_overtaking_car_does_not_take_the_shape_of_its_reflections():
     scene = street(car_m=(0.0, 0.0, 1.1), is_near=True)
     reflected = street(car_m=(0.0, 0.0, 0.9), is_near=True)
@@ -137,6 +139,7 @@ def test_the_background_inside_a_box_keeps_its_own_flow():
     assert right[car[HALF]].mean() > 0.85
 
 
+@pytest.mark.extended
 def test_a_track_gives_the_motion_of_a_car_that_leaves_the_image():
     scene = street(car_m=(-13.0, 0.0, 0.0))
     body = Body(LENS, np.eye(3), np.array([-13, 0, -0.8]) / 10, 10.0, 0.0, 0.0)

@@ -65,6 +65,7 @@ def test_an_error_awaits_the_running_task_and_drops_the_waiting_one(monkeypatch)
     assert finished == ["running"]
 
 
+@pytest.mark.extended
 def test_a_stream_respects_one_thread_and_gives_the_same_result_with_three(monkeypatch):
     monkeypatch.setattr(pipeline, "MIN_THREADED_PIXELS", 0)
     shrunk = []

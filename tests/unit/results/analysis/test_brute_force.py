@@ -100,6 +100,7 @@ def finals(study: Path, variant: str, metric: str, step: int = 400) -> list[floa
     return values
 
 
+@pytest.mark.extended
 def test_over_seeds(study: Path) -> None:
     entries = list(comparisons(study))
     assert len(entries) == 8
@@ -150,6 +151,7 @@ def widened(drawn: list[float], scenes: int) -> tuple[float, float]:
     return float(low), float(high)
 
 
+@pytest.mark.extended
 def test_over_scenes(study: Path) -> None:
     runs = {
         name: [rows_of(study / "runs" / f"{name}-seed{seed}") for seed in SEEDS] for name in ("base", "v1")

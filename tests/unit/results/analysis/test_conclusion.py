@@ -30,6 +30,7 @@ def printed_interval(text):
     return found and (found[1], found[2])
 
 
+@pytest.mark.extended
 def test_the_sentence_has_the_change_and_its_interval(tmp_path):
     numbers = summarize(make_study(tmp_path, {"base": (0.0,) * 5, "good": GOOD, "null": NULL}))
     good, null = numbers["verdict"]["results"]
@@ -42,6 +43,7 @@ def test_the_sentence_has_the_change_and_its_interval(tmp_path):
     assert re.search('"good" is better.*null.*no significant', numbers["verdict"]["answer"])
 
 
+@pytest.mark.extended
 def test_the_deciding_metric_decides_and_the_cost_is_reported(tmp_path):
     runs = finished_runs(make_study(tmp_path, {"base": (0.0,) * 5, "v1": [-effect / 5 for effect in GOOD]}))
     factors = {"epe_moving": 0.7, "epe_occluded": 1.2}
@@ -85,6 +87,7 @@ def test_too_little_data_gets_no_interval_but_the_amount_needed(tmp_path, seeds,
     assert f"at least {needed}" in result["text"]
 
 
+@pytest.mark.extended
 def test_an_interval_excludes_zero_if_and_only_if_there_is_a_verdict(tmp_path):
     noise = np.array([-0.03, 0.0, 0.03])
     effects = {f"v{n}": noise - size for n, size in enumerate((0.0, 0.07, 0.11, 0.14, 0.9))}

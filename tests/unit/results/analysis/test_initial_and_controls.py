@@ -62,6 +62,7 @@ def report(study):
     return " ".join(text.split()), " ".join(header.split()), page, summary
 
 
+@pytest.mark.extended
 def test_a_winner_that_ends_worse_than_its_start_is_reported(tmp_path):
     text, header, page, summary = report(plant(tmp_path, 1.5, base=0.0, census=-0.3))
     for shown in (text, header):
@@ -74,6 +75,7 @@ def test_a_winner_that_ends_worse_than_its_start_is_reported(tmp_path):
     assert len(find_runs(tmp_path)) == 6
 
 
+@pytest.mark.extended
 def test_each_variant_is_compared_with_the_start(tmp_path):
     *_, summary = report(plant(tmp_path, 1.7, base=0.0, census=-0.3, both=-0.6))
     (sentence,) = summary["verdict"]["initial"]
@@ -82,6 +84,7 @@ def test_each_variant_is_compared_with_the_start(tmp_path):
     )
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("both", "claim"), [(-0.3, 'control "census" explains the gain'), (-0.6, "labels help")]
 )
@@ -93,6 +96,7 @@ def test_a_claim_about_labels_rests_on_the_control(tmp_path, both, claim):
         assert re.search(r"adds a photometric loss .* and a loss that aligns the class", shown)
 
 
+@pytest.mark.extended
 def test_a_missing_control_and_a_missing_start_are_reported(tmp_path):
     text, header, _, summary = report(plant(tmp_path, None, base=0.0, both=-0.3))
     assert summary["initial"]["missing"] == ["base", "both"]
@@ -133,6 +137,7 @@ def test_a_control_may_differ_only_in_what_uses_labels(tmp_path):
     assert "number of steps from 400 to 800" in describe_difference(others["longer"], base)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("effects", "claim"),
     [
@@ -150,6 +155,7 @@ def test_the_answer_says_whether_v1_helps_and_whether_the_labels_do(tmp_path, ef
     assert [entry["against"] for entry in summary["controls"]] == list(effects)
 
 
+@pytest.mark.extended
 def test_beating_a_harmful_control_is_no_gain(tmp_path):
     text, header, *_ = report(plant(tmp_path, 2.5, base=0.0, v1=0.0, control=0.6))
     for shown in (text, header):
@@ -157,6 +163,7 @@ def test_beating_a_harmful_control_is_no_gain(tmp_path):
         assert 'no overall gain is shown: "v1" is better than "control"' in shown
 
 
+@pytest.mark.extended
 def test_an_unfinished_control_credits_nothing_to_the_labels(tmp_path):
     study = plant(tmp_path, 2.5, base=0.0, v1=-0.3, control=0.0)
     shutil.rmtree(study / "runs" / "control-seed2")

@@ -52,6 +52,7 @@ def test_no_step_is_compared_on_other_ground_truth(two_runs):
     assert compare(runs, {}, "base")["by_step"] == []
 
 
+@pytest.mark.extended
 def test_an_unpaired_run_is_not_compared_with_its_control(tmp_path):
     runs = finished_runs(plant(tmp_path, None, base=0.0, v1=-0.3, control=0.0))
     runs[-1].environment["fingerprints"]["first_batches"] = "other"

@@ -131,6 +131,7 @@ def test_a_torn_pair_is_left_out_and_noted(tmp_path: Path) -> None:
     assert re.search(f"pairs/{SPLIT}/scene_000003.npz.*incomplete", note)
 
 
+@pytest.mark.extended
 def test_analysis_never_imports_torch() -> None:
     code = "import semraft.results.report.report, sys; sys.exit('torch' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code]).returncode == 0

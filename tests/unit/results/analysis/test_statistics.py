@@ -58,6 +58,7 @@ def test_the_interval_over_seeds_covers(rng: np.random.Generator, seeds: int, ef
     assert 0.93 < ((paired.low <= effect) & (effect <= paired.high)).mean() < 0.97
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("effect", [0.0, -0.4])
 @pytest.mark.parametrize("scenes", [20, 100])
 def test_the_interval_over_scenes_covers(rng: np.random.Generator, scenes: int, effect: float) -> None:
@@ -70,6 +71,7 @@ def test_the_interval_over_scenes_covers(rng: np.random.Generator, scenes: int, 
     assert 0.93 < covered(variant, base, effect, over_scenes) < 0.97
 
 
+@pytest.mark.extended
 def test_the_interval_over_scenes_covers_scores_of_heads(rng: np.random.Generator) -> None:
     scenes = 40
     sizes = rng.lognormal(3, 0.6, (1, scenes, SIMULATIONS))
@@ -121,6 +123,7 @@ def test_the_crossed_interval_by_hand() -> None:
     assert np.isnan(found(2.0).high).all()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("seeds", "scenes"), [(2, 12), (3, 24), (3, 200), (5, 50)])
 @pytest.mark.parametrize("of_seeds", [0.0, 0.1, 1.0])
 def test_the_crossed_interval_covers(

@@ -66,6 +66,7 @@ def test_without_a_common_seed_there_is_no_difference(tmp_path: Path) -> None:
     assert re.search("no variant.*seed.*world-base", numbers["verdict"]["text"])
 
 
+@pytest.mark.extended
 def test_every_number_of_a_comparison(tmp_path: Path) -> None:
     """The expected values are computed from the differences of the five seeds with a t table."""
     effects = (-0.3, -0.25, -0.35, -0.3, -0.3)
@@ -126,6 +127,7 @@ def test_no_variant_takes_the_place_of_a_missing_base(tmp_path: Path) -> None:
         summarize_study(study)
 
 
+@pytest.mark.extended
 def test_a_variant_may_be_compared_with_another_than_base(tmp_path: Path) -> None:
     effects = {"base": (0.0,) * 3, "other": (0.5, 0.4, 0.6), "other-v1": (0.2, 0.2, 0.2)}
     study = make_study(tmp_path, effects)
@@ -143,6 +145,7 @@ def test_a_variant_may_be_compared_with_another_than_base(tmp_path: Path) -> Non
     assert "against other" in (tmp_path / "report.html").read_text("utf-8")
 
 
+@pytest.mark.extended
 def test_p_values_are_corrected_over_the_variants(tmp_path: Path) -> None:
     effects = (-0.3, -0.1, -0.2)
     alone = make_study(tmp_path / "a", {"base": (0.0,) * 3, "v1": effects})
@@ -169,6 +172,7 @@ def test_one_scene_carries_no_verdict(tmp_path: Path) -> None:
     assert epe["state"] == "undecided"
 
 
+@pytest.mark.extended
 def test_a_gain_from_a_single_scene_does_not_count(tmp_path: Path) -> None:
     """The gain is significant over seeds and over scenes, but not once scene 7 is left out."""
     kind = 0.7 * np.cos(1.7 * (np.arange(24) - 7) + np.pi)
@@ -281,6 +285,7 @@ def test_unfinished_runs_are_missing_and_other_folders_are_rejected(tmp_path: Pa
         compare([load_run(make_run(tmp_path / "base-seed9", seed=9))], {}, "other")
 
 
+@pytest.mark.extended
 def test_the_summary_does_not_depend_on_place_or_order_of_work(tmp_path: Path) -> None:
     effects = {"base": (0.0,) * 3, "v1": (-0.3, -0.2, -0.25)}
     texts = []

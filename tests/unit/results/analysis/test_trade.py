@@ -47,6 +47,7 @@ def result_of(numbers):
     return numbers["verdict"]["results"][0]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("metric", ["epe", "epe_objects", "epe_moving", "fl", "epe_occluded"])
 @pytest.mark.parametrize("factors", [(1.1, 0.8), (0.9, 1.2)])
 def test_a_trade_is_a_trade_whichever_metric_decides(equal_runs, metric, factors):
@@ -64,6 +65,7 @@ def test_a_trade_is_a_trade_whichever_metric_decides(equal_runs, metric, factors
         )
 
 
+@pytest.mark.extended
 def test_the_page_and_the_terminal_give_both_changes_with_their_intervals(equal_runs, tmp_path):
     runs = planted(equal_runs, objects=(1.1, 0.8))
     numbers = compare(runs, {}, "base")
@@ -122,6 +124,7 @@ def test_earlier_steps_and_the_initial_weights_show_the_trade_too(equal_runs):
     assert re.search(rf'"objects" ends at \S+ px \({TRADE}\)', numbers["verdict"]["initial"][0])
 
 
+@pytest.mark.extended
 def test_old_runs_get_the_region_only_beside_a_new_run_or_if_it_decides(equal_runs):
     def old():
         return [scale(run, SPLIT, {}) for run in equal_runs]

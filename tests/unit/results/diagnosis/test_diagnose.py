@@ -33,6 +33,7 @@ def run(tmp_path: Path) -> Path:
     return write_run(folder, pulses=pulses, healths=health(moved=30), metrics=HEALTHY)
 
 
+@pytest.mark.extended
 def test_the_terminal_says_first_symptom_cause_and_command(
     run: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -153,6 +154,7 @@ def test_a_folder_that_is_no_run_is_one_line(tmp_path: Path, capsys: pytest.Capt
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.extended
 def test_it_starts_without_torch() -> None:
     modules = "semraft.results.report.diagnosis_section, semraft.results.diagnosis.diagnose"
     code = f"import sys, {modules}; print('torch' in sys.modules)"

@@ -332,6 +332,7 @@ def test_change_point_against_welch_place_by_place(seed: int) -> None:
     assert abs(found[0] - 51) <= 6
 
 
+@pytest.mark.extended
 def test_false_alarms_of_a_change_point_are_as_rare_as_said() -> None:
     rng = np.random.default_rng(1)
     alarms = sum(symptoms.change_point(rng.normal(0, 1, 120), 15, 0.0) is not None for _ in range(2000))

@@ -52,6 +52,7 @@ def study(tmp_path):
     return study
 
 
+@pytest.mark.extended
 def test_the_difference_is_plotted_with_its_interval_over_seeds_and_scenes(study):
     page = render(study)
     assert [(e["step"], e["state"]) for e in page.summary["by_step"]] == [(200, "better"), (400, "worse")]
@@ -61,6 +62,7 @@ def test_the_difference_is_plotted_with_its_interval_over_seeds_and_scenes(study
     assert [end[0] for end in line["interval"]] == pytest.approx([-0.3 - half_px, -0.3 + half_px], abs=0.002)
 
 
+@pytest.mark.extended
 def test_a_step_is_judged_with_the_runs_that_failed_later_and_keeps_the_summary(study):
     render(study)
     summary = (study / "summary.json").read_text("utf-8")
@@ -108,6 +110,7 @@ def test_a_step_without_a_validation_is_rejected(study, capsys):
     assert "200, 400" in capsys.readouterr().err
 
 
+@pytest.mark.extended
 def test_runs_without_earlier_scores_per_pair_get_no_verdict_there(study):
     for run in (study / "runs").iterdir():
         shutil.rmtree(run / "validations")
@@ -116,6 +119,7 @@ def test_runs_without_earlier_scores_per_pair_get_no_verdict_there(study):
     assert last["state"] == "worse"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("value", "said"), [(0.1, "would not lower"), (1.2, "by 75")])
 def test_the_semantic_loss_is_drawn_beside_its_value_on_the_ground_truth(study, value, said):
     for seed in range(3):
@@ -128,6 +132,7 @@ def test_the_semantic_loss_is_drawn_beside_its_value_on_the_ground_truth(study, 
     assert ("hardly fall" in page.text) == (value < 0.3)
 
 
+@pytest.mark.extended
 def test_the_headline_names_a_better_mean_than_the_winner_s(tmp_path):
     effects = {"base": (0, 0, 0), "steady": (-0.2, -0.21, -0.19), "erratic": (-1.2, 0.1, -0.1)}
     text = write_report([make_study(tmp_path, effects)], tmp_path / "report.html")

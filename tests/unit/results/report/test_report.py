@@ -127,6 +127,7 @@ def test_untrusted_names_are_text(tmp_path: Path, hostile: str) -> None:
     assert hostile in page.text
 
 
+@pytest.mark.extended
 def test_untrusted_names_of_variants_scenes_and_causes_are_text(tmp_path: Path) -> None:
     pages = []
     for name in ("plain", "\"'><img src=x onerror=alert(1)>"):
@@ -148,6 +149,7 @@ def test_untrusted_names_of_variants_scenes_and_causes_are_text(tmp_path: Path) 
     assert "#differences" in [attributes.get("href") for _, attributes in hostile.tags]
 
 
+@pytest.mark.extended
 def test_the_page_opens_offline(tmp_path: Path) -> None:
     page = render(tmp_path, make_four(tmp_path))
     for tag, attributes in page.tags:

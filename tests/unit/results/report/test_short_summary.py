@@ -35,6 +35,7 @@ def planted(runs, split, factors):
     return [scale(run, split, factors.get(run.name.partition("-seed")[0], {})) for run in runs]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(6))
 def test_any_result_gives_three_plain_sentences_and_a_short_table(equal_runs, seed):
     rng = np.random.default_rng(seed)
@@ -54,6 +55,7 @@ def test_any_result_gives_three_plain_sentences_and_a_short_table(equal_runs, se
     assert "! Every run: not validated on kitti" in text
 
 
+@pytest.mark.extended
 def test_the_classes_of_class_weight_get_their_change_beside_another_metric(equal_runs, tmp_path):
     runs = planted(equal_runs, SPLIT, {"cars": {"epe_car": 0.8}})
     numbers = compare(runs, {}, "base", metric="fl")
@@ -66,6 +68,7 @@ def test_the_classes_of_class_weight_get_their_change_beside_another_metric(equa
     assert numbers["verdict"]["headline"] in " ".join(page.text.split())
 
 
+@pytest.mark.extended
 def test_a_control_is_described_by_what_it_does(equal_runs):
     numbers = compare(equal_runs, {}, "base")
     of_v1, _, of_cars, _ = (result["labels"] for result in numbers["verdict"]["results"])

@@ -18,6 +18,7 @@ def shown(folder, address="/"):
     return Page(Pages(folder).current(address).decode())
 
 
+@pytest.mark.extended
 def test_a_folder_of_runs_shows_their_report(tmp_path):
     pages = Pages(tmp_path)
     assert b"no runs" in pages.current()
@@ -29,6 +30,7 @@ def test_a_folder_of_runs_shows_their_report(tmp_path):
     assert shown(tmp_path, REPORT).summary["against"] == {"v1": "base"}
 
 
+@pytest.mark.extended
 def test_a_study_is_shown_before_and_after_its_runs_finish(tmp_path):
     running = make_study(tmp_path / "a", {"base": (0.0,), "v1": (-0.3,)}, steps=(100, 200), validated=())
     assert ("h3", "Training") in shown(running).outline

@@ -30,6 +30,7 @@ def test_a_late_rise_is_measured_between_the_planned_steps(tmp_path: Path) -> No
     assert late_change([rising, rising]).startswith("3.250 | 5.750 | +76.9 %")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("against", "titles", "difference"),
     [

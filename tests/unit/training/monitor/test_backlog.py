@@ -62,6 +62,7 @@ def test_lagging_statistics_and_a_resume_change_no_record(tmp_path: Path, monkey
     assert records(loop.train(CONFIG, tmp_path / "lagging", resume=True)) == expected
 
 
+@pytest.mark.extended
 def test_no_checkpoint_follows_a_record_that_was_not_written(tmp_path: Path, monkeypatch) -> None:
     append_line = monitor.directory.append_line
 

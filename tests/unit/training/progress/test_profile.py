@@ -64,6 +64,7 @@ def test_the_parts_of_a_step() -> None:
     assert min(parts.values()) > 0
 
 
+@pytest.mark.extended
 def test_gradient_surgery_is_a_part_of_its_own() -> None:
     loss = replace(VARIANT.loss, terms=VARIANT.loss.terms[:1], combine="gate")
     assert APART in profiled(replace(CONFIG, loss=loss))

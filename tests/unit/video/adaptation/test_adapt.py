@@ -236,6 +236,7 @@ def write_numbered(folder, numbers):
     return folder
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("as_one_input", [True, False])
 def test_no_camera_trains_on_a_held_out_moment(tmp_path, jobs, as_one_input):
     """The right camera starts later, lacks a frame, and gets other stretches."""
@@ -250,6 +251,7 @@ def test_no_camera_trains_on_a_held_out_moment(tmp_path, jobs, as_one_input):
     assert len({row["scene"] for row in rows_of(out)}) == 4
 
 
+@pytest.mark.extended
 def test_the_targets_keep_their_pairs_on_a_device_with_another_default(tmp_path, jobs, monkeypatch):
     drive, out = write_numbered(tmp_path / "drive", range(60)), tmp_path / "run"
     monkeypatch.setattr(module, "CPU_PAIRS", 20)
@@ -261,6 +263,7 @@ def test_the_targets_keep_their_pairs_on_a_device_with_another_default(tmp_path,
         semraft.adapt(drive, out, steps=0, pairs=60)
 
 
+@pytest.mark.extended
 def test_labels_are_recognized_by_their_content(tmp_path, jobs):
     def write_labels(folder, left):
         folder.mkdir(parents=True, exist_ok=True)
@@ -290,6 +293,7 @@ def test_the_mask_model_is_accepted_if_any_drive_is_detected(tmp_path, monkeypat
     assert run([*command, "./others"]) == 2
 
 
+@pytest.mark.extended
 def test_every_nth_frame_of_a_folder_is_used(tmp_path, jobs):
     drive, out = write_numbered(tmp_path / "drive", range(20)), tmp_path / "run"
     command = f"adapt {drive} --out {out} --steps 0 --every 3".split()
@@ -317,6 +321,7 @@ def test_the_mask_reaches_the_targets_and_can_be_corrected_until_they_are_made(t
     assert "--mask" in capsys.readouterr().err
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "lens", ["--intrinsics 40 44 23.5 15.5", "--camera", "--field-of-view 110 --fisheye"]
 )
@@ -364,6 +369,7 @@ def test_a_drive_is_recognized_by_its_content(tmp_path, jobs, changed_file):
         semraft.adapt(drive, tmp_path / "run", steps=0)
 
 
+@pytest.mark.extended
 def test_a_drive_can_be_added_if_too_few_pairs_were_usable(tmp_path, jobs, monkeypatch):
     monkeypatch.setattr(targets, "MIN_PAIRS", 10)
     drives = [write_numbered(tmp_path / name, range(8)) for name in "ab"]
@@ -374,6 +380,7 @@ def test_a_drive_can_be_added_if_too_few_pairs_were_usable(tmp_path, jobs, monke
     assert len(rows_of(tmp_path / "runs/mine")) == 12
 
 
+@pytest.mark.extended
 def test_a_run_in_a_folder_of_videos_resumes(tmp_path, jobs):
     write_clip(tmp_path / "a.mp4", [panned_frame(number) for number in range(8)])
     for _ in range(2):

@@ -22,6 +22,7 @@ def test_one_drive_holds_out_the_end_of_each_part():
     assert np.flatnonzero(choose_held_out([timed(143)])).tolist() == [*range(65, 72), *range(136, 143)]
 
 
+@pytest.mark.extended
 def test_each_of_many_drives_holds_out_some_pairs_and_trains_on_most(rng):
     held_out = held_out_of_each([timed(count) for count in rng.integers(8, 400, 30)])
     assert all(0.04 < of_drive.mean() <= 0.4 for of_drive in held_out)

@@ -55,6 +55,7 @@ def road_error(step, pair):
     return np.median(np.linalg.norm(flow[road] - truth, axis=1) / np.linalg.norm(truth, axis=1))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", ["flat", "turning", "rear"])
 def test_the_road_gets_its_motion(kind):
     pairs, frames = film(kind)
@@ -62,6 +63,7 @@ def test_the_road_gets_its_motion(kind):
         assert road_error(step, pair) < 0.15
 
 
+@pytest.mark.extended
 def test_the_hood_the_text_and_the_bars_are_fixed_and_the_reflections_are_not():
     pairs, frames = film("flat")
     found, truth = observe(frames)[-1].hints.fixed, pairs[0].fixed
@@ -73,6 +75,7 @@ def test_a_camera_without_fixed_parts_gets_none():
     assert observe(film("turning")[1])[-1].hints.fixed is None
 
 
+@pytest.mark.extended
 def test_a_standing_camera_learns_nothing_from_traffic():
     for step in observe(film("standing")[1]):
         assert (step.hints.road, step.hints.fixed, step.is_cut) == (None, None, False)
@@ -89,6 +92,7 @@ def dark_road(travelled, truck_x=None):
     return cv2.cvtColor(cv2.GaussianBlur(gray, (0, 0), 0.8).astype(np.uint8), cv2.COLOR_GRAY2RGB)
 
 
+@pytest.mark.extended
 def test_the_marks_of_a_dark_road_show_that_the_camera_drives():
     hints = observe([dark_road(0.4 * frame) for frame in range(13)], rate=30)[-1].hints
     assert np.linalg.norm(hints.road.plane) == pytest.approx(0.4, rel=0.1)
@@ -96,6 +100,7 @@ def test_the_marks_of_a_dark_road_show_that_the_camera_drives():
     assert hints.fixed is None
 
 
+@pytest.mark.extended
 def test_the_many_patches_of_a_reflection_do_not_outvote_the_marks():
     rng = np.random.default_rng(0)
     reflection = 30 + cv2.GaussianBlur(rng.normal(0, 30, PIXELS.shape[:2]), (0, 0), 4)[..., None]
@@ -106,6 +111,7 @@ def test_the_many_patches_of_a_reflection_do_not_outvote_the_marks():
     assert np.linalg.norm(road.plane) == pytest.approx(0.4, rel=0.2)
 
 
+@pytest.mark.extended
 def test_traffic_on_a_dark_road_does_not_make_a_standing_camera_drive():
     steps = observe([dark_road(0, truck_x=200 - 12 * frame) for frame in range(12)])
     assert [step.hints.road for step in steps] == 11 * [None]
@@ -143,6 +149,7 @@ def test_an_outline_is_no_hood_if_a_solid_lane_mark_continues_below_it(width_px,
     assert find_fixed_parts(exposure, camera, nothing).fixed[150, 160] == is_hood
 
 
+@pytest.mark.extended
 def test_a_hood_outlasts_a_few_searches_that_miss_it():
     state = warm_up(to_pairs(film("flat")[1]))
     blank, parts, found = replace(state.exposure, gray=0 * state.exposure.gray + 99), state.parts, []
@@ -154,6 +161,7 @@ def test_a_hood_outlasts_a_few_searches_that_miss_it():
     assert found == [*(KEPT_SEARCHES - 1) * [True], False]
 
 
+@pytest.mark.extended
 def test_a_warm_up_serves_the_first_pair():
     pairs, frames = film("flat")
     (step,) = observe(frames[:2], CameraFollower(state=warm_up(to_pairs(frames))))
@@ -161,6 +169,7 @@ def test_a_warm_up_serves_the_first_pair():
     assert step.hints.fixed[pairs[0].fixed].mean() > 0.95
 
 
+@pytest.mark.extended
 def test_dropped_and_repeated_frames_change_only_their_own_pair():
     frames = film("flat")[1]
     *_, before, repeated, single, double, after = observe([*frames[:12], *frames[11:13], *frames[14:16]])
@@ -170,6 +179,7 @@ def test_dropped_and_repeated_frames_change_only_their_own_pair():
     assert speeds / speeds[0] == pytest.approx([1, 1, 2, 1], rel=0.15)
 
 
+@pytest.mark.extended
 def test_a_cut_to_another_camera_forgets_the_mounting():
     *_, before, cut, after = observe([*film("flat")[1][:9], *film("turning")[1][:2]])
     assert [step.is_cut for step in (before, cut, after)] == [False, True, False]
@@ -177,6 +187,7 @@ def test_a_cut_to_another_camera_forgets_the_mounting():
     assert after.hints.fixed is None
 
 
+@pytest.mark.extended
 def test_a_drive_continues_exactly_from_its_state():
     frames, first = film("flat")[1], CameraFollower()
     observe(frames[:6], first)

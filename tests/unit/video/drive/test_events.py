@@ -12,6 +12,7 @@ from tests.unit.video.drive.test_drive import observe
 from tests.unit.video.drive.test_speed import believe, film, follow, follow_film
 
 
+@pytest.mark.extended
 def test_large_frames_give_the_same_speed_and_a_camera_in_their_own_pixels():
     pairs, frames = film("turn")
     intrinsics = scaling((180, 320), (540, 960)) @ pairs[0].intrinsics
@@ -31,6 +32,7 @@ def test_a_gap_forgets_the_speed():
         assert (learner.state.speed_within(0.1) is not None) == follows
 
 
+@pytest.mark.extended
 def test_the_heading_turns_around_when_the_camera_backs_up():
     frames, learner = film("stop")[1], CameraFollower()
     observe(frames, learner, 10)
@@ -39,18 +41,21 @@ def test_the_heading_turns_around_when_the_camera_backs_up():
     assert learner.state.heading.direction[2] < -0.9
 
 
+@pytest.mark.extended
 def test_a_camera_that_stalls_makes_up_for_the_time():
     frames = film("turn")[1]
     travel = follow_film("turn", [*frames[:6], *3 * [frames[5]], frames[9]])[-1].travel
     assert travel.duration_s == pytest.approx(0.4)
 
 
+@pytest.mark.extended
 def test_a_padded_video_has_the_speed_of_its_original():
     frames = film("turn")[1]
     padded = [frames[number] for number in (0, 1, 2, 2, 3, 4, 4, 5, 6, 6, 7, 8)]
     assert follow_film("turn", padded, rate=15)[-1].travel.speed_m_s == pytest.approx(8, rel=0.2)
 
 
+@pytest.mark.extended
 def test_a_camera_that_stops_tells_its_pairs_and_can_back_up():
     frames = film("stop")[1]
     steps = follow_film("stop", [*frames[4:], *frames[-2:3:-1]])

@@ -49,6 +49,7 @@ def follow_film(kind, frames=None, rate=10):
     return follow(frames or own, rate, pairs[0].intrinsics, 1 / np.linalg.norm(pairs[0].road_plane))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", ["turn", "hill"])
 def test_the_speed_the_rotation_and_the_direction_are_those_of_the_drive(kind):
     for step, pair in zip(follow_film(kind), film(kind)[0], strict=True):
@@ -58,12 +59,14 @@ def test_the_speed_the_rotation_and_the_direction_are_those_of_the_drive(kind):
         assert travel.camera.translation @ pair.translation_m / distance_m > 0.998
 
 
+@pytest.mark.extended
 def test_a_car_that_brakes_comes_to_stand():
     speeds = [step.travel.speed_m_s for step in follow_film("stop")]
     assert speeds[:8] == pytest.approx(3.8 - 0.4 * np.arange(8), abs=0.5)
     assert speeds[-3:] == [0, 0, 0]
 
 
+@pytest.mark.extended
 def test_drops_on_the_windshield_are_no_evidence_that_the_camera_stands():
     drops = np.full((180, 320, 3), 140, np.uint8)
     rng = np.random.default_rng(0)
@@ -74,12 +77,14 @@ def test_drops_on_the_windshield_are_no_evidence_that_the_camera_stands():
     assert all(step.travel.distance_m != 0 for step in follow_film("drops", rate=20))
 
 
+@pytest.mark.extended
 def test_without_times_the_distance_is_known_and_the_speed_is_not():
     travel = follow_film("turn", rate=None)[-1].travel
     assert travel.distance_m == pytest.approx(0.8, rel=0.1)
     assert (travel.speed_m_s, travel.speed_std_m_s, travel.duration_s) == (None, None, None)
 
 
+@pytest.mark.extended
 def test_frames_that_were_dropped_or_repeated_before_lossy_encoding_leave_the_speed_alone():
     numbers = [0, 1, 2, 3, 4, 6, 7, 8, 8, 10, 11, 12]
     with av.open(file := io.BytesIO(), "w", "mp4") as video:

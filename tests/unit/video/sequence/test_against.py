@@ -26,6 +26,7 @@ def frames(tmp_path):
     return write_folder(tmp_path / "in", drive_frames()[:4])
 
 
+@pytest.mark.extended
 def test_both_flows_share_one_scale_and_other_weights_start_again(frames, tmp_path):
     def panels(against_px):
         semraft.predict_files(Shift(2.0), frames, tmp_path / "out", against=Shift(against_px))
@@ -40,6 +41,7 @@ def test_both_flows_share_one_scale_and_other_weights_start_again(frames, tmp_pa
     assert difference.max() > 240
 
 
+@pytest.mark.extended
 def test_the_second_flow_is_its_own_prediction_also_after_resuming(frames, tmp_path, monkeypatch):
     def compare(out):
         out.mkdir(exist_ok=True)
@@ -59,6 +61,7 @@ def test_the_second_flow_is_its_own_prediction_also_after_resuming(frames, tmp_p
     assert compare(tmp_path / "resumed") == whole
 
 
+@pytest.mark.extended
 def test_the_command_compares_a_pair_and_rejects_what_cannot_be_compared(frames, tmp_path, capsys):
     command = ["predict", str(frames / "f0.png"), str(frames / "f1.png"), "--out", str(tmp_path / "out")]
     against = ["--against", shipped.DEFAULT]
@@ -83,6 +86,7 @@ def two_decoders():
     return first, second
 
 
+@pytest.mark.extended
 def test_the_classes_of_two_decoders_are_compared_also_after_resuming(frames, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     for name, model in zip("ab", two_decoders(), strict=True):
@@ -116,6 +120,7 @@ def test_classes_are_matched_by_name():
     assert "not compared" in compare_classes(first, decoded(["sky"], 6 * [0])).counts.describe()
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 def test_both_networks_get_the_objects_of_the_first_decoder(frames, tmp_path, monkeypatch):
     def record(source, image, fixed, probabilities):

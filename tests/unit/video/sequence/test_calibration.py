@@ -78,6 +78,7 @@ def test_an_object_beyond_the_pinhole_keeps_its_number():
     assert Pinhole(semraft.Camera(size=(90, 160), intrinsics=np.eye(3))).rectify_pair(pair) is pair
 
 
+@pytest.mark.extended
 def test_a_stream_through_a_fisheye_has_the_true_speed_and_flow_in_its_own_pixels():
     pairs, frames = film("hill")
     pinhole = pairs[0].intrinsics
@@ -127,6 +128,7 @@ def test_a_job_calibrates_itself_once_and_its_file_gives_the_same_speeds(tmp_pat
     np.testing.assert_allclose(read_speeds(tmp_path / "file"), read_speeds(tmp_path / "own"), atol=1e-3)
 
 
+@pytest.mark.extended
 def test_a_straight_drive_leaves_the_lens_open_and_a_known_speed_gives_its_scale(tmp_path, capsys):
     frames = film("hill")[1]
     folder = write_folder(tmp_path / "in", frames[:8])
@@ -158,6 +160,7 @@ def test_a_lens_that_is_measured_later_keeps_the_scale_of_a_known_speed(tmp_path
     assert found.scale_std == 0.05
 
 
+@pytest.mark.extended
 def test_predict_prints_the_camera_that_it_has_read(tmp_path, capsys):
     folder = write_folder(tmp_path / "in", film("hill")[1][:2])
     write_camera(tmp_path / "camera.yaml", fisheye((360, 640), 500))
@@ -180,6 +183,7 @@ def test_calibrate_replaces_only_its_own_file(tmp_path, capsys):
     assert file.read_text("utf-8") == of_checkerboard
 
 
+@pytest.mark.extended
 def test_a_broken_video_and_a_video_of_one_frame_are_reported_among_others(tmp_path, capsys):
     videos = tmp_path / "videos"
     videos.mkdir()
@@ -211,6 +215,7 @@ def test_calibrate_takes_the_option_that_it_advises_for_a_missing_mask_model(tmp
     assert run([*command, "--mask-model", "none"]) == 0
 
 
+@pytest.mark.extended
 def test_an_assumed_camera_increases_the_uncertainty_of_the_speed():
     def relative_std(**camera):
         stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10, **camera)
@@ -233,6 +238,7 @@ def shake(frame, number):
     return cv2.remap(frame, x + 1.5 * np.sin(phase), y + 1.5 * np.cos(1.3 * phase), cv2.INTER_CUBIC)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("change", "faults"),
     [
@@ -260,6 +266,7 @@ def test_traffic_ahead_in_small_frames_does_not_turn_the_camera_over():
     assert {step.fault for step in follow(drive_frames(), 10)} == {None}
 
 
+@pytest.mark.extended
 def test_a_stream_says_once_that_it_is_upside_down():
     stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)
     with pytest.warns(semraft.SemraftWarning, match="upside down") as caught:

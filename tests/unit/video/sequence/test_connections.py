@@ -13,6 +13,8 @@ from tests.unit.video.drive.test_speed import film
 from tests.unit.video.sequence.drives import drive_pairs
 from tests.unit.video.sequence.test_measures import facts_of
 
+pytestmark = pytest.mark.extended
+
 
 def push_all(pairs, has_labels=False, **options):
     first = pairs[0]
@@ -39,7 +41,6 @@ def mean_error(results, select):
     return np.mean(list(errors)[2:])
 
 
-@pytest.mark.extended
 def test_a_stream_beats_independent_pairs_on_pixels_that_leave_the_image(monkeypatch):
     def leaving(sample):
         return sample.valid & ~sample.valid_noc & ~sample.moving1
@@ -78,7 +79,6 @@ def test_the_tracks_learn_which_outlines_were_only_carried(monkeypatch):
     assert carried == [False, True, False]
 
 
-@pytest.mark.extended
 def test_the_tracks_give_the_cars_of_a_turn_their_flow_speed_and_distance():
     assert mean_error(labeled_turn(), lambda sample: sample.valid & (sample.instances1 > 0)) < 1.2
     cars = [one for one in labeled_turn()[-1].objects if one.is_labeled and one.mask.sum() > 400]
@@ -89,7 +89,6 @@ def test_the_tracks_give_the_cars_of_a_turn_their_flow_speed_and_distance():
         assert car.distance_m == pytest.approx(nearest_m, rel=0.4)
 
 
-@pytest.mark.extended
 def test_the_table_of_objects_has_each_measure_in_its_column():
     measures = {"time_to_collision_frames": 30, "time_to_collision_s": 3, "distance_m": 12, "speed_m_s": 4}
     one = replace(labeled_turn()[-1].objects[0], **measures)

@@ -15,6 +15,8 @@ from semraft.video.sequence.scheduling.meter import Journal
 from tests.unit.data.frames.clips import frame, write_clip
 from tests.unit.video.sequence.test_job import Shift
 
+pytestmark = pytest.mark.extended
+
 NAMES = "abcde"
 FULL = torch.OutOfMemoryError("CUDA out of memory")
 

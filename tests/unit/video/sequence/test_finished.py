@@ -13,6 +13,7 @@ from tests.unit.data.frames.clips import frame, write_clip
 from tests.unit.video.sequence.test_job import contents
 
 
+@pytest.mark.extended
 def test_its_results_are_not_passed_off_as_those_of_other_weights(tmp_path, monkeypatch):
     video = write_clip(tmp_path / "a.mp4", [frame(number) for number in range(3)])
     out = tmp_path / "out"

@@ -123,6 +123,7 @@ def test_an_interrupted_job_with_other_workers_ends_with_the_same_files(street, 
     assert contents(tmp_path) == contents(whole)
 
 
+@pytest.mark.extended
 def test_the_files_and_tables_describe_the_drive(street):
     _, out = street
     pairs, objects = (read_table(out / f"street_{name}.csv") for name in ("pairs", "objects"))
@@ -148,6 +149,7 @@ def test_the_files_and_tables_describe_the_drive(street):
     assert len(list(av.open(str(out / "overlay.mp4")).decode())) == 5
 
 
+@pytest.mark.extended
 def test_independent_pairs_are_those_of_predict_and_a_mask_fixes_pixels(tmp_path):
     images, model = drive_frames()[:3], semraft.load()
     frames = write_folder(tmp_path / "in", images)
@@ -164,6 +166,7 @@ def test_independent_pairs_are_those_of_predict_and_a_mask_fixes_pixels(tmp_path
     assert np.abs(flow[-24:-16]).mean() > 0.5
 
 
+@pytest.mark.extended
 def test_a_finished_job_is_repeated_only_if_something_has_changed(pan, tmp_path, caplog):
     caplog.set_level(logging.INFO, "semraft")
     network, out = Shift(), tmp_path / "out"
@@ -186,6 +189,7 @@ def test_a_finished_job_is_repeated_only_if_something_has_changed(pan, tmp_path,
     assert count_calls() == 4
 
 
+@pytest.mark.extended
 def test_results_of_other_settings_are_set_aside(pan, tmp_path):
     out = tmp_path / "out"
     for name in ("pan_000003_kitti.png", "other_000003.flo"):  # As an earlier release recorded its files.
@@ -216,6 +220,7 @@ def test_a_job_records_its_settings_and_says_which_have_changed(pan, tmp_path, c
     assert "changed: num_updates from 2 to 3\n" in caplog.text
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("owner", "name", "value"),
     [(identity, "METHOD_REVISION", 0), (semraft, "__version__", "9.0"), (torch, "__version__", "9.0")],
@@ -241,6 +246,7 @@ def test_a_finished_job_stays_finished_after_an_upgrade(pan, tmp_path, monkeypat
     assert [count_calls(restart=True), count_calls()] == [4, 0]
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 @pytest.mark.parametrize("version", [semraft.__version__, "9.0"])
 def test_a_finished_job_notices_an_edit_of_the_networks_but_not_of_a_loss(
@@ -297,6 +303,7 @@ def test_a_new_option_changes_the_key_only_if_it_is_used(pan, tmp_path, monkeypa
     assert key_of(later_job(out=tmp_path, shutter=0.5)).settings != before.settings
 
 
+@pytest.mark.extended
 def test_a_job_names_what_it_assumes_of_the_camera(tmp_path, capsys):
     frames = write_folder(tmp_path / "in", drive_frames()[:3])
     command = f"predict {frames} --out {tmp_path}/out --fast --field-of-view 75 --formats trajectory"
@@ -338,6 +345,7 @@ def run_beside(monkeypatch, first, second):
     assert not waiting
 
 
+@pytest.mark.extended
 def test_two_overlays_are_written_side_by_side(pan, tmp_path, monkeypatch):
     def write(px):
         return lambda: semraft.predict_files(Shift(px), pan, overlay=tmp_path / f"{px}.mp4", overlay_scale=3)
@@ -349,6 +357,7 @@ def test_two_overlays_are_written_side_by_side(pan, tmp_path, monkeypatch):
     assert contents(tmp_path) == alone
 
 
+@pytest.mark.extended
 def test_jobs_share_a_folder_unless_one_would_spoil_the_other(pan, tmp_path, monkeypatch):
     def write(px, cut, formats=("flo",)):
         semraft.predict_files(Shift(px), pan, tmp_path / "out", formats=formats, cut=cut)
@@ -363,6 +372,7 @@ def test_jobs_share_a_folder_unless_one_would_spoil_the_other(pan, tmp_path, mon
     assert [read_flow(tmp_path / "out" / name)[0].max() for name in visible(tmp_path / "out")] == 4 * [1]
 
 
+@pytest.mark.extended
 def test_two_jobs_never_write_one_table(tmp_path, monkeypatch):
     def write(*formats):
         semraft.predict_files(semraft.load(), frames, tmp_path, formats=formats, fast=True, frames_per_s=10)
@@ -376,6 +386,7 @@ def test_two_jobs_never_write_one_table(tmp_path, monkeypatch):
     assert [row["frame"] for row in read_table(tmp_path / "in_pairs.csv")] == ["0", "1", "2"]
 
 
+@pytest.mark.extended
 def test_one_corrupt_video_does_not_stop_the_others(tmp_path):
     videos = tmp_path / "videos"
     (videos / "day").mkdir(parents=True)
@@ -461,6 +472,7 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
     assert [path.name for path in pictures_of(tmp_path)] == ["f0.png", "f1.png"]
 
 
+@pytest.mark.extended
 def test_the_first_pair_has_the_road_that_the_later_pairs_show(tmp_path, monkeypatch):
     roads, estimate = [], steps.estimate_pair
 
@@ -474,6 +486,7 @@ def test_the_first_pair_has_the_road_that_the_later_pairs_show(tmp_path, monkeyp
     assert [road is not None for road in roads] == 6 * [True]
 
 
+@pytest.mark.extended
 def test_the_overlay_may_lie_in_the_new_output_folder(pan, tmp_path):
     command = ["predict", str(pan), "--fast", "--frames", "0", "2", "--out", str(tmp_path / "new")]
     assert run([*command, "--overlay", str(tmp_path / "other" / "flow.mp4")]) != 0
@@ -481,6 +494,7 @@ def test_the_overlay_may_lie_in_the_new_output_folder(pan, tmp_path):
     assert "flow.mp4" in visible(tmp_path / "new")
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 @pytest.mark.parametrize(("name", "repeated_calls"), [("npy", 0), ("backward", 4)])
 def test_the_labels_of_the_last_frame_matter_only_to_the_backward_flow(name, repeated_calls, tmp_path):

@@ -212,6 +212,7 @@ def test_a_stream_reports_a_fault_of_its_clock_once(rate, stamps, expected, noti
     assert durations == pytest.approx(expected)
 
 
+@pytest.mark.extended
 def test_a_stream_has_seconds_from_its_stamps_and_skips_repeats_and_shares_no_arrays():
     """In the smaller `drive_frames`, rounding decides from which pair on the speed is known."""
 
@@ -237,6 +238,7 @@ def test_a_stream_has_seconds_from_its_stamps_and_skips_repeats_and_shares_no_ar
     assert repeated[-1].speed_m_s == pytest.approx(plain[-1].speed_m_s, 1e-3)
 
 
+@pytest.mark.extended
 def test_a_stream_takes_gray_and_rgba_frames():
     def flow(convert):
         stream = semraft.Stream(model, finish="none", num_updates=1)

@@ -145,6 +145,7 @@ def run(*arguments: str | Path) -> int:
     return main.run([*map(str, arguments), "--device", "cpu"])
 
 
+@pytest.mark.extended
 def test_the_command_writes_a_pair(tmp_path: Path, weights: Path, rng: np.random.Generator) -> None:
     for name in ("f1.png", "f2.png"):
         write_image(tmp_path / name, picture(rng))
@@ -156,6 +157,7 @@ def test_the_command_writes_a_pair(tmp_path: Path, weights: Path, rng: np.random
     assert (tmp_path / "one" / "f1.flo").read_bytes() == (tmp_path / "other" / "f1.flo").read_bytes()
 
 
+@pytest.mark.extended
 def test_the_finish_is_the_one_asked_for(tmp_path: Path, weights: Path, rng: np.random.Generator) -> None:
     images = picture(rng), picture(rng)
     for name, image in zip(("f1.png", "f2.png"), images, strict=True):
@@ -176,6 +178,7 @@ def test_the_finish_is_the_one_asked_for(tmp_path: Path, weights: Path, rng: np.
     assert scored["none"]["metrics"]["epe"] != scored["fused"]["metrics"]["epe"]
 
 
+@pytest.mark.extended
 def test_the_command_fails_where_nothing_is_written(
     tmp_path: Path, weights: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -235,6 +238,7 @@ def test_shipped_weights_see_motion() -> None:
     assert max(after_6, after_12) < 0.3 * zero
 
 
+@pytest.mark.extended
 def test_weights_without_a_name_are_the_shipped_ones_and_say_what_they_are_bad_at(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -248,6 +252,7 @@ def test_weights_without_a_name_are_the_shipped_ones_and_say_what_they_are_bad_a
     assert (f"! {said}" in capsys.readouterr().err) == bool(said)
 
 
+@pytest.mark.extended
 def test_a_pair_starts_from_the_flow_before_it_in_its_sequence(
     tmp_path: Path, weights: Path, rng: np.random.Generator
 ) -> None:

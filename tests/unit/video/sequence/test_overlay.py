@@ -58,6 +58,7 @@ def test_spread_pairs(clip: Path) -> None:
     assert numbers_of([(pair.image1, pair.image2) for pair in pairs]) == [(1, 3), (5, 7)]
 
 
+@pytest.mark.extended
 def test_videos_without_a_length(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     weights, clip = tmp_path / "tiny.pt", tmp_path / "clip.webm"
     torch.save(build_model(ModelConfig(arch="tiny"), 1).state_dict(), weights)
@@ -92,6 +93,7 @@ def test_the_colors_leave_the_frames_contrast(tmp_path: Path) -> None:
     np.testing.assert_allclose(cv2.cvtColor(picture, cv2.COLOR_RGB2GRAY)[0], frame[0, :, 0], atol=2)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("ending", ["mp4", "webm"])
 def test_predict_writes_the_overlay(
     clip: Path, tmp_path: Path, ending: str, capsys: pytest.CaptureFixture[str]

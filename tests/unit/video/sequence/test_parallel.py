@@ -75,6 +75,7 @@ def test_two_jobs_write_the_files_of_one_although_a_process_is_killed(videos, tm
     assert "d: post-processing" in caplog.text
 
 
+@pytest.mark.extended
 def test_python_and_short_videos_start_no_process(videos, tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(subprocess, "Popen", None)
     monkeypatch.setattr(workers, "own_cores", lambda: 8)

@@ -33,6 +33,7 @@ def written(out):
     return {path.name for path in out.glob("[!.]*")}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("names", "is_folder"),
     [
@@ -58,6 +59,7 @@ def test_each_photograph_gets_its_labels_and_an_overlay(tmp_path, model, weights
         )
 
 
+@pytest.mark.extended
 def test_a_folder_of_photographs_can_hold_its_outputs_and_corrupt_files(tmp_path, weights, capsys):
     save(tmp_path / "bridge.jpg", frame(0))
     save(tmp_path / "icon.jpg", frame(0)[:20])
@@ -81,6 +83,7 @@ def test_two_unrelated_images_get_only_the_formats_that_are_asked_for(tmp_path, 
     assert written(tmp_path / "out") == {"0_labels.png", "1_labels.png"}
 
 
+@pytest.mark.extended
 def test_a_photograph_beside_a_video_is_segmented_too(tmp_path, weights, capsys):
     save_series(tmp_path, "frames/{}.png", frame, 3)
     save(tmp_path / "frames/3.png", frame(3)[:, :80])

@@ -43,6 +43,7 @@ def test_a_stream_follows_objects_in_one_reused_buffer_and_keeps_no_old_results(
     assert old() is None
 
 
+@pytest.mark.extended
 def test_a_working_size_leaves_all_results_in_the_pixels_of_the_frames():
     lens = np.array([[300.0, 0, SIZE[1]], [0, 300, SIZE[0]], [0, 0, 1]])
     stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0, max_side=SIZE[1], intrinsics=lens)
@@ -57,6 +58,7 @@ def test_a_working_size_leaves_all_results_in_the_pixels_of_the_frames():
     assert np.median(error) < 0.3 * np.linalg.norm(sample.flow, axis=2).mean()
 
 
+@pytest.mark.extended
 def test_a_stream_survives_wrong_frames_and_warns_once_of_rejected_pairs():
     stream = semraft.Stream(
         semraft.raft_tiny(), lambda image: np.array([[5, 5, 40, 40]]), num_updates=1, frames_per_s=10

@@ -9,6 +9,7 @@ from tests.unit.video.sequence.drives import drive_frames
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 
 
+@pytest.mark.extended
 def test_the_trajectory_has_the_unix_times_and_the_masks_have_the_extensions_of_the_frames(tmp_path):
     """evo matches poses by their times, and COLMAP drops an image whose mask has another name."""
     files = ["1305031102.175304.png", "1305031102.275312.png", "1305031102.374991.jpg"]

@@ -45,6 +45,7 @@ def test_class_names_of_public_models_are_mapped():
     assert class_lookup(dict(enumerate(names))).tolist() == [7, 5, 5, 8, 11, 255, 10, 11]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", ["semantic", "panoptic"])
 def test_segmentation_models(kind, models):
     labeler = Labeler(str(models / kind))
@@ -55,6 +56,7 @@ def test_segmentation_models(kind, models):
     assert "spaceship" in labeler.notice
 
 
+@pytest.mark.extended
 def test_a_detector_fills_its_boxes_or_asks_the_mask_model(models):
     classes, instances = Labeler(str(models / "detector"), None)(street().image1)
     expected = np.zeros((160, 384), bool)
@@ -66,6 +68,7 @@ def test_a_detector_fills_its_boxes_or_asks_the_mask_model(models):
     np.testing.assert_array_equal(masked.classes == 10, masked.instances == 1)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("in_drive", "every", "widths"), [(True, 4, [64, 64]), (True, 1, [96, 128]), (False, 4, [96, 128])]
 )
@@ -95,6 +98,7 @@ def test_a_car_that_is_detected_twice_keeps_its_best_mask():
     np.testing.assert_array_equal(kept[0].outline(), best)
 
 
+@pytest.mark.extended
 def test_the_embedding_of_a_square_image_is_that_of_the_library(models, generator):
     encoder = pretrained.load_pretrained(str(models / "sam"), torch.device("cpu")).model.vision_encoder
     for parameter in encoder.parameters():
@@ -105,6 +109,7 @@ def test_the_embedding_of_a_square_image_is_that_of_the_library(models, generato
     )
 
 
+@pytest.mark.extended
 def test_labels_are_read_by_predict_describe_and_the_dataset(models, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     Path("drive/frames").mkdir(parents=True)
@@ -127,6 +132,7 @@ def test_labels_are_read_by_predict_describe_and_the_dataset(models, tmp_path, m
     np.testing.assert_array_equal(sample.instances1, instances)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("case", ["no extra", "empty folder", "no classes"])
 def test_a_model_that_cannot_be_used_gets_one_line(case, models, tmp_path, monkeypatch, capsys):
     write_image(tmp_path / "a.png", street().image1)
@@ -143,6 +149,7 @@ def test_a_model_that_cannot_be_used_gets_one_line(case, models, tmp_path, monke
     assert not (tmp_path / "out").exists()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("named", ["corrupt", "does not fit", "is a file"])
 def test_a_broken_model_folder_is_named(named, models, tmp_path):
     folder = shutil.copytree(models / "detector", tmp_path / "model")
@@ -154,6 +161,7 @@ def test_a_broken_model_folder_is_named(named, models, tmp_path):
         Labeler(str(config if named == "is a file" else folder), None)
 
 
+@pytest.mark.extended
 def test_a_labeled_folder_of_frames_is_a_dataset_and_serves_no_other_frames(models, tmp_path):
     for number, image in enumerate([*street()[:2]] * 2):
         write_image(tmp_path / f"left_{number}.png", image)
@@ -170,6 +178,7 @@ def families(tmp_path_factory):
     return save_published_families(tmp_path_factory.mktemp("families"))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("family", ["rt_detr", "d_fine"])
 def test_detectors_with_low_scores_and_other_class_names(family, families):
     image, model = street().image1, str(families / family)
@@ -185,6 +194,7 @@ def test_detectors_with_low_scores_and_other_class_names(family, families):
         source.finish()
 
 
+@pytest.mark.extended
 def test_mask2former_loads_without_the_last_norm_and_separates_the_objects_of_a_class(families):
     labeler, logits = Labeler(str(families / "mask2former")), torch.full((1, 1, 16, 24), -20.0)
     logits[..., 8:12, 2:8] = logits[..., 8:12, 14:20] = 20
@@ -200,6 +210,7 @@ def test_mask2former_loads_without_the_last_norm_and_separates_the_objects_of_a_
     np.testing.assert_allclose(found.boxes, [[32, 80, 128, 120], [224, 80, 320, 120]], atol=1)
 
 
+@pytest.mark.extended
 def test_sam2_gives_masks_from_the_features_of_the_library(models, families, rng):
     labeler = Labeler(str(models / "detector"), str(families / "sam2"))
     model, square = labeler.sam.model, rng.integers(0, 256, (128, 128, 3), np.uint8)
@@ -212,6 +223,7 @@ def test_sam2_gives_masks_from_the_features_of_the_library(models, families, rng
     assert (labeler(street().image1).instances > 0).sum() != 80 * 96
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("family", ["sam", "sam2"])
 def test_a_mask_is_that_of_the_library_and_ends_with_its_window(
     family, models, families, monkeypatch, generator
@@ -234,6 +246,7 @@ def test_a_mask_is_that_of_the_library_and_ends_with_its_window(
     assert (rows.min(), rows.max(), columns.min(), columns.max()) == (8, 11, 4, 15)
 
 
+@pytest.mark.extended
 def test_folding_the_norms_of_detr_keeps_its_features(models, generator):
     backbone = Labeler(str(models / "detector"), None).pretrained.model.model.backbone.model
     for values in backbone.buffers():
@@ -246,12 +259,14 @@ def test_folding_the_norms_of_detr_keeps_its_features(models, generator):
     )
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("family", ["eomt", "oneformer"])
 def test_other_families_are_refused(family, families):
     with pytest.raises(ValueError, match=f"{family} is a .*not supported"):
         Labeler(str(families / family))
 
 
+@pytest.mark.extended
 def test_a_cached_model_is_loaded_without_the_network(models, tmp_path, monkeypatch):
     repository, commit = tmp_path / "models--someone--detector", "0" * 40
     shutil.copytree(models / "detector", repository / "snapshots" / commit)

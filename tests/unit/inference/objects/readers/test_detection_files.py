@@ -225,6 +225,7 @@ def test_a_score_that_leaves_nothing_is_reported(tmp_path):
         open_for_video(write(tmp_path, "a.txt", MOT), min_score=0.95)
 
 
+@pytest.mark.extended
 def test_the_work_grows_linearly_with_the_frames(tmp_path):
     def count_calls(frames):
         write(tmp_path, "a.txt", "".join(f"{frame + 1},1,10,10,20,20,1\n" for frame in range(frames)))

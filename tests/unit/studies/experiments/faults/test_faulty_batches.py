@@ -42,6 +42,7 @@ def changed(one: TrainingBatch, two: TrainingBatch) -> set[str]:
     }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("kind", "touches"),
     [
@@ -72,6 +73,7 @@ def test_flow_stays_in_pixels_of_the_old_size() -> None:
     np.testing.assert_allclose(found[1], np.broadcast_to([3, 5], (80, 90, 2)), rtol=1e-6)
 
 
+@pytest.mark.extended
 def test_labels_become_classes_between_two(sound: list[TrainingBatch]) -> None:
     fault = FaultConfig(kind="label-resize", step=1)
     one, two = sound[0].batch.labels1, batches(fault, steps=1)[0].batch.labels1
@@ -96,6 +98,7 @@ def test_one_in_a_hundred_is_swapped_and_the_first_of_its_step(monkeypatch: pyte
     assert torch.equal(good[1].batch.flow[0].flip(0), bad[1].batch.flow[0])
 
 
+@pytest.mark.extended
 def test_invalid_pixels_are_zeros_that_count(sound: list[TrainingBatch]) -> None:
     bad = batches(FaultConfig(kind="invalid-zeros", step=1), steps=1)[0].batch
     hidden = ~sound[0].batch.valid
@@ -104,6 +107,7 @@ def test_invalid_pixels_are_zeros_that_count(sound: list[TrainingBatch]) -> None
     assert not bad.flow.permute(0, 2, 3, 1)[hidden].numpy().any()
 
 
+@pytest.mark.extended
 def test_workers_plant_the_same(sound: list[TrainingBatch]) -> None:
     datasets, weights = training_data(DATA)
     fault = FaultConfig(kind="flow-scale", step=2)

@@ -41,6 +41,7 @@ def observe(focal_px, k, turn_rad, step_m=1.0):
     return Observations(table[:, 0].astype(int), table[:, 1].astype(int), table[:, 2:])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("focal_px", "k", "step_m"), [(330, -0.3, 1), (900, 0, 1), (500, -0.1, -1)])
 def test_a_turn_gives_the_focal_length_and_the_distortion(focal_px, k, step_m):
     fit = fit_lens(observe(focal_px, k, 0.7, step_m), 640)
@@ -55,6 +56,7 @@ def test_a_turn_gives_the_focal_length_and_the_distortion(focal_px, k, step_m):
     )
 
 
+@pytest.mark.extended
 def test_a_straight_drive_and_too_few_corners_give_no_lens():
     assert not is_usable(fit_lens(observe(500, 0, 0.0), 640), 640)
     assert fit_lens(Observations(*(values[:40] for values in observe(500, 0, 0.7))), 640) is None
