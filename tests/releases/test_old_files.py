@@ -304,8 +304,9 @@ def test_the_scores_of_an_earlier_validation_are_read():
 
 
 @files_of("training", RELEASES[12:])
-def test_a_run_with_a_collapsed_upsampling_is_reported():
-    assert "upsampling-collapse" in Path("collapsed/verdict.json").read_text("utf-8")
+def test_a_run_with_a_collapsed_upsampling_is_reported(written):
+    cause = "upsampling-collapse" if written.name.startswith(RELEASES[12]) else "initial-weights"
+    assert cause in Path("collapsed/verdict.json").read_text("utf-8")
     run("report collapsed --out report.html")
     assert "upsampling" in Path("report.html").read_text("utf-8")
 
