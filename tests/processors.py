@@ -42,7 +42,9 @@ COUNTING = "not every_recipe and not ask_a_device"
 To save time, ARITHMETIC also omits resumed runs, which are compared with themselves, and Triton's
 interpreter, which computes with NumPy.
 """
-OLD_NUMPY = {"NPY_DISABLE_CPU_FEATURES": "X86_V3"} if platform.machine() in ("x86_64", "AMD64") else {}
+IS_X86 = platform.machine() in ("x86_64", "AMD64")
+AVX2_KERNELS = {"NUMBA_CPU_NAME": "haswell", "NUMBA_CPU_FEATURES": "+avx,+avx2,+fma"} if IS_X86 else {}
+OLD_NUMPY = {"NPY_DISABLE_CPU_FEATURES": "X86_V3"} if IS_X86 else {}
 OLD_OPENCV = {"OPENCV_CPU_DISABLE": "AVX512_SKX,AVX2,FMA3,FP16,AVX,SSE4.2,SSE4.1", "OPENCV_IPP": "disabled"}
 VARIANTS: dict[str, dict[str, str]] = {
     "as-it-is": {},
@@ -53,6 +55,7 @@ VARIANTS: dict[str, dict[str, str]] = {
     "onednn-avx2": {"ONEDNN_MAX_CPU_ISA": "AVX2"},
     "onednn-avx512": {"ONEDNN_MAX_CPU_ISA": "AVX512_CORE"},
     "numba-generic": {"NUMBA_CPU_NAME": "generic"},  # Numba's cache distinguishes processors by name.
+    "numba-avx2": AVX2_KERNELS,
     "numpy-opencv-old": OLD_NUMPY | OLD_OPENCV,
     "all-old": {
         "ATEN_CPU_CAPABILITY": "default",

@@ -14,7 +14,7 @@ from torch import Tensor, nn
 
 from semraft.models.raft import RAFT
 from semraft.models.weights import revert
-from semraft.ops.kernels.cpu import winograd
+from semraft.ops.kernels.cpu.convolution import passes
 from tests.helpers import combinations_of
 from tests.parity import torchvision_shim
 from tests.parity.test_torchvision_raft import TORCHVISION, make_pair, real_frames, run_theirs, textures
@@ -98,10 +98,11 @@ def test_float32_is_float64_but_for_rounding(arch: str, frames: str, monkeypatch
     """Gradients get a wider tolerance, because one ReLU that flips by rounding changes them by 1e-3."""
     images = textures(*SIZE, batch=1) if frames == "textures" else real_frames(SIZE, 1.0)
     used = []
-    convolve = winograd.convolve
-    monkeypatch.setattr(winograd, "convolve", lambda *given: (used.append(given[1]), convolve(*given))[1])
+    convolve = passes.convolve
+    monkeypatch.setattr(passes, "convolve", lambda *given: (used.append(given[0]), convolve(*given))[1])
     ours = roundings(arch, 1 if frames == "textures" else 2, images)["ours"]
-    assert set(used) == ({(3, 3), (1, 5), (5, 1)} if arch == "large" else {(3, 3)})
+    by_winograd = {layer.weight[2:] for layer in used if layer.spectrum[0] > 1}
+    assert by_winograd == ({(3, 3), (1, 5), (5, 1)} if arch == "large" else {(3, 3)})
     assert ours.flow_max < 1e-4
     assert ours.gradient < 2e-2
 

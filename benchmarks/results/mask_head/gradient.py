@@ -13,8 +13,7 @@ from torch.nn import functional as F
 from semraft.losses import semantic_smoothness_v1
 from semraft.models.encoder import STRIDE
 from semraft.models.update import MaskHead, upsample_convex
-from semraft.ops.kernels.cpu import fused_winograd
-from semraft.ops.kernels.cpu.panels import to_pixels
+from semraft.ops.kernels.conv2d import convolve_once
 from semraft.sample import IGNORE_LABEL
 from semraft.studies.experiments.faults.half_softmax import SCALED_GRADIENT, upsample_with_half_softmax
 from semraft.system.threads import thread_pool
@@ -62,8 +61,8 @@ def _differentiate_head(head: MaskHead, crop: Crop, objective: Objective, batch_
     first, _, last = head.layers
     matrix = objective.factor * last.weight.detach().flatten(1).numpy()
     bias = objective.factor * last.bias.detach().numpy()
-    features = fused_winograd.convolve_with_gradients(crop.hidden, first.weight, first.bias.detach())
-    pixels = to_pixels(features).reshape(-1, last.in_channels)
+    features = convolve_once(crop.hidden, first.weight, first.bias.detach())
+    pixels = features.detach().permute(0, 2, 3, 1).numpy().reshape(-1, last.in_channels)
     locations = _find_used_locations(crop.valid[0].numpy())
     rows = kernels.gather_rectified(pixels, locations)
 

@@ -280,7 +280,32 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "INSTANCES_FOLDER": "semraft.inference.objects.readers.file_source:INSTANCES_FOLDER",
         "objects_of_sample": "semraft.inference.objects.sources:objects_of_sample",
     },
-    "semraft.ops.kernels.cpu.winograd": {"mirrored": "flip_kernel"},
+    "semraft.ops.kernels.conv2d": {
+        "MIN_CHANNELS": "semraft.ops.kernels.cpu.convolution.function:MIN_CHANNELS",
+        "MIN_TILES": "semraft.ops.kernels.cpu.convolution.function:MIN_TILES",
+    },
+    "semraft.ops.kernels.cpu.normalization": {
+        "opened": "semraft.compat.bfloat16_blocks:opened",
+        "room": "semraft.compat.bfloat16_blocks:room",
+        "close": "semraft.compat.bfloat16_blocks:close",
+    },
+    "semraft.ops.kernels.cpu.winograd": {
+        "BLOCK": "semraft.ops.kernels.cpu.convolution.passes:BLOCK",
+        "SUMMED": "semraft.ops.kernels.cpu.panels:SUMMED",
+        "spectrum": "semraft.compat.winograd:spectrum",
+        "convolve": "semraft.compat.winograd:convolve",
+        "mirrored": "semraft.compat.winograd:flip_kernel",
+    },
+    "semraft.ops.kernels.cpu.winograd_transforms": {
+        "NEAR": "semraft.ops.kernels.cpu.winograd:NEAR",
+        "FAR": "semraft.ops.kernels.cpu.winograd:FAR",
+        "to_points_3x3": "semraft.compat.winograd:to_points_3x3",
+        "from_points_3x3": "semraft.compat.winograd:from_points_3x3",
+        "gradient_to_points_3x3": "semraft.compat.winograd:gradient_to_points_3x3",
+        "to_points_5": "semraft.compat.winograd:to_points_5",
+        "from_points_5": "semraft.compat.winograd:from_points_5",
+        "gradient_to_points_5": "semraft.compat.winograd:gradient_to_points_5",
+    },
     "semraft.losses.objective": {
         "MEASURED_STEPS": "semraft.losses.schedules:MEASURED_STEPS",
         "FOLLOWED_STEPS": "semraft.losses.schedules:FOLLOWED_STEPS",

@@ -28,10 +28,11 @@ from semraft.models.memory import volumes_fit
 from semraft.ops.kernels.compiled import has_cpu_kernel, require_triton_cache
 from semraft.system import linux_needed
 
-CHEAPER_ON_DEMAND_CELLS = {"inference": 150, "training": 400}
+CHEAPER_ON_DEMAND_CELLS = {"inference": 0, "training": 400}
 """Feature-map locations per iteration above which the on-demand lookup is faster on a CPU.
 
-The cost of the volume is quadratic in the number of locations, and the cost of a lookup is linear.
+The cost of the volume is quadratic in the number of locations, and the cost of a lookup is linear. Inference
+always works on demand, because later iterations reuse most products of the first one.
 """
 
 Lookup = Callable[[Float[Tensor, "B 2 h w"]], Float[Tensor, "B D h w"]]

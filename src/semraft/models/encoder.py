@@ -4,7 +4,7 @@ A layer's `_equations` are its forward pass, as in `update.py`.
 """
 
 from itertools import pairwise
-from typing import Literal
+from typing import Literal, cast
 
 from jaxtyping import Float
 from torch import Tensor, nn
@@ -126,6 +126,22 @@ def output_channels(encoder: nn.Module) -> int | None:
     ):
         return encoder.project.out_channels
     return None
+
+
+def ignores_batching(encoder: nn.Module) -> bool:
+    """Return whether no layer, hook or edit can tell one batch of two frames from two calls."""
+    kind = type(encoder)
+    if kind in (Encoder, ResidualBlock, BottleneckBlock):
+        is_known = not is_edited(cast(type[Encoder], kind)._equations)
+    else:
+        is_known = kind in (Convolution, nn.InstanceNorm2d, nn.Identity, nn.Sequential)
+    is_stateless = not encoder.__dict__.get("track_running_stats")
+    return (
+        is_known
+        and is_stateless
+        and is_plain(encoder, kind)
+        and all(map(ignores_batching, encoder.children()))
+    )
 
 
 def pad_to_multiple(images: Float[Tensor, "B C H W"], multiple: int) -> Float[Tensor, "B C P Q"]:

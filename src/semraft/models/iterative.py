@@ -144,7 +144,7 @@ class IterativeNetwork(NetworkWithHeads):
         encode = partial(self._checked_features, recomputes=recompute != "nothing")
         if features is not None:
             features1, features2 = features
-        elif self.encodes_together(image1.device):
+        elif self.encodes_together(image1.device) or self._batches_small_frames(padded1):
             features1, features2 = encode(torch.cat([padded1, padded2])).chunk(2)
         else:
             features1, features2 = encode(padded1), encode(padded2)
@@ -242,6 +242,10 @@ class IterativeNetwork(NetworkWithHeads):
         check_inputs(images, images, 1, None)
         padded = self._prepare_images(images)
         return self._unpad(self._decode(self._checked_features(padded), padded), images)
+
+    def _batches_small_frames(self, images: Tensor) -> bool:
+        """Return whether a CPU also encodes both frames as one batch, because they are small."""
+        return False
 
     def _padding(self, images: Tensor) -> tuple[Any, ...]:
         """Return the left, right, top and bottom padding. Whole cells are added to the right and below."""
@@ -409,7 +413,8 @@ class IterativeNetwork(NetworkWithHeads):
                 raise ValueError(
                     f"network {self.arch!r} cannot read classes: omit {option('model.conditioning')}"
                 )
-            self.label_conditioning = LabelConditioning(conditioning, sum(channels))
+            device = reference_tensor(self).device
+            self.label_conditioning = LabelConditioning(conditioning, sum(channels)).to(device)
         return self
 
     def freeze_encoder(self, encoder: Encoder) -> None:

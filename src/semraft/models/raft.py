@@ -11,7 +11,14 @@ from torch.nn import functional as F
 
 from semraft.config import CorrelationKind, Recompute
 from semraft.models.correlation import in_full_precision, make_lookup
-from semraft.models.encoder import STRIDE, BottleneckBlock, Encoder, ResidualBlock, output_channels
+from semraft.models.encoder import (
+    STRIDE,
+    BottleneckBlock,
+    Encoder,
+    ResidualBlock,
+    ignores_batching,
+    output_channels,
+)
 from semraft.models.fast.update import Kernels
 from semraft.models.heads import OcclusionHead
 from semraft.models.iterative import IterativeNetwork
@@ -20,8 +27,12 @@ from semraft.models.own_members import replaceable
 from semraft.models.own_refine import call_own_refine
 from semraft.models.refinement import EncodedPair, Refinement, cell_positions
 from semraft.models.update import MaskHead, MotionEncoder, UpdateBlock, upsample_bilinear, upsample_convex
+from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.conv2d import in_fast_format, prepare_all
 from semraft.ops.kernels.switch import fixed_shape
+
+SMALL_BATCH_PX = 40_000
+"""Up to this many pixels, calling the encoder's layers takes a CPU about as long as computing them."""
 
 
 class RAFT(IterativeNetwork):
@@ -140,6 +151,12 @@ class RAFT(IterativeNetwork):
         results = call_own_refine(self, pair)
         return _refine_as_raft(self, pair) if results is None else iter(results)
 
+    def _batches_small_frames(self, images: Tensor) -> bool:
+        if not has_cpu_kernel(images) or images[:, 0].numel() > SMALL_BATCH_PX:
+            return False
+        has_own_features = getattr(self.features, "__func__", None) is _features_of_raft
+        return self.batches_frames and has_own_features and ignores_batching(self.feature_encoder)
+
     def _feature_channels(self) -> int:
         return output_channels(self.feature_encoder) or super()._feature_channels()
 
@@ -149,6 +166,7 @@ class RAFT(IterativeNetwork):
     head_parameters = IterativeNetwork.optional_parameters  # Release 0.1.0 has this name.
 
 
+_features_of_raft = RAFT.features
 _refine_as_raft = RAFT.refine  # torch.compile cannot trace this access inside a method.
 
 

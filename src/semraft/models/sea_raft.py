@@ -55,9 +55,6 @@ class SeaRAFT(IterativeNetwork):
             Convolution(WIDTH, 2 * WIDTH, 3), nn.ReLU(), Convolution(2 * WIDTH, 6, 3)
         )
         self.mask_head = MaskHead(WIDTH, 2 * WIDTH)
-        for layer in self.modules():
-            if isinstance(layer, Convolution):
-                layer.is_fused = True
 
     def features(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         """Compute the matching features of an image, in full precision."""

@@ -158,4 +158,6 @@ def upsample_convex(
 
 def upsample_bilinear(cells: Float[Tensor, "B C h w"]) -> Float[Tensor, "B C 8*h 8*w"]:
     """Upsample bilinearly by 8 with aligned corners, as RAFT small was trained."""
+    if has_cpu_kernel(cells):
+        cells = cells.contiguous()  # In channels_last, two channels would leave most lanes of a vector idle.
     return F.interpolate(cells, scale_factor=STRIDE, mode="bilinear", align_corners=True)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from types import ModuleType
 from typing import Any
 
@@ -128,9 +128,13 @@ def _stored_volume(kernels: ModuleType, features1: Tensor, averaged2: list[Tenso
 
 def _products_on_demand(kernels: ModuleType, features1: Tensor, averaged2: list[Tensor], radius: int) -> Read:
     rows = features1.permute(0, 2, 3, 1).flatten(1, 2).contiguous()
+    correlate = kernels.correlate
+    if features1.device.type == "cpu" and hasattr(kernels, "KeptWindows"):
+        kept = kernels.KeptWindows(rows.shape[0] * rows.shape[1], len(averaged2), radius)
+        correlate = partial(correlate, kept=kept)
     return Read(
         tensors=(rows, *(features.permute(0, 2, 3, 1).contiguous() for features in averaged2)),
-        forward=lambda read, points: kernels.correlate(read[0], read[1:], points, radius),
+        forward=lambda read, points: correlate(read[0], read[1:], points, radius),
         backward=lambda slope, read, points, sums: kernels.correlate_backward(
             slope, read[0], read[1:], points, radius, sums[0], sums[1:]
         ),

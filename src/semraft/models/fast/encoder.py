@@ -9,9 +9,10 @@ from torch.nn import functional as F
 
 from semraft.models.fast.equations import runs_as_written
 from semraft.ops.kernels.compiled import has_cpu_kernel
-from semraft.ops.kernels.conv2d import Convolution, Kernel, convolve, direct, is_plain_convolution
-from semraft.ops.kernels.cpu import fused_winograd
-from semraft.ops.kernels.cpu.normalization import normalize
+from semraft.ops.kernels.conv2d import Convolution, convolve_once, is_plain_convolution, suits_fused
+from semraft.ops.kernels.cpu.convolution.epilogue import RESIDUAL
+from semraft.ops.kernels.cpu.convolution.function import convolve_and_finish, make_spectrum
+from semraft.ops.kernels.cpu.normalization import instance_norm, normalize
 from semraft.ops.kernels.plain_layers import is_plain
 from semraft.ops.kernels.switch import is_transformed
 
@@ -27,21 +28,35 @@ def conv_norm_relu(
         y: Tensor = norm(convolution(x))
         # Training on several GPUs takes this path. The output of any other layer may be held by a hook.
         return F.relu(y, inplace=is_plain(norm, nn.SyncBatchNorm)) if rectify else y
-    if isinstance(norm, nn.BatchNorm2d) and not norm.training:
-        kernel = _fold_norm(convolution, norm, x)
-        if convolution.fuses() and not torch.is_grad_enabled():
-            return fused_winograd.convolve(x, kernel.weight, kernel.bias, rectify)
-        y = convolve(x, kernel) if convolution.stride == (1, 1) else direct(x, kernel, convolution.stride[0])
+    if _is_affine(norm):
+        return convolve_once(x, *_fold_norm(convolution, norm), convolution.stride[0], rectify)
+    y = convolve_once(x, convolution.weight, convolution.bias, convolution.stride[0])
+    if has_cpu_kernel(y, (torch.float32, torch.bfloat16)):
+        return _normalized_by_loops(y, norm, rectify)
+    # Group norm with one channel per group equals instance norm, and is faster in channels_last.
+    if y.device.type == "cpu" and isinstance(norm, nn.InstanceNorm2d) and not is_transformed():
+        y = F.group_norm(y, y.shape[1], eps=norm.eps)
     else:
-        y = convolution(x)
-        if not isinstance(norm, nn.Identity) and has_cpu_kernel(y, (torch.float32, torch.bfloat16)):
-            return _normalized_by_loops(y, norm, rectify)
-        # Group norm with one channel per group equals instance norm, and is faster in channels_last.
-        if y.device.type == "cpu" and isinstance(norm, nn.InstanceNorm2d) and not is_transformed():
-            y = F.group_norm(y, y.shape[1], eps=norm.eps)
-        else:
-            y = norm(y)
+        y = norm(y)
     return F.relu(y, inplace=True) if rectify else y
+
+
+def _end_block(y: Tensor, convolution: nn.Module, norm: nn.Module, x: Tensor, layers: nn.Module) -> Tensor:
+    """Apply a block's last layer to `y` and its shortcut `layers` to `x`, and rectify their sum."""
+    is_plain_layer = is_plain_convolution(convolution) and _is_plain_norm(norm)
+    convolution = cast(Convolution, convolution)
+    if torch.is_grad_enabled() or not is_plain_layer or not suits_fused(convolution.weight, y):
+        return _rectified_sum(conv_norm_relu(y, convolution, norm), shortcut(x, layers))
+    added = shortcut(x, layers)
+    shape = y.shape[0], convolution.weight.shape[0], *y.shape[2:]
+    if convolution.stride == (1, 1) and added.shape == shape and added.dtype == y.dtype:
+        if _is_affine(norm):
+            weight, bias = _fold_norm(convolution, norm)
+            return convolve_and_finish([y], weight.shape, bias, make_spectrum(weight, y), RESIDUAL, [added])
+        if isinstance(norm, nn.InstanceNorm2d):
+            y = convolve_once(y, convolution.weight, convolution.bias)
+            return instance_norm(y, norm.eps, rectify=True, added=added)
+    return _rectified_sum(conv_norm_relu(y, convolution, norm), added)
 
 
 def _is_plain_norm(norm: nn.Module) -> bool:
@@ -54,21 +69,19 @@ def _is_plain_norm(norm: nn.Module) -> bool:
     return is_plain(norm, nn.Identity)
 
 
-def _fused_kernel(convolution: nn.Module, norm: nn.Module, x: Tensor) -> Kernel | None:
-    """Return the folded weights of a layer if one kernel can compute it together with its ReLU."""
-    if torch.is_grad_enabled() or not isinstance(norm, nn.BatchNorm2d) or norm.training:
-        return None
-    if is_plain_convolution(convolution) and convolution.fuses() and _is_plain_norm(norm):
-        return _fold_norm(convolution, norm, x)
-    return None
+def _is_affine(norm: nn.Module) -> bool:
+    """Return whether a plain norm takes no statistics of its input."""
+    return isinstance(norm, nn.Identity) or (isinstance(norm, nn.BatchNorm2d) and not norm.training)
 
 
-def _fold_norm(convolution: Convolution, norm: nn.BatchNorm2d, x: Tensor) -> Kernel:
+def _fold_norm(convolution: Convolution, norm: nn.Module) -> tuple[Tensor, Tensor | None]:
+    """Return the weight and the bias that also apply an affine norm."""
+    if not isinstance(norm, nn.BatchNorm2d):
+        return convolution.weight, convolution.bias
     mean, variance = cast(Tensor, norm.running_mean), cast(Tensor, norm.running_var)
     bias = cast(Tensor, convolution.bias)
     scale = norm.weight * torch.rsqrt(variance + norm.eps)
-    weight, bias = convolution.weight * scale[:, None, None, None], norm.bias + scale * (bias - mean)
-    return convolution.prepare_weights(weight, bias, x)
+    return convolution.weight * scale[:, None, None, None], norm.bias + scale * (bias - mean)
 
 
 def _normalized_by_loops(y: Tensor, norm: nn.Module, rectify: bool) -> Tensor:
@@ -83,9 +96,7 @@ def _normalized_by_loops(y: Tensor, norm: nn.Module, rectify: bool) -> Tensor:
             cast(Tensor, norm.running_mean).lerp_(mean[0], momentum)
             cast(Tensor, norm.running_var).lerp_(variance[0] * (count / (count - 1)), momentum)
         return y
-    ones = y.new_ones(y.shape[1], dtype=torch.float32)
-    eps = cast(nn.InstanceNorm2d, norm).eps
-    return normalize(y, ones, torch.zeros_like(ones), eps, True, rectify, inplace)[0]
+    return instance_norm(y, cast(nn.InstanceNorm2d, norm).eps, rectify)
 
 
 def shortcut(x: Float[Tensor, "B C H W"], layers: nn.Module) -> Float[Tensor, "B D h w"]:
@@ -120,10 +131,7 @@ class FastResidualBlock(nn.Module):
         if runs_as_written(type(self)._equations):
             return self._equations(x)
         y = conv_norm_relu(x, self.conv1, self.norm1)
-        if fused := _fused_kernel(self.conv2, self.norm2, y):
-            return fused_winograd.convolve(y, fused.weight, fused.bias, True, shortcut(x, self.shortcut))
-        y = conv_norm_relu(y, self.conv2, self.norm2)
-        return _rectified_sum(y, shortcut(x, self.shortcut))
+        return _end_block(y, self.conv2, self.norm2, x, self.shortcut)
 
 
 class FastBottleneckBlock(nn.Module):
@@ -145,8 +153,7 @@ class FastBottleneckBlock(nn.Module):
             return self._equations(x)
         y = conv_norm_relu(x, self.conv1, self.norm1)
         y = conv_norm_relu(y, self.conv2, self.norm2)
-        y = conv_norm_relu(y, self.conv3, self.norm3)
-        return _rectified_sum(y, shortcut(x, self.shortcut))
+        return _end_block(y, self.conv3, self.norm3, x, self.shortcut)
 
 
 class FastEncoder(nn.Module):

@@ -17,6 +17,7 @@ from semraft.ops.kernels.conv2d import (
     Kernel,
     computed_in,
     convolve,
+    convolve_once,
     for_parts,
     in_fast_format,
     in_parts,
@@ -24,6 +25,9 @@ from semraft.ops.kernels.conv2d import (
     prepare,
     prepare_all,
 )
+from semraft.ops.kernels.cpu.convolution.epilogue import BLEND, GATES
+from semraft.ops.kernels.cpu.convolution.function import convolve_and_finish
+from semraft.ops.kernels.cpu.unrolled import LANES
 from semraft.ops.kernels.plain_layers import is_plain
 from semraft.ops.kernels.switch import fixed_shape
 
@@ -35,15 +39,15 @@ def run(layers: nn.Module, x: Float[Tensor, "B C h w"], kernels: Kernels) -> Flo
     """Apply a sequence of layers, using the prepared weights for its plain convolutions."""
     if not is_plain(layers, nn.Sequential):
         return cast(Tensor, layers(x))
-    may_overwrite = False  # A hook or the caller may hold any tensor that `convolve` has not just made.
-    for layer in layers:
-        if layer in kernels and fixed_shape(x)[1] == fixed_shape(kernels[layer].weight)[1]:
-            x = convolve(x, kernels[layer])
-        elif may_overwrite and is_plain(layer, nn.ReLU):
-            x = F.relu(x, inplace=True)
+    is_rectified = False
+    for layer, following in zip(layers, [*layers, None][1:], strict=True):
+        if is_rectified:
+            is_rectified = False  # The convolution has applied this ReLU.
+        elif layer in kernels and fixed_shape(x)[1] == fixed_shape(kernels[layer].weight)[1]:
+            is_rectified = following is not None and is_plain(following, nn.ReLU)
+            x = convolve(x, kernels[layer], is_rectified)
         else:
             x = layer(x)
-        may_overwrite = layer in kernels
     return x
 
 
@@ -67,7 +71,7 @@ class FastMotionEncoder(nn.Module):
         seen = run(self.correlation, correlation, kernels)
         moved = run(self.flow, parts if self._reads_parts(kernels) else flow, kernels)
         if self.merge in kernels:
-            merged = F.relu(convolve((seen, moved), kernels[self.merge]), inplace=True)
+            merged = convolve((seen, moved), kernels[self.merge], rectify=True)
         else:
             merged = F.relu(self.merge(torch.cat([seen, moved], dim=1)))
         return torch.cat([merged, parts], dim=1)
@@ -122,7 +126,7 @@ class FastConvGRU(nn.Module):
         weight = torch.cat([convolution.weight for convolution in convolutions])
         bias = torch.cat([convolution.bias for convolution in convolutions if convolution.bias is not None])
         of_hidden, of_context, of_motion = torch.split(weight, list(self.channels), dim=1)
-        share = convolve(context, prepare(of_context, bias, context))
+        share = convolve_once(context, of_context, bias)
         of_features, of_flow = torch.split(of_motion, [self.channels[2] - 2, 2], dim=1)
         changing = torch.cat([of_hidden, of_features, for_parts(of_flow, context)], dim=1)
         gates = 2 * self.channels[0]
@@ -147,10 +151,34 @@ class FastConvGRU(nn.Module):
         if isinstance(constants, Tensor):
             # Only prepared weights can read the remainder of `in_parts`.
             return self._equations(hidden, constants, motion[:, : self.channels[2]])
+        if _suits_epilogues(hidden, constants):
+            gates = _finish((hidden, motion), constants.gates, GATES, constants.gates_share, hidden)
+            update, reset_hidden = gates.chunk(2, dim=1)
+            operands = constants.candidate_share, hidden, update
+            return _finish((reset_hidden, motion), constants.candidate, BLEND, *operands)
         gates = convolve((hidden, motion), constants.gates) + constants.gates_share
         update, reset = torch.sigmoid(gates).chunk(2, dim=1)
         candidate = convolve((reset * hidden, motion), constants.candidate) + constants.candidate_share
         return torch.lerp(hidden, torch.tanh(candidate), update)
+
+
+def _suits_epilogues(hidden: Tensor, constants: GateConstants) -> bool:
+    """Return whether the convolutions can apply the gates. A subclass may have replaced any constant."""
+    gates, gates_share, candidate, candidate_share = constants
+    if gates.spectrum is None or candidate.spectrum is None or torch.is_grad_enabled():
+        return False
+    batch, channels, height, width = hidden.shape
+    return (
+        channels % LANES == 0
+        and gates.weight.shape[0] == 2 * candidate.weight.shape[0] == 2 * channels
+        and gates_share.shape == (batch, 2 * channels, height, width)
+        and candidate_share.shape == hidden.shape
+    )
+
+
+def _finish(parts: tuple[Tensor, Tensor], kernel: Kernel, kind: int, *operands: Tensor) -> Tensor:
+    spectrum = cast(Tensor, kernel.spectrum)
+    return convolve_and_finish(parts, kernel.weight.shape, kernel.bias, spectrum, kind, operands)
 
 
 class UpdateConstants(NamedTuple):

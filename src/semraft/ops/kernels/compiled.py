@@ -54,6 +54,8 @@ checked_kernel = _decorator(cache=True, nogil=True, fastmath=REORDERED_SUMS)
 """Like `kernel`, but division by zero raises an error."""
 exact_kernel = _decorator(cache=True, nogil=True, error_model="numpy")
 """Like `kernel`, but operations keep their order and rounding."""
+inner_kernel = _decorator(cache=True, error_model="numpy", no_cpython_wrapper=True)
+"""An `exact_kernel` that compiles faster, because only other kernels may call it."""
 exact_checked_kernel = _decorator(cache=True, nogil=True)
 finite_kernel = _decorator(cache=True, nogil=True, fastmath=True, error_model="numpy")
 """Like `kernel`, but all values are assumed to be finite, and functions may be approximated."""

@@ -5,7 +5,6 @@ update iterations reuse them.
 """
 
 import contextlib
-import math
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple, TypeGuard
 
@@ -15,29 +14,22 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from semraft.ops.kernels.compiled import has_cpu_kernel
-from semraft.ops.kernels.cpu import fused_winograd, winograd
+from semraft.ops.kernels.cpu.convolution import function as fused
 from semraft.ops.kernels.plain_layers import is_plain
 from semraft.ops.kernels.switch import fixed_shape, is_transformed
 
-MIN_CHANNELS = 32
-MIN_TILES = 24
-"""Below these sizes Winograd's transforms cost more than they save, so a direct convolution is used."""
 CONTIGUOUS_IS_FASTER = torch.backends.cpu.get_cpu_capability() in ("DEFAULT", "AVX2")
 """Without AVX-512, the backward pass of a channels_last convolution takes up to three times as long as a
 contiguous one. With AVX-512 it takes half as long, and a fifth as long in bfloat16."""
 
 
 class Kernel(NamedTuple):
-    """The weights of a convolution, and their Winograd transforms if that algorithm is used."""
+    """The weights of a convolution, and their arrangement for the CPU's kernels if these are used."""
 
     weight: Float[Tensor, "K C kh kw"]
     bias: Float[Tensor, " K"] | None
-    spectrum: Float[Tensor, "points C K"] | None = None
-    mirrored_spectrum: Float[Tensor, "points K C"] | None = None
-
-
-class FusedKernel(Kernel):
-    """The weights of a convolution that `fused_winograd` computes."""
+    spectrum: Float[Tensor, "..."] | None = None
+    mirrored_spectrum: Float[Tensor, "..."] | None = None
 
 
 def prepare(
@@ -48,31 +40,49 @@ def prepare(
     Under autocast, the weights are cast here once for all iterations. PyTorch caches the cast only for
     parameters, and the weights of the ConvGRU are a concatenation of several parameters.
     """
-    if not _suits_winograd(weight, like):
+    if not suits_fused(weight, like):
         dtype = computed_in(like)
         # On the CPU, oneDNN reorders the weights into its internal format.
         laid_out = torch.preserve_format if like.device.type == "cpu" else fast_format(like)
         weight = weight.to(dtype, memory_format=laid_out)
         return Kernel(weight, None if bias is None else bias.to(dtype))
-    mirrored = winograd.spectrum(winograd.flip_kernel(weight.detach())) if torch.is_grad_enabled() else None
-    return Kernel(weight, bias, winograd.spectrum(weight), mirrored)
+    mirrored = fused.make_spectrum(weight, like, mirror=True) if torch.is_grad_enabled() else None
+    return Kernel(weight, bias, fused.make_spectrum(weight, like), mirrored)
 
 
 def convolve(
-    x: Float[Tensor, "B C H W"] | Sequence[Float[Tensor, "B _ H W"]], kernel: Kernel
+    x: Float[Tensor, "B C H W"] | Sequence[Float[Tensor, "B _ H W"]], kernel: Kernel, rectify: bool = False
 ) -> Float[Tensor, "B K H W"]:
-    """Apply `conv2d` with stride 1 and same padding. Several inputs are concatenated along the channels."""
+    """Apply `conv2d` with stride 1 and same padding, and a ReLU if `rectify` is set.
+
+    Several inputs are concatenated along the channels.
+    """
     weight, bias, spectrum, mirrored = kernel
-    size = _kernel_size(weight)
     if spectrum is not None:
-        return winograd.convolve([x] if isinstance(x, Tensor) else x, size, spectrum, mirrored, bias)
+        return fused.convolve(
+            [x] if isinstance(x, Tensor) else x, weight, bias, (spectrum, mirrored), 1, rectify
+        )
     x = x if isinstance(x, Tensor) else torch.cat(list(x), dim=1)
-    if isinstance(kernel, FusedKernel):
-        return fused_winograd.convolve_with_gradients(x, weight, bias)
-    if size == (1, 1) and x.device.type == "cpu" and not is_transformed():
+    if _kernel_size(weight) == (1, 1) and x.device.type == "cpu" and not is_transformed():
         # Use a matrix product over the pixels, which PyTorch does not do for a batch of one image.
-        return F.linear(x.permute(0, 2, 3, 1), weight.flatten(1), bias).permute(0, 3, 1, 2)
-    return direct(x, kernel)
+        y = F.linear(x.permute(0, 2, 3, 1), weight.flatten(1), bias).permute(0, 3, 1, 2)
+    else:
+        y = direct(x, kernel)
+    return F.relu(y, inplace=True) if rectify else y
+
+
+def convolve_once(
+    x: Float[Tensor, "B C H W"], weight: Tensor, bias: Tensor | None, stride: int = 1, rectify: bool = False
+) -> Float[Tensor, "B K h w"]:
+    """Apply `convolve` at any stride, with weights that no other call shares."""
+    if suits_fused(weight, x):
+        return fused.convolve(
+            [x], weight, bias, (fused.make_spectrum(weight, x, stride), None), stride, rectify
+        )
+    if stride == 1:
+        return convolve(x, prepare(weight, bias, x), rectify)
+    y = direct(x, Kernel(weight, bias), stride)
+    return F.relu(y, inplace=True) if rectify else y
 
 
 def direct(x: Float[Tensor, "B C H W"], kernel: Kernel, stride: int = 1) -> Float[Tensor, "B K h w"]:
@@ -107,6 +117,9 @@ def exact_float32(device: torch.device) -> Iterator[None]:
                 stack.enter_context(_switch(torch.backends.cudnn, "allow_tf32", False))
             with contextlib.suppress(RuntimeError):
                 if (before := torch.get_float32_matmul_precision()) != "highest":
+                    on_cpu = getattr(torch.backends.mkldnn, "matmul", None)
+                    if hasattr(on_cpu, "fp32_precision"):  # Restoring the older switch overwrites this one.
+                        stack.enter_context(_switch(on_cpu, "fp32_precision", "ieee"))
                     torch.set_float32_matmul_precision("highest")
                     stack.callback(torch.set_float32_matmul_precision, before)
             for backend in (getattr(torch.backends.cudnn, "conv", None), torch.backends.cuda.matmul):
@@ -165,13 +178,15 @@ def has_float32_kernels(weight: Tensor) -> bool:
     return has_cpu_kernel(weight) and not torch.is_autocast_enabled("cpu")
 
 
-def _suits_winograd(weight: Tensor, like: Tensor) -> bool:
-    size = _kernel_size(weight)
+def suits_fused(weight: Tensor, x: Tensor) -> bool:
+    """Return whether the fused convolution applies a weight to `x`. Tensor subclasses may have no memory."""
     return (
         has_float32_kernels(weight)
-        and size in winograd.KERNELS
-        and min(weight.shape[:2]) >= MIN_CHANNELS
-        and like.shape[0] * math.prod(winograd.count_tiles(like.shape, size)) >= MIN_TILES
+        and type(x) is Tensor
+        and type(weight) in (Tensor, nn.Parameter)
+        and x.ndim == 4
+        and x.numel() > 0
+        and weight.shape[2] * weight.shape[3] % 2 == 1
     )
 
 
@@ -179,10 +194,8 @@ class Convolution(nn.Conv2d):
     """A convolution layer that preserves the spatial size, or halves it with a stride of 2.
 
     If `reads_parts` is true, the layer splits its input with `in_parts`, and its prepared weights expect that
-    split. If `is_fused` is set, it prefers `fused_winograd` to `winograd`.
+    split.
     """
-
-    is_fused = False
 
     def __init__(
         self,
@@ -198,25 +211,14 @@ class Convolution(nn.Conv2d):
 
     def prepare(self, like: Float[Tensor, "B _ H W"]) -> Kernel:
         weight = for_parts(self.weight, like) if self.reads_parts else self.weight
-        return self.prepare_weights(weight, self.bias, like)
-
-    def prepare_weights(self, weight: Tensor, bias: Tensor | None, like: Float[Tensor, "B _ H W"]) -> Kernel:
-        """Prepare weights that were derived from the layer's own."""
-        if self.stride != (1, 1):
-            return Kernel(weight, bias)
-        return FusedKernel(weight, bias) if self.fuses() else prepare(weight, bias, like)
-
-    def fuses(self) -> bool:
-        """Return whether `fused_winograd` computes the layer."""
-        suits = self.is_fused and self.kernel_size == (3, 3) and self.stride == (1, 1)
-        return suits and has_float32_kernels(self.weight)
+        return prepare(weight, self.bias, like) if self.stride == (1, 1) else Kernel(weight, self.bias)
 
     def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B K h w"]:
         if not has_same_padding(self) or self.groups != 1:
             return super().forward(x)
-        if self.stride != (1, 1):
-            return direct(x, Kernel(self.weight, self.bias), self.stride[0])
-        if self.reads_parts and fixed_shape(x)[1] == self.in_channels:
+        if self.stride != (1, 1) or not self.reads_parts:
+            return convolve_once(x, self.weight, self.bias, self.stride[0])
+        if fixed_shape(x)[1] == self.in_channels:
             x = in_parts(x)
         return convolve(x, self.prepare(x))
 

@@ -38,10 +38,10 @@ def first_order(message: str) -> Callable[[Backward], Backward]:
     def decorate(backward: Backward) -> Backward:
         @wraps(backward)
         def guarded(ctx: Any, *gradients: Tensor) -> tuple[Tensor | None, ...]:
+            if not torch.is_grad_enabled():
+                return backward(ctx, *gradients)
             with torch.no_grad():
                 results = backward(ctx, *gradients)
-            if not torch.is_grad_enabled():
-                return results
             sources = list(gradients)
             with suppress(CheckpointError):  # A recomputed tensor can be read only once.
                 sources += ctx.saved_tensors

@@ -1,7 +1,7 @@
 """Every convolution algorithm against conv2d in float64, in values and gradients."""
 
 from collections.abc import Callable, Sequence
-from typing import Any
+from importlib import import_module
 
 import numpy as np
 import pytest
@@ -9,7 +9,6 @@ import torch
 from jaxtyping import Float64
 from torch import Tensor
 from torch.nn import functional as F
-from torch.utils._python_dispatch import TorchDispatchMode
 
 from semraft.ops.kernels.conv2d import (
     Convolution,
@@ -20,8 +19,7 @@ from semraft.ops.kernels.conv2d import (
     prepare,
     prepare_all,
 )
-from semraft.ops.kernels.cpu import winograd
-from semraft.ops.kernels.cpu import winograd_transforms as kernels
+from semraft.ops.kernels.cpu import panels, winograd
 
 SIZES = pytest.mark.parametrize("kernel", [(3, 3), (1, 5), (5, 1), (1, 1), (7, 7)])
 # The tiles do not divide the size, and the channel counts are unequal and not powers of two.
@@ -59,14 +57,14 @@ def test_values_and_gradients(kernel: tuple[int, int], threads: int) -> None:
         gradients = torch.autograd.grad(y, (x, weight, bias), gradient.float())
     finally:
         torch.set_num_threads(used)
-    assert (prepared.spectrum is not None) == (kernel in winograd.KERNELS)
+    assert (len(prepared.spectrum) > 1) == (kernel in winograd.KERNELS)
     for found, value in zip((y, *gradients), (expected, *gradients_expected), strict=True):
         assert float((found.detach() - value).abs().max() / value.abs().max()) < 1e-5
 
 
 def matrix(transform: Callable[..., Sequence[float]], size: int) -> Float64[np.ndarray, "results size"]:
     """Return the matrix of a tile transform."""
-    columns = [transform.py_func(*unit) for unit in np.eye(size, dtype=np.float32)]
+    columns = [transform(*unit) for unit in np.eye(size, dtype=np.float32)]
     return np.array(columns, np.float64).T
 
 
@@ -76,7 +74,9 @@ def magnification(taps: int) -> float:
     The error of product p is proportional to its size, which row p of B^T and G determines, and it enters
     output j with weight A_jp. In two dimensions the factor is squared.
     """
-    inputs, outputs = {3: (kernels.input_6, kernels.output_6), 5: (kernels._input_8, kernels._output_8)}[taps]
+    inputs, outputs = {3: (winograd.input_6, winograd.output_6), 5: (winograd.input_8, winograd.output_8)}[
+        taps
+    ]
     points = winograd.TILE + taps - 1
     to_points, from_points = matrix(inputs, points), matrix(outputs, points)
     products = np.square(to_points).sum(1) * np.square(winograd.evaluation(taps).numpy()).sum(1)
@@ -101,45 +101,65 @@ def test_rounding_is_that_of_sums_of_64_channels(kernel: tuple[int, int], channe
     weight = (
         torch.randn(48, channels, *kernel, generator=generator) / (channels * kernel[0] * kernel[1]) ** 0.5
     )
-    with Summed() as summed:
-        found = winograd.convolve([x], kernel, winograd.spectrum(weight), None, None)
-    assert max(summed.lengths) == min(channels, winograd.SUMMED)
+    found = convolve(x, prepare(weight, None, x))
     expected = F.conv2d(x.double(), weight.double(), padding=(kernel[0] // 2, kernel[1] // 2))
     error = float((found - expected).square().mean().sqrt() / expected.square().mean().sqrt())
-    sums = (min(channels, winograd.SUMMED) / 6 + channels / winograd.SUMMED / 6) ** 0.5
+    sums = (min(channels, panels.SUMMED) / 6 + channels / panels.SUMMED / 6) ** 0.5
     magnified = magnification(max(kernel)) ** (2 if min(kernel) > 1 else 1)
     assert error < 2**-24 * magnified * (sums + 2)
 
 
-class Summed(TorchDispatchMode):
-    """Records the inner dimension of each batched matrix product."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.lengths: list[int] = []
-
-    def __torch_dispatch__(self, function: Any, types: Any, arguments: Any = (), options: Any = None) -> Any:
-        if function.overloadpacket in (torch.ops.aten.bmm, torch.ops.aten.baddbmm, torch.ops.aten.baddbmm_):
-            self.lengths.append(arguments[-1].shape[1])
-        return function(*arguments, **(options or {}))
-
-
 @pytest.mark.parametrize("kernel", winograd.KERNELS)
-def test_the_middle_tap_alone_gives_the_input_back(kernel: tuple[int, int]) -> None:
-    weight = torch.zeros(1, 1, *kernel)
-    weight[..., kernel[0] // 2, kernel[1] // 2] = 1
-    x = torch.randn(2, 1, 9, 14)
-    y = winograd.convolve([x], kernel, winograd.spectrum(weight), None, None)
-    torch.testing.assert_close(y, x, rtol=0, atol=1e-5)
+def test_the_steps_of_the_first_release_still_convolve(kernel):
+    transforms = import_module("semraft.kernels.cpu.winograd_transforms")
+    suffix = "3x3" if kernel == (3, 3) else "5"
+    x, weight, bias = make(kernel)
+    expected, (_, of_weight, _), gradient = in_float64(kernel)
+    spectrum = winograd.spectrum(weight)
+    tiles = winograd.count_tiles(x.shape, kernel)
+    count = BATCH * tiles[0] * tiles[1]
+    place = 0, tiles, kernel[1] == 1
+    inputs, slopes = (np.empty((len(spectrum), count, width), np.float32) for width in (IN, OUT))
+    result = torch.empty_like(expected)
+    pixels, of_pixels, written = (own.detach().permute(0, 2, 3, 1).numpy() for own in (x, gradient, result))
+    getattr(transforms, f"to_points_{suffix}")(0, count, pixels, inputs, 0, *place)
+    products = inputs @ spectrum.detach().numpy()
+    getattr(transforms, f"from_points_{suffix}")(0, count, products, written, bias.detach().numpy(), *place)
+    getattr(transforms, f"gradient_to_points_{suffix}")(0, count, of_pixels, slopes, *place)
+    (found,) = torch.autograd.grad(spectrum, weight, torch.from_numpy(inputs.swapaxes(1, 2) @ slopes))
+    assert (found - of_weight).norm() < 1e-5 * of_weight.norm()
+    for y in (result, winograd.convolve([x], kernel, spectrum, None, bias)):
+        assert (y - expected).norm() < 1e-5 * expected.norm()
+
+
+@pytest.mark.parametrize("stride", [1, 2])
+def test_a_layer_has_a_second_derivative(stride):
+    torch.manual_seed(0)
+    layer, x = Convolution(9, 5, 3, stride), torch.randn(2, 9, 18, 21, requires_grad=True)
+    results = []
+    for y in (layer(x), F.conv2d(x, layer.weight, layer.bias, stride, 1)):
+        first = torch.autograd.grad(y.square().sum(), (x, layer.weight), create_graph=True)
+        results.append(torch.autograd.grad(sum(own.norm() for own in first), (x, layer.weight)))
+    torch.testing.assert_close(*results, rtol=1e-3, atol=1e-3)
+
+
+def test_inputs_that_do_not_fit_raise_an_error_before_any_memory_is_read():
+    x, weight, bias = make((3, 3))
+    kernel = prepare(weight, bias, x)
+    for wrong in (x[:, 1:], x.double(), x.to("meta"), (x[:, :9], x[:, 9:, 1:]), (x[:, :9], x[1:, 9:])):
+        with pytest.raises(RuntimeError, match="expect"):
+            convolve(wrong, kernel)
+    with pytest.raises(RuntimeError, match="bias"):
+        convolve(x, kernel._replace(bias=bias[1:]))
 
 
 def test_small_inputs_and_half_precision_go_the_direct_way() -> None:
     """Winograd's transforms cost more than they save on small inputs, and lose digits in half precision."""
     _, weight, bias = make((3, 3))
-    assert prepare(weight, bias, torch.zeros(1, IN, 16, 16)).spectrum is None
+    assert len(prepare(weight, bias, torch.zeros(1, IN, 8, 16)).spectrum) == 1
     large = torch.zeros(1, IN, 64, 64)
-    assert prepare(weight, bias, large).spectrum is not None
-    assert prepare(weight[:16], None, large).spectrum is None
+    assert len(prepare(weight, bias, large).spectrum) == 36
+    assert len(prepare(weight[:, :2], None, large).spectrum) == 1
     assert prepare(weight.double(), bias, large.double()).spectrum is None
     with torch.autocast("cpu", dtype=torch.bfloat16):
         prepared = prepare(weight, bias, large)
@@ -225,3 +245,18 @@ def test_algorithms_are_chosen_for_one_size_inside_only() -> None:
         stopped()
     assert inside == [True]
     assert torch.backends.cudnn.benchmark == before
+
+
+@pytest.mark.skipif(not hasattr(torch.backends.mkldnn, "matmul"), reason="this torch has no such switch")
+def test_float32_on_a_gpu_leaves_the_precision_of_the_cpu():
+    on_gpu, on_cpu = torch.backends.cuda.matmul, torch.backends.mkldnn.matmul
+    on_gpu.allow_tf32 = True
+    before = on_cpu.fp32_precision
+    try:
+        with autocast(torch.device("cuda"), "float32"):
+            assert not on_gpu.allow_tf32
+        assert on_gpu.allow_tf32
+        assert on_cpu.fp32_precision == before
+    finally:
+        on_gpu.allow_tf32 = False
+        on_gpu.fp32_precision = "none"

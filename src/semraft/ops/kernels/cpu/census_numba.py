@@ -8,7 +8,8 @@ from jaxtyping import Float
 from torch import Tensor
 from torch.nn import functional as F
 
-from semraft.ops.kernels.compiled import exact_checked_kernel, in_threads, kernel
+from semraft.ops.kernels.compiled import exact_checked_kernel, kernel
+from semraft.ops.kernels.team import in_team
 
 CENSUS_RADIUS_PX = 3
 PATCH_PX = 2 * CENSUS_RADIUS_PX + 1
@@ -40,7 +41,7 @@ def _by_rows(kernel: Callable[..., None], *images: Float[Tensor, "B H W"]) -> No
     """Run a kernel over all rows. The inputs are zero-padded; the last tensor is the unpadded output."""
     *read, result = (image.detach() for image in images)
     padded = [F.pad(image, (CENSUS_RADIUS_PX,) * 4).numpy() for image in read]
-    in_threads(kernel, result.shape[0] * result.shape[1], *padded, result.numpy())
+    in_team(kernel, result.shape[0] * result.shape[1], *padded, result.numpy())
 
 
 _CENTRE = CENSUS_RADIUS_PX * PATCH_PX + CENSUS_RADIUS_PX

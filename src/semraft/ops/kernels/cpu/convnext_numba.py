@@ -1,25 +1,24 @@
 """SEA-RAFT's ConvNeXt block as one Numba kernel, without gradients. The reference is `ConvNeXtBlock`."""
 
 from collections.abc import Sequence
+from functools import reduce
+from operator import add, mul
 
 import numpy as np
 import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 
-from semraft.ops.kernels.compiled import expanded, in_threads, kernel
-from semraft.ops.kernels.cpu.panels import (
-    LANES,
-    ROWS,
-    empty,
-    load_six,
-    multiply,
-    store_six,
-    to_panels,
-    whole_rows,
-)
+from semraft.ops.kernels.compiled import expanded, kernel
+from semraft.ops.kernels.cpu.convolution.weights import to_spectrum
+from semraft.ops.kernels.cpu.maps import empty
+from semraft.ops.kernels.cpu.panels import ROWS, Matrix, Product, multiply
+from semraft.ops.kernels.cpu.unrolled import LANES, constant, loop, read, sum_over, unrolled, write
 from semraft.ops.kernels.cpu.vectors import load, store
+from semraft.ops.kernels.team import in_team
 
+STEP = 2 * LANES
+"""Number of channels at a time, which keeps two independent vectors in flight."""
 SIZE = 7
 MARGIN = SIZE // 2
 BLOCK = 8 * ROWS
@@ -38,11 +37,15 @@ def arrange_weights(
     expand_bias = expand.bias + expand.weight @ norm.bias
     return (
         taps.numpy(),
-        to_panels(expand.weight * norm.weight),
+        _to_panels(expand.weight * norm.weight),
         expand_bias.numpy(),
-        to_panels(weight),
+        _to_panels(weight),
         bias.numpy(),
     )
+
+
+def _to_panels(weight: Float[Tensor, "K C"]) -> np.ndarray:
+    return to_spectrum(weight[..., None, None], is_winograd=False)[0].numpy()
 
 
 def apply_block(
@@ -50,17 +53,16 @@ def apply_block(
 ) -> Float[Tensor, "B K h w"]:
     """Apply a block to the concatenation of `parts`. All numbers of channels are multiples of 32."""
     batch, _, height, width = parts[0].shape
-    padded = empty(batch, height + 2 * MARGIN, width + 2 * MARGIN + ROWS, weights[0].shape[1])
-    padded.fill(0)
+    padded = empty(batch, height + 2 * MARGIN, width + 2 * MARGIN + ROWS, weights[0].shape[1]).zero_().numpy()
     inside = padded[:, MARGIN : MARGIN + height, MARGIN : MARGIN + width]
     np.concatenate([part.permute(0, 2, 3, 1).numpy() for part in parts], axis=3, out=inside)
     result = empty(batch, height, width, len(weights[-1]))
-    in_threads(_apply, batch * height, padded, *weights, epsilon, result, LANES)
-    return torch.from_numpy(result).permute(0, 3, 1, 2)
+    in_team(_apply, batch * height, padded, *weights, epsilon, result.numpy())
+    return result.permute(0, 3, 1, 2)
 
 
 @kernel
-def _apply(start, stop, padded, taps, expand, expand_bias, project, bias, epsilon, result, lanes):
+def _apply(start, stop, padded, taps, expand, expand_bias, project, bias, epsilon, result):
     _, height, width, outputs = result.shape
     channels = padded.shape[3]
     hidden = len(expand_bias)
@@ -71,39 +73,46 @@ def _apply(start, stop, padded, taps, expand, expand_bias, project, bias, epsilo
         image, y = divmod(line, height)
         for left in range(0, width, BLOCK):
             count = min(BLOCK, width - left)
-            rows = whole_rows(count)
-            _depthwise(padded[image], y, left, rows, taps, mixed, lanes)
-            for x in range(rows):
+            _depthwise(
+                padded[image], y * padded.shape[2] + left, padded.shape[2], channels, count, taps, mixed
+            )
+            for x in range(count):
                 _standardize(mixed[x], epsilon)
-            multiply(mixed, rows, expand, both, lanes)
-            for x in range(rows):
+            _multiply(mixed, count, expand, both)
+            for x in range(count):
                 own = both[x]
                 given = padded[image, y + MARGIN, left + x + MARGIN]
-                for c in range(0, hidden, len(lanes)):
-                    store(own, c, _gelu(load(own, c, lanes) + load(expand_bias, c, lanes)))
-                for c in range(0, channels, len(lanes)):
-                    store(own, hidden + c, load(given, c, lanes))
-            multiply(both, rows, project, projected, lanes)
+                for c in range(0, hidden, STEP):
+                    store(own, c, _gelu(load(own, c, STEP) + load(expand_bias, c, STEP)))
+                for c in range(0, channels, STEP):
+                    store(own, hidden + c, load(given, c, STEP))
+            _multiply(both, count, project, projected)
             for x in range(count):
                 pixel = result[image, y, left + x]
                 for c in range(outputs):
                     pixel[c] = projected[x, c] + bias[c]
 
 
-@kernel
-def _depthwise(image, y, left, count, taps, mixed, lanes):
-    """Convolve `count` pixels of a row. The last row of `taps` is the bias."""
-    _, width, channels = image.shape
-    for x in range(0, count, ROWS):
-        for c in range(0, channels, len(lanes)):
-            s0 = s1 = s2 = s3 = s4 = s5 = load(taps, SIZE * SIZE * channels + c, lanes)
-            for tap in range(SIZE * SIZE):
-                w = load(taps, tap * channels + c, lanes)
-                at = ((y + tap // SIZE) * width + left + x + tap % SIZE) * channels + c
-                p0, p1, p2, p3, p4, p5 = load_six(image, at, channels, lanes)
-                s0, s1, s2 = s0 + w * p0, s1 + w * p1, s2 + w * p2
-                s3, s4, s5 = s3 + w * p3, s4 + w * p4, s5 + w * p5
-            store_six(mixed, x * channels + c, channels, (s0, s1, s2, s3, s4, s5))
+@expanded
+def _multiply(left, rows, panels, result):
+    product = Product(rows, panels.shape[1], len(panels), False, 0)
+    source = Matrix(np.int64(left.ctypes.data) // 4, left.shape[1], 1)
+    target = Matrix(np.int64(result.ctypes.data) // 4, result.shape[1], LANES)
+    multiply(source, np.int64(panels.ctypes.data) // 4, target, product)
+
+
+@unrolled
+def _depthwise(image, corner, width, channels, count, taps, mixed):
+    """Convolve `count` pixels of a row, ROWS at a time. The last row of `taps` is the bias."""
+
+    def products(i):
+        weights = [read(taps, (i * SIZE + j) * channels + c) for j in range(SIZE)]
+        pixels = [read(image, (corner + i * width + x + j) * channels + c) for j in range(ROWS + SIZE - 1)]
+        return [reduce(add, map(mul, weights, pixels[first:])) for first in range(ROWS)]
+
+    with loop(count, ROWS) as x, loop(channels, LANES) as c:
+        for offset, total in enumerate(sum_over(constant(SIZE, count), products)):
+            write(mixed, (x + offset) * channels + c, total + read(taps, SIZE * SIZE * channels + c))
 
 
 @expanded

@@ -6,13 +6,43 @@ The functions match those in `correlation_triton`. All floats are float32, and t
 the existing gradients.
 """
 
+import threading
 from collections.abc import Iterator, Sequence
 
 import numpy as np
 from jaxtyping import Float
 from torch import Tensor
+from torch.nn import functional as F
 
-from semraft.ops.kernels.compiled import checked_kernel, expanded, in_threads
+from semraft.ops.kernels.compiled import checked_kernel, exact_kernel, expanded
+from semraft.ops.kernels.cpu.maps import empty
+from semraft.ops.kernels.cpu.unrolled import (
+    LANES,
+    add_lanes,
+    loop,
+    read,
+    sum_over,
+    unrolled,
+    write,
+    write_lane,
+)
+from semraft.ops.kernels.team import in_team
+
+GRAIN = 256
+"""Fewer locations are not worth a thread."""
+_NOWHERE = -(1 << 30)
+
+
+class KeptWindows:
+    """The integer windows of the last call of `correlate`, and their corners.
+
+    After the first iterations, most windows move by less than one location, so their products are known.
+    """
+
+    def __init__(self, locations: int, levels: int, radius: int) -> None:
+        self.products = empty(levels, locations, (2 * radius + 2) ** 2).numpy()
+        self.corners = np.full((levels, locations, 2), _NOWHERE, np.int32)
+        self.lock = threading.Lock()
 
 
 def look_up(
@@ -20,8 +50,10 @@ def look_up(
 ) -> Float[Tensor, "N D"]:
     """Sample each level of a stored correlation volume bilinearly, as `correlation.lookup` does."""
     windows = points.new_empty(len(points), len(volumes) * (2 * radius + 1) ** 2)
-    for scale, volume, out in _levels(volumes, windows):
-        in_threads(_look_up, len(points), volume, points.numpy(), scale, radius, out)
+    for level, volume in enumerate(volumes):
+        in_team(
+            _look_up, len(points), volume.numpy(), points.numpy(), level, radius, windows.numpy(), grain=GRAIN
+        )
     return windows
 
 
@@ -33,7 +65,7 @@ def look_up_backward(
 ) -> None:
     """Add the gradient of `look_up` with respect to its volumes to `gradients`, in place."""
     for scale, total, part in _levels(gradients, gradient):
-        in_threads(_spread, len(points), part, points.numpy(), scale, radius, total)
+        in_team(_spread, len(points), part, points.numpy(), scale, radius, total, grain=GRAIN)
 
 
 def correlate(
@@ -41,13 +73,29 @@ def correlate(
     features2: Sequence[Float[Tensor, "B _ _ C"]],
     points: Float[Tensor, "B n 2"],
     radius: int,
+    kept: KeptWindows | None = None,
 ) -> Float[Tensor, "B n D"]:
-    """Compute the same windows as `look_up` directly from the features, without storing a volume."""
+    """Compute the same windows as `look_up` directly from the features, without storing a volume.
+
+    Calls with the same features may share `kept`, which does not change their results.
+    """
     batch, cells, _ = features1.shape
-    windows = points.new_empty(batch, cells, len(features2) * (2 * radius + 1) ** 2)
-    for scale, features, out in _levels(features2, windows):
-        in_threads(_correlate, batch * cells, features1.numpy(), features, points.numpy(), scale, radius, out)
+    kept = kept or KeptWindows(batch * cells, len(features2), radius)
+    windows = empty(batch, cells, len(features2) * (2 * radius + 1) ** 2)
+    own = _in_whole_vectors(features1)
+    norm = features1.shape[2] ** -0.5
+    with kept.lock:
+        for level, features in enumerate(features2):
+            maps = own, _in_whole_vectors(features), points.numpy(), norm
+            state = kept.products[level], kept.corners[level]
+            in_team(_correlate, batch * cells, *maps, level, radius, *state, windows.numpy(), grain=GRAIN)
     return windows
+
+
+def _in_whole_vectors(features: Tensor) -> np.ndarray:
+    """Add channels of zeros up to a multiple of four vectors, which all built-in networks have."""
+    missing = -features.shape[-1] % (4 * LANES)
+    return (F.pad(features, (0, missing)) if missing else features).contiguous().numpy()
 
 
 def correlate_backward(
@@ -65,7 +113,7 @@ def correlate_backward(
     """
     for (scale, features, part), total in zip(_levels(features2, gradient), gradients2, strict=True):
         arguments = (part, features1.numpy(), features, points.numpy(), scale, radius)
-        in_threads(_correlate_backward, features1.shape[2], *arguments, gradient1.numpy(), total.numpy())
+        in_team(_correlate_backward, features1.shape[2], *arguments, gradient1.numpy(), total.numpy())
 
 
 def _levels(pyramid: Sequence[Tensor], windows: Tensor) -> Iterator[tuple[float, np.ndarray, np.ndarray]]:
@@ -86,32 +134,31 @@ def _place(point, scale, radius, height, width):
     return int(left) - radius, int(top) - radius, x - left, y - top
 
 
-@checked_kernel
-def _look_up(start, stop, volume, points, scale, radius, windows):
+@exact_kernel
+def _look_up(start, stop, volume, points, level, radius, windows):
     size = 2 * radius + 2
     _, height, width = volume.shape
     cells = np.empty((size, size), np.float32)
     for n in range(start, stop):
-        left, top, dx, dy = _place(points[n], scale, radius, height, width)
-        image = volume[n]
+        left, top, dx, dy = _place(points[n], 1 / (1 << level), radius, height, width)
         for i in range(size):
             y = top + i
             for j in range(size):
                 x = left + j
                 inside = 0 <= y < height and 0 <= x < width
-                cells[i, j] = image[y, x] if inside else np.float32(0)
-        _blend(cells, dx, dy, windows[n])
+                cells[j, i] = volume[n, y, x] if inside else np.float32(0)
+        _blend(cells, 0, size, dx, dy, windows, n * windows.shape[1] + level * (size - 1) ** 2)
 
 
-@expanded
-def _blend(cells, dx, dy, window):
-    """Interpolate an integer window bilinearly. The output is ordered by x, then by y."""
-    size = cells.shape[0] - 1
-    for i in range(size):
-        for j in range(size):
-            upper = cells[i, j] + dx * (cells[i, j + 1] - cells[i, j])
-            lower = cells[i + 1, j] + dx * (cells[i + 1, j + 1] - cells[i + 1, j])
-            window[j * size + i] = upper + dy * (lower - upper)
+@unrolled
+def _blend(cells, corner, size, dx, dy, windows, to):
+    """Interpolate an integer window bilinearly. It is ordered by x, then by y, like the output."""
+    with loop(size - 1) as j, loop(size - 1, LANES) as i:
+        at = corner + j * size + i
+        count = size - 1 - i
+        left, right = ([read(cells, column + row, count) for row in (0, 1)] for column in (at, at + size))
+        upper, lower = (near + dx * (far - near) for near, far in zip(left, right, strict=True))
+        write(windows, to + j * (size - 1) + i, upper + dy * (lower - upper), count)
 
 
 @expanded
@@ -143,25 +190,40 @@ def _spread(start, stop, gradient, points, scale, radius, total):
                 total[n, top + i, left + j] += cells[i, j]
 
 
-@checked_kernel
-def _correlate(start, stop, features1, features2, points, scale, radius, windows):
+@exact_kernel
+def _correlate(start, stop, features1, features2, points, norm, level, radius, kept, corners, windows):
     size = 2 * radius + 2
     _, height, width, channels = features2.shape
-    norm = np.float32(1 / np.sqrt(channels))
-    cells = np.empty((size, size), np.float32)
     for n in range(start, stop):
         image, cell = divmod(n, features1.shape[1])
-        left, top, dx, dy = _place(points[image, cell], scale, radius, height, width)
-        own = features1[image, cell]
-        cells[:] = 0
-        for i in range(max(0, -top), min(size, height - top)):
-            for j in range(max(0, -left), min(size, width - left)):
-                other = features2[image, top + i, left + j]
-                product = np.float32(0)
-                for c in range(channels):
-                    product += own[c] * other[c]
-                cells[i, j] = norm * product
-        _blend(cells, dx, dy, windows[image, cell])
+        left, top, dx, dy = _place(points[image, cell], 1 / (1 << level), radius, height, width)
+        right, down = left - corners[n, 0], top - corners[n, 1]
+        corners[n, 0], corners[n, 1] = left, top
+        # The window moves in place, in the order that reads each product before it is overwritten.
+        for row in range(size if right or down else 0):
+            i = row if down >= 0 else size - 1 - row
+            for column in range(size):
+                j = column if right >= 0 else size - 1 - column
+                if 0 <= i + down < size and 0 <= j + right < size:
+                    kept[n, j * size + i] = kept[n, (j + right) * size + i + down]
+                elif 0 <= top + i < height and 0 <= left + j < width:
+                    other = (image * height + top + i) * width + left + j
+                    _write_product(
+                        features1, n, features2, other, channels, norm, kept, (n * size + j) * size + i
+                    )
+                else:
+                    kept[n, j * size + i] = 0
+        _blend(kept, n * size * size, size, dx, dy, windows, n * windows.shape[2] + level * (size - 1) ** 2)
+
+
+@unrolled
+def _write_product(features1, one, features2, other, channels, norm, result, to):
+    def products(index):
+        for c in (4 * LANES * index + LANES * part for part in range(4)):
+            yield read(features1, one * channels + c) * read(features2, other * channels + c)
+
+    first, second, third, fourth = sum_over(channels // (4 * LANES), products)
+    write_lane(result, to, norm * add_lanes((first + second) + (third + fourth)))
 
 
 @checked_kernel

@@ -5,13 +5,14 @@ import torch
 from jaxtyping import Bool, Int16
 from torch import Tensor
 
-from semraft.ops.kernels.compiled import exact_checked_kernel, in_threads
+from semraft.ops.kernels.compiled import exact_checked_kernel
+from semraft.ops.kernels.team import in_team
 
 
 def squared_distances(mask: Bool[Tensor, "M H W"], radius_px: int) -> Int16[Tensor, "M H W"]:
     """Compute the squared distance from each pixel to the nearest True pixel, clamped to `radius_px`^2."""
     squared = torch.empty_like(mask, dtype=torch.int16)
-    in_threads(_search, len(mask), mask.numpy(), radius_px, squared.numpy())
+    in_team(_search, len(mask), mask.numpy(), radius_px, squared.numpy())
     return squared
 
 

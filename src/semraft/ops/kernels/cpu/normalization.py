@@ -3,83 +3,50 @@
 PyTorch's normalization of channels_last tensors has a fast forward pass but a slow backward pass. Here the
 backward pass, including the ReLU, reads memory twice and needs only the input and two statistics per channel.
 
-Numba does not support bfloat16, so the kernels receive it as uint16, the upper half of a float32. They
-process blocks of pixels in float32: `opened` widens a block, `room` provides a buffer for the results, and
-`close` rounds and stores them. For float32 input, all three use the block itself.
+Each group of pixels is read as rows of whole pixels that fill whole vectors, so that few channels waste no
+lanes. Numba does not support bfloat16, so the kernel receives it as uint16, and computes in float32.
 """
 
+import math
 from collections.abc import Callable
-from typing import Any, no_type_check
+from typing import Any
 
 import numpy as np
 import torch
 from jaxtyping import Float, Shaped
-from numba import types
-from numba.extending import overload, register_jitable
 from torch import Tensor
 
-from semraft.ops.kernels.compiled import checked_kernel, in_threads
+from semraft.ops.kernels.compiled import exact_kernel
+from semraft.ops.kernels.cpu.maps import empty_map
+from semraft.ops.kernels.cpu.unrolled import (
+    LANES,
+    at_least,
+    at_most,
+    constant,
+    loop,
+    read,
+    select,
+    unrolled,
+    when,
+    write,
+)
 from semraft.ops.kernels.first_order import kernel_backward
+from semraft.ops.kernels.team import in_team
 
 BLOCK = 64
-"""Number of pixels that are summed in float32 before the sum is accumulated in float64."""
+"""Number of rows that are summed in float32 before the sum is accumulated in float64."""
+BAND = 1 << 17
+"""Number of values that are worth a thread. Each band has its own sums, so threads do not change a result."""
+
+_MOMENTS, _GRADIENT_SUMS, _SCALE, _SCALE_AND_ADD, _GRADIENT = _PASSES = range(5)
+_MEAN, _VARIANCE, _FACTOR, _BIAS, _MEAN_GRADIENT, _SLOPE = _COEFFICIENTS = range(6)
+"""The rows of a group's table, which has a column for each channel."""
 
 
 def as_array(x: Shaped[Tensor, "*shape"]) -> Shaped[np.ndarray, "*shape"]:
     """Return a NumPy view of a tensor, with bfloat16 reinterpreted as uint16."""
-    array: np.ndarray = (x.view(torch.uint16) if x.dtype == torch.bfloat16 else x).detach().numpy()
+    array: np.ndarray = (x.view(torch.uint16) if x.dtype == torch.bfloat16 else x).numpy(force=True)
     return array
-
-
-@no_type_check
-def _same(block, bits):
-    return block
-
-
-@no_type_check
-def _nothing(block, bits):
-    pass
-
-
-@register_jitable
-@no_type_check
-def _room(block, bits):
-    return bits[: block.size].view(np.float32).reshape(block.shape)
-
-
-@no_type_check
-def _widen(block, bits):
-    stored = block.reshape(block.size)
-    for n in range(stored.size):
-        bits[n] = np.uint32(stored[n]) << np.uint32(16)
-    return _room(block, bits)
-
-
-@no_type_check
-def _narrow(block, bits):
-    stored = block.reshape(block.size)
-    for n in range(stored.size):
-        # Round to nearest, ties to even: add just under half a unit, plus 1 if the upper half is odd.
-        rounding = np.uint32(0x7FFF) + ((bits[n] >> np.uint32(16)) & np.uint32(1))
-        stored[n] = np.uint16((bits[n] + rounding) >> np.uint32(16))
-
-
-def _by_storage(of_float32: Callable[..., Any], of_bfloat16: Callable[..., Any]) -> Callable[..., Any]:
-    """Return a function of (block, bits) that dispatches on the block's dtype, in Python and in Numba."""
-
-    def either(block: np.ndarray, bits: np.ndarray) -> Any:
-        return (of_bfloat16 if block.dtype == np.uint16 else of_float32)(block, bits)
-
-    overload(either)(lambda block, bits: of_bfloat16 if block.dtype == types.uint16 else of_float32)
-    return either
-
-
-opened = _by_storage(_same, _widen)
-"""Return a block's values as float32. For bfloat16, `bits` is a uint32 buffer that can hold the block."""
-room = _by_storage(_same, _room)
-"""Return the float32 buffer for a block's new values, which `close` then stores."""
-close = _by_storage(_nothing, _narrow)
-"""Store the values from `room` in the block, rounded to nearest with ties to even."""
 
 
 def normalize(
@@ -103,169 +70,192 @@ def normalize(
         The result, the mean and the biased variance. The two statistics are not differentiable.
     """
     x = x.contiguous(memory_format=torch.channels_last)
-    if inplace:
-        # Bypass autograd: its output would be a view, which loses the memory format of a single image.
-        mean, variance = _write(x, x, weight, bias, epsilon, per_image, rectify)
-        return x, torch.from_numpy(mean).float(), torch.from_numpy(variance).float()
-    result: tuple[Tensor, Tensor, Tensor] = _apply(x, weight, bias, epsilon, per_image, rectify)
-    return result
+    norm = _Norm(x, epsilon, per_image, rectify)
+    result = norm.write(x, x, weight, bias) if inplace else _apply(norm, x, weight, bias)
+    return (
+        result,
+        torch.from_numpy(norm.table[:, _MEAN].copy()),
+        torch.from_numpy(norm.table[:, _VARIANCE].copy()),
+    )
 
 
-def _write(
-    result: Tensor, x: Tensor, weight: Tensor, bias: Tensor, epsilon: float, per_image: bool, rectify: bool
-) -> tuple[np.ndarray, np.ndarray]:
-    """Write the normalized `x` to `result`, which may be `x` itself, and return the mean and variance."""
-    pixels = _groups(x, per_image)
-    sums = np.zeros((3, len(pixels), x.shape[1]), np.float64)
-    _sums(pixels, sums[0], sums[1], sums[2])
-    change = sums[1] / pixels.shape[1]
-    mean, variance = sums[0] + change, np.maximum(sums[2] / pixels.shape[1] - change**2, 0)
-    factor = (weight.detach().numpy() / np.sqrt(variance + epsilon)).astype(np.float32)
-    shift = (bias.detach().numpy() - mean * factor).astype(np.float32)
-    floor = np.float32(0 if rectify else -np.inf)
-    in_threads(_scale, pixels.shape[1], pixels, factor, shift, floor, _groups(result, per_image))
-    return mean, variance
+def instance_norm(
+    x: Float[Tensor, "B C H W"], epsilon: float, rectify: bool, added: Float[Tensor, "B C H W"] | None = None
+) -> Float[Tensor, "B C H W"]:
+    """Apply `normalize` to each image without weights. If gradients are disabled, `x` is overwritten.
+
+    Only then may `added` be given, in the type of `x`. The result is relu(normalized + added).
+    """
+    x = x.contiguous(memory_format=torch.channels_last)
+    norm = _Norm(x, epsilon, True, rectify)
+    return _apply(norm, x, None, None) if torch.is_grad_enabled() else norm.write(x, x, None, None, added)
+
+
+class _Norm:
+    """The table of one normalization, which its passes fill and read."""
+
+    def __init__(self, x: Tensor, epsilon: float, per_image: bool, rectify: bool) -> None:
+        batch, channels, height, width = x.shape
+        self.groups = batch if per_image else 1
+        self.pixels = batch * height * width // self.groups
+        self.epsilon = float(epsilon)
+        self.floor = 0.0 if rectify else -math.inf
+        self.table = np.zeros((self.groups, len(_COEFFICIENTS), channels), np.float32)
+
+    def write(
+        self,
+        result: Tensor,
+        x: Tensor,
+        weight: Tensor | None,
+        bias: Tensor | None,
+        added: Tensor | None = None,
+    ) -> Tensor:
+        """Write the normalized `x` to `result`, which may be `x` itself."""
+        values = self._rows(x)
+        self.table[:, _FACTOR] = 1 if weight is None else as_array(weight)
+        if bias is not None:
+            self.table[:, _BIAS] = as_array(bias)
+        written = values if result is x else self._rows(result)
+        if added is None:
+            self._run(_MOMENTS, _SCALE, values, values, written)
+        else:
+            self._run(_MOMENTS, _SCALE_AND_ADD, values, self._rows(added), written)
+        return result
+
+    def differentiate(self, x: Tensor, gradient: Tensor) -> Tensor:
+        """Return the gradient of `x`, and leave the means of the result's gradient in the table."""
+        of_x = _empty_like(x)
+        self._run(_GRADIENT_SUMS, _GRADIENT, self._rows(x), self._rows(gradient), self._rows(of_x))
+        return of_x
+
+    def _rows(self, x: Tensor) -> np.ndarray:
+        """Return one row for each group, with its pixels in turn. It is a view if `x` is channels_last."""
+        return (
+            as_array(x.contiguous(memory_format=torch.channels_last))
+            .transpose(0, 2, 3, 1)
+            .reshape(self.groups, -1)
+        )
+
+    def _run(self, summing: int, writing: int, *maps: np.ndarray) -> None:
+        channels = self.table.shape[2]
+        bands = max(1, self.pixels * channels // BAND)
+        sums = np.zeros((bands, 2, self.groups, channels))
+        room = np.empty((bands, len(_COEFFICIENTS) + 2, math.lcm(channels, 4 * LANES)), np.float32)
+        in_team(_sweep, bands, summing, *maps, self.table, self.floor, sums, room)
+        _tabulate(summing, sums, self.pixels, self.epsilon, self.table)
+        in_team(_sweep, bands, writing, *maps, self.table, self.floor, sums, room)
 
 
 class _Normalization(torch.autograd.Function):
     @staticmethod
-    def forward(
-        ctx: Any, x: Tensor, weight: Tensor, bias: Tensor, epsilon: float, per_image: bool, rectify: bool
-    ) -> tuple[Tensor, Tensor, Tensor]:
-        result = torch.empty_like(x)
-        mean, variance = _write(result, x, weight, bias, epsilon, per_image, rectify)
+    def forward(ctx: Any, norm: _Norm, x: Tensor, weight: Tensor | None, bias: Tensor | None) -> Tensor:
         ctx.save_for_backward(x, weight, bias)
-        ctx.moments, ctx.per_image = (mean, 1 / np.sqrt(variance + epsilon)), per_image
-        ctx.floor = np.float32(0 if rectify else -np.inf)
-        moments = torch.from_numpy(mean).float(), torch.from_numpy(variance).float()
-        ctx.mark_non_differentiable(*moments)
-        return result, *moments
+        ctx.norm = norm
+        return norm.write(_empty_like(x), x, weight, bias)
 
     @staticmethod
     @kernel_backward
-    def backward(ctx: Any, gradient: Tensor, *_: Tensor) -> tuple[Tensor | None, ...]:
-        x, weight, bias = ctx.saved_tensors
-        mean, scale = (moment.astype(np.float32) for moment in ctx.moments)
-        pixels = _groups(x, ctx.per_image)
-        gradients = _groups(gradient.contiguous(memory_format=torch.channels_last), ctx.per_image)
-        sums = np.zeros((2, *mean.shape), np.float64)
-        own = weight.detach().numpy(), bias.detach().numpy(), ctx.floor
-        _gradient_sums(pixels, gradients, mean, scale, *own, sums[0], sums[1])
-        of_x = torch.empty_like(x)
-        means = (sums / pixels.shape[1]).astype(np.float32)
-        arguments = (pixels, gradients, mean, scale, *own, means[0], means[1], _groups(of_x, ctx.per_image))
-        in_threads(_input_gradient, pixels.shape[1], *arguments)
-        of_bias, of_weight = (torch.from_numpy(total.sum(0)).float() for total in sums)
-        return of_x, of_weight, of_bias, None, None, None
+    def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor | None, ...]:
+        x, weight, _ = ctx.saved_tensors
+        norm: _Norm = ctx.norm
+        of_x = norm.differentiate(x, gradient)
+        if weight is None:
+            return None, of_x, None, None
+        deviation = np.sqrt(norm.table[:, _VARIANCE] + norm.epsilon)
+        means = norm.table[:, _SLOPE] * deviation, norm.table[:, _MEAN_GRADIENT]
+        return None, of_x, *(torch.from_numpy(norm.pixels * mean.sum(0)) for mean in means)
 
 
-_apply: Any = _Normalization.apply
+_apply: Callable[..., Tensor] = _Normalization.apply
 
 
-def _groups(x: Tensor, per_image: bool) -> np.ndarray:
-    """Return a view of a channels_last tensor with the axes [group, pixel, channel]."""
-    batch, channels, height, width = x.shape
-    shape = (batch, height * width, channels) if per_image else (1, batch * height * width, channels)
-    return as_array(x.permute(0, 2, 3, 1).reshape(shape))
+def _empty_like(x: Tensor) -> Tensor:
+    if x.dtype == torch.float32:
+        return empty_map(*x.shape)
+    return torch.empty_like(x, memory_format=torch.channels_last)
 
 
-@checked_kernel
-def _sums(pixels, first_pixel, total, squares):
-    """Write each group's first pixel, and the sums of the differences from it and of their squares.
-
-    Short blocks are summed in float32 for speed, and the blocks in float64. Subtracting the first pixel
-    avoids losing precision when the mean is large.
-    """
-    groups, count, channels = pixels.shape
-    part, part_squares = np.empty(channels, np.float32), np.empty(channels, np.float32)
-    change, bits = np.empty(channels, np.float32), np.empty(BLOCK * channels, np.uint32)
-    for g in range(groups):
-        origin = opened(pixels[g, :1], bits)[0].copy()
-        for c in range(channels):
-            first_pixel[g, c] = origin[c]
-        for first in range(0, count, BLOCK):
-            block = opened(pixels[g, first : min(first + BLOCK, count)], bits)
-            part[:], part_squares[:] = 0, 0
-            for p in range(len(block)):
-                pixel = block[p]
-                for c in range(channels):
-                    change[c] = pixel[c] - origin[c]
-                for c in range(channels):
-                    part[c] = part[c] + change[c]
-                for c in range(channels):
-                    part_squares[c] = part_squares[c] + change[c] * change[c]
-            for c in range(channels):
-                total[g, c] += part[c]
-                squares[g, c] += part_squares[c]
+@exact_kernel
+def _tabulate(kind, sums, pixels, epsilon, table):
+    """Enter the sums of a pass, whose axes are [band, sum, group, channel]."""
+    for group in range(len(table)):
+        for c in range(table.shape[2]):
+            first = second = 0.0
+            for band in range(len(sums)):
+                first += sums[band, 0, group, c] / pixels
+                second += sums[band, 1, group, c] / pixels
+            if kind == _MOMENTS:
+                variance = abs(second - first * first)
+                table[group, _MEAN, c] += first
+                table[group, _VARIANCE, c] = variance
+                table[group, _FACTOR, c] /= math.sqrt(variance + epsilon)
+            else:
+                table[group, _MEAN_GRADIENT, c] = first
+                table[group, _SLOPE, c] = second / (table[group, _VARIANCE, c] + epsilon)
 
 
-@checked_kernel
-def _scale(start, stop, pixels, factor, shift, floor, result):
-    groups, _, channels = pixels.shape
-    bits = np.empty(BLOCK * channels, np.uint32)
-    for g in range(groups):
-        own_factor, own_shift = factor[g], shift[g]
-        for first in range(start, stop, BLOCK):
-            last = min(first + BLOCK, stop)
-            block, out = opened(pixels[g, first:last], bits), room(result[g, first:last], bits)
-            for p in range(len(block)):
-                pixel, new = block[p], out[p]
-                for c in range(channels):
-                    value = own_factor[c] * pixel[c] + own_shift[c]
-                    new[c] = floor if value < floor else value
-            close(result[g, first:last], bits)
+@exact_kernel
+def _sweep(start, stop, kind, values, other, result, table, floor, sums, room):
+    groups, coefficients, channels = table.shape
+    length = values.shape[1]
+    width = room.shape[2]
+    own = room[start]  # The table is repeated across its rows, and the two partial sums follow.
+    blocks = -(-length // (BLOCK * width))
+    for group in range(groups):
+        if kind == _MOMENTS:  # Subtracting the first pixel avoids losing precision when the mean is large.
+            _copy(values, group * length, table, (group * coefficients + _MEAN) * channels, channels)
+        for row in range(coefficients):
+            for pixel in range(0, width, channels):
+                _copy(table, (group * coefficients + row) * channels, own, row * width + pixel, channels)
+        for band in range(start, stop):
+            for block in range(blocks * band // len(sums), blocks * (band + 1) // len(sums)):
+                first = block * BLOCK * width
+                count = min(BLOCK * width, length - first)
+                _sweep_block(kind, values, other, result, group * length + first, count, own, width, floor)
+                for row in range(2 if kind <= _GRADIENT_SUMS else 0):
+                    for pixel in range(0, width, channels):
+                        for c in range(channels):
+                            sums[band, row, group, c] += own[coefficients + row, pixel + c]
 
 
-@checked_kernel
-def _gradient_sums(pixels, gradients, mean, scale, weight, bias, floor, total, products):
-    """Sum the ReLU-masked gradient, and its product with the normalized input, over the pixels."""
-    groups, count, channels = pixels.shape
-    part, part_products = np.empty(channels, np.float32), np.empty(channels, np.float32)
-    masked, normal = np.empty(channels, np.float32), np.empty(channels, np.float32)
-    bits, bits_slope = np.empty(BLOCK * channels, np.uint32), np.empty(BLOCK * channels, np.uint32)
-    for g in range(groups):
-        own_mean, own_scale = mean[g], scale[g]
-        for first in range(0, count, BLOCK):
-            last = min(first + BLOCK, count)
-            block, slopes = opened(pixels[g, first:last], bits), opened(gradients[g, first:last], bits_slope)
-            part[:], part_products[:] = 0, 0
-            for p in range(len(block)):
-                pixel, gradient = block[p], slopes[p]
-                for c in range(channels):
-                    normal[c] = (pixel[c] - own_mean[c]) * own_scale[c]
-                for c in range(channels):
-                    masked[c] = gradient[c] if weight[c] * normal[c] + bias[c] > floor else np.float32(0)
-                for c in range(channels):
-                    part[c] = part[c] + masked[c]
-                for c in range(channels):
-                    part_products[c] = part_products[c] + masked[c] * normal[c]
-            for c in range(channels):
-                total[g, c] += part[c]
-                products[g, c] += part_products[c]
+@unrolled
+def _copy(source, at, target, to, count):
+    with loop(count, LANES) as c:
+        write(target, to + c, read(source, at + c, count - c), count - c)
 
 
-@checked_kernel
-def _input_gradient(
-    start, stop, pixels, gradients, mean, scale, weight, bias, floor, total, products, result
-):
-    """Compute weight * scale * (g - mean(g) - n * mean(g n)) for normalized input n and masked gradient g."""
-    groups, _, channels = pixels.shape
-    normal, masked = np.empty(channels, np.float32), np.empty(channels, np.float32)
-    bits, bits_slope = np.empty(BLOCK * channels, np.uint32), np.empty(BLOCK * channels, np.uint32)
-    for g in range(groups):
-        own_mean, own_scale, own_total, own_products = mean[g], scale[g], total[g], products[g]
-        for first in range(start, stop, BLOCK):
-            last = min(first + BLOCK, stop)
-            block, slopes = opened(pixels[g, first:last], bits), opened(gradients[g, first:last], bits_slope)
-            # Sharing `bits` is safe: each pixel is read before it is written.
-            out = room(result[g, first:last], bits)
-            for p in range(len(block)):
-                pixel, gradient, new = block[p], slopes[p], out[p]
-                for c in range(channels):
-                    normal[c] = (pixel[c] - own_mean[c]) * own_scale[c]
-                for c in range(channels):
-                    masked[c] = gradient[c] if weight[c] * normal[c] + bias[c] > floor else np.float32(0)
-                for c in range(channels):
-                    change = masked[c] - own_total[c] - normal[c] * own_products[c]
-                    new[c] = weight[c] * own_scale[c] * change
-            close(result[g, first:last], bits)
+@unrolled
+def _sweep_block(chosen, values, other, result, first, length, table, width, floor):
+    sums = len(_COEFFICIENTS) * width
+    with loop(2 * width, LANES) as c:
+        write(table, sums + c, constant(0, floor))
+    for kind in _PASSES:
+        with (
+            when(chosen.equals(kind)),
+            loop(length, width) as row,
+            loop(at_most(length - row, width), LANES) as c,
+        ):
+            at = first + row + c
+            count = length - row - c
+            coefficients = [read(table, index * width + c) for index in _COEFFICIENTS]
+            found = _evaluate(kind, read(values, at, count), read(other, at, count), coefficients, floor)
+            if kind in (_MOMENTS, _GRADIENT_SUMS):
+                for to, term in zip((sums + c, sums + width + c), found, strict=True):
+                    write(table, to, read(table, to) + term, count)
+            else:
+                write(result, at, found, count)
+
+
+def _evaluate(kind, x, other, coefficients, floor):
+    """Return the two terms that a pass sums, or the value that it writes."""
+    mean, _, factor, bias, mean_gradient, slope = coefficients
+    centered = x - mean
+    y = factor * centered + bias
+    gradient = select(y > floor, other, constant(0, y))
+    return {
+        _MOMENTS: (centered, centered * centered),
+        _GRADIENT_SUMS: (gradient, gradient * centered),
+        _SCALE: at_least(y, floor),
+        _SCALE_AND_ADD: at_least(at_least(y, floor) + other, 0),
+        _GRADIENT: factor * (gradient - mean_gradient - centered * slope),
+    }[kind]

@@ -1,106 +1,115 @@
 """A matrix product for use inside other Numba kernels, whose operands then stay in the CPU's caches.
 
-The right matrix is stored in panels of `len(LANES)` columns, and `ROWS` rows of a panel's result are summed
-in registers (Goto and van de Geijn, "Anatomy of High-Performance Matrix Multiplication", 2008).
+The right matrix is stored in panels of LANES columns, with the axes [panel, row, lane]. The result of ROWS
+rows and PANELS panels is summed in registers (Goto and van de Geijn, "Anatomy of High-Performance Matrix
+Multiplication", 2008).
 """
 
-import math
+from typing import NamedTuple
 
-import numpy as np
-import torch
-from jaxtyping import Float
-from torch import Tensor
-from torch.nn import functional as F
-
-from semraft.ops.kernels.compiled import expanded, kernel
-from semraft.ops.kernels.cpu.vectors import load, store
+from semraft.ops.kernels.compiled import inner_kernel
+from semraft.ops.kernels.cpu.unrolled import (
+    LANES,
+    REGISTERS,
+    at_most,
+    broadcast,
+    prefetch,
+    read,
+    sum_over,
+    unrolled,
+    when,
+    write,
+)
 
 ROWS = 6
-LANES = (0,) * (32 if torch.backends.cpu.get_cpu_capability() == "AVX512" else 16)
-"""One entry for each float of two registers. A tuple's length is a constant of the kernel that gets it."""
+PANELS = REGISTERS // 8
 SUMMED = 64
 """Number of products per partial sum. Adding partial sums is more accurate than one long sum."""
-CACHE_LINE = 64
 
 
-def empty(*shape: int) -> np.ndarray:
-    """Allocate floats at the start of a cache line. Unlike torch, NumPy asks the system for huge pages."""
-    size = math.prod(shape)
-    values = np.empty(size + CACHE_LINE, np.float32)
-    first = -values.ctypes.data % CACHE_LINE // values.itemsize
-    return values[first : first + size].reshape(shape)
+class Matrix(NamedTuple):
+    """The address of a matrix and its strides. The columns of a result are whole vectors."""
+
+    address: int
+    row_stride: int
+    column_stride: int
 
 
-def to_pixels(x: Float[Tensor, "B C H W"]) -> np.ndarray:
-    """Return a contiguous array with the axes [image, y, x, channel]."""
-    return x.detach().permute(0, 2, 3, 1).contiguous().numpy()
+class Product(NamedTuple):
+    """The sizes of a matrix product.
+
+    Attributes:
+        rows: Number of rows of the left matrix.
+        depth: Number of its columns.
+        panels: Number of panels of the right matrix.
+        adds: Whether the product is added to the result.
+        upcoming: The address of the next product's left matrix, which is loaded meanwhile, or 0.
+    """
+
+    rows: int
+    depth: int
+    panels: int
+    adds: bool
+    upcoming: int
 
 
-def pad_outputs(weight: Tensor) -> Tensor:
-    """Add zeros to the first axis of a weight or a bias, up to whole panels."""
-    missing = -len(weight) % len(LANES)
-    padded = F.pad(weight, (0, 0) * (weight.ndim - 1) + (0, missing)) if missing else weight
-    return padded.detach().contiguous()
+@inner_kernel
+def multiply(left, right, result, product):
+    """Multiply the `Matrix` on the left by the panels at the address `right`."""
+    rows, depth, panels, adds, upcoming = product
+    upcoming_end = upcoming + max(rows * left.row_stride, depth * left.column_stride) if upcoming else 0
+    panel = 0
+    while panel < panels:
+        width = min(PANELS, panels - panel)
+        if PANELS > 2 and PANELS < panels - panel < 2 * PANELS:
+            width = PANELS - 1  # A narrow last group would leave the processor waiting for its few sums.
+        following = right + (panel + width) * depth * LANES
+        following_end = following + PANELS * depth * LANES
+        for first in range(0, depth, SUMMED):
+            count = min(SUMMED, depth - first)
+            group = Matrix(right + (panel * depth + first) * LANES, LANES, depth * LANES)
+            for row in range(0, rows, ROWS):
+                # The weights of a layer exceed the cache, so each block loads a share of what comes next.
+                ahead = group.address
+                if following < following_end:
+                    ahead = following
+                    following += count * LANES
+                elif upcoming < upcoming_end:
+                    ahead = upcoming
+                    upcoming += count * LANES
+                block = Product(rows - row, count, width, adds or first > 0, ahead)
+                _multiply_block(left, group, result, block, row, first, panel)
+        panel += width
 
 
-def to_panels(weight: Float[Tensor, "K C"]) -> np.ndarray:
-    """Arrange the weight of a linear layer as [panel, input, lane]."""
-    return pad_outputs(weight).view(-1, len(LANES), weight.shape[1]).transpose(1, 2).contiguous().numpy()
+@unrolled
+def _multiply_block(left, right, result, block, row, first, panel):
+    # Rows beyond the end repeat the last one, which needs no code of its own.
+    rows = [row + at_most(block.rows - 1, index) for index in range(ROWS)]
+    sources = [left.address + own * left.row_stride + first * left.column_stride for own in rows]
+    targets = [result.address + own * result.row_stride + panel * result.column_stride for own in rows]
+    for width in range(1, PANELS + 1):
+        with when(block.panels.equals(width)):
+            places = [(target, own * result.column_stride) for target in targets for own in range(width)]
+            sums = _sum_products(sources, left.column_stride, right, width, block)
+            with when(block.adds):
+                _write_all(places, [total + read(*place) for place, total in zip(places, sums, strict=True)])
+            with when(block.adds.equals(False)):
+                _write_all(places, sums)
 
 
-@expanded
-def whole_rows(count):
-    """Round a number of rows up to a multiple of ROWS."""
-    return (count + ROWS - 1) // ROWS * ROWS
+def _sum_products(sources, stride, right, width, block):
+    panels = [right.address + panel * right.column_stride for panel in range(width)]
+
+    def products(index):
+        prefetch(block.upcoming, index * LANES)
+        vectors = [read(panel, index * LANES) for panel in panels]
+        factors = (broadcast(source, index * stride) for source in sources)
+        return (factor * vector for factor in factors for vector in vectors)
+
+    return sum_over(block.depth, products)
 
 
-@kernel
-def multiply(left, rows, panels, result, lanes):
-    """Write the product of the first `rows` rows of `left` and `panels`. `rows` is a multiple of ROWS."""
-    count, depth, _ = panels.shape
-    width = len(lanes)
-    stride = result.shape[1]
-    for panel in range(count):
-        for row in range(0, rows, ROWS):
-            to = row * stride + panel * width
-            for first in range(0, depth, SUMMED):
-                start = (panel * depth + first) * width
-                at = row * left.shape[1] + first
-                s0, s1, s2, s3, s4, s5 = _products(left, at, load(panels, start, lanes))
-                for k in range(1, min(SUMMED, depth - first)):
-                    p0, p1, p2, p3, p4, p5 = _products(left, at + k, load(panels, start + k * width, lanes))
-                    s0, s1, s2, s3, s4, s5 = s0 + p0, s1 + p1, s2 + p2, s3 + p3, s4 + p4, s5 + p5
-                if first:
-                    p0, p1, p2, p3, p4, p5 = load_six(result, to, stride, lanes)
-                    s0, s1, s2, s3, s4, s5 = s0 + p0, s1 + p1, s2 + p2, s3 + p3, s4 + p4, s5 + p5
-                store_six(result, to, stride, (s0, s1, s2, s3, s4, s5))
-
-
-@expanded
-def _products(left, at, right):
-    a0, a1, a2, a3, a4, a5 = load_six(left, at, left.shape[1], (0,))
-    return right * a0[0], right * a1[0], right * a2[0], right * a3[0], right * a4[0], right * a5[0]
-
-
-@expanded
-def load_six(array, at, stride, lanes):
-    """Read six vectors that lie `stride` values apart."""
-    return (
-        load(array, at, lanes),
-        load(array, at + stride, lanes),
-        load(array, at + 2 * stride, lanes),
-        load(array, at + 3 * stride, lanes),
-        load(array, at + 4 * stride, lanes),
-        load(array, at + 5 * stride, lanes),
-    )
-
-
-@expanded
-def store_six(array, at, stride, vectors):
-    """Write six vectors `stride` values apart."""
-    store(array, at, vectors[0])
-    store(array, at + stride, vectors[1])
-    store(array, at + 2 * stride, vectors[2])
-    store(array, at + 3 * stride, vectors[3])
-    store(array, at + 4 * stride, vectors[4])
-    store(array, at + 5 * stride, vectors[5])
+def _write_all(places, vectors):
+    for place, vector in zip(places, vectors, strict=True):
+        write(*place, vector)

@@ -8,8 +8,9 @@ from jaxtyping import Float
 from torch import Tensor
 from torch.nn import functional as F
 
-from semraft.ops.kernels.compiled import checked_kernel, in_threads
+from semraft.ops.kernels.compiled import checked_kernel
 from semraft.ops.kernels.first_order import kernel_backward
+from semraft.ops.kernels.team import in_team
 
 STRIDE = 8
 
@@ -31,7 +32,7 @@ class _ConvexUpsampling(torch.autograd.Function):
         batch, channels, height, width = cells.shape
         pixels = cells.new_empty(batch, channels, STRIDE * height, STRIDE * width)
         arguments = (_weights(mask), _neighbours(cells), pixels.numpy())
-        in_threads(_combine, batch * height, *arguments)
+        in_team(_combine, batch * height, *arguments)
         return pixels
 
     @staticmethod
@@ -43,7 +44,7 @@ class _ConvexUpsampling(torch.autograd.Function):
         of_neighbours = cells.new_empty(batch, height, width, 9, channels)
         arguments = (_weights(mask), _neighbours(cells), gradient.contiguous().numpy())
         results = of_mask.permute(0, 2, 3, 1).view(batch, height, width, 9, -1), of_neighbours
-        in_threads(_combine_backward, batch * height, *arguments, *(result.numpy() for result in results))
+        in_team(_combine_backward, batch * height, *arguments, *(result.numpy() for result in results))
         columns = of_neighbours.permute(0, 4, 3, 1, 2).reshape(batch, channels * 9, height * width)
         return F.fold(columns, (height, width), 3, padding=1), of_mask
 

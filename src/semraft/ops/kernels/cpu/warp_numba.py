@@ -6,8 +6,9 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from semraft.ops.kernels.compiled import exact_checked_kernel, in_threads
+from semraft.ops.kernels.compiled import exact_checked_kernel
 from semraft.ops.kernels.first_order import kernel_backward
+from semraft.ops.kernels.team import in_team
 
 
 class _Blend(torch.autograd.Function):
@@ -15,7 +16,7 @@ class _Blend(torch.autograd.Function):
     def forward(ctx: Any, image: Tensor, x: Tensor, y: Tensor) -> Tensor:
         ctx.save_for_backward(image, x, y)
         blended = image.new_empty(*image.shape[:2], *x.shape[1:])
-        in_threads(_look_up, x.shape[0] * x.shape[1], *_arrays(image, x, y), blended.numpy())
+        in_team(_look_up, x.shape[0] * x.shape[1], *_arrays(image, x, y), blended.numpy())
         return blended
 
     @staticmethod
@@ -26,11 +27,11 @@ class _Blend(torch.autograd.Function):
         if ctx.needs_input_grad[0]:
             of_image = torch.zeros_like(image, memory_format=torch.contiguous_format)
             planes = image.shape[0] * image.shape[1]
-            in_threads(_spread, planes, *_arrays(gradient, x, y), of_image.numpy())
+            in_team(_spread, planes, *_arrays(gradient, x, y), of_image.numpy())
         if ctx.needs_input_grad[1] or ctx.needs_input_grad[2]:
             of_x, of_y = torch.zeros_like(x), torch.zeros_like(y)
             arrays = _arrays(image, x, y, gradient)
-            in_threads(_slopes, x.shape[0] * x.shape[1], *arrays, of_x.numpy(), of_y.numpy())
+            in_team(_slopes, x.shape[0] * x.shape[1], *arrays, of_x.numpy(), of_y.numpy())
         return of_image, of_x, of_y
 
 

@@ -1,0 +1,24 @@
+"""The fused ConvNeXt block against PyTorch in float64."""
+
+import pytest
+import torch
+from benchmarks.timing.sea_raft_worker import randomize
+
+from semraft.models.convnext_update import ConvNeXtBlock
+from tests.unit.ops.kernels.test_team import with_threads
+
+pytestmark = pytest.mark.extended
+
+
+@torch.no_grad()
+@with_threads(2)
+def test_the_convnext_block():
+    torch.manual_seed(0)
+    block = ConvNeXtBlock(96, 32)
+    randomize(block)
+    block.expand.weight *= 10  # This reaches the tails of the GELU.
+    x = torch.randn(2, 96, 5, 55)
+    assert block.prepare(x).fused is not None
+    found = block(x.chunk(3, dim=1), block.prepare(x))
+    expected = block.double()([x.double()], block.prepare(x.double()))
+    assert (found - expected).abs().max() < 2e-5 * expected.abs().max()

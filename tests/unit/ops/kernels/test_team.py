@@ -1,0 +1,75 @@
+"""Kernels on torch's threads, and networks that threads share."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+import torch
+
+import semraft
+from semraft.models.kernel_choice import use_kernels
+from semraft.ops.kernels import team
+from semraft.system import openmp
+from tests.patience import PATIENCE_S
+
+
+@contextmanager
+def with_threads(count):
+    before = torch.get_num_threads()
+    torch.set_num_threads(count)
+    try:
+        yield
+    finally:
+        torch.set_num_threads(before)
+
+
+@pytest.mark.parametrize("is_forked", [False, True])
+def test_the_parts_run_at_once_and_a_forked_process_avoids_the_team(is_forked, monkeypatch):
+    if is_forked:
+        monkeypatch.setattr(openmp, "_IMPORTING_PROCESS", 0)
+    meeting = threading.Barrier(3, timeout=PATIENCE_S)
+    seen = {}
+
+    def kernel(start, stop):
+        meeting.wait()
+        seen[start, stop] = threading.get_ident()
+
+    with with_threads(3):
+        team.in_team(kernel, 10)
+    assert sorted(seen) == [(0, 3), (3, 6), (6, 10)]
+    pool = {thread.ident for thread in threading.enumerate() if thread.name.startswith("semraft")}
+    assert len(pool & set(seen.values())) == (2 if is_forked or not openmp.has_team(torch._C.__file__) else 0)
+
+
+@pytest.mark.parametrize("failing", [0, 1])
+def test_an_interrupt_of_any_part_reaches_the_caller(failing):
+    meeting = threading.Barrier(2, timeout=PATIENCE_S)
+
+    def kernel(start, stop):
+        meeting.wait()
+        if start == failing:
+            raise KeyboardInterrupt
+
+    with with_threads(2), pytest.raises(KeyboardInterrupt):
+        team.in_team(kernel, 2)
+
+
+def test_no_state_passes_between_threads_or_calls():
+    torch.manual_seed(0)
+    model = semraft.raft_tiny().eval()
+    pairs = 255 * torch.rand(4, 2, 1, 3, 96, 136)
+
+    @torch.no_grad()
+    def predict(pair):
+        return model(*pair, 3).flow
+
+    with with_threads(2), ThreadPoolExecutor(2) as pool:
+        flows = list(pool.map(predict, pairs))
+    torch.testing.assert_close(flows, list(map(predict, pairs)))
+    for parameter in model.parameters():
+        parameter.data.mul_(1.2)
+    changed = predict(pairs[0])
+    assert (changed - flows[0]).abs().mean() > 0.01
+    with use_kernels("plain"):
+        torch.testing.assert_close(changed, predict(pairs[0]), rtol=0, atol=1e-3)
