@@ -1,12 +1,13 @@
 """Compare the time and memory of semraft's RAFT with torchvision, ONNX Runtime and OpenVINO.
 
     python -m benchmarks.timing.peers [--only TEXT] [--rounds 3] [--precision float32] [--official PATH]
-                               [--compile] [--markdown FILE]
+                               [--data FOLDER] [--default-threads] [--compile] [--markdown FILE]
 
-All implementations use the same weights. They run in turn in one process on one thread and are timed in CPU
-time, so a busy machine affects them equally. One warm-up run is not counted. The speedup is the median over
-rounds of torchvision's time divided by the implementation's time, with its range. Peak memory is measured in
-a separate process, above that process's idle level.
+All implementations use the same weights and frames (see `workloads`), and run in turn in one process. On one
+thread, they are timed in CPU time, so a busy machine affects them equally. With `--default-threads`, each
+library chooses its threads, and the wall time counts. One warm-up run is not counted. The speedup is the
+median over rounds of torchvision's time divided by the implementation's time, with its range. Peak memory is
+measured in a separate process, above that process's idle level.
 
 ONNX Runtime and OpenVINO are included for float32 inference if they are installed. Their flow is checked
 against semraft's, and their memory is not measured.
@@ -15,23 +16,20 @@ against semraft's, and their memory is not measured.
 import argparse
 import contextlib
 import importlib
-import os
 import platform
 import statistics
 import subprocess
 import sys
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
-os.environ.setdefault("OMP_NUM_THREADS", "1")
-
 import torch
 from benchmarks.timing.memory import memory_mb
 from benchmarks.timing.onnx_runtimes import export_graph, installed_runtimes
+from benchmarks.timing.workloads import Work, build_network, images
 from benchmarks.tools.torchvision_here import torchvision
 from torch import Tensor, nn
 
@@ -42,38 +40,16 @@ from semraft.runtime import choose_precision
 
 optical_flow = torchvision.models.optical_flow
 
-
-@dataclass(frozen=True)
-class Work:
-    """A workload: one training step or one prediction."""
-
-    name: str
-    arch: str
-    size: tuple[int, int]
-    num_updates: int
-    trains: bool
-    timed: bool = True
-
-
 WORKS = (
-    Work("inference large 376x1248, 12 iterations", "large", (376, 1248), 12, False),
-    Work("inference large 720x1280, 12 iterations", "large", (720, 1280), 12, False),
-    Work("inference small 376x1248, 12 iterations", "small", (376, 1248), 12, False),
-    Work("training step large 288x960, 12 iterations", "large", (288, 960), 12, True),
-    Work("training step small 288x960, 12 iterations", "small", (288, 960), 12, True),
-    Work("inference large 1080x1920, 12 iterations", "large", (1080, 1920), 12, False, timed=False),
+    Work("large", (376, 1248), 12),
+    Work("large", (720, 1280), 12),
+    Work("small", (376, 1248), 12),
+    Work("large", (288, 960), 12, trains=True),
+    Work("small", (288, 960), 12, trains=True),
+    Work("large", (1080, 1920), 12, timed=False),
 )
 
 Run = Callable[[], None]
-
-
-def images(size: tuple[int, int]) -> tuple[Tensor, Tensor]:
-    """Return a smooth random image and a copy shifted by (5, 3) pixels."""
-    generator = torch.Generator().manual_seed(1)
-    coarse = torch.rand(1, 3, size[0] // 8 + 3, size[1] // 8 + 3, generator=generator)
-    image = nn.functional.interpolate(coarse, scale_factor=8, mode="bicubic").clamp(0, 1) * 255
-    height, width = size
-    return image[..., 3 : 3 + height, 5 : 5 + width].contiguous(), image[..., :height, :width].contiguous()
 
 
 def autocast(precision: str) -> contextlib.AbstractContextManager[None]:
@@ -82,18 +58,19 @@ def autocast(precision: str) -> contextlib.AbstractContextManager[None]:
     return torch.autocast("cpu", dtype=getattr(torch, precision))
 
 
-def random_network(arch: str) -> nn.Module:
-    """Build torchvision's RAFT with random weights that are the same in every call."""
-    torch.manual_seed(0)
-    return getattr(optical_flow, f"raft_{arch}")(weights=None)
+def torchvision_network(arch: str, data: Path | None) -> nn.Module:
+    """Build torchvision's RAFT with the weights of `build_network`."""
+    model = getattr(optical_flow, f"raft_{arch}")(weights=None)
+    model.load_state_dict(revert(build_network(arch, data).state_dict(), "torchvision", arch))
+    return model
 
 
-def make_runtimes(work: Work) -> dict[str, Run]:
+def make_runtimes(work: Work, data: Path | None = None) -> dict[str, Run]:
     """Prepare an inference workload for each installed ONNX runtime, and check the flow that it computes."""
     loaders = installed_runtimes()
     if not loaders:
         return {}
-    model, pair = random_network(work.arch), images(work.size)
+    model, pair = torchvision_network(work.arch, data), images(work.size, data)
     graph = export_graph(model, *pair, work.num_updates)
     ours, flows = _network("semraft", work, model.state_dict(), None)
     ours.eval()
@@ -105,13 +82,16 @@ def make_runtimes(work: Work) -> dict[str, Run]:
         if not difference_px < 0.01:
             raise SystemExit(f"{name} differs from semraft by {difference_px:.3g} px on average")
 
-    return {name: partial(predict, name, load(graph)) for name, load in loaders.items()}
+    return {
+        name: partial(predict, name, load(graph, torch.get_num_threads() == 1))
+        for name, load in loaders.items()
+    }
 
 
-def make(contestant: str, work: Work, precision: str, official: str | None) -> Run:
+def make(contestant: str, work: Work, precision: str, official: str | None, data: Path | None = None) -> Run:
     """Prepare a workload for one implementation and return the function to time."""
-    weights = random_network(work.arch).state_dict()
-    image1, image2 = images(work.size)
+    weights = torchvision_network(work.arch, data).state_dict()
+    image1, image2 = images(work.size, data)
     truth, valid = torch.randn(1, 2, *work.size), torch.ones(1, *work.size, dtype=torch.bool)
     model, flows = _network(contestant, work, weights, official)
     model.train(work.trains)
@@ -193,15 +173,16 @@ def _official(checkout: Path, arch: str, weights: dict[str, Tensor]) -> nn.Modul
 
 
 def paired(runs: dict[str, Run], rounds: int) -> dict[str, list[float]]:
-    """Run all implementations in turn, after one warm-up, and return the CPU seconds of each round."""
+    """Run all implementations in turn, after one warm-up, and return the seconds of each round."""
+    clock = time.process_time if torch.get_num_threads() == 1 else time.perf_counter
     for run in runs.values():
         run()
     seconds: dict[str, list[float]] = {name: [] for name in runs}
     for _ in range(rounds):
         for name, run in runs.items():
-            start = time.process_time()
+            start = clock()
             run()
-            seconds[name].append(time.process_time() - start)
+            seconds[name].append(clock() - start)
     return seconds
 
 
@@ -213,7 +194,7 @@ def peak_mb(contestant: str, work: Work, precision: str, official: str | None) -
 
 
 def measure_memory(contestant: str, work: Work, precision: str, official: str | None) -> None:
-    tiny = Work("", work.arch, (128, 128), 1, work.trains)
+    tiny = Work(work.arch, (128, 128), 1, work.trains)
     make(contestant, tiny, precision, official)()  # Load libraries and compile kernels first.
     run = make(contestant, work, precision, official)
     before_mb = memory_mb("VmRSS")
@@ -229,13 +210,16 @@ def main() -> None:
     parser.add_argument(
         "--default-precision", action="store_true", help="run semraft in its default precision"
     )
+    parser.add_argument("--data", type=Path, help="the folder of real data")
+    parser.add_argument("--default-threads", action="store_true", help="let each library choose its threads")
     parser.add_argument("--official", help="a checkout of princeton-vl/RAFT")
     parser.add_argument("--compile", action="store_true", help="add torchvision under torch.compile")
     parser.add_argument("--no-memory", action="store_true")
     parser.add_argument("--markdown", type=Path)
     parser.add_argument("--memory", help=argparse.SUPPRESS)
     options = parser.parse_args()
-    torch.set_num_threads(1)
+    if not options.default_threads:
+        torch.set_num_threads(1)
     works = [work for work in WORKS if options.only in work.name]
     if not works:
         raise SystemExit(
@@ -248,9 +232,10 @@ def main() -> None:
     if options.default_precision:
         ours = choose_precision("auto", torch.device("cpu"))
     table = [
-        f"{cpu_name()}, one thread, torch {torch.__version__}; semraft {ours}, peers {options.precision}",
+        f"{cpu_name()}, threads: {torch.get_num_threads()}, torch {torch.__version__}; "
+        f"semraft {ours}, peers {options.precision}",
         "",
-        "| workload | implementation | CPU s, median | speedup (range) | peak MB above idle |",
+        "| workload | implementation | s, median | speedup (range) | peak MB above idle |",
         "| --- | --- | --- | --- | --- |",
     ]
     print("\n".join(table), flush=True)
@@ -270,9 +255,11 @@ def measure(work: Work, options: argparse.Namespace, ours: str) -> list[str]:
     precisions = {name: ours if name.startswith("semraft") else options.precision for name in contestants}
     seconds: dict[str, list[float]] = {}
     if work.timed:
-        runs = {name: make(name, work, precisions[name], options.official) for name in contestants}
+        runs = {
+            name: make(name, work, precisions[name], options.official, options.data) for name in contestants
+        }
         if not work.trains and options.precision == "float32":
-            runs |= make_runtimes(work)
+            runs |= make_runtimes(work, options.data)
         seconds = paired(runs, options.rounds)
         del runs
     rows = []
