@@ -8,6 +8,7 @@ import torch
 from jaxtyping import Float
 from torch import Tensor
 from torch.nn import functional as F
+from torch.nn.grad import conv2d_weight
 
 from semraft.ops.kernels.cpu import winograd
 from semraft.ops.kernels.cpu.convolution import passes
@@ -143,7 +144,7 @@ def _weight_gradient(
     gradient: Tensor, parts: Sequence[Tensor], shape: torch.Size, spectrum_shape: torch.Size, stride: int
 ) -> Tensor:
     if torch.is_grad_enabled():
-        differentiate: Callable[..., Tensor] = torch.nn.grad.conv2d_weight
+        differentiate: Callable[..., Tensor] = conv2d_weight
         return differentiate(
             torch.cat(list(parts), dim=1), shape, gradient, stride, (shape[2] // 2, shape[3] // 2)
         )
