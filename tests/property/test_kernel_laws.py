@@ -156,3 +156,11 @@ def test_a_window_that_moves_by_one_column_computes_only_that_column():
     correlation_numba.correlate(own, [other], torch.tensor([[[9.0, 9.0]]]), 1, kept)
     moved = correlation_numba.correlate(own, [2 * other], torch.tensor([[[8.0, 9.0]]]), 1, kept)
     assert moved.flatten().tolist() == [16] * 3 + [8] * 6
+
+
+def test_one_second_frame_serves_a_batch_and_other_channels_are_refused():
+    first, second = torch.randn(3, 64, 7, 11), torch.randn(1, 64, 7, 11)
+    points = cell_positions(first) + 0.3
+    assert_near(make_lookup(first, second, 2, 3, 1)(points), lookup(pyramid(first, second, 2), points, 3))
+    with pytest.raises(RuntimeError, match="64 channels"):
+        make_lookup(first, second[:, :60], 2, 3, 1)(points)

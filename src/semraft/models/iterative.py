@@ -144,8 +144,10 @@ class IterativeNetwork(NetworkWithHeads):
         encode = partial(self._checked_features, recomputes=recompute != "nothing")
         if features is not None:
             features1, features2 = features
-        elif self.encodes_together(image1.device) or self._batches_small_frames(padded1):
+        elif self.encodes_together(image1.device):
             features1, features2 = encode(torch.cat([padded1, padded2])).chunk(2)
+        elif self._batches_small_frames(padded1):  # Unlike chunks, copies may be changed in place.
+            features1, features2 = map(torch.clone, encode(torch.cat([padded1, padded2])).chunk(2))
         else:
             features1, features2 = encode(padded1), encode(padded2)
         prediction = Prediction(

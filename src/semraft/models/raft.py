@@ -32,7 +32,7 @@ from semraft.ops.kernels.conv2d import in_fast_format, prepare_all
 from semraft.ops.kernels.switch import fixed_shape
 
 SMALL_BATCH_PX = 40_000
-"""Up to this many pixels, calling the encoder's layers takes a CPU about as long as computing them."""
+"""Up to this many pixels in a batch, Python's overhead is about half of the encoder's time."""
 
 
 class RAFT(IterativeNetwork):
@@ -154,8 +154,8 @@ class RAFT(IterativeNetwork):
     def _batches_small_frames(self, images: Tensor) -> bool:
         if not has_cpu_kernel(images) or images[:, 0].numel() > SMALL_BATCH_PX:
             return False
-        has_own_features = getattr(self.features, "__func__", None) is _features_of_raft
-        return self.batches_frames and has_own_features and ignores_batching(self.feature_encoder)
+        is_stock = type(self) is RAFT and getattr(self.features, "__func__", None) is _features_of_raft
+        return self.batches_frames and is_stock and ignores_batching(self.feature_encoder)
 
     def _feature_channels(self) -> int:
         return output_channels(self.feature_encoder) or super()._feature_channels()

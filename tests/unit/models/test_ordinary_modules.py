@@ -270,3 +270,15 @@ def test_statistics_are_frozen_only_as_long_as_the_weights():
         part.requires_grad_(True)
         model.train()
         assert {norm for norm in norms if norm.training} == norms & set(part.modules())
+
+
+def test_a_hook_sees_small_frames_one_at_a_time():
+    model = semraft.raft_tiny()
+    images = 255 * torch.rand(2, 1, 3, 64, 72)
+    assert model._batches_small_frames(images[0])
+    together = model(*images, 1)
+    together.features1.mul_(2)  # A chunk of the batch would raise an error.
+    sizes = []
+    model.feature_encoder.stages[1][0].conv1.register_forward_hook(lambda _, __, y: sizes.append(len(y)))
+    torch.testing.assert_close(model(*images, 1).flow, together.flow, rtol=0, atol=1e-4)
+    assert sizes == [1, 1]

@@ -61,7 +61,8 @@ class FastConvNeXtBlock(nn.Module):
             scaled = self.to_hidden.weight.flatten(1) * self.scale
             weight, bias = scaled @ self.contract.weight, scaled @ self.contract.bias
         fused = None
-        if has_float32_kernels(weight) and not torch.is_grad_enabled():
+        has_whole_vectors = not any(size % convnext_numba.STEP for size in fixed_shape(scaled))
+        if has_whole_vectors and has_float32_kernels(weight) and not torch.is_grad_enabled():
             last = torch.cat([weight, self.to_hidden.weight.flatten(1)], dim=1)
             last_bias = bias + cast(Tensor, self.to_hidden.bias)
             fused = convnext_numba.arrange_weights(self.depthwise, self.norm, self.expand, last, last_bias)

@@ -130,6 +130,7 @@ def _products_on_demand(kernels: ModuleType, features1: Tensor, averaged2: list[
     rows = features1.permute(0, 2, 3, 1).flatten(1, 2).contiguous()
     correlate = kernels.correlate
     if features1.device.type == "cpu" and hasattr(kernels, "KeptWindows"):
+        averaged2 = [features.expand(len(rows), -1, -1, -1) for features in averaged2]  # As `all_pairs` does.
         kept = kernels.KeptWindows(rows.shape[0] * rows.shape[1], len(averaged2), radius)
         correlate = partial(correlate, kept=kept)
     return Read(

@@ -24,7 +24,7 @@ def conv_norm_relu(
 
     Batch norm with frozen statistics is only a scale and a shift, so it is folded into the convolution.
     """
-    if not (is_plain_convolution(convolution) and _is_plain_norm(norm)):
+    if not (is_plain_convolution(convolution) and _is_plain_norm(norm)) or convolution.reads_parts:
         y: Tensor = norm(convolution(x))
         # Training on several GPUs takes this path. The output of any other layer may be held by a hook.
         return F.relu(y, inplace=is_plain(norm, nn.SyncBatchNorm)) if rectify else y
@@ -49,7 +49,7 @@ def _end_block(y: Tensor, convolution: nn.Module, norm: nn.Module, x: Tensor, la
         return _rectified_sum(conv_norm_relu(y, convolution, norm), shortcut(x, layers))
     added = shortcut(x, layers)
     shape = y.shape[0], convolution.weight.shape[0], *y.shape[2:]
-    if convolution.stride == (1, 1) and added.shape == shape and added.dtype == y.dtype:
+    if convolution.stride == (1, 1) and added.shape == shape and suits_fused(convolution.weight, added):
         if _is_affine(norm):
             weight, bias = _fold_norm(convolution, norm)
             return convolve_and_finish([y], weight.shape, bias, make_spectrum(weight, y), RESIDUAL, [added])

@@ -24,6 +24,7 @@ from semraft.ops.kernels.conv2d import (
     is_plain_convolution,
     prepare,
     prepare_all,
+    suits_fused,
 )
 from semraft.ops.kernels.cpu.convolution.epilogue import BLEND, GATES
 from semraft.ops.kernels.cpu.convolution.function import convolve_and_finish
@@ -151,7 +152,7 @@ class FastConvGRU(nn.Module):
         if isinstance(constants, Tensor):
             # Only prepared weights can read the remainder of `in_parts`.
             return self._equations(hidden, constants, motion[:, : self.channels[2]])
-        if _suits_epilogues(hidden, constants):
+        if _suits_epilogues(hidden, motion, constants):
             gates = _finish((hidden, motion), constants.gates, GATES, constants.gates_share, hidden)
             update, reset_hidden = gates.chunk(2, dim=1)
             operands = constants.candidate_share, hidden, update
@@ -162,14 +163,15 @@ class FastConvGRU(nn.Module):
         return torch.lerp(hidden, torch.tanh(candidate), update)
 
 
-def _suits_epilogues(hidden: Tensor, constants: GateConstants) -> bool:
+def _suits_epilogues(hidden: Tensor, motion: Tensor, constants: GateConstants) -> bool:
     """Return whether the convolutions can apply the gates. A subclass may have replaced any constant."""
     gates, gates_share, candidate, candidate_share = constants
     if gates.spectrum is None or candidate.spectrum is None or torch.is_grad_enabled():
         return False
     batch, channels, height, width = hidden.shape
     return (
-        channels % LANES == 0
+        suits_fused(gates.weight, hidden, motion, gates_share, candidate_share)
+        and channels % LANES == 0
         and gates.weight.shape[0] == 2 * candidate.weight.shape[0] == 2 * channels
         and gates_share.shape == (batch, 2 * channels, height, width)
         and candidate_share.shape == hidden.shape

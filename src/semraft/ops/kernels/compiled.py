@@ -29,6 +29,7 @@ from semraft.ops.kernels.switch import needs_plain
 from semraft.storage.paths import user_path
 from semraft.system.files import own_temporary_folder
 
+_IS_JIT_DISABLED = numba.config.DISABLE_JIT  # type: ignore[attr-defined]
 REORDERED_SUMS = {"reassoc", "contract", "nsz"}
 """Numba `fastmath` flags that allow vectorized sums without assuming that all values are finite."""
 
@@ -110,9 +111,9 @@ def has_cpu_kernel(x: Tensor, dtypes: tuple[torch.dtype, ...] = (torch.float32, 
     Float64 tensors always use PyTorch operations, which the tests use as the reference for the kernels.
     torch.export and torch.compile use them too, because their graphs cannot contain Numba kernels.
     """
-    return (
-        x.device.type == "cpu" and x.dtype in dtypes and not (torch.compiler.is_compiling() or needs_plain())
-    )
+    if x.device.type != "cpu" or x.dtype not in dtypes:
+        return False
+    return not (torch.compiler.is_compiling() or needs_plain() or _IS_JIT_DISABLED)
 
 
 class _CompilationNotice(event.Listener):

@@ -58,10 +58,9 @@ def convolve(
     Several inputs are concatenated along the channels.
     """
     weight, bias, spectrum, mirrored = kernel
-    if spectrum is not None:
-        return fused.convolve(
-            [x] if isinstance(x, Tensor) else x, weight, bias, (spectrum, mirrored), 1, rectify
-        )
+    parts = [x] if isinstance(x, Tensor) else x
+    if spectrum is not None and suits_fused(weight, *parts):
+        return fused.convolve(parts, weight, bias, (spectrum, mirrored), 1, rectify)
     x = x if isinstance(x, Tensor) else torch.cat(list(x), dim=1)
     if _kernel_size(weight) == (1, 1) and x.device.type == "cpu" and not is_transformed():
         # Use a matrix product over the pixels, which PyTorch does not do for a batch of one image.
@@ -178,14 +177,12 @@ def has_float32_kernels(weight: Tensor) -> bool:
     return has_cpu_kernel(weight) and not torch.is_autocast_enabled("cpu")
 
 
-def suits_fused(weight: Tensor, x: Tensor) -> bool:
-    """Return whether the fused convolution applies a weight to `x`. Tensor subclasses may have no memory."""
+def suits_fused(weight: Tensor, *maps: Any) -> bool:
+    """Return whether the fused convolution can read these tensors. A subclass might have no storage."""
     return (
         has_float32_kernels(weight)
-        and type(x) is Tensor
         and type(weight) in (Tensor, nn.Parameter)
-        and x.ndim == 4
-        and x.numel() > 0
+        and all(type(x) is Tensor and x.dtype == torch.float32 and x.ndim == 4 and x.numel() for x in maps)
         and weight.shape[2] * weight.shape[3] % 2 == 1
     )
 

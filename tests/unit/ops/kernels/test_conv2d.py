@@ -147,7 +147,7 @@ def test_inputs_that_do_not_fit_raise_an_error_before_any_memory_is_read():
     x, weight, bias = make((3, 3))
     kernel = prepare(weight, bias, x)
     for wrong in (x[:, 1:], x.double(), x.to("meta"), (x[:, :9], x[:, 9:, 1:]), (x[:, :9], x[1:, 9:])):
-        with pytest.raises(RuntimeError, match="expect"):
+        with pytest.raises(RuntimeError, match=r"expected|type"):
             convolve(wrong, kernel)
     with pytest.raises(RuntimeError, match="bias"):
         convolve(x, kernel._replace(bias=bias[1:]))

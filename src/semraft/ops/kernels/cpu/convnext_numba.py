@@ -51,7 +51,7 @@ def _to_panels(weight: Float[Tensor, "K C"]) -> np.ndarray:
 def apply_block(
     parts: Sequence[Float[Tensor, "B _ h w"]], weights: tuple[np.ndarray, ...], epsilon: float
 ) -> Float[Tensor, "B K h w"]:
-    """Apply a block to the concatenation of `parts`. All numbers of channels are multiples of 32."""
+    """Apply a block to the concatenation of `parts`. All numbers of channels are multiples of STEP."""
     batch, _, height, width = parts[0].shape
     padded = empty(batch, height + 2 * MARGIN, width + 2 * MARGIN + ROWS, weights[0].shape[1]).zero_().numpy()
     inside = padded[:, MARGIN : MARGIN + height, MARGIN : MARGIN + width]

@@ -78,8 +78,16 @@ def correlate(
     """Compute the same windows as `look_up` directly from the features, without storing a volume.
 
     Calls with the same features may share `kept`, which does not change their results.
+
+    Raises:
+        RuntimeError: The frames differ in their batch size, channels or type.
     """
-    batch, cells, _ = features1.shape
+    batch, cells, channels = features1.shape
+    for features in features2:
+        if (len(features), features.shape[3], features.dtype) != (batch, channels, features1.dtype):
+            raise RuntimeError(
+                f"the features of both frames must be {batch} maps of {channels} channels in float32"
+            )
     kept = kept or KeptWindows(batch * cells, len(features2), radius)
     windows = empty(batch, cells, len(features2) * (2 * radius + 1) ** 2)
     own = _in_whole_vectors(features1)

@@ -22,7 +22,7 @@ _CPU = torch.device("cpu")
 
 
 class Map(NamedTuple):
-    """The pixels of a batch in row-major order. Those of pixel n begin at `address + n * stride`."""
+    """The pixels of a batch in row-major order. Pixel n begins at `address + n * stride`."""
 
     address: int
     stride: int
@@ -47,9 +47,7 @@ def address_of(x: Tensor) -> int:
         RuntimeError: The tensor does not hold float32 in the CPU's memory.
     """
     if x.dtype != torch.float32 or not x.is_cpu or not (address := x.data_ptr()):
-        raise RuntimeError(
-            f"expected float32 values on the CPU, like the weights, got {x.dtype} on {x.device}"
-        )
+        raise RuntimeError(f"expected float32 in the CPU's memory, got {x.dtype} on {x.device}")
     return address // 4
 
 

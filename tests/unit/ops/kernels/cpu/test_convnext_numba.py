@@ -22,3 +22,8 @@ def test_the_convnext_block():
     found = block(x.chunk(3, dim=1), block.prepare(x))
     expected = block.double()([x.double()], block.prepare(x.double()))
     assert (found - expected).abs().max() < 2e-5 * expected.abs().max()
+
+
+@torch.no_grad()
+def test_a_width_without_whole_vectors_is_left_to_torch():
+    assert ConvNeXtBlock(100, 32).prepare(torch.ones(1, 100, 5, 9)).fused is None

@@ -92,7 +92,7 @@ def _prepare(layer: Layer, spare_threads: int, is_gradient: bool) -> tuple[_Plan
         or layer.spectrum != spectrum_shape(layer.weight, is_winograd)
     ):
         inputs = " and ".join(str(list(own)) for own in layer.inputs)
-        raise RuntimeError(f"weights of size {list(layer.weight)} expect {channels} channels, got {inputs}")
+        raise RuntimeError(f"expected maps of one size with {channels} channels in total, got {inputs}")
     grids = make_grids(batch, (height, width), (rows, columns), layer.stride, is_winograd)
     plan = _make_plan(grids[0], layer.spectrum, 1 + spare_threads, is_gradient)
     plain = tuple((images, tuple(y), tuple(x)) for images, y, x in grids)
