@@ -2,6 +2,7 @@
 
 from unittest.mock import patch
 
+import jaxtyping
 import pytest
 import torch
 from hypothesis import example, given, settings
@@ -10,6 +11,7 @@ from torch.nn import functional as F
 
 from semraft.models.correlation import lookup, make_lookup, pyramid
 from semraft.models.encoder import BottleneckBlock, ResidualBlock
+from semraft.models.fast.correlation import kernel_lookup
 from semraft.models.refinement import cell_positions
 from semraft.models.update import ConvGRU
 from semraft.ops.kernels.cpu import correlation_numba, maps, normalization
@@ -158,9 +160,11 @@ def test_a_window_that_moves_by_one_column_computes_only_that_column():
     assert moved.flatten().tolist() == [16] * 3 + [8] * 6
 
 
-def test_one_second_frame_serves_a_batch_and_other_channels_are_refused():
+def test_one_second_frame_serves_a_batch_and_other_channels_are_refused(monkeypatch):
+    monkeypatch.setattr(jaxtyping.config, "jaxtyping_disable", True)
     first, second = torch.randn(3, 64, 7, 11), torch.randn(1, 64, 7, 11)
     points = cell_positions(first) + 0.3
-    assert_near(make_lookup(first, second, 2, 3, 1)(points), lookup(pyramid(first, second, 2), points, 3))
+    found = kernel_lookup(correlation_numba, first, [second], 3, True)(points)
+    assert_near(found, lookup(pyramid(first, second.expand_as(first), 1), points, 3))
     with pytest.raises(RuntimeError, match="64 channels"):
-        make_lookup(first, second[:, :60], 2, 3, 1)(points)
+        kernel_lookup(correlation_numba, first, [second[:, :60]], 3, True)(points)

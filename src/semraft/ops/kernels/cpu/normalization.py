@@ -240,8 +240,10 @@ def _sweep_block(chosen, values, other, result, first, length, table, width, flo
             coefficients = [read(table, index * width + c) for index in _COEFFICIENTS]
             found = _evaluate(kind, read(values, at, count), read(other, at, count), coefficients, floor)
             if kind in (_MOMENTS, _GRADIENT_SUMS):
-                for to, term in zip((sums + c, sums + width + c), found, strict=True):
-                    write(table, to, read(table, to) + term, count)
+                # Both sums precede the branches of `write`, which would separate a product from its sum.
+                totals = [read(table, sums + index * width + c) + term for index, term in enumerate(found)]
+                for index, total in enumerate(totals):
+                    write(table, sums + index * width + c, total, count)
             else:
                 write(result, at, found, count)
 
