@@ -108,8 +108,9 @@ def no_waiting_for_the_disk() -> Iterator[None]:
 
 @pytest.fixture(autouse=True, scope="session")
 def no_notice_of_waiting() -> Iterator[None]:
-    """Keep the speed of the machine from adding a warning to the output of a run."""
+    """Keep the machine's speed and its cached kernels from changing the output of a command."""
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("semraft.ops.kernels.compiled._CompilationNotice.is_given", True)
         patch.setattr("semraft.training.progress.run_timer.MIN_WAITING_S", float("inf"))
         yield
 

@@ -19,6 +19,8 @@ from semraft.ops.kernels.cpu.convolution import function, passes, weights
 from semraft.ops.kernels.cpu.winograd import KERNELS
 from tests.unit.ops.kernels.test_team import with_threads
 
+pytestmark = pytest.mark.extended
+
 batches = st.integers(1, 3)
 sizes = st.tuples(st.integers(1, 23), st.integers(1, 29))
 channel_counts = st.integers(1, 70)
