@@ -126,6 +126,7 @@ def imports_of(file: Path) -> set[str]:
     return {name for name in names if name.startswith("semraft.")}
 
 
+@pytest.mark.extended
 def forbidden_imports(module: str) -> set[str]:
     """Return the imports of a module that do not go down, or that use the path of an earlier release."""
     package = package_of(module)
@@ -180,6 +181,7 @@ def test_type_checkers_see_every_public_name_and_no_other() -> None:
     assert "__getattr__" not in [node.name for node in body if isinstance(node, ast.FunctionDef)]
 
 
+@pytest.mark.extended
 def nodes_outside(modules: tuple[str, ...], pattern: str) -> list[tuple[str, ast.AST]]:
     """Return the nodes of the other modules. Only files that match `pattern` are parsed, to save time."""
     files = (file for module, file in MODULES.items() if not module.startswith(modules))
@@ -187,6 +189,7 @@ def nodes_outside(modules: tuple[str, ...], pattern: str) -> list[tuple[str, ast
     return [(file.name, node) for file in files for node in ast.walk(ast.parse(file.read_text("utf-8")))]
 
 
+@pytest.mark.extended
 def test_the_library_names_no_flags() -> None:
     """Messages use `notices.option`. A whole command in backticks and the words of a command are allowed."""
     nodes = nodes_outside((*TEXT_OF_COMMANDS, "semraft.notices"), "--[a-z{]")
@@ -209,6 +212,7 @@ def test_the_library_addresses_its_caller_through_notices() -> None:
             assert not re.search("stderr|warn", ast.unparse(node)), name
 
 
+@pytest.mark.extended
 @pytest.mark.extended
 def test_no_code_reads_variable_names_or_intercepts_every_attribute() -> None:
     hidden = re.compile(r"\b(locals|vars)\(\)|\b(f_locals|co_varnames|co_names)\b|def __getattribute__")
@@ -249,6 +253,7 @@ def run_python(code: str) -> str:
     ).stdout
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "module", ["semraft", "semraft.cli.main", "semraft.config.recipes", "semraft.results.report.report"]
 )

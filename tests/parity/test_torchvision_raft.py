@@ -104,6 +104,7 @@ def test_every_iteration_in_float32(arch: str, frames: str) -> None:
 
 
 @pytest.mark.extended
+@pytest.mark.extended
 @ARCHS
 def test_every_iteration_and_gradient_in_float64(arch: str, in_float64: None) -> None:
     theirs, ours = make_pair(arch)

@@ -239,6 +239,7 @@ def mirror(name: str, tensor: Tensor, axis: int) -> Tensor:
     return tensor.flip(axis) * turn if "flow" in name else tensor.flip(axis)
 
 
+@pytest.mark.extended
 @each_term(
     lambda term: (
         not (

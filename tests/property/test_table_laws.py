@@ -86,6 +86,7 @@ PAIRS = st.tuples(
 )
 
 
+@pytest.mark.extended
 @quick
 @given(st.lists(PAIRS, min_size=1, max_size=4), FORMS)
 def test_pairs_read_back(folder, pairs, form):
@@ -118,6 +119,7 @@ COLORS = st.tuples(*[st.integers(0, 255)] * 3)
 COLOR_FORMS = st.sampled_from(["#{:02x}{:02x}{:02x}", "{} {} {}", "{},{},{}", "({}, {}, {})"])
 
 
+@pytest.mark.extended
 @quick
 @given(
     st.lists(st.tuples(TEXT, COLORS, st.sampled_from([*COMMON]), st.booleans()), min_size=1, max_size=4),
@@ -154,6 +156,7 @@ DATASET = FlowDataset(
 )
 
 
+@pytest.mark.extended
 @quick
 @given(
     st.lists(st.sampled_from(SCENES), min_size=1, max_size=3, unique=True),

@@ -51,6 +51,7 @@ def world():
     return semraft.open_dataset("world", split="val", size=(64, 96))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "name",
     [name for name, value in PUBLIC.items() if inspect.isfunction(value) and name not in ("label", "adapt")]

@@ -54,6 +54,7 @@ def test_the_gravest_ending_of_all_counts(other: list[float], own: StopReason, o
     assert agreed_ending(own, NOT_FINITE) is StopReason.NOT_FINITE
 
 
+@pytest.mark.extended
 def test_a_single_process_keeps_its_stop_reason() -> None:
     assert [agreed_ending(own, FINITE) for own in StopReason] == list(StopReason)
 

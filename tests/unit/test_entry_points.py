@@ -74,6 +74,7 @@ def test_completion(tmp_path: Path) -> None:
     assert completed(script, "study", "run", "world", "--on") == ["--only"]
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(shutil.which("zsh") is None, reason="needs zsh")
 def test_completion_in_zsh(tmp_path: Path) -> None:
     script = tmp_path / "completion.sh"

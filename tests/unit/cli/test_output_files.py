@@ -105,6 +105,7 @@ def test_a_checkpoint_of_a_run_is_never_an_output(tmp_path: Path) -> None:
         require_writable(tmp_path / "checkpoints" / "best.pt")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ["pairs.csv", "config.json", "summary.json", "yard/scores.txt"])
 @pytest.mark.parametrize("option", ["--json", "--per-sample"])
 def test_earlier_scores_are_replaced_whatever_their_name(option, name, tmp_path, monkeypatch):

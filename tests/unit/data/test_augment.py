@@ -229,6 +229,7 @@ def test_the_window_lies_in_the_frame_and_the_crop_is_full(size: tuple[int, int]
     assert result.valid.shape == (24, 31)
 
 
+@pytest.mark.extended
 def test_the_window_reaches_the_last_row_and_column() -> None:
     """RAFT's code never samples the last crop position."""
     config = dataclasses.replace(GEOMETRY_ONLY, enabled=False)

@@ -82,6 +82,7 @@ def test_an_invalid_sky_neither_covers_nor_is_covered(stored):
     assert not derived(sample).any()
 
 
+@pytest.mark.extended
 def test_an_erased_box_and_an_entering_object_are_found_without_a_rival():
     box = np.zeros(SIZE, bool)
     box[50:, 80:] = True

@@ -234,6 +234,7 @@ def test_a_sample_depends_on_seed_and_number_alone() -> None:
     assert not np.array_equal(same_id.image1, first.image1)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("workers", [1, 2])
 def test_workers_do_not_change_the_batches(workers: int) -> None:
     datasets, weights = [make_dataset("one"), make_dataset("two", 4)], [2.0, 1.0]
@@ -274,6 +275,7 @@ def test_a_batch_has_only_the_fields_that_all_datasets_share() -> None:
         assert {batch.occluded1 is not None for batch, _ in batches} == {is_there}
 
 
+@pytest.mark.extended
 def test_a_batch_that_processes_cannot_share_is_refused_at_once() -> None:
     with pytest.raises(ValueError, match=r"batch 4 .* 3 processes"):
         training_batches([make_dataset()], [1.0], CONFIG, 42, OPTIM, 0, 0, 3)
@@ -293,6 +295,7 @@ def test_loading_leaves_the_global_generators_alone() -> None:
     assert np.array_equal(global_numpy().get_state()[1], numpy)
 
 
+@pytest.mark.extended
 def test_reading_and_augmenting_the_world_leaves_the_global_generators_alone() -> None:
     state = torch.get_rng_state()
     numpy = global_numpy().get_state()[1].copy()

@@ -48,6 +48,7 @@ def test_a_backward_flow_needs_no_mask(tmp_path):
     assert crop(replace(sample, backward_flow=-sample.flow)).backward_valid.all()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("classes", [OWN, COMMON])
 def test_a_batch_of_added_datasets_has_only_the_ids_of_one_table(classes, tmp_path):
     both = open_yard(tmp_path / "a") + open_yard(tmp_path / "b", classes, transform=semraft.Augment(SIZE))

@@ -99,6 +99,7 @@ def test_each_of_labelmes_masks_follows_its_own_list(tmp_path):
     np.testing.assert_equal(read_names(tmp_path), {f"{stem}/img": NAMES[MASK] for stem in STEMS})
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("table", [range(0, 70, 10), IDS["train-ids"]], ids=["unknown", "public"])
 def test_an_id_in_one_pixel_of_one_mask_gets_a_row(tmp_path, table):
     for k in range(40):

@@ -168,6 +168,7 @@ def test_two_candidates_for_the_labels_are_marked(tmp_path):
     assert "--labels" in guess.why
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("out", [".", "frames", "made/by/semraft"])
 @pytest.mark.parametrize("objects", [True, False])
 def test_the_output_of_semraft_label_is_recognized(out, objects, tmp_path):

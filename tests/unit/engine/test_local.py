@@ -82,6 +82,8 @@ def test_a_task_that_loses_its_process_is_repeated_and_does_not_stop_the_next(tm
         assert lucky.result() == "survived"
 
 
+@pytest.mark.extended
+@pytest.mark.extended
 def test_leaving_the_engine_lets_a_task_save_and_starts_no_other(tmp_path):
     with local_engine(1, [], {}) as submit:
         submit(Call(work_until_stopped, tmp_path))

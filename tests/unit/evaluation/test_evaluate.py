@@ -51,6 +51,7 @@ def samples(rng: np.random.Generator) -> list[FlowSample]:
     return [make_sample(rng, 37 + i, 53 - i) for i in range(5)]
 
 
+@pytest.mark.extended
 def by_hand(samples: list[FlowSample], masks: list[np.ndarray]) -> float:
     errors = [
         np.linalg.norm(shifted(sample)[-1].astype(np.float64) - sample.flow, axis=-1)[mask & sample.valid]

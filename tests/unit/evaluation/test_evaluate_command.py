@@ -75,6 +75,8 @@ def test_every_pair_left_out_is_named(broken: Path, tmp_path: Path) -> None:
     assert "2 pairs, 3 skipped" in table(evaluations)
 
 
+@pytest.mark.extended
+@pytest.mark.extended
 def test_damage_is_refused_unless_told_otherwise(broken: Path) -> None:
     with pytest.raises(DamagedFile, match="damaged='skip'"):
         scored(broken, "refuse")

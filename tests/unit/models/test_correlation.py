@@ -135,6 +135,7 @@ def reference(points: list[Tensor]) -> tuple[list[Tensor], tuple[Tensor, ...], l
     return found, torch.autograd.grad(total, features), weights
 
 
+@pytest.mark.extended
 @KINDS
 @pytest.mark.parametrize("threads", [1, 3])
 def test_values_and_gradients_over_refinements(kind: CorrelationKind, threads: int) -> None:

@@ -53,6 +53,7 @@ def test_the_size_is_recognized_from_the_official_tensors(size: str) -> None:
         assert arch == f"sea-raft-{size}"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("dropped", "has_config"), [("downsample.1.", False), ("bn3.", True)])
 def test_a_folder_has_the_shared_norm_under_one_name(tmp_path: Path, dropped: str, has_config: bool) -> None:
     state = official_state("s")

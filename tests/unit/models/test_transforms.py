@@ -58,6 +58,7 @@ def test_a_trace_runs_on_other_images_of_another_size(arch, monkeypatch):
         assert_same(traced(*frames(2, 75, 67)), network(*frames(2, 75, 67)))
 
 
+@pytest.mark.extended
 @NETWORKS
 def test_vmap_equals_a_batch(arch):
     network = Outputs(arch)

@@ -61,6 +61,7 @@ def test_training_data_is_known_by_name(weights: str, flagged: str) -> None:
     assert ("may include" in overlaps["kitti"]) == (flagged == "kitti")
 
 
+@pytest.mark.extended
 def test_a_folder_is_recognized_by_name_or_digest_and_is_not_a_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

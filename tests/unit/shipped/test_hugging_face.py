@@ -74,6 +74,7 @@ def hub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hub]:
         yield state
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("name", "repository"), [("sea-raft-spring", SPRING), ("some/flow", "some/flow")])
 def test_a_name_is_downloaded_once(hub: Hub, name: str, repository: str) -> None:
     assert weights_file(name).read_bytes() == CONTENT

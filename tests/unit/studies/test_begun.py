@@ -70,6 +70,7 @@ def plan(monkeypatch):
     return jobs_for
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("precision", ["auto", "bfloat16"])
 def test_a_run_without_results_fixes_the_precision_only_while_it_trains(precision):
     first = begin(STUDY, has_checkpoint=False)

@@ -239,6 +239,7 @@ def test_a_second_process_is_refused_the_study(
     assert main.run(command) == 0
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("option", "says"), [("--launcher=srun -n1", "SLURM"), ("--ray=auto", "Ray")])
 def test_clusters_need_linux(
     option: str,
@@ -263,6 +264,8 @@ def test_a_run_killed_before_its_first_checkpoint_starts_again(tmp_path: Path) -
     assert [line["step"] for line in lines(job)] == [1, 2, 3, 4, 5, 6]
 
 
+@pytest.mark.extended
+@pytest.mark.extended
 @pytest.mark.parametrize("is_interrupted", [False, True])
 def test_the_state_of_a_job_does_not_depend_on_its_words(tmp_path, monkeypatch, is_interrupted):
     job = runner.prepare(STUDY, tmp_path)[0]

@@ -112,6 +112,7 @@ def test_a_decoder_that_learns_on_reduced_frames_records_their_height(log2_scale
     assert model.decoder.training_height == height
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("along", "calls"), [("truth", 0), ("prediction", 1)])
 def test_the_iterations_run_only_for_a_loss_that_reads_them(along, calls, monkeypatch):
     seen = []

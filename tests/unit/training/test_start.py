@@ -72,6 +72,7 @@ def test_a_fine_tuning_recipe_reports_random_weights(
         assert "model.weights" in weight_warnings(tiny, model, {})[0]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "options",
     [

@@ -14,6 +14,7 @@ from semraft.ops.warp import match_positions
 SIZE = (128, 256)
 
 
+@pytest.mark.extended
 def test_photographs_have_the_truth_of_their_street() -> None:
     plain = driving_scene.scene(0, 3, SIZE)
     taken, again = (driving_scene.scene(0, 3, SIZE, photographs=True) for _ in range(2))

@@ -52,6 +52,7 @@ def test_the_focus_of_expansion_is_where_the_camera_heads():
     assert two_view(street()).motion.focus_of_expansion == pytest.approx(LENS[:2, 2], abs=1)
 
 
+@pytest.mark.extended
 def test_walls_are_not_a_road():
     assert two_view(street(), voters=~street().road[HALF]).road is None
 

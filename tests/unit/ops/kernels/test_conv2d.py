@@ -109,6 +109,7 @@ def test_rounding_is_that_of_sums_of_64_channels(kernel: tuple[int, int], channe
     assert error < 2**-24 * magnified * (sums + 2)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kernel", winograd.KERNELS)
 def test_the_steps_of_the_first_release_still_convolve(kernel):
     transforms = import_module("semraft.kernels.cpu.winograd_transforms")

@@ -207,6 +207,7 @@ def chosen(rows: Rows, among: list[str], out: str = "") -> list[dict[str, float]
     return [row for scene in among if scene != out for row in rows[scene]]
 
 
+@pytest.mark.extended
 def crossed_by_leaving_out(
     runs: dict[str, list[Rows]], metric: str, scenes: list[str]
 ) -> tuple[float, float]:

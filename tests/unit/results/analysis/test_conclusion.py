@@ -44,6 +44,7 @@ def test_the_sentence_has_the_change_and_its_interval(tmp_path):
 
 
 @pytest.mark.extended
+@pytest.mark.extended
 def test_the_deciding_metric_decides_and_the_cost_is_reported(tmp_path):
     runs = finished_runs(make_study(tmp_path, {"base": (0.0,) * 5, "v1": [-effect / 5 for effect in GOOD]}))
     factors = {"epe_moving": 0.7, "epe_occluded": 1.2}
@@ -69,6 +70,7 @@ def test_every_validation_set_gets_a_verdict(tmp_path):
     assert verdict["variants"] == verdict["results"][:1]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("seeds", "scenes", "reason", "needed"),
     [
@@ -87,6 +89,7 @@ def test_too_little_data_gets_no_interval_but_the_amount_needed(tmp_path, seeds,
     assert f"at least {needed}" in result["text"]
 
 
+@pytest.mark.extended
 @pytest.mark.extended
 def test_an_interval_excludes_zero_if_and_only_if_there_is_a_verdict(tmp_path):
     noise = np.array([-0.03, 0.0, 0.03])
@@ -109,6 +112,7 @@ def test_an_interval_excludes_zero_if_and_only_if_there_is_a_verdict(tmp_path):
     assert bases == {"all", "corrected", "without-best-scene"}
 
 
+@pytest.mark.extended
 def test_the_question_is_the_studys_own_or_derived(tmp_path):
     study = make_study(tmp_path, {"base": (0.0,), "v1": (-0.3,)})
     assert summarize(study)["question"] == 'Is "v1" better than "base"?'  # As release 0.1.0 wrote study.json.

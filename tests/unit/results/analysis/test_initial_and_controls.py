@@ -97,6 +97,7 @@ def test_a_claim_about_labels_rests_on_the_control(tmp_path, both, claim):
 
 
 @pytest.mark.extended
+@pytest.mark.extended
 def test_a_missing_control_and_a_missing_start_are_reported(tmp_path):
     text, header, _, summary = report(plant(tmp_path, None, base=0.0, both=-0.3))
     assert summary["initial"]["missing"] == ["base", "both"]

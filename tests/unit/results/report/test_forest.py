@@ -19,6 +19,8 @@ def numbers(tmp_path: Path) -> dict[str, Any]:
     return compare(finished_runs(study), {}, "base")
 
 
+@pytest.mark.extended
+@pytest.mark.extended
 def test_intervals_lie_in_order_and_on_one_scale(numbers: dict[str, Any]) -> None:
     (epe, *_) = forests(numbers, SPLIT)
     assert epe.metric == "epe"
@@ -44,6 +46,8 @@ def test_better_is_to_the_right_where_higher_is(numbers: dict[str, Any]) -> None
     assert found["1px"].at(found["1px"].comparisons[0]["difference"]) > found["1px"].at(0.0)
 
 
+@pytest.mark.extended
+@pytest.mark.extended
 def test_one_seed_has_a_point_and_no_interval(tmp_path: Path) -> None:
     study = make_study(tmp_path, {"base": (0,), "v1": (-0.3,)}, scenes=3)
     write_report([study], tmp_path / "report.html")

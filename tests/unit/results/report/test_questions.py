@@ -81,6 +81,7 @@ def test_a_step_is_judged_with_the_runs_that_failed_later_and_keeps_the_summary(
 
 
 @pytest.mark.extended
+@pytest.mark.extended
 def test_later_records_do_not_change_the_report_of_an_earlier_step(study):
     run = study / "runs" / f"{V1}-seed0"
     write_lines(run / "health.jsonl", [{"step": 60, f"floor_{V1}": 0.2, f"value_{V1}": 0.3}])

@@ -47,6 +47,7 @@ def render(folder: Path, runs: list[Path]) -> Page:
     return Page((folder / "out" / "report.html").read_text("utf-8"))
 
 
+@pytest.mark.extended
 def test_no_runs_and_folders_that_are_none_are_refused(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="one run"):
         write_report([], tmp_path / "report.html")
@@ -71,6 +72,8 @@ def test_every_number_of_the_tables_is_one_of_the_files(tmp_path: Path) -> None:
     assert strata["epe_moving", "moving"] == 2 * 1.875  # The last variant's column.
 
 
+@pytest.mark.extended
+@pytest.mark.extended
 def test_the_best_variant_is_marked_in_every_column(tmp_path: Path) -> None:
     page = render(tmp_path, make_four(tmp_path))
     assert {cell.row[0] for cell in page.cells if cell.strata is None and cell.best} == {"world-semantic-v1"}
@@ -104,6 +107,7 @@ def test_curves_carry_the_values_of_the_files(tmp_path: Path) -> None:
     assert [line] in lines
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("hostile", ["<script>alert(1)</script>", "\"'><img src=x onerror=alert(1)>"])
 def test_untrusted_names_are_text(tmp_path: Path, hostile: str) -> None:
     environment = make_environment() | {"warnings": [hostile], "commit": hostile[:20]}
@@ -173,6 +177,7 @@ def test_an_interrupted_run_still_has_a_page(tmp_path: Path) -> None:
     assert "Too few training steps" in render(tmp_path, [tmp_path / "cut"]).text
 
 
+@pytest.mark.extended
 def test_a_metric_with_a_single_value_gets_no_chart(tmp_path: Path) -> None:
     page = render(tmp_path, [make_run(tmp_path / "run", validated=(400,))])
     charts = [json.loads(a["data-chart"]) for _, a in page.tags if "data-chart" in a]
@@ -220,6 +225,8 @@ def test_a_run_given_twice_counts_once(tmp_path: Path) -> None:
     assert len(render(tmp_path, [run, run / ".." / "run"]).summary["runs"]) == 1
 
 
+@pytest.mark.extended
+@pytest.mark.extended
 def test_the_report_of_a_study_reads_every_run_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     study = make_study(tmp_path, {"base": (0.0,) * 2, "v1": (-0.3, -0.2)})
     read: list[str] = []

@@ -102,6 +102,7 @@ def standing(noise: float, exposure: float, seed: int = 0, count: int = 6) -> Fl
     )
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("noise", "exposure"), [(0, 1.0), (3, 0.8), (15, 1.2)])
 def test_a_standing_camera_is_no_fault(noise: float, exposure: float) -> None:
     """With a stationary camera, static pixels still differ by noise and exposure."""

@@ -355,6 +355,7 @@ def test_adapt_has_every_option_that_describes_the_camera_for_predict():
     assert {name for name in hints if hints[name] in of_camera} <= set(signature(semraft.adapt).parameters)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("changed_file", ["000003.bmp", "times.txt"])
 def test_a_drive_is_recognized_by_its_content(tmp_path, jobs, changed_file):
     (drive := tmp_path / "drive").mkdir()

@@ -51,6 +51,7 @@ def test_scores_follow_an_expanding_flow_and_fade_where_the_colors_differ():
 
 
 @pytest.mark.extended
+@pytest.mark.extended
 @pytest.mark.parametrize("max_pixels", [classes.MAX_PIXELS, 5000])
 def test_the_average_halves_the_flicker_of_noisy_frames(max_pixels, rng, monkeypatch):
     def flicker(result):
@@ -80,6 +81,7 @@ def test_the_average_starts_again_at_a_cut_and_after_a_reset(monkeypatch):
     np.testing.assert_array_equal(stream.push(frames[5]).labels1, alone[4])
 
 
+@pytest.mark.extended
 @pytest.mark.extended
 @pytest.mark.parametrize("options", [{}, {"objects": "decoder", "fast": True}])
 def test_a_job_segments_each_frame_once_and_resumes_exactly(options, tmp_path, monkeypatch):

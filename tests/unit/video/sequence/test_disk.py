@@ -37,6 +37,7 @@ def leave_free(monkeypatch, size):
     monkeypatch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(total=10**12, free=int(size)))
 
 
+@pytest.mark.extended
 def test_a_job_that_cannot_fit_writes_nothing_and_names_the_large_formats(
     six_pairs, tmp_path, monkeypatch, capsys
 ):

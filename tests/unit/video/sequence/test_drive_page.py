@@ -76,6 +76,7 @@ def test_a_drive_without_a_speed_reports_no_zero(tmp_path):
     assert not {"svg", "figure", "script"} & {tag for tag, _ in page.tags}
 
 
+@pytest.mark.extended
 def test_the_map_turns_right_and_has_a_true_scale():
     rows = make_rows(150)
     rows["turn_rad"][99] = np.pi / 2

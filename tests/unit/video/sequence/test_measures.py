@@ -187,6 +187,7 @@ def durations(monkeypatch):
     return found
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore:.*not refined by the geometry")
 @pytest.mark.parametrize(
     ("rate", "stamps", "expected", "notice"),
