@@ -22,7 +22,6 @@ def of(config: RunConfig) -> dict[str, str]:
     return fingerprints(config, weights, datasets, shares, config.seed)
 
 
-@pytest.mark.extended
 @pytest.fixture(scope="module")
 def expected() -> dict[str, str]:
     return of(CONFIG)
