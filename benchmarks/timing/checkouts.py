@@ -1,4 +1,4 @@
-"""Time the networks in turn with those of another checkout, such as the last release.
+"""Time the networks of this checkout in turn with another checkout, such as the last release.
 
     python -m benchmarks.timing.checkouts OTHER [--data FOLDER] [--threads 1] [--only TEXT ...] [--rounds 5]
 

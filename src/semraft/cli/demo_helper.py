@@ -49,7 +49,7 @@ def _work_ahead(write_data: Callable[[], None], config: RunConfig) -> None:
     torch.set_num_threads(1)
     cv2.setNumThreads(1)
     with redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()), suppress(Exception):
-        # The drive needs these kernels later, and first compiles those of the renderer, which the data needs.
+        # The drive needs these kernels later. Meanwhile it compiles the renderer, which the data needs.
         _predict_once()
         compile_fit()
         write_data()

@@ -9,7 +9,7 @@ from torch import Tensor
 
 
 class EagerAdamW(torch.optim.AdamW):
-    """AdamW for a step that is never compiled. Its updates and its state are those of torch.
+    """AdamW for a step that is never compiled. It keeps torch's updates and state.
 
     torch wraps these methods to hide them from `torch.compile`. The wrappers import `torch._dynamo`, which
     takes as long as importing torch, and which each run of a study would repeat.

@@ -29,6 +29,7 @@ from semraft.ops.kernels.switch import needs_plain
 from semraft.storage.paths import user_path
 from semraft.system.files import own_temporary_folder
 
+# Numba creates its settings at run time, so mypy cannot see them.
 _IS_JIT_DISABLED = numba.config.DISABLE_JIT  # type: ignore[attr-defined]
 REORDERED_SUMS = {"reassoc", "contract", "nsz"}
 """Numba `fastmath` flags that allow vectorized sums without assuming that all values are finite."""

@@ -113,7 +113,8 @@ def _call(builder, name, result, *arguments):
 
 
 def _pointer(memory, at):
-    builder, start = memory.builder, memory.code
+    builder = memory.builder
+    start = memory.code
     if start.type == _INDEX:
         start = builder.inttoptr(builder.shl(start, _INDEX(2)), ir.FloatType().as_pointer())
     return builder.gep(start, [at.code if isinstance(at, Value) else _INDEX(at)])

@@ -6,7 +6,7 @@ multiplied, and interpolated (Lavin and Gray, "Fast Algorithms for Convolutional
 
 Interpolation amplifies rounding errors, especially those in the sums over channels. The points are chosen to
 minimize this: 0, +-5/8, +-3/2 and infinity for 3 taps, and 0, +-1, +-2, +-1/2 and infinity for 5 taps. The
-sums are also kept short. The resulting error is four times that of the best direct convolution.
+sums are also kept short. The resulting error is four times as large as in the best direct convolution.
 """
 
 import numpy as np

@@ -54,9 +54,10 @@ def write_tiles(block, grid, epilogue, pixels):
     is_winograd = y.window * x.window > 1
     stride = block.tile_stride
     # Without a transform, the whole block is one row of pixels.
-    source, corner = block.address, block.first
-    rows, columns = 1, block.count
-    for tile in range(block.count if is_winograd else 1):
+    source = block.address
+    corner = block.first
+    rows, columns = 1, block.tiles
+    for tile in range(block.tiles if is_winograd else 1):
         if is_winograd:
             for c in range(0, channels, LANES):
                 _from_points(grid, block.address + tile * stride + c, block.point_stride, pixels + c, stride)

@@ -27,10 +27,10 @@ class Grid(NamedTuple):
 
 
 class Block(NamedTuple):
-    """The memory of `count` tiles from tile `first` on, with a vector of channels for each point."""
+    """The memory of consecutive tiles from tile `first` on, with a vector of channels for each point."""
 
     first: int
-    count: int  # type: ignore[assignment]
+    tiles: int
     address: int
     point_stride: int
     tile_stride: int
@@ -40,7 +40,7 @@ class Block(NamedTuple):
 def make_grids(
     images: int, size: tuple[int, int], kernel_size: tuple[int, int], stride: int, is_winograd: bool
 ) -> tuple[Grid, Grid]:
-    """Return the tiles of a convolution's input and those of its output."""
+    """Return a convolution's input tiles and its output tiles."""
     inputs = []
     outputs = []
     for length, taps in zip(size, kernel_size, strict=True):
@@ -64,7 +64,7 @@ def read_tiles(source, grid, block, border):
     image, row = divmod(line, y.tiles)
     # The transforms read whole vectors, which must not pass the end of the tensor.
     last_safe = (images * y.size - y.window + 1) * x.size - x.window - (LANES if channels % LANES else 0)
-    for tile in range(block.count):
+    for tile in range(block.tiles):
         top = row * y.step - y.padding
         left = column * x.step - x.padding
         pixel = (image * y.size + top) * x.size + left

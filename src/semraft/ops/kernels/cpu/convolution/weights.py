@@ -62,7 +62,7 @@ def to_spectrum(
 ) -> Float[Tensor, "points panels rows lanes"]:
     """Arrange weights for the kernels, without a gradient. Spare lanes repeat the last output.
 
-    With `mirror`, they are flipped and transposed, which maps the output's gradient to that of the input.
+    With `mirror`, they are flipped and transposed, which maps the output's gradient to the input's.
     """
     weight = weight.contiguous()
     outputs, channels, height, width = weight.shape
