@@ -9,6 +9,7 @@ import json
 import os
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -68,11 +69,10 @@ def build(place: Path) -> Path:
     Raises:
         AssertionError: The wheel lacks a tracked file of the package.
     """
-    sdist = "import sys, setuptools.build_meta as backend; backend.build_sdist(sys.argv[1])"
-    subprocess.run([sys.executable, "-c", sdist, place], cwd=ROOT, check=True, stdout=subprocess.DEVNULL)
+    run_backend("build_sdist", ROOT, place)
     (source,) = place.glob("*.tar.gz")
-    wheel = [sys.executable, "-m", "pip", "wheel", "-q", "--no-deps", "--no-build-isolation"]
-    subprocess.run([*wheel, "-w", place, source], check=True)
+    shutil.unpack_archive(source, place, filter="data")
+    run_backend("build_wheel", place / source.name.removesuffix(".tar.gz"), place)
     (built,) = place.glob("*.whl")
     listed = subprocess.run(
         ["git", "ls-files"], cwd=ROOT / "src", check=True, stdout=subprocess.PIPE, text=True
@@ -80,6 +80,12 @@ def build(place: Path) -> Path:
     lacking = set(listed.stdout.splitlines()) - set(ZipFile(built).namelist())
     assert not lacking, f"{built.name} lacks {sorted(lacking)}"
     return built
+
+
+def run_backend(hook: str, project: Path, out: Path) -> None:
+    """Call setuptools directly, because an environment that uv has created has no pip."""
+    program = f"import sys, setuptools.build_meta as backend; backend.{hook}(sys.argv[1])"
+    subprocess.run([sys.executable, "-c", program, out], cwd=project, check=True, stdout=subprocess.DEVNULL)
 
 
 def write_boxes(labels: Path, boxes: Path) -> None:
