@@ -18,6 +18,7 @@ WRITERS = {
     "cars": "write_cars.py",
     "edits": "write_edits.py",
     "scales": "write_scales.py",
+    "references": "write_references.py",
 }
 """The script that writes each kind of files."""
 

@@ -28,8 +28,9 @@ RELEASES = (
     "ee03b355",
     "15d8aa31",
     "f8811813",
+    "68f83cd0",
 )
-"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.13.0."""
+"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.14.0."""
 SOURCES = ROOT / "build" / "releases"
 """Where their source code is unpacked. The path is fixed so that Numba finds its compiled kernels again."""
 

@@ -9,71 +9,36 @@ import torch
 
 from tests.releases.history import RELEASES
 
-SLOW = {
-    ("a4455f6", "training"),
-    ("91fde0ab", "training"),
-    ("91fde0ab", "labels"),
-    ("2f4e4668", "training"),
-    ("2f4e4668", "prediction"),
-    ("04810795", "training"),
-    ("04810795", "labels"),
-    ("9e34d34d", "labels"),
-    ("9e34d34d", "prediction"),
-    ("288a55ef", "training"),
-    ("288a55ef", "labels"),
-    ("288a55ef", "prediction"),
-    ("afe0309e", "classes"),
-    ("afe0309e", "training"),
-    ("afe0309e", "labels"),
-    ("afe0309e", "prediction"),
-    ("0bb8fdbc", "classes"),
-    ("0bb8fdbc", "objects"),
-    ("0bb8fdbc", "training"),
-    ("0bb8fdbc", "labels"),
-    ("0bb8fdbc", "prediction"),
-    ("9d6a8887", "classes"),
-    ("9d6a8887", "objects"),
-    ("9d6a8887", "checksums"),
-    ("9d6a8887", "training"),
-    ("9d6a8887", "labels"),
-    ("9d6a8887", "prediction"),
-    ("ee03b355", "training"),
-    ("ee03b355", "prediction"),
-    ("ee03b355", "classes"),
-    ("ee03b355", "objects"),
-    ("ee03b355", "checksums"),
-    ("ee03b355", "requests"),
-    ("ee03b355", "cars"),
-    ("ee03b355", "histories"),
-    ("15d8aa31", "training"),
-    ("15d8aa31", "labels"),
-    ("15d8aa31", "prediction"),
-    ("15d8aa31", "classes"),
-    ("15d8aa31", "objects"),
-    ("15d8aa31", "checksums"),
-    ("15d8aa31", "requests"),
-    ("15d8aa31", "histories"),
-    ("15d8aa31", "cars"),
-    ("f8811813", "training"),
-    ("f8811813", "labels"),
-    ("f8811813", "prediction"),
-    ("f8811813", "classes"),
-    ("f8811813", "objects"),
-    ("f8811813", "checksums"),
-    ("f8811813", "requests"),
-    ("f8811813", "histories"),
-    ("f8811813", "cars"),
-    ("f8811813", "edits"),
+OPENED_IN_CI = {
+    "77f29d0": "training",
+    "60f3d2a": "training",
+    "a4455f6": "labels",
+    "91fde0ab": "prediction",
+    "2f4e4668": "labels",
+    "04810795": "prediction",
+    "9e34d34d": "training",
+    "288a55ef": "classes",
+    "afe0309e": "objects",
+    "0bb8fdbc": "checksums",
+    "9d6a8887": "requests",
+    "ee03b355": "labels",
+    "15d8aa31": "edits",
+    "f8811813": "scales",
+    "68f83cd0": "references",
 }
-"""The files that only `make test-all` opens. CI opens the same kind from another release, except
-for the jobs with cars, whose kernels take minutes to compile, and for the histories. The runs and weights
-of the kind "edits" have a history too."""
+"""The kind of files that CI opens from each release. `make test-all` opens all kinds from all releases.
+
+CI leaves out the graphs, the jobs with cars, whose kernels take minutes to compile, and the histories. The
+runs and weights of the kind "edits" have a history too.
+"""
 
 
 def files_of(kind, releases=RELEASES):
     """Run a test on one kind of files (see WRITERS in conftest.py) that each of these releases writes."""
     cases = [
-        pytest.param((commit, kind), id=commit, marks=pytest.mark.slow if (commit, kind) in SLOW else ())
+        pytest.param(
+            (commit, kind), id=commit, marks=() if kind == OPENED_IN_CI[commit] else pytest.mark.slow
+        )
         for commit in releases
     ]
     return pytest.mark.parametrize("written", cases, indirect=True)

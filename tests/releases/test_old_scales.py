@@ -11,7 +11,7 @@ import semraft
 from semraft.inference.settings import resolve_settings
 from tests.releases.history import RELEASES
 from tests.releases.stored import assert_same_losses, files_of, read_json
-from tests.releases.test_old_files import assert_pickled_fields_are_restored, assert_same_protocols
+from tests.releases.test_old_files import assert_pickled_fields_are_restored
 from tests.releases.write_files import run, run_and_stop
 from tests.releases.write_scales import DIAGNOSE, EDITED, JOB, MASK_BIAS
 
@@ -63,9 +63,3 @@ def test_a_finished_job_is_kept_and_a_restart_changes_only_the_rounding(written,
 
 def test_the_pickled_dataclasses_keep_their_fields():
     assert_pickled_fields_are_restored()
-
-
-@pytest.mark.filterwarnings("ignore:.*holds an earlier version of the study")
-def test_the_built_in_studies_have_the_same_protocols(monkeypatch):
-    assert {"as-committed", "as-committed-base"} <= {*read_json("built-in/viper/study.json")["variants"]}
-    assert_same_protocols(monkeypatch)

@@ -75,7 +75,6 @@ def write_scales() -> None:
     write_masks()
     resume_with_a_possible_edit()
     run(f"predict frames {JOB}")
-    write_files.prepare_built_in_studies()
 
 
 if __name__ == "__main__":
