@@ -5,15 +5,14 @@ import zlib
 from collections.abc import Hashable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
-from itertools import chain
 from typing import Any
 
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from semraft.geometry.derived import cache_of
 from semraft.models.iterative import IterativeNetwork
-from semraft.models.network import FlowNetwork
+from semraft.models.network import FlowNetwork, list_modules
 from semraft.ops.kernels.plain_layers import has_hooks
 from semraft.sample import Image
 
@@ -41,7 +40,9 @@ def shared_features(
         return None
     if model.encodes_together(images[0].device) or _may_change_images(model):
         return None
-    key = model, _describe_encoder(model), images[0].device, images[0].dtype, settings
+    if (encoder := _describe_encoder(model)) is None:
+        return None
+    key = model, encoder, images[0].device, images[0].dtype, settings
 
     def take(cache: dict[Hashable, Any], image: Tensor) -> Tensor:
         slot: _Slot = cache.setdefault(key, _Slot())
@@ -61,24 +62,36 @@ def _may_change_images(model: IterativeNetwork) -> bool:
     """Return whether a call of the network runs a user's hooks or `forward`, which `encode` would bypass."""
     if getattr(model.forward, "__func__", None) is not IterativeNetwork.forward:
         return True
-    return any(map(has_hooks, model.modules()))
+    return any(map(has_hooks, list_modules(model)))
 
 
-def _describe_encoder(model: IterativeNetwork) -> Hashable:
+def _describe_encoder(model: IterativeNetwork) -> Hashable | None:
     """Return a value that changes if a caller trains or edits the network between two frames.
 
     It reads the tensors, because torch counts neither a write through `.data` nor a fused optimizer's step.
+    The result is None if a tensor is not a plain array, such as a quantized weight.
     """
     is_built_in = type(model).__module__.startswith("semraft.")
     encoder = model.get_submodule("feature_encoder") if is_built_in else model
+    modules = list_modules(encoder)
     checksum = 0
-    for tensor in chain(encoder.parameters(), encoder.buffers()):
-        values = tensor.detach().to_dense().cpu().contiguous().flatten()
-        checksum = zlib.crc32(values.view(torch.uint8).numpy().data, checksum)
+    for module in modules:
+        for tensor in (*module._parameters.values(), *module._buffers.values()):
+            if tensor is None:
+                continue
+            if type(tensor) not in (Tensor, nn.Parameter) or tensor.is_quantized:
+                return None
+            checksum = zlib.crc32(_read_bytes(tensor), checksum)
     settings = tuple(
         (type(module), name, value)
-        for module in (model, *encoder.modules())
+        for module in (model, *modules)
         for name, value in vars(module).items()
-        if isinstance(value, str | int | float) and not name.startswith("_")
+        if name[0] != "_" and isinstance(value, (str, int, float))
     )
     return checksum, settings
+
+
+def _read_bytes(tensor: Tensor) -> memoryview:
+    if tensor.dtype != torch.float32 or tensor.layout != torch.strided:  # NumPy lacks some of torch's types.
+        tensor = tensor.detach().to_dense().contiguous().flatten().view(torch.uint8)
+    return tensor.numpy(force=True).ravel().data

@@ -17,8 +17,14 @@ from semraft.models.own_members import reject_hidden_layer, replaceable
 from semraft.notices import option
 from semraft.sample import ClassList, NamedClass, Prediction, required
 from semraft.storage.user_code import PluginRecord
+from semraft.system.shared_state import process_lock
 
 Module = TypeVar("Module", bound=nn.Module)
+
+_MODE_LOCK = process_lock()
+_evaluated: dict[object, list[nn.Module]] = {}
+"""The modules of each open block of `evaluation_mode`, in all threads."""
+_earlier_modes: dict[nn.Module, bool] = {}
 
 
 class FlowNetwork(nn.Module):
@@ -215,13 +221,36 @@ def reference_tensor(model: nn.Module) -> Tensor:
     return next((tensor for tensor in tensors if tensor.is_floating_point()), torch.zeros(()))
 
 
+def list_modules(model: nn.Module) -> list[nn.Module]:
+    """Return a network's modules, level by level. Unlike `modules()`, this spends no time on their names."""
+    modules = [model]
+    seen = {model}
+    for module in modules:
+        for child in module._modules.values():
+            if child is not None and child not in seen:
+                seen.add(child)
+                modules.append(child)
+    return modules
+
+
 @contextmanager
 def evaluation_mode(model: nn.Module) -> Iterator[None]:
-    """Put a network in evaluation mode, and afterwards restore the mode of each of its modules."""
-    modes = [(module, module.training) for module in model.modules()]
-    model.eval()
+    """Put a network in evaluation mode, and afterwards restore the mode of each of its modules.
+
+    Blocks of several threads may overlap. A module gets its mode back when the last block that uses it ends.
+    """
+    block = object()
+    modules = list_modules(model)
     try:
+        with _MODE_LOCK:
+            _evaluated[block] = modules
+            if any(module.training for module in modules):
+                for module in modules:
+                    _earlier_modes.setdefault(module, module.training)
+                model.eval()
         yield
     finally:
-        for module, was_training in modes:
-            module.training = was_training
+        with _MODE_LOCK:
+            _evaluated.pop(block, None)
+            for module in set(_earlier_modes).difference(*_evaluated.values()):
+                module.training = _earlier_modes.pop(module)
