@@ -6,12 +6,11 @@ CONSTRAINTS := $(VENV)/constraints.txt
 DEMO ?= demo
 # The demo's tiny network needs no GPU, and `auto` would stop at a GPU that torch cannot use.
 DEVICE ?= cpu
-BENCHMARK ?= benchmark-results
 SOAK ?= soak
 PYTEST := $(BIN)/python -m tests
 # The markers of the tests that `make test` runs. Default: the quick tests.
 TESTS :=
-PEERS ?=
+DATA ?= $(SEMRAFT_REAL_DATA)
 WEIGHTS ?= pretrained
 CARRY ?= pretrained-gpu.pt
 
@@ -122,12 +121,9 @@ fmt: setup
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
-# Write the speed tables to BENCHMARK, in half an hour. PEERS holds options such as --official PATH.
+# Print the tables of docs/performance.md. DATA is the folder of real data (benchmarks/README.md).
 benchmark: setup
-	mkdir -p $(BENCHMARK)
-	$(BIN)/python -m benchmarks.timing.peers $(PEERS) --markdown $(BENCHMARK)/peers.md
-	$(BIN)/python -m benchmarks.timing.scaling --markdown $(BENCHMARK)/scaling.md
-	$(BIN)/python -m benchmarks.timing.data_loading --markdown $(BENCHMARK)/data.md
+	$(BIN)/python -m benchmarks.timing.performance --data "$(DATA)"
 
 # Check correctness and speed on a GPU, in eight minutes (docs/how-to/gpu.md).
 gpu-check:

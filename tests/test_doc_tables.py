@@ -1,13 +1,16 @@
-"""The tables of the flow's accuracy show the stored scores of the present method."""
+"""The tables of accuracy and of times show the stored results of the present method."""
+
+import re
 
 import numpy as np
 import pytest
 from benchmarks.results import tables
-from benchmarks.results.tables import Table, load_tables, report_table
-from benchmarks.tools.write_tables import MARKED, PAGES, build_tables, fill_page
+from benchmarks.results.tables import Table, load_tables, load_times, report_table
+from benchmarks.timing.data_loading import PREDICTION_S, STEP_S
+from benchmarks.tools.write_tables import MARKED, PAGES, ROOT, build_tables, fill_page
 
 WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")]
-WITHOUT_LABELS = {"adaptation", "held-out", "other-cameras", "sequences", "static-streets", "streams"}
+WITHOUT_LABELS = {"adaptation", "held-out", "other-cameras", "sequences", "static-streets"}
 UNLABELED_REVISION = 11
 """The last change of the flow without labels, which tests/golden/test_unlabeled_flow.py guards."""
 WITH_INSTANCES = {"cars-drives", "cars-hard", "cars-world", "moving-objects"}
@@ -37,6 +40,21 @@ def test_the_scores_belong_to_the_present_method():
         if table.method_revision < needed.get(name, CLASS_MAP_REVISION)
     }
     assert not stale, "measure them with the commands in benchmarks/README.md"
+
+
+def test_every_measured_time_on_the_page_on_performance_is_in_a_stored_table():
+    prose = MARKED.sub("", (ROOT / "docs/performance.md").read_text("utf-8"))
+    times = re.findall(r"[\d.]*\d (?:CPU )?(?:ms|s|seconds|minutes|hours|times|frames per second)\b", prose)
+    assert times == [f"{1000 * STEP_S:.0f} ms", f"{PREDICTION_S} s"]  # These are assumed for a GPU.
+    assert "|" not in prose
+
+
+def test_every_stored_round_meets_the_readmes_speedup():
+    (bound,) = re.findall(r"at least ([\d.]+) times as fast", (ROOT / "README.md").read_text("utf-8"))
+    speedups = {(network, library): text for network, library, _, text in load_times()["times-networks"].rows}
+    for network in ("RAFT large", "RAFT small"):
+        lowest, _ = speedups[network, "torchvision"].split(" to ")
+        assert float(lowest) >= float(bound)
 
 
 def test_stored_scores_replace_only_the_marked_table(tmp_path, monkeypatch):

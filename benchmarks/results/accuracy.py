@@ -10,7 +10,6 @@ The part `adaptation` trains two networks in the folder `--runs`.
 
 import argparse
 import os
-import time
 import warnings
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
@@ -76,7 +75,7 @@ def score_columns(*titles: str) -> dict[str, str]:
 
 
 def static_streets(options: argparse.Namespace) -> Table:
-    """Score and time each way to predict on KITTI 2012. The methods take turns, pair by pair."""
+    """Score each way to predict on KITTI 2012."""
     samples = list(semraft.open_dataset("kitti-2012", options.data / "kitti2012_rebuilt", "val"))
     methods = {
         "DIS": dis,
@@ -84,18 +83,14 @@ def static_streets(options: argparse.Namespace) -> Table:
         "the default": load_method(),
     }
     of_pairs = {name: np.zeros((len(samples), 2)) for name in methods}
-    times_s = {name: [] for name in methods}
     for number, sample in enumerate(samples):
         for name, method in methods.items():
-            started_s = time.process_time()
-            flow = method(sample)
-            times_s[name].append(time.process_time() - started_s)
-            of_pairs[name][number] = scores([flow], [sample])[0]
+            of_pairs[name][number] = scores([method(sample)], [sample])[0]
     changes = (of_pairs["`--fast`"] - of_pairs["the default"])[:, 1]
     low, high = stats.ttest_1samp(changes, 0).confidence_interval()
     print(f"`--fast` changes the mean Fl by {changes.mean():+.2f} points ({low:+.2f} to {high:+.2f}).")
-    rows = [[name, *pool_scores(of_pairs[name], samples), np.median(times_s[name])] for name in methods]
-    return Table({"method": "", "EPE": ".2f", "Fl": ".1f", "CPU seconds per pair": ".2f"}, rows)
+    rows = [[name, *pool_scores(of_pairs[name], samples)] for name in methods]
+    return Table({"method": "", "EPE": ".2f", "Fl": ".1f"}, rows)
 
 
 def traffic(options: argparse.Namespace) -> Table:

@@ -10,6 +10,7 @@ import semraft
 from semraft.inference.revision import METHOD_REVISION
 
 STORED = Path(__file__).parents[2] / "docs" / "results" / "tables"
+STORED_TIMES = STORED.with_name("times.json")
 Cell = str | float | None
 
 
@@ -26,11 +27,6 @@ class Table:
     rows: Sequence[Sequence[Cell]]
     release: str = semraft.__version__
     method_revision: int = METHOD_REVISION
-
-    def get_cell(self, row: str, column: str) -> Cell:
-        """Return the cell of a column in the row that begins with `row`."""
-        (cells,) = (cells for cells in self.rows if cells[0] == row)
-        return cells[list(self.columns).index(column)]
 
     def to_markdown(self) -> str:
         lines = [list(self.columns), ["---"] * len(self.columns)]
@@ -75,3 +71,8 @@ def report_table(name: str, table: Table, store: bool) -> None:
 def load_tables() -> dict[str, Table]:
     """Read all stored tables, by name."""
     return {file.stem: Table(**json.loads(file.read_text("utf-8"))) for file in sorted(STORED.glob("*.json"))}
+
+
+def load_times() -> dict[str, Table]:
+    """Read the tables that `benchmarks.timing.performance` has stored, by name."""
+    return {name: Table(**table) for name, table in json.loads(STORED_TIMES.read_text("utf-8")).items()}

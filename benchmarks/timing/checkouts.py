@@ -13,7 +13,6 @@ import os
 import statistics
 import sys
 import time
-from collections.abc import Callable
 from concurrent.futures import Executor, ProcessPoolExecutor
 from functools import lru_cache
 from pathlib import Path
@@ -21,10 +20,7 @@ from unittest.mock import patch
 
 import numpy as np
 import torch
-from benchmarks.timing.workloads import Work, build_network, images
-from torch import Tensor
-
-from semraft.losses import sequence_loss
+from benchmarks.timing.workloads import Work, prepare_semraft
 
 WORKS = (
     Work("large", (376, 1248), 12),
@@ -37,23 +33,7 @@ WORKS = (
 ROUND_S = 0.5
 """A shorter workload is repeated for this long in each round."""
 
-
-@lru_cache(maxsize=1)
-def prepare(work: Work, data: Path | None, bfloat16: bool) -> Callable[[], Tensor]:
-    """Return a function that runs a workload once, and returns its flow."""
-    model = build_network(work.arch, data).train(work.trains)
-    pair = images(work.size, data)
-    truth = torch.ones(1, 2, *work.size)
-
-    def run() -> Tensor:
-        with torch.set_grad_enabled(work.trains), torch.autocast("cpu", torch.bfloat16, bfloat16):
-            flows = model(*pair, work.num_updates, keep="all" if work.trains else "last").flows
-        if work.trains:
-            model.zero_grad()
-            sequence_loss(flows, truth, truth[:, 0] > 0).backward()
-        return flows[-1].detach()
-
-    return run
+prepare = lru_cache(maxsize=1)(prepare_semraft)
 
 
 def time_round(work: Work, options: argparse.Namespace) -> tuple[float, np.ndarray]:

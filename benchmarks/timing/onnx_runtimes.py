@@ -1,4 +1,4 @@
-"""Run torchvision's RAFT in ONNX Runtime and OpenVINO, for `python -m benchmarks.timing.peers`.
+"""Run torchvision's RAFT in ONNX Runtime and OpenVINO, for `benchmarks.timing.peers`.
 
 Both runtimes are optional. OpenVINO works without its telemetry package: `pip install --no-deps openvino`.
 """
@@ -36,28 +36,22 @@ def export_graph(model: nn.Module, image1: Tensor, image2: Tensor, num_updates: 
     return graph.getvalue()
 
 
-def load_onnxruntime(graph: bytes, one_thread: bool = True) -> Inference:
+def load_onnxruntime(graph: bytes) -> Inference:
     import onnxruntime
 
-    options = onnxruntime.SessionOptions()
-    if one_thread:
-        options.intra_op_num_threads = options.inter_op_num_threads = 1
-    session = onnxruntime.InferenceSession(graph, options, providers=["CPUExecutionProvider"])
+    session = onnxruntime.InferenceSession(graph, providers=["CPUExecutionProvider"])
     return lambda image1, image2: session.run(None, {"image1": image1.numpy(), "image2": image2.numpy()})[0]
 
 
-def load_openvino(graph: bytes, one_thread: bool = True) -> Inference:
+def load_openvino(graph: bytes) -> Inference:
     import openvino
 
     core = openvino.Core()
-    settings: dict[str, object] = {"INFERENCE_PRECISION_HINT": "f32"}
-    if one_thread:
-        settings |= {"INFERENCE_NUM_THREADS": 1, "ENABLE_CPU_PINNING": False}
-    network = core.compile_model(core.read_model(graph), "CPU", settings)
+    network = core.compile_model(core.read_model(graph), "CPU", {"INFERENCE_PRECISION_HINT": "f32"})
     return lambda image1, image2: network([image1.numpy(), image2.numpy()])[0]
 
 
-def installed_runtimes() -> dict[str, Callable[[bytes, bool], Inference]]:
+def installed_runtimes() -> dict[str, Callable[[bytes], Inference]]:
     """Return the loader of each installed runtime by its package name. The export needs `onnx`."""
     loaders = {"onnxruntime": load_onnxruntime, "openvino": load_openvino}
     if importlib.util.find_spec("onnx") is None:

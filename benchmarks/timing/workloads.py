@@ -1,5 +1,6 @@
 """The frames and the weights on which the networks are timed. The correlation's cost depends on the flow."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -9,6 +10,7 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 import semraft
+from semraft.losses import sequence_loss
 
 
 @dataclass(frozen=True)
@@ -19,7 +21,6 @@ class Work:
     size: tuple[int, int]
     num_updates: int
     trains: bool = False
-    timed: bool = True
 
     @property
     def name(self) -> str:
@@ -52,3 +53,20 @@ def build_network(arch: str, data: Path | None) -> nn.Module:
         return semraft.load("small" if data is None else data / "weights/raft-small.pth", device="cpu")
     torch.manual_seed(0)
     return {"large": semraft.raft_large, "sea-raft-s": semraft.sea_raft_s}[arch]()
+
+
+def prepare_semraft(work: Work, data: Path | None, bfloat16: bool = False) -> Callable[[], Tensor]:
+    """Return a function that runs a workload once, and returns its flow."""
+    model = build_network(work.arch, data).train(work.trains)
+    pair = images(work.size, data)
+    truth = torch.ones(1, 2, *work.size)
+
+    def run() -> Tensor:
+        with torch.set_grad_enabled(work.trains), torch.autocast("cpu", torch.bfloat16, bfloat16):
+            flows = model(*pair, work.num_updates, keep="all" if work.trains else "last").flows
+        if work.trains:
+            model.zero_grad()
+            sequence_loss(flows, truth, truth[:, 0] > 0).backward()
+        return flows[-1].detach()
+
+    return run

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from benchmarks.results import collapse_tables, streets
 from benchmarks.results.mask_head import tables as mask_head_tables
-from benchmarks.results.tables import Cell, Table, load_tables
+from benchmarks.results.tables import Cell, Table, load_tables, load_times
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
@@ -40,7 +40,7 @@ def shorten_cars(table: Table) -> Table:
 
 def build_tables() -> dict[str, Table]:
     """Return all tables of the pages, by name."""
-    stored = load_tables()
+    stored = load_tables() | load_times()
     stored |= {name: shorten_cars(stored[name]) for name in ("cars-pairs", "cars-mirrored")}
     of_the_study = streets.build_tables(streets.read_results(ROOT / "docs/results/streets.json"))
     of_the_divergence = collapse_tables.build_tables() | mask_head_tables.build_tables()

@@ -2,7 +2,7 @@
 
 import pytest
 import torch
-from benchmarks.timing.sea_raft_worker import randomize
+from benchmarks.tools.sea_raft_worker import randomize
 
 import semraft
 from semraft.models.layouts import revert

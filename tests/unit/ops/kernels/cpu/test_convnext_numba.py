@@ -2,7 +2,7 @@
 
 import pytest
 import torch
-from benchmarks.timing.sea_raft_worker import randomize
+from benchmarks.tools.sea_raft_worker import randomize
 
 from semraft.models.convnext_update import ConvNeXtBlock
 from tests.unit.ops.kernels.test_team import with_threads

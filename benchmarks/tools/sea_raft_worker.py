@@ -1,18 +1,15 @@
-"""Run semraft's or ptlflow's SEA-RAFT on request. `benchmarks.timing.sea_raft` starts this module.
+"""Run semraft's or ptlflow's SEA-RAFT on request. `sea_raft_parity.py` starts this module.
 
 It imports only torch and the one implementation, so that ptlflow can have an environment of its own. Each
-line of the input is a request in JSON, and the answer is the CPU time and the peak memory.
+line of the input is a request in JSON, which is answered with a line once its result is saved.
 """
 
 import json
 import sys
-import time
-from functools import cache
 from pathlib import Path
 
 import numpy as np
 import torch
-from benchmarks.timing.memory import memory_mb
 from torch import Tensor, nn
 from torch.nn import functional as F
 
@@ -85,19 +82,12 @@ class Ours:
 
         self.model = semraft.load(weights, arch=f"sea-raft-{size}")
         self.model.recompute = "auto"  # As in `semraft train`.
-        self.stream = semraft.Stream(self.model, finish="none", frames_per_s=10)
 
     def pair(self, frames: list[np.ndarray]) -> dict[str, Tensor]:
         """Predict a pair."""
         import semraft
 
         return {"flow": torch.from_numpy(np.asarray(semraft.predict(self.model, *frames)))}
-
-    def video(self, frames: list[np.ndarray]) -> dict[str, Tensor]:
-        """Add the next frame to a stream. The two frames alternate."""
-        frames.reverse()
-        self.stream.push(frames[0])
-        return {}
 
     def step(self, frames: list[np.ndarray]) -> dict[str, Tensor]:
         """Compute the loss and its gradients, with batch statistics."""
@@ -120,18 +110,13 @@ def main() -> None:
     answers, sys.stdout = sys.stdout, sys.stderr  # Libraries may print.
     torch.set_num_threads(1)
     network = {"reference": Reference, "ours": Ours}[side](size, Path(weights))
-    frames_of = cache(make_frames)
     print("{}", file=answers, flush=True)
     for line in sys.stdin:
         request = json.loads(line)
-        frames = frames_of(*request["size"])
+        frames = make_frames(*request["size"])
         network.model.to(getattr(torch, request["dtype"]))
-        started = time.process_time()
-        result = getattr(network, request["task"])(frames)
-        spent_s = time.process_time() - started
-        if request["out"]:
-            torch.save(result, request["out"])
-        print(json.dumps({"s": spent_s, "MB": memory_mb("VmHWM")}), file=answers, flush=True)
+        torch.save(getattr(network, request["task"])(frames), request["out"])
+        print("{}", file=answers, flush=True)
 
 
 if __name__ == "__main__":
