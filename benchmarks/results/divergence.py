@@ -7,6 +7,9 @@
 Runs with the same seed see the same batches, so their training errors are compared batch by batch. This is
 several times more sensitive than 200 held-out scenes. Intervals are 95 % t intervals over seeds.
 
+On the held-out scenes, V1 at half its original strength changes the EPE by -0.014 px (-0.030 to +0.003), and
+`gradient-matching` at weight 5 by -0.002 px (-0.022 to +0.018).
+
 On the last 50 training batches, V1 at weight 5 raises the EPE by 0.089 px (0.078 to 0.099). Its mask causes
 about a quarter of that, because it compares the labels at the same pixel of both frames and is no occlusion
 test. Its constant weight keeps the bias while the flow loss falls. `--loss.combine gate`, `schedule=decay`

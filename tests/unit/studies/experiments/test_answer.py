@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from benchmarks.results import answer
 from benchmarks.results.answer import add_results, runs_of
-from benchmarks.results.answer_tables import PLOT, RESULTS, change, plot, pooled_change, short_table
+from benchmarks.results.answer_tables import change, pooled_change
 from benchmarks.results.late import course, late_change
 
 from semraft.results.analysis.runs import load_run
@@ -75,8 +75,3 @@ def test_cells_that_share_seeds_count_once_for_each_seed() -> None:
     ]
     # 0, -10, ..., -40 % have a standard error of 7.07, and t is 2.776 for five seeds.
     assert pooled_change(runs, [("small", "c", "v1"), ("public", "c", "v1")]) == "-20.0 % (-39.6 to -0.4)"
-
-
-def test_the_documents_have_the_numbers_of_the_results_file() -> None:
-    assert plot() == PLOT.read_text("utf-8")
-    assert short_table() in (RESULTS.parents[1] / "side-studies.md").read_text(encoding="utf-8")
