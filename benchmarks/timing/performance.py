@@ -1,6 +1,6 @@
 """Measure all times of docs/performance.md. The machine must be idle, and must run Linux.
 
-    python -m benchmarks.timing.performance --data FOLDER [--store] [--rounds 3] [--pairs 30]
+    python -m benchmarks.timing.performance --data FOLDER [--store] [--rounds 3] [--pairs 20]
 
 FOLDER holds `kitti2015`, `kitti_raw` and `weights`. After `--store`, `benchmarks.tools.write_tables` fills
 the page. The tables share one file, so that they never mix two processors or two releases.
@@ -43,7 +43,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--data", type=Path, required=True, help="The folder of real data.")
     parser.add_argument("--rounds", type=int, default=3, help="The number of timed runs of each network.")
-    parser.add_argument("--pairs", type=int, default=30, help="The number of the drive's pairs.")
+    parser.add_argument("--pairs", type=int, default=20, help="The number of the drive's pairs.")
     add_store_option(parser)
     options = parser.parse_args()
     # The order matters, because the drive changes the allocator, and the loading changes the threads.
