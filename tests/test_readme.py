@@ -85,7 +85,11 @@ def repeat_every_fifth_frame(source: Path, target: Path) -> None:
         padded.mux(stream.encode(None))
 
 
-@pytest.mark.parametrize("copy", [shutil.copy, repeat_every_fifth_frame], ids=["plain", "repeated-frames"])
+@pytest.mark.parametrize(
+    "copy",
+    [shutil.copy, pytest.param(repeat_every_fifth_frame, marks=pytest.mark.slow)],
+    ids=["plain", "repeated-frames"],
+)
 def test_the_stream_has_the_true_speed(example: Path, copy, tmp_path: Path) -> None:
     copy(example / "drive.mp4", tmp_path / "drive.mp4")
     shutil.copy(example / "drive.camera.yaml", tmp_path)

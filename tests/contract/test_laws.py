@@ -27,6 +27,8 @@ LINES = [Call(command) for command in COMMANDS if command in ENTRIES]
 FUNCTIONS = [Call(call.command, in_python=True) for call in LINES if call.entry.function]
 CALLS = LINES + FUNCTIONS
 SYNCS_BEFORE_JOBS = 4
+TIERS = {"demo": pytest.mark.slow, "adapt()": pytest.mark.slow}
+"""These calls are long, and CI checks the commands `study run` and `adapt`, which share their code."""
 
 
 @pytest.fixture(scope="module")
@@ -44,7 +46,9 @@ def expected(call, home):
 
 
 def holds_for(calls):
-    cases = [pytest.param(call, id=str(call), marks=pytest.mark.extended) for call in calls]
+    cases = [
+        pytest.param(call, id=str(call), marks=TIERS.get(str(call), pytest.mark.extended)) for call in calls
+    ]
     return pytest.mark.parametrize("call", cases)
 
 
@@ -107,7 +111,7 @@ def test_a_changed_input_gives_a_refusal_or_a_fresh_result(call, home, expected,
         assert repeated == call.send(), change.__name__
 
 
-@pytest.mark.parametrize("spelling", ["home", "detour"])
+@pytest.mark.parametrize("spelling", ["home", pytest.param("detour", marks=pytest.mark.slow)])
 @holds_for(CALLS)
 def test_equivalent_spellings_have_the_same_outcome(call, spelling, expected):
     workspace.save_as_spreadsheet()

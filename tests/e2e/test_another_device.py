@@ -122,6 +122,7 @@ def test_the_recipe_with_both_heads_trains_and_predicts_in_half_precision(told, 
     assert shapes[0] == shapes[1]
 
 
+@pytest.mark.slow
 def test_float16_scales_its_gradients_and_resumes_exactly(told: Told, tmp_path: Path) -> None:
     run, resumed = tmp_path / "run", tmp_path / "resumed"
     options = (*SMALL, "--optim.steps", "3", "--health-every", "3", "--precision", "float16")

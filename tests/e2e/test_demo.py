@@ -222,7 +222,7 @@ def test_the_demo_predicts_a_drive_and_then_trains(tmp_path, monkeypatch, capsys
     assert "Setup:" in capsys.readouterr().out
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_an_earlier_demo_continues_through_the_stages_of_its_study(tmp_path, monkeypatch):
     monkeypatch.setattr(demo_command, "EARLIER_PAIRS", {"train": 2, "val": 1})
     data_commands.synthesize(tmp_path / demo_command.DATA, "viper", 2, 1, (80, 96))

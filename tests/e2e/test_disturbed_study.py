@@ -202,7 +202,8 @@ def undisturbed(tmp_path_factory):
         return desk.results()
 
 
-@pytest.mark.parametrize("seed", first_then_slow(0, 1, 2))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [0, 1, 2])
 def test_harmless_work_changes_neither_the_weights_nor_the_verdict(seed, undisturbed, tmp_path, capsys):
     with desk_in(tmp_path, seed) as desk:
         actions = desk.rng.sample(HARMLESS, len(HARMLESS))

@@ -148,6 +148,7 @@ def test_every_fault_recipe_is_found(fault: str, tmp_path: Path) -> None:
     assert "upsampling-collapse" not in done.stderr + json.dumps(found)
 
 
+@pytest.mark.slow
 def test_the_study_of_the_collapse_runs_at_toy_size(tmp_path, monkeypatch):
     run_jobs_in_this_process(monkeypatch)
     options = (

@@ -41,6 +41,8 @@ ONLY = {
 }
 """The variants that run. The others repeat the losses of the study `viper` or of the demo's studies."""
 FIRST_TOY = next(place for place, words in enumerate(COMMANDS) if "toy/viper" in words)
+LATER = [words for words in COMMANDS if {"toy/sequence", "toy/mixture", "toy/iterations"} & set(words)]
+"""The studies that the README does not name, which only a slow test runs."""
 
 
 def archive_name(dataset, file):
@@ -86,12 +88,8 @@ def shrink(study):
     return replace(study, variants=variants, seeds=study.seeds[:1], start=study.start and shrink(study.start))
 
 
-@pytest.fixture(scope="module")
-def toy(tmp_path_factory):
-    """Run the toy-size commands with a tiny network, two steps, one seed and fewer pairs."""
-    folder = tmp_path_factory.mktemp("original-study")
-    weights = build_model(ModelConfig(arch="tiny"), 1).state_dict()
-    torch.save({"semraft": 1, "arch": "tiny", "model": weights}, folder / "tiny.pth")
+def run_toy_commands(commands, folder):
+    """Run toy-size commands with a tiny network, two steps, one seed and fewer pairs."""
     smaller = {"small": "tiny.pth", "12": "2", "4": "1", "6": "1"}
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
@@ -99,11 +97,19 @@ def toy(tmp_path_factory):
         for name, study in STUDIES.items():
             if name.startswith(("viper", "virtual-kitti")):
                 patch.setitem(STUDIES, name, shrink(study))
-        for command in COMMANDS[FIRST_TOY:]:
+        for command in commands:
             words = [part for word in command for part in ([*TOY, *QUICKER] if word == "$TOY" else [word])]
             if words[:2] == ["study", "run"] and words[2] in ONLY:
                 words += ["--only", ONLY[words[2]]]
             assert main.run([smaller.get(word, word) for word in words]) == 0, command
+
+
+@pytest.fixture(scope="module")
+def toy(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("original-study")
+    weights = build_model(ModelConfig(arch="tiny"), 1).state_dict()
+    torch.save({"semraft": 1, "arch": "tiny", "model": weights}, folder / "tiny.pth")
+    run_toy_commands([words for words in COMMANDS[FIRST_TOY:] if words not in LATER], folder)
     return folder / "toy"
 
 
@@ -181,7 +187,9 @@ def test_the_study_on_virtual_kitti_trains_on_every_scene(toy):
     assert training["pairs"] == len(list((toy / "virtual-kitti").rglob("Camera_0/flow_*.png")))
 
 
-def test_the_sequential_study_continues_from_its_viper_run(toy):
+@pytest.mark.slow
+def test_the_later_studies_run_and_the_sequential_one_continues_from_its_viper_run(toy):
+    run_toy_commands(LATER, toy.parent)
     study = toy / "sequence"
     start = study / "start" / "runs" / "viper-base-seed0"
     assert read(start / "config.json")["model"]["weights"] == "tiny.pth"

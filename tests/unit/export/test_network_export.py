@@ -69,9 +69,9 @@ class Lookup(nn.Module):
         return make_lookup(features1, features2, levels=2, radius=1, num_updates=1)(points)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_the_graph_of_a_lookup() -> None:
-    """The lookup is the part of the graph that depends most on the frame size. `test_onnx` includes it."""
+    """The lookup is the part of the graph that depends most on the frame size."""
     rng = torch.Generator().manual_seed(0)
 
     def inputs(height: int, width: int) -> tuple[torch.Tensor, ...]:
@@ -129,9 +129,13 @@ def load_minimal(path: str | Path) -> RAFT:
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("loader", [load_minimal, pytest.param(load_shallow, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    ("loader", "size"),
+    [(load_minimal, "--size 128 136"), pytest.param(load_shallow, "", marks=pytest.mark.slow)],
+)
 def test_onnx(
     loader: Callable[[Path], RAFT],
+    size: str,
     tmp_path: Path,
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
@@ -139,7 +143,7 @@ def test_onnx(
     monkeypatch.setattr(inference, "load", loader)  # Tracing takes a time for each operation.
     weights, out = tmp_path / "small.pt", tmp_path / "small.onnx"
     torch.save(build_model(ModelConfig(arch="small", heads=("decoder",)), 1).state_dict(), weights)
-    assert run(["export", str(weights), str(out), "--num-updates", "1"]) == 0
+    assert run(["export", str(weights), str(out), "--num-updates", "1", *size.split()]) == 0
     printed = capsys.readouterr()
     assert re.search("1 iteration.*differs by", printed.out)
     assert re.search("leaves out .*decoder.* --heads", printed.err)
@@ -147,7 +151,7 @@ def test_onnx(
     assert [one.version for one in graph.opset_import] == [18]
     assert [one.name for one in graph.graph.output] == ["flow"]
     assert_no_local_paths(out)
-    image1, image2 = frames(72, 128)
+    image1, image2 = frames(128, 136) if size else frames(72, 128)
     expected = semraft.predict(loader(weights), image1, image2, 1, "float32")
     found = flow_by_onnxruntime(out, image1, image2)
     assert np.abs(expected).max() > 0.1

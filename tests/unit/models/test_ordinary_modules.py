@@ -16,6 +16,7 @@ from semraft.models import network
 from semraft.models.encoder import ResidualBlock
 from semraft.models.layouts import build_empty_model
 from semraft.ops.kernels.conv2d import Convolution
+from tests.helpers import combinations_of
 
 # torch warns of backward hooks on a module whose inputs or outputs are not tensors with gradients.
 pytestmark = pytest.mark.filterwarnings("ignore:.*backward hook")
@@ -123,12 +124,13 @@ def with_scaled_weights(arch, trains):
     return results(scaled(arch, by_weights), trains)
 
 
+CHANGES = [by_hook, by_pruning, by_parametrization, by_subclass, by_assigned_forward, by_replacement]
+CHANGES_IN_CI = [("sea-raft-s", by_replacement), *(("tiny", change) for change in CHANGES)]
+
+
 @pytest.mark.extended
-@NETWORKS
 @MODES
-@pytest.mark.parametrize(
-    "change", [by_hook, by_pruning, by_parametrization, by_subclass, by_assigned_forward, by_replacement]
-)
+@pytest.mark.parametrize(("arch", "change"), combinations_of(ARCHITECTURES, CHANGES, short=CHANGES_IN_CI))
 def test_every_way_to_scale_the_layers_equals_scaled_weights(arch, trains, change):
     assert_same(results(scaled(arch, change), trains), with_scaled_weights(arch, trains))
 

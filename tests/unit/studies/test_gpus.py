@@ -202,9 +202,7 @@ def processes_in(folder):
     return [p for p in psutil.process_iter(["cmdline"]) if str(folder) in " ".join(p.info["cmdline"] or ())]
 
 
-@pytest.mark.parametrize(
-    "seed", [1, 2, *(pytest.param(n, marks=pytest.mark.slow) for n in (0, *range(3, 12)))]
-)
+@pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.slow) for n in (0, *range(2, 12)))])
 def test_commands_that_start_and_stop_at_random_keep_their_gpus_busy_and_train_each_run_once(seed, tmp_path):
     rng = random.Random(seed)
     seeds = tuple(range(5))
