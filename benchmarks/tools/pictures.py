@@ -242,7 +242,7 @@ def main() -> None:
     stages(7)
     failure(0)
     overlay(32)
-    demo(13)
+    demo(17)
     first_flow()
     if options.report:
         first_screen(options.report)
