@@ -12,13 +12,14 @@ from semraft.config import AugmentConfig
 from semraft.data.augment import augment, draw_window, is_mirrored, resize
 from semraft.data.block import block_of
 from semraft.data.checks.sample_checks import find_sample_fault
+from semraft.data.labels.native_classes import count_id_pairs
 from semraft.data.labels.sides import describe_unpaired, mirrored_ids, without_partner
 from semraft.data.labels.stale_ids import has_stale_ids
 from semraft.data.shared_memory import REMEDY
 from semraft.notices import warn
 from semraft.ops.class_lists import has_own_classes
-from semraft.sample import FlowBatch, FlowDataset, FlowSample, Pair
-from semraft.sample.samples import map_fields
+from semraft.sample import IGNORE_LABEL, FlowBatch, FlowDataset, FlowSample, Pair
+from semraft.sample.samples import join_class_names, map_fields
 from semraft.storage.pickles import accepts_old_pickles
 
 Transform = Callable[[FlowSample], FlowSample]
@@ -53,8 +54,10 @@ def collate(samples: Sequence[FlowSample]) -> FlowBatch:
                 f"{sample.valid.shape}; open the dataset with transform=semraft.Augment(crop), or use a "
                 "batch size of 1"
             )
-    prepare = _with_fitting_ids if _have_same_classes(samples) else FlowSample.without_class_ids
-    batch = block_of([prepare(sample) for sample in samples]).on(torch.device("cpu"))
+    samples = [_with_fitting_ids(sample) for sample in samples]
+    if _have_different_tables(samples):
+        samples = [sample.without_class_ids() for sample in samples]
+    batch = block_of(samples).on(torch.device("cpu"))
     if torch.utils.data.get_worker_info() is None:
         return batch
     # If the worker's queue found the shared memory full, it would drop the batch, and the loader would hang.
@@ -66,12 +69,17 @@ def collate(samples: Sequence[FlowSample]) -> FlowBatch:
         ) from error
 
 
-def _have_same_classes(samples: Sequence[FlowSample]) -> bool:
-    """Compare the classes of samples. A sample that the user has built has only the name of its dataset."""
-    tables = {sample._class_names for sample in samples}
-    if all(tables):
-        return len(tables) == 1
-    return len({sample.dataset for sample in samples}) == 1
+def _have_different_tables(samples: Sequence[FlowSample]) -> bool:
+    """Return whether the names of the classes, or else the labels, show that the samples' tables differ."""
+    tables = {join_class_names(sample._class_names) for sample in samples}
+    if len(tables - {""}) > 1:
+        return True
+    if all(tables) or all(sample.dataset == samples[0].dataset for sample in samples):
+        return False
+    # A sample that the user has built has no names, but one table gives each id only one common class.
+    counts = [count_id_pairs(one.labels1, one.class_ids1, np.ones_like(one.valid)) for one in samples]
+    meanings = np.any(counts, axis=0)[:IGNORE_LABEL, :IGNORE_LABEL].sum(axis=0)
+    return bool(meanings.max() > 1)
 
 
 def _with_fitting_ids(sample: FlowSample) -> FlowSample:

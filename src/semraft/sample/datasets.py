@@ -245,7 +245,7 @@ class FlowDataset:
     def _with_class_names(self, sample: Item) -> Item:
         if not self.classes or not isinstance(sample, FlowSample):  # A user's reader may return any type.
             return sample
-        return dataclasses.replace(sample, _class_names=tuple(entry.name for entry in self.classes))
+        return dataclasses.replace(sample, _class_names="\n".join(entry.name for entry in self.classes))
 
     def __add__(self, other: "FlowDataset | Dataset[FlowSample]") -> ConcatDataset[FlowSample]:
         """Concatenate two datasets for a DataLoader, as PyTorch's datasets do."""

@@ -49,6 +49,11 @@ def map_fields(record: Record, kind: type, function: Callable[[Any], Any], **cha
     return dataclasses.replace(record, **mapped, **changes)
 
 
+def join_class_names(names: str | Sequence[str] | np.ndarray) -> str:
+    """Return the names of classes as one string. A stored sample may hold them as a tuple or an array."""
+    return names if isinstance(names, str) else "\n".join(np.ravel(names))
+
+
 class Window(NamedTuple):
     """A rectangle within a frame, in pixels."""
 
@@ -101,8 +106,14 @@ class FlowSample:
     occluded_by_flow: Mask | None = None
     class_ids1: Labels | None = None
     class_ids2: Labels | None = None
-    _class_names: tuple[str, ...] = dataclasses.field(default=(), compare=False, repr=False)
-    """The names of the class ids, which a dataset adds so that `collate` can compare them."""
+    _class_names: str = dataclasses.field(default="", compare=False, repr=False)
+    """The names of the class ids, one per line, which a dataset adds so that `collate` can compare them.
+
+    Like `id`, it is a single string, which `np.savez` and PyTorch's default collation both accept.
+    """
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "_class_names", join_class_names(self._class_names))
 
     def part(self, window: Window) -> "FlowSample":
         """Crop every array to a window without copying. The occlusion masks are not updated."""

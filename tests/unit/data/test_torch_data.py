@@ -1,6 +1,7 @@
 """Samples keep their annotations in a DataLoader and in `Augment`."""
 
-from dataclasses import replace
+import pickle
+from dataclasses import asdict, replace
 
 import numpy as np
 import pytest
@@ -69,3 +70,35 @@ def test_a_worker_shares_its_batch_itself_so_that_a_failure_is_raised(tmp_path, 
     monkeypatch.setattr(torch.Tensor, "share_memory_", fail)
     with pytest.raises(RuntimeError, match="--shm-size"):
         semraft.collate(samples)
+
+
+def to_dict(sample):
+    return {name: value for name, value in asdict(sample).items() if value is not None}
+
+
+@pytest.mark.parametrize("has_tuple", [False, True])
+def test_a_stored_sample_keeps_its_table(has_tuple, tmp_path):
+    dataset = open_yard(tmp_path)
+    sample = dataset[0]
+    if has_tuple:  # Release 0.14.0 stores the names in this form.
+        object.__setattr__(sample, "_class_names", tuple(entry.name for entry in dataset.classes))
+    np.savez(tmp_path / "sample.npz", **to_dict(sample))
+    with np.load(tmp_path / "sample.npz") as stored:
+        values = {name: value if value.ndim else value.item() for name, value in stored.items()}
+    for restored in (semraft.FlowSample(**values), pickle.loads(pickle.dumps(sample))):
+        assert semraft.collate([semraft.Augment(SIZE)(restored), restored, dataset[1]]).class_ids1 is not None
+        assert semraft.collate([restored, replace(sample, _class_names="other")]).class_ids1 is None
+
+
+def test_pytorch_collates_the_fields_of_samples_with_different_tables(tmp_path):
+    sample = open_yard(tmp_path)[0]
+    both = [to_dict(sample), to_dict(replace(sample, _class_names=("road",)))]
+    assert torch.utils.data.default_collate(both)["class_ids1"].shape == (2, *SIZE)
+
+
+def test_samples_without_class_names_lose_their_ids_only_if_their_labels_disagree(tmp_path):
+    named = open_yard(tmp_path, COMMON)[0]
+    day = replace(named, dataset="day", _class_names="")
+    night = replace(day, dataset="night")
+    assert semraft.collate([day, night, named]).class_ids1 is not None
+    assert semraft.collate([day, replace(night, labels1=(day.labels1 + 1) % 12)]).class_ids1 is None
