@@ -7,8 +7,11 @@ by default.
 
 import inspect
 import logging
+import re
 import warnings
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from pathlib import Path
 
 logger = logging.getLogger("semraft")
@@ -18,6 +21,8 @@ is_command_line = False
 
 _FLAGS = {"plugins": "--plugin", "cut": "--frames and --every"}
 """The arguments whose command-line options have other names."""
+_NUMBER_OR_FILE = re.compile(r"\S*(\d|\.\w)\S*\s*")
+_issued: ContextVar[set[str]] = ContextVar("issued")
 
 
 class SemraftWarning(UserWarning):
@@ -26,10 +31,25 @@ class SemraftWarning(UserWarning):
 
 def warn(text: str) -> None:
     """Issue a `SemraftWarning` that points at the nearest caller outside semraft."""
+    issued = _issued.get(set[str]())
+    topic = _NUMBER_OR_FILE.sub("", text)
+    if topic in issued:
+        return
     package, frame, level = str(Path(__file__).parent), inspect.currentframe(), 1
     while frame is not None and frame.f_code.co_filename.startswith(package):
         frame, level = frame.f_back, level + 1
     warnings.warn(text, SemraftWarning, stacklevel=level)
+    issued.add(topic)
+
+
+@contextmanager
+def warn_once(issued: set[str]) -> Iterator[None]:
+    """Record notices in `issued`, and skip those that differ from one there only in numbers or file names."""
+    token = _issued.set(issued)
+    try:
+        yield
+    finally:
+        _issued.reset(token)
 
 
 def inform(text: str) -> None:

@@ -36,6 +36,8 @@ MIN_CLASS_FRAC = 0.002
 """Minimum fraction of the pixels that any other class must cover to count as evidence."""
 MIN_LANDMARKS = 4
 """Minimum number of classes that must lie where they are expected. The road and the car are required."""
+MIN_LEAD = 3
+"""A numbering of the classes is proven if it places this many more classes correctly than any other."""
 _LANDMARK_HEIGHTS = {
     "car": (-1.0, 0.2),
     "sky": (0.5, 1.0),
@@ -117,6 +119,26 @@ def landmarks(counts: IdCounts, table: IdTable) -> list[str]:
         if whole > MIN_CLASS_FRAC * counts.whole.sum() and lowest <= (upper - lower) / whole <= highest:
             found.append(name)
     return found
+
+
+def count_classes(table: IdTable) -> int:
+    """Return the number of outputs of a segmenter that predicts exactly the ids of a table."""
+    return 1 + max(entry.id for entry in LABEL_TABLES[table] if entry.id != IGNORE_LABEL)
+
+
+def find_shift(counts: IdCounts, table: IdTable, shifts: Sequence[int], lead: int = MIN_LEAD) -> int | None:
+    """Return by which of `shifts` the ids exceed the table's, or None if the scene does not prove it.
+
+    A segmenter that adds a void class in front raises all ids by 1, and one that omits it lowers them.
+    """
+    evidence = []
+    for shift in shifts:
+        moved = IdCounts(*np.roll(counts, -shift, axis=1))
+        found = landmarks(moved, table)
+        score = len(found) - len(misplaced_classes(moved, LABEL_TABLES[table]))
+        evidence.append((score, "road" in found and len(found) >= max(lead, 2), shift))
+    (score, is_street, shift), (second, _, _), *_ = sorted(evidence, reverse=True)
+    return shift if is_street and score - second >= lead else None
 
 
 def count_by_thirds(ids: Integer[np.ndarray, "H W"], size: int = 256) -> Int64[np.ndarray, "3 N"]:

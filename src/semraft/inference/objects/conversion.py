@@ -14,7 +14,8 @@ from torch import Tensor
 
 from semraft.config.data import IdTable
 from semraft.config.label_models import ObjectOptions
-from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH, has_same_aspect, resize_labels
+from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH, has_same_aspect
+from semraft.inference.objects.checks import check_loss, check_traffic, paint_checked, resize_checked
 from semraft.inference.objects.detections import (
     MIN_SCORE,
     Detection,
@@ -22,16 +23,15 @@ from semraft.inference.objects.detections import (
     is_wanted,
     make_box,
     mask_detection,
-    paint,
     remove_repeats,
     require_ordered,
 )
 from semraft.inference.objects.instances import Instances, Size
-from semraft.inference.objects.own_vehicle import MAX_COVERED_FRAC, without_windshield
+from semraft.inference.objects.own_vehicle import without_windshield
 from semraft.inference.objects.readers.class_scores import (
     MAX_COLOR_CHANNELS,
     as_stack,
-    mask_threshold,
+    cut_masks,
     without_batch_axes,
 )
 from semraft.inference.objects.readers.encodings import decode_array
@@ -39,7 +39,7 @@ from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.objects.readers.matching import InputFrames
 from semraft.inference.objects.readers.public_labels import KnownTable
 from semraft.inference.objects.readers.stacks import decode_scores
-from semraft.notices import warn
+from semraft.notices import warn, warn_once
 from semraft.storage.paths import user_path
 
 AnyObjects = Any
@@ -65,12 +65,18 @@ def to_instances(objects: AnyObjects, size: Size, table: KnownTable | None = Non
             supervision, Ultralytics or torchvision. Arrays may be tensors or lists, and images may have
             another resolution of the same aspect ratio.
         size: The height and width of the frame.
-        table: The label table of class maps and scores. It keeps a table that these objects reveal.
+        table: The label table of class maps and scores. It keeps a table that these objects reveal, and
+            the warnings that need not be repeated for later frames.
 
     Raises:
         ValueError: The objects have an unsupported type, or do not fit the frame.
     """
     table = table or KnownTable()
+    with warn_once(table.notices):
+        return _read_checked(objects, size, table)
+
+
+def _read_checked(objects: AnyObjects, size: Size, table: KnownTable) -> Instances:
     if isinstance(objects, str | os.PathLike):
         if not user_path(objects).is_file():
             hint = "pass semraft.label(image1) to detect them" if objects == "detect" else "pass a label file"
@@ -79,20 +85,14 @@ def to_instances(objects: AnyObjects, size: Size, table: KnownTable | None = Non
         source = FileSource(user_path(objects), InputFrames([0], [0], size), options, table)
         return source.instances(0, np.empty(size[:2], np.uint8))
     try:
-        found = _convert(objects, size, table)
-        if found.ids.shape != size[:2]:
-            found = replace(found, ids=resize_labels(found.ids, size)).select()
+        found = resize_checked(_convert(objects, size, table), size, "objects")
     except ValueError as error:
         raise ValueError(f"objects: {error}") from error
     if isinstance(objects, Instances):
         return found
     found = without_windshield(found, "objects")
-    if np.count_nonzero(found.ids) > MAX_COVERED_FRAC * found.ids.size:
-        warn(
-            "objects: the labels cover most of the frame, which is unusual for traffic. Name the table of "
-            "their classes with `label_table`, or label only what may move, as in "
-            "`objects=np.isin(classes, ids_of_people_and_vehicles)`. For scores, take their `argmax` first"
-        )
+    remedy = "as in `objects=np.isin(classes, ids_of_people_and_vehicles)`"
+    check_traffic([found], "objects", f"{remedy}. For scores, take their `argmax` first")
     return found
 
 
@@ -244,7 +244,7 @@ def _from_fields(
                 f"expected masks (N, {size[0]}, {size[1]}), got shape {stack.shape}. For class scores, pass "
                 "their `argmax` over the classes, in the frame's size"
             )
-        found = [mask_detection(mask) for mask in stack > mask_threshold(stack)]
+        found = [mask_detection(mask) for mask in cut_masks(stack)]
     elif polygons is not None:
         shapes = [
             _array(points).reshape(-1, 2) * 1.0 if len(points) else np.zeros((1, 2)) for points in polygons
@@ -268,13 +268,24 @@ def _from_fields(
                 raise ValueError(f"has {len(found)} objects, but {len(values)} values of their {field}")
             changes: list[Any] = [{field: convert(value)} for value in _array(values).tolist()]
             found = [one._replace(**change) for one, change in zip(found, changes, strict=True)]
-    if any(one.is_reversed for one in found):
-        warn("objects: a box with a negative width or height is left out")
-    found = [one for one in found if one.has_area and (one.score is None or one.score >= min_score)]
-    found, shared = remove_repeats([one for one in found if is_wanted(one.name)])
+    found, shared = remove_repeats(_select(found, min_score))
     if shared:
         warn(f"objects: several objects have the track id {shared[0]}, so it is not used for them")
-    return paint(found, size)
+    return paint_checked(found, size, "objects")
+
+
+def _select(found: list[Detection], min_score: float) -> list[Detection]:
+    """Return the objects that have an area and a sufficient score. Empty masks and boxes are padding."""
+    held = [one for one in found if any(one.box) and is_wanted(one.name)]
+    sized = [one for one in held if one.has_area]
+    if any(one.is_reversed for one in found):
+        warn("objects: a box with a negative width or height is left out")
+    else:
+        check_loss("objects", len(held), len(sized), "they have no area: pass left, top, right and bottom")
+    kept = [one for one in sized if one.score is None or one.score >= min_score]
+    reason = f"their scores are below {min_score}: to use them, pass them without `scores`"
+    check_loss("objects", len(sized), len(kept), reason)
+    return kept
 
 
 def _class_name(value: object) -> str:

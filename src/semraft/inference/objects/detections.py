@@ -44,6 +44,8 @@ class Detection(NamedTuple):
     """For a shape of Labelme that was read as it was drawn, the meaning of the points in `outline`."""
     may_be_car: bool = False
     """Whether a duplicate of this detection is called a car."""
+    is_tight: bool = False
+    """Whether the box was measured on the visible pixels, so that no other object hides one of its edges."""
 
     @property
     def has_area(self) -> bool:
@@ -79,6 +81,8 @@ class DetectionFile(NamedTuple):
     """The unknown columns of a table without frames. One of them may have been meant to hold the frames."""
     warning: str = ""
     """Why the rows may be misread. It is reported once for a set of files."""
+    frame_names: dict[int | str | None, str] | None = None
+    """In a table that semraft wrote, the name of each frame."""
 
 
 def make_box(left: float, top: float, right: float, bottom: float) -> Box:
@@ -173,6 +177,9 @@ def paint(detections: Sequence[Detection], size: Size) -> Instances:
     for at, (window, mask) in sorted(regions.items(), key=lambda item: -item[1][1].sum()):
         if np.count_nonzero(ids[window] == at + 1) < MIN_VISIBLE_FRAC * mask.sum():
             ids[window][mask] = at + 1
+    for at, (window, mask) in regions.items():
+        if detections[at].is_tight and mask.size:
+            _uncover_edges(ids[window], at + 1)
     names, tracks = tuple(found.name for found in detections), [found.track for found in detections]
     may_be_car = np.array([found.may_be_car for found in mark_possible_cars(detections)], bool)
     return Instances(
@@ -182,6 +189,13 @@ def paint(detections: Sequence[Detection], size: Size) -> Instances:
         np.array(tracks, np.int64) if max(tracks, default=-1) >= 0 else None,
         may_be_car=may_be_car if may_be_car.any() else None,
     ).select()
+
+
+def _uncover_edges(window: np.ndarray, number: int) -> None:
+    """Give an object the middle pixel of each edge of its box that other boxes have covered."""
+    for edge in (window[0], window[-1], window[:, 0], window[:, -1]):
+        if number not in edge:
+            edge[len(edge) // 2] = number
 
 
 def exact_region(found: Detection, size: Size) -> tuple[tuple[slice, slice], Mask]:

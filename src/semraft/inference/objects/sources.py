@@ -10,13 +10,13 @@ from jaxtyping import Int32
 from semraft.config.label_models import ObjectOptions
 from semraft.inference.objects.detections import Detection
 from semraft.inference.objects.instances import Instances, number_values
+from semraft.inference.objects.labeling.class_names import name_objects
 from semraft.inference.objects.labeling.fovea import place_fovea
 from semraft.inference.objects.labeling.labeler import instances_of_classes, shared_labeler, without_overlaps
 from semraft.inference.objects.own_vehicle import is_own_vehicle, without_own_vehicle
 from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.objects.readers.matching import FrameKey, InputFrames
 from semraft.notices import inform, option, warn
-from semraft.ops.classes import CLASSES
 from semraft.runtime import choose_precision
 from semraft.sample import IGNORE_LABEL, FlowSample, Image, Mask
 from semraft.storage.paths import user_path
@@ -180,8 +180,4 @@ def instances_of_sample(sample: FlowSample) -> Instances:
     ids, is_region = _number_objects(sample)
     if sample.labels1 is None:
         return Instances(ids)
-    is_object = ids > 0
-    counts = np.bincount(256 * ids[is_object] + sample.labels1[is_object], minlength=256 * (ids.max() + 1))
-    names = {entry.id: entry.name for entry in CLASSES}
-    classes = tuple(names.get(one, "") for one in counts.reshape(-1, 256)[1:].argmax(axis=1))
-    return Instances(ids, classes, is_region=is_region)
+    return Instances(ids, name_objects(ids, sample.labels1), is_region=is_region)

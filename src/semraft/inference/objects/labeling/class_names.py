@@ -1,7 +1,7 @@
 """Mapping of public class names (COCO, Objects365, ADE20K, Cityscapes, Mapillary) to the common classes."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 
 import numpy as np
@@ -35,6 +35,7 @@ _KNOWN = {
     for entry in CLASSES
     for name in (entry.name.replace("_", " "), *SYNONYMS[entry.name].split(", "))
 }
+_NAMES = {entry.id: entry.name for entry in CLASSES}
 CAR = _KNOWN["car"]
 VEHICLES = CAR, _KNOWN["large vehicle"]
 """The ids of the common classes of cars, trucks and buses."""
@@ -83,3 +84,15 @@ def class_lookup(names: Mapping[int, str]) -> UInt8[np.ndarray, " N"]:
     lookup = np.full(max(names) + 1, IGNORE_LABEL, np.uint8)
     lookup[list(names)] = [common_class(name) for name in names.values()]
     return lookup
+
+
+def with_common_names(names: Sequence[str]) -> tuple[str, ...]:
+    """Return the names of some classes, followed by the names of their common classes."""
+    return *names, *(_NAMES.get(common_class(name), name) for name in names)
+
+
+def name_objects(ids: np.ndarray, labels: np.ndarray) -> tuple[str, ...]:
+    """Return the common class of most of each object's pixels, or "" unless that is a class of objects."""
+    is_object = ids > 0
+    counts = np.bincount(256 * ids[is_object] + labels[is_object], minlength=256 * (ids.max() + 1))
+    return tuple(_NAMES[one] if one in RIGID else "" for one in counts.reshape(-1, 256)[1:].argmax(axis=1))

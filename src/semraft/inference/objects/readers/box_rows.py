@@ -3,42 +3,11 @@
 import re
 from collections.abc import Sequence
 
+from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH
 from semraft.inference.objects.detections import MAX_COORDINATE, Box, Detection, make_box
+from semraft.inference.objects.readers.box_columns import COORDINATES, DETAILS, NUMBER
 from semraft.inference.objects.readers.run_lengths import run_length_detection
-from semraft.storage.table_rows import keyword
 
-NUMBER = re.compile(r"[-+]?(\d+[.,]?\d*|[.,]\d+)([eE][-+]?\d+)?")
-_COLUMNS = {
-    "frame": "frame frameid frameidx frameindex framenumber framenum frameno",
-    "image": "filename file filepath image imagename imagefile imagepath imageid img imgname imgpath path "
-    "framename",
-    "video": "video videoid videoname clip sequence",
-    "track": "trackid trackerid id track objectid identity",
-    "left": "left bbleft bboxleft x1 xmin",
-    "top": "top bbtop bboxtop y1 ymin",
-    "center_x": "xcenter centerx xcentre centrex cx xc",
-    "center_y": "ycenter centery ycentre centrey cy yc",
-    "x": "x",
-    "y": "y",
-    "width": "bbwidth bboxwidth width w",
-    "height": "bbheight bboxheight height h",
-    "other_width": "w width",
-    "other_height": "h height",
-    "right": "right bboxright x2 xmax",
-    "bottom": "bottom bboxbottom y2 ymax",
-    "score": "score conf confidence",
-    "name": "classname name label type category class classid cls",
-    "number": "classid cls class",
-}
-"""The titles that each column of a table with a header may have. Earlier titles are preferred.
-
-A table may have the size of the image beside that of the box, under titles that do not tell them apart.
-"""
-KNOWN_TITLES = frozenset(" ".join(_COLUMNS.values()).split())
-_CONTEXT = "frame", "image", "video", "other_width", "other_height"
-_STARTS = ("left", "top"), ("center_x", "center_y"), ("x", "y")
-_SIZES = ("right", "bottom"), ("width", "height")
-_DETAILS = "name", "number", "score", "track"
 _MOT_COLUMNS = "frame", "track", "left", "top", "width", "height", "score", "name"
 _MOT_CLASSES = (
     "pedestrian, person on vehicle, car, bicycle, motorbike, non-motorized vehicle, static person, "
@@ -48,21 +17,6 @@ MOT_TRUTHS = {"MOT ground truth": [], "MOTChallenge's ground truth": _MOT_CLASSE
 """The kinds of MOT files that have a flag in place of the score, and their classes from 1."""
 Row = tuple[int | None, Detection]
 """The number of a frame, if the row has one, and an object in it."""
-
-
-def find_columns(titles: Sequence[str]) -> dict[str, int]:
-    """Return the index of each known column, or an empty dict if the titles lack the columns of a box.
-
-    The columns "x" and "y" remain only if nothing shows whether they are the corner or the center.
-    """
-    words = [keyword(title.strip("<>")) for title in titles]
-    present = {
-        name: [words.index(w) for w in known.split() if w in words] for name, known in _COLUMNS.items()
-    }
-    at = {name: places[0] for name, places in present.items() if places}
-    starts, sizes = ([pair for pair in pairs if at.keys() >= set(pair)] for pairs in (_STARTS, _SIZES))
-    chosen = (*starts[0], *sizes[0], *_CONTEXT, *_DETAILS) if starts and sizes else ()
-    return {name: at[name] for name in chosen if name in at}
 
 
 def explain(error: Exception) -> str:
@@ -88,14 +42,12 @@ def parse_score(text: str) -> float | None:
 
 def parse_row(row: Sequence[str], at: dict[str, int]) -> Row:
     """Parse a row with the columns of `find_columns`. The columns "x" and "y" are taken for the corner."""
-    x, y, *ends = (float(row[at[key]]) for pair in (*_STARTS, *_SIZES) for key in pair if key in at)
-    others = [float(row[at[key]]) for key in ("other_width", "other_height") if key in at and row[at[key]]]
-    if "width" in at and len(others) == 2:
-        ends = min(ends, others)
+    x, y, *ends = (float(row[at[key]]) for key in COORDINATES if key in at)
+    others = [float(row[at[key]]) for key in ("image_width", "image_height") if key in at and row[at[key]]]
     if "center_x" in at:
         x, y = (2 * x - ends[0], 2 * y - ends[1]) if "right" in at else (x - ends[0] / 2, y - ends[1] / 2)
     box = make_box(x, y, *ends) if "right" in at else make_box(x, y, x + ends[0], y + ends[1])
-    name, number, score, track = (row[at[k]] if at.get(k, len(row)) < len(row) else "" for k in _DETAILS)
+    name, number, score, track = (row[at[k]] if at.get(k, len(row)) < len(row) else "" for k in DETAILS)
     name, number = (re.sub(r"^-1(\.0*)?$|\.0+$", "", text) for text in (name or number, number))
     track_id = parse_whole(track or "-1", "track id", -1)
     detection = Detection(box, name, parse_score(score), track_id, number=number)
@@ -107,13 +59,13 @@ def parse_row(row: Sequence[str], at: dict[str, int]) -> Row:
 def _is_image_size(box: Box, width: float, height: float) -> bool:
     """Return whether a size is larger than a box's own, apart from rounding, and holds the box's corner."""
     left, top, right, bottom = box
-    is_larger = width + height > right - left + bottom - top + 4
+    is_larger = width + height > max(right - left + bottom - top + 4, MIN_LABEL_WIDTH)
     return is_larger and max(left, 1) < width < MAX_COORDINATE and max(top, 1) < height < MAX_COORDINATE
 
 
 def has_box(row: Sequence[str], at: dict[str, int]) -> bool:
     """Return False for a row whose four coordinates are empty, which stands for a frame without objects."""
-    return any(row[at[key]] for pair in (*_STARTS, *_SIZES) for key in pair if key in at)
+    return any(row[at[key]] for key in COORDINATES if key in at)
 
 
 def with_point(cell: str) -> str:

@@ -3,7 +3,7 @@
 import ast
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 from typing import Any
 
@@ -11,16 +11,15 @@ import numpy as np
 
 from semraft.config.formats import IMAGES
 from semraft.inference.objects.detections import Detection, DetectionFile, FrameDetections, box_around
-from semraft.inference.objects.readers.box_rows import (
+from semraft.inference.objects.readers.box_columns import (
     KNOWN_TITLES,
     NUMBER,
-    explain,
+    Rejected,
+    choose_columns,
     find_columns,
-    has_box,
-    parse_row,
-    parse_whole,
-    with_point,
+    is_own_table,
 )
+from semraft.inference.objects.readers.box_rows import explain, has_box, parse_row, parse_whole, with_point
 from semraft.inference.objects.readers.mixed_sequences import SourcedRow, check_one_sequence
 from semraft.storage.table_rows import (
     DELIMITERS,
@@ -37,6 +36,7 @@ from semraft.storage.table_rows import (
 
 TABLE = "a table of boxes"
 LIST = "a list of boxes"
+SAMPLED_ROWS = 1000
 _NESTED = ("box", "segments")
 """The columns of Ultralytics that hold dictionaries."""
 
@@ -93,7 +93,7 @@ def _have_row_names(rows: Sequence[Sequence[str]], header: Header) -> bool:
     return frames[0] <= 1 and frames == sorted(frames) and not is_one_track
 
 
-def read_named_rows(path: Path, rows: Iterable[NamedRow], kind: str) -> DetectionFile:
+def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str) -> DetectionFile:
     """Group the boxes of some rows by their frame number, or else by the name of their image.
 
     Raises:
@@ -103,37 +103,46 @@ def read_named_rows(path: Path, rows: Iterable[NamedRow], kind: str) -> Detectio
     sourced: list[SourcedRow] = []
     row: dict[str, Any] = {}
     columns: dict[str, int] = {}
+    names = {}
     with as_damaged(path):
-        for place, row in rows:
+        rows = ((place, _flatten(place, row)) for place, row in rows)
+        sample = list(islice(rows, SAMPLED_ROWS))
+        titles = list(dict.fromkeys(title for _, row in sample for title in row))
+        rejected, doubt = choose_columns({key: [_cell(row.get(key)) for _, row in sample] for key in titles})
+        is_own = is_own_table(titles)
+        for place, row in chain(sample, rows):
             try:
-                row = _flatten(row)
-                cells = [with_point(without_placeholder(str(value))) for value in row.values()]
+                cells = list(map(_cell, row.values()))
                 named = next((at for at, cell in enumerate(cells) if cell.lower().endswith(IMAGES)), None)
-                columns = _columns_of(tuple(row), named)
+                columns = _columns_of(tuple(row), named, rejected)
                 frame = _frame_of(cells, columns)
                 source = " ".join(cells[columns[name]] for name in ("video", "image") if name in columns)
                 found = frames.setdefault(frame, [])
                 track = -1
                 if has_box(cells, columns):
-                    found.append(_with_outline(parse_row(cells, columns)[1], row))
+                    found.append(_with_outline(parse_row(cells, columns)[1], row)._replace(is_tight=is_own))
                     track = found[-1].track
+                if is_own:
+                    names[frame] = str(row["name"])
                 if source:
                     sourced.append(SourcedRow(place, source, frame, track))
             except (ValueError, TypeError, KeyError) as error:
                 raise ValueError(f"{place}: {explain(error)}") from error
-        warning = check_one_sequence(sourced)
+        warning = "; ".join(filter(None, (doubt, check_one_sequence(sourced))))
     if not frames:
         return DetectionFile("", {None: []})
-    unknown = (title for title in row if keyword(title) not in (*KNOWN_TITLES, *_NESTED))
+    unknown = (title.strip() for title in row if keyword(title) not in (*KNOWN_TITLES, *_NESTED))
     unused = tuple(unknown) if None in frames and "box" not in row else ()
     has_plain_xy = columns.keys() >= {"x", "width"}
-    return DetectionFile(kind, frames, has_plain_xy=has_plain_xy, unused=unused, warning=warning)
+    first = 0 if is_own else None
+    return DetectionFile(kind, frames, first, has_plain_xy, unused=unused, warning=warning, frame_names=names)
 
 
 def _named_rows(path: Path, lines: Sequence[str], header: Header) -> Iterator[NamedRow]:
     """Yield the rows of a table."""
     titles = [keyword(title) if keyword(title) in _NESTED else title for title in header.cells]
-    places = {title: titles.index(title) for title in titles}
+    # Blanks distinguish the columns that repeat a title.
+    places = {title + " " * titles[:at].count(title): at for at, title in enumerate(titles)}
     numeric = [at for name, at in find_columns(titles).items() if name != "score"]
     for number, cells in unambiguous_rows(cells_below(path, lines, header), numeric, header.delimiter):
         yield f"line {number}", {title: cells[at] for title, at in places.items()}
@@ -160,21 +169,26 @@ def unambiguous_rows(
         raise ValueError(ambiguous[min(doubtful)])
 
 
-def _flatten(row: dict[str, Any]) -> dict[str, Any]:
+def _cell(value: object) -> str:
+    return with_point(without_placeholder(str(value)))
+
+
+def _flatten(place: str, row: dict[str, Any]) -> dict[str, Any]:
     """Add the values of a nested box to its row. In a CSV file, nested values are Python literals."""
     for title in _NESTED:
         if isinstance(row.get(title), str) and row[title].startswith("{"):
             try:
                 row = row | {title: ast.literal_eval(row[title])}
             except (SyntaxError, ValueError, MemoryError, RecursionError) as error:
-                raise ValueError("expected a box such as {'x1': 10, ...}") from error
-    return row | row["box"] if isinstance(row.get("box"), dict) else row
+                raise ValueError(f"{place}: expected a box such as {{'x1': 10, ...}}") from error
+    box = row["box"] if isinstance(row.get("box"), dict) else {}
+    return row | {str(title): value for title, value in box.items()}
 
 
 @lru_cache(maxsize=64)
-def _columns_of(titles: tuple[str, ...], named: int | None) -> dict[str, int]:
+def _columns_of(titles: tuple[str, ...], named: int | None, rejected: Rejected) -> dict[str, int]:
     """Find the columns of a row. The column `named` holds the name of an image file, whatever its title."""
-    columns = find_columns(["" if at == named else str(title) for at, title in enumerate(titles)])
+    columns = find_columns(["" if at == named else title for at, title in enumerate(titles)], rejected)
     if not columns:
         raise ValueError("expected COCO's `bbox`, or keys such as x_min, y_min, x_max and y_max")
     # Beside frame numbers, such a file may also be the crop of the object.

@@ -4,17 +4,20 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.data.labels.label_levels import MAX_SCALED_IDS, find_plateaus, restore_ids
 from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH
+from semraft.inference.objects.checks import check_edges, check_loss
+from semraft.notices import warn
 
 MIN_CLAIMED_FRAC = 0.95
 """Class scores assign at least this fraction of the pixels, whereas instance masks leave a background."""
 SUM_TOLERANCE = 0.02
 """Probabilities in half precision add up to 1 only roughly."""
+MIN_ZERO_FRAC = 0.05
+"""A background or a road with the id 0 covers at least this fraction of a label image."""
 MAX_COLOR_CHANNELS = 4
 MAX_OVERSHOOT = 0.5
 """Interpolation takes probabilities at most this far below 0 or above 1."""
-MAX_SCALED_IDS = 64
-"""An 8-bit image that was divided by 255 holds probabilities if it has more levels than this."""
 
 
 class Scores(NamedTuple):
@@ -50,31 +53,46 @@ def without_batch_axes(array: np.ndarray) -> np.ndarray:
 
 
 def cut_score_map(array: np.ndarray) -> np.ndarray:
-    """Cut a map of probabilities at 0.5 and a map of logits at 0. Return any other array as it is."""
+    """Cut probabilities at 0.5 and logits at 0, and restore scaled labels. Other arrays stay as they are."""
     if array.dtype.kind != "f" or not np.isfinite(array).all():
         return array
     scores = array[..., 0] if _is_gray(array) else array
-    if scores.ndim != 2 or (scores == np.rint(scores)).all():
+    if scores.ndim != 2 or (scores == np.rint(scores)).all() or _are_scaled_ids(scores):
         return array
-    if scores.min() < -MAX_OVERSHOOT:
-        return scores > 0
-    return array if scores.max() >= 1 + MAX_OVERSHOOT or _are_scaled_ids(scores) else scores > 0.5
+    if scores.max() <= 0 and np.sum(scores > np.log(0.9)) > np.sum(scores > np.log(0.5)) / 2:
+        return np.asarray(scores > np.log(0.5))  # Only log-probabilities crowd just below 0.
+    plateaus, levels = find_plateaus(scores)
+    has_zero = np.mean(scores == 0) > MIN_ZERO_FRAC and bool((levels > 0).all())
+    if has_zero and len(levels) == 1:
+        return np.asarray(scores > (0.5 if 0.75 < levels[0] <= 1 else levels[0] / 2))
+    if has_zero and 1 < len(levels) <= MAX_SCALED_IDS:
+        check_edges(scores)
+        if scores.max() == 1 and scores[0].all():
+            warn("objects: the classes seem to be divided by their maximum, which is guessed: pass integers")
+        return restore_ids(scores, plateaus)
+    cut = 0 if scores.min() < -MAX_OVERSHOOT else 0.5
+    if cut and scores.max() >= 1 + MAX_OVERSHOOT:
+        return array
+    if (levels <= cut).any() and (has_zero or len(levels) <= MAX_SCALED_IDS):
+        warn(f"objects: a cut at {cut}, as for scores, removes flat regions: pass ids as integers")
+    return scores > cut
 
 
 def _is_gray(array: np.ndarray) -> bool:
     return array.shape[2:] in ((1,), (3,)) and bool((array == array[..., :1]).all())
 
 
-def _is_8_bit_level(values: np.ndarray) -> np.ndarray:
+def _is_8_bit_level(values: np.ndarray, rtol: float = 1e-6) -> np.ndarray:
     """Return whether each value is a level of an 8-bit image, which `ToTensor` may have divided by 255."""
     levels = values.astype(np.float64) * (255 if values.max() < 1 + MAX_OVERSHOOT else 1)
-    return np.isclose(levels, np.rint(levels), rtol=1e-6, atol=0)
+    return np.isclose(levels, np.rint(levels), rtol=rtol, atol=0)
 
 
 def _are_scaled_ids(image: np.ndarray) -> bool:
     values = np.unique(image)
     are_round = np.allclose(values, values.round(1))  # A probability of 0.2 equals 51 / 255 by chance.
-    return len(values) <= MAX_SCALED_IDS and bool(_is_8_bit_level(values).all()) and not are_round
+    is_8_bit = values[0] >= 0 and values[-1] <= 1 and _is_8_bit_level(values, 2**-11).all()  # As in float16.
+    return len(values) <= MAX_SCALED_IDS and bool(is_8_bit) and not are_round
 
 
 def _are_colors(array: np.ndarray) -> bool:
@@ -87,7 +105,8 @@ def _are_colors(array: np.ndarray) -> bool:
         return False
     if array.dtype.kind != "f" or np.isnan(array).any():
         return True
-    return bool(some.min() >= -MAX_OVERSHOOT and _is_8_bit_level(some).all(axis=2).mean() > 0.5)
+    overshoot = MAX_OVERSHOOT * (255 if np.mean(some == 0) > 0.5 else 1)
+    return bool(some.min() >= -overshoot and _is_8_bit_level(some).all(axis=2).mean() > 0.5)
 
 
 def as_stack(array: np.ndarray) -> np.ndarray | None:
@@ -108,6 +127,20 @@ def mask_threshold(stack: np.ndarray) -> float:
     if stack.min(initial=0) < 0:
         return 0
     return 127 if stack.max(initial=0) == 255 else 0.5
+
+
+def cut_masks(stack: np.ndarray) -> list[np.ndarray]:
+    """Convert masks (N, H, W) to bools. A mask with one flat level on 0 is cut at half of that level."""
+    cut = mask_threshold(stack)
+    masks = list(stack > cut)
+    for at, layer in enumerate(stack):
+        is_scaled = stack.dtype != bool and not 1.5 * cut < layer.max() < 2.5 * cut
+        if is_scaled and np.mean(layer == 0) > MIN_ZERO_FRAC and len(level := find_plateaus(layer)[1]) == 1:
+            masks[at] = layer > level[0] / 2
+    held = sum(bool(layer.min() == 0 and layer.max() > 0.5 / 255) for layer in stack)
+    kept = sum(bool(mask.any()) for mask in masks)
+    check_loss("objects", held, kept, f"their masks stay below {cut}: pass them as bools")
+    return masks
 
 
 def assigns_every_pixel(stack: np.ndarray) -> bool:

@@ -11,14 +11,13 @@ import yaml
 
 from semraft.config.label_models import ObjectOptions
 from semraft.data.frames import IMAGES
+from semraft.inference.objects.checks import check_loss, paint_checked
 from semraft.inference.objects.detections import (
     MAX_OBJECTS,
     MIN_SCORE,
     Detection,
     DetectionFile,
-    boxes_in_frame,
     is_wanted,
-    paint,
     remove_repeats,
     require_ordered,
 )
@@ -71,6 +70,7 @@ class DetectionFiles:
         """The names that stand for images which a file lists, and not for the file itself."""
         unused: dict[str, None] = {}
         warning = ""
+        by_frame: dict[str, str] = {}
         empty, shared, tally = list[str](), list[str](), Counter[str]()
         are_rows, first_number, plain = False, None, []
         for file in files:
@@ -91,6 +91,8 @@ class DetectionFiles:
                     self.images.add(name)
                 elif key is not None:
                     are_rows, first_number = True, content.first_number
+                if content.frame_names:
+                    by_frame[content.frame_names[key]] = name
                 if len(found) > MAX_OBJECTS:
                     raise DamagedFile(
                         file, f"frame {key or stem} has {len(found)} objects, but the limit is {MAX_OBJECTS}"
@@ -105,6 +107,7 @@ class DetectionFiles:
                 tally["reversed"] += sum(one.is_reversed for one in found)
                 tally["untracked"] += sum(one.track < 0 for one in found)
                 tally["scored"] += sum(one.score is not None for one in found)
+                tally["held"] += sum(one.has_area and is_wanted(one.name) for one in found)
                 empty += [place for one in found if not one.has_area]
                 distinct, shared_ids = remove_repeats(kept)
                 tally["tracked"] += sum(one.track >= 0 for one in distinct)
@@ -112,12 +115,15 @@ class DetectionFiles:
                 plain += [one.box for one in kept if content.has_plain_xy]
                 if key is not None:
                     self.held[name] = kept
-        self.names = LabelNames(list(self.files), are_rows, first_number)
+        self.names = LabelNames(list(self.files), are_rows, first_number, by_frame=by_frame)
         require_ordered(tally["reversed"], total := self.found_classes.total())
         self.are_centers = bool(plain) and _are_centers(np.array(plain), size, options, files[0])
         self.has_scores = tally["scored"] > 0
         self.has_tracks = "labelme" not in self.formats or tally["untracked"] <= MAX_UNGROUPED_FRAC * total
         self.has_usable_ids = self.has_tracks and tally["tracked"] > 0
+        if options.min_score is None and not options.object_classes:
+            reason = f"their scores are below {MIN_SCORE}: choose the limit with {option('min_score')}"
+            check_loss(str(files[0]), tally["held"], sum(kept for _, kept in self.counts.values()), reason)
         if warning:
             warn(warning)
         if len(files) == 1:
@@ -173,7 +179,7 @@ class DetectionFiles:
     def read(self, names: Sequence[str], size: Size) -> Instances:
         """Return the objects of one frame."""
         with naming(self.files[names[0]]):
-            found = paint(self.detections(names[0]), size)
+            found = paint_checked(self.detections(names[0]), size, str(self.files[names[0]]))
         if self.has_usable_ids and found.track_ids is None:  # The tracker must leave room for later ids.
             return replace(found, track_ids=np.full(found.count, -1))
         return found
@@ -222,22 +228,3 @@ def _are_centers(boxes: np.ndarray, size: Size | None, options: ObjectOptions, f
         f"Are they the {other}? Then pass {option('objects_format', other)}"
     )
     return bool(are_centers)
-
-
-def check_boxes(samples: Sequence[tuple[list[Detection], Size]]) -> None:
-    """Raise a ValueError if the boxes are not in the pixels of the frames."""
-    if not samples:
-        return
-    boxes = np.vstack([boxes_in_frame(found, size) / ((size[1], size[0]) * 2) for found, size in samples])
-    areas, inside = ((edges[:, 2:] - edges[:, :2]).prod(axis=1) for edges in (boxes, boxes.clip(0, 1)))
-    height, width = samples[0][1][:2]
-    if boxes.max() * min(height, width) <= 2:
-        raise ValueError(f"the boxes are fractions of the frame: multiply them by {width} and {height}")
-    if (outside := np.mean(inside < 0.7 * areas)) > 0.25:
-        message = (
-            f"{outside:.0%} of the boxes reach far outside the frames ({width}x{height}): check that they "
-            "were made at this resolution, and that corners and sizes are not confused"
-        )
-        if np.mean(inside < 0.1 * areas) > 0.25:
-            raise ValueError(message)
-        warn(message)

@@ -19,6 +19,7 @@ from semraft.inference.objects.instances import (
     number_values,
     split_into_parts,
 )
+from semraft.inference.objects.labeling.class_names import name_objects
 from semraft.inference.objects.readers.class_numbers import describe_class_numbers
 from semraft.inference.objects.readers.class_scores import cut_score_map
 from semraft.inference.objects.readers.masks import (
@@ -321,6 +322,9 @@ def _why_no_table_fits(are_exact: bool, is_binary: bool = False) -> str:
     return "lossy compression or interpolation has changed the values"
 
 
-def read_own_instances(file: Path) -> Instances:
-    """Read an image that `semraft label` wrote, in which every number other than 0 is an object."""
-    return Instances(number_values(read_ids(file))[0])
+def read_own_instances(folder: Path, file: Path) -> Instances:
+    """Read an image in the folder of instances that `semraft label` wrote, with the classes beside it."""
+    ids = number_values(read_ids(file))[0]
+    beside = folder.with_name("classes") / file.relative_to(folder)
+    has_classes = beside.is_file() and (labels := read_ids(beside)).shape == ids.shape
+    return Instances(ids, name_objects(ids, labels) if has_classes else None)

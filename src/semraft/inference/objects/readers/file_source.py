@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import get_args
 
@@ -16,14 +16,14 @@ from semraft.config.label_models import MaskFormat, ObjectOptions, TextFormat
 from semraft.data.files import png
 from semraft.data.files.pictures import read_full_depth
 from semraft.data.frames import IMAGES, files_below, single_frames
-from semraft.data.labels.label_sizes import resize_labels
+from semraft.inference.objects.checks import MAX_USUAL_OBJECTS, check_traffic, check_units, resize_checked
 from semraft.inference.objects.detections import Detection, is_wanted, mask_detection, paint
 from semraft.inference.objects.instances import Instances, Size
-from semraft.inference.objects.own_vehicle import MAX_COVERED_FRAC, without_windshield
+from semraft.inference.objects.labeling.class_names import with_common_names
+from semraft.inference.objects.own_vehicle import without_windshield
 from semraft.inference.objects.readers.detection_files import (
     SAMPLED_FRAMES,
     DetectionFiles,
-    check_boxes,
     find_class_list,
     naming,
 )
@@ -32,7 +32,7 @@ from semraft.inference.objects.readers.masks import NotAMask, read_pixels, to_va
 from semraft.inference.objects.readers.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
 from semraft.inference.objects.readers.public_labels import KnownTable
 from semraft.inference.objects.readers.text_files import NOT_XML
-from semraft.notices import option, warn
+from semraft.notices import option, warn, warn_once
 from semraft.sample import DamagedFile, spread
 from semraft.storage.output_folder import written_before
 from semraft.storage.records import read_bytes
@@ -52,10 +52,11 @@ class MaskFiles:
     has_scores = False
 
     def __init__(
-        self, folder: Path, files: Sequence[Path], options: ObjectOptions, table: KnownTable | None
+        self, folder: Path, files: Sequence[Path], options: ObjectOptions, table: KnownTable
     ) -> None:
-        self._table = table or KnownTable(options.label_table or None)
-        self.options, self.was_resized = options, False
+        self._folder = folder
+        self._table = table
+        self.options = options
         self.files = {file.relative_to(folder).with_suffix("").as_posix(): file for file in files}
         own = f"{INSTANCES_FOLDER}/{files[0].relative_to(folder).as_posix()}"
         is_own = folder.name == INSTANCES_FOLDER and own in written_before(folder.parent)
@@ -73,10 +74,13 @@ class MaskFiles:
         if any(len(names) > 1 for names in labels.values()):
             return sample, "one mask for each object"
         if self.names.are_exact:
-            self.reader = read_own_instances
+            self.reader = partial(read_own_instances, self._folder)
+            self.options = replace(
+                self.options, object_classes=with_common_names(self.options.object_classes)
+            )
             return sample, "one number for each object"
         files = [self.files[labels[frame][0]] for frame in sample]
-        with naming(files[0]):
+        with naming(files[0]), warn_once(self._table.notices):
             self.reader, description = choose_reader(files, self.options, self._table)
         return sample, description
 
@@ -87,11 +91,11 @@ class MaskFiles:
             if self.reader is None:
                 return paint([self._one_object(self.files[name]) for name in names], size)
             found = self.reader(file)
-            resized = replace(found, ids=resize_labels(found.ids, size))
-        if found.ids.shape != size[:2] and not self.was_resized:
-            self.was_resized, (height, width) = True, found.ids.shape
+            resized = resize_checked(found, size, str(file))
+        if found.ids.shape != size[:2]:
+            height, width = found.ids.shape
             warn(f"{file} is {width}x{height}, so the masks are resized to the frames, {size[1]}x{size[0]}")
-        wanted = [is_wanted(name, self.options.object_classes) for name in found.classes or ()]
+        wanted = [is_wanted(name, self.options.object_classes) for name in resized.classes or ()]
         return resized.select(np.array(wanted) if wanted else None)
 
     def _one_object(self, file: Path) -> Detection:
@@ -113,13 +117,14 @@ class FileSource:
     def __init__(
         self, path: Path, frames: InputFrames, options: ObjectOptions, table: KnownTable | None = None
     ) -> None:
+        self._table = table or KnownTable(options.label_table or None)
         with naming(path):
             folder, files = _list_files(path, frames, options.objects_format)
             self.inputs = list(files)
             """The files that are read."""
             self.files: MaskFiles | DetectionFiles
             if files[0].suffix.lower() in MASK_SUFFIXES:
-                self.files = MaskFiles(folder, files, options, table)
+                self.files = MaskFiles(folder, files, options, self._table)
             else:
                 self.files = DetectionFiles(folder, files, options, frames.size)
                 self.inputs += filter(None, [find_class_list(folder, files)])
@@ -129,20 +134,25 @@ class FileSource:
         self._path = path
         self._frames = frames
         self._options = options
-        found = [self._read(self.labels[frame], size) for frame, size in sizes.items()]
         if isinstance(self.files, DetectionFiles):
             with naming(path):
-                check_boxes(
+                check_units(
                     [(self.files.detections(self.labels[frame][0]), size) for frame, size in sizes.items()]
                 )
-        elif options.object_classes and any(one.count and one.classes is None for one in found):
+        found = [self._read(self.labels[frame], size) for frame, size in sizes.items()]
+        if options.object_classes and any(one.count and one.classes is None for one in found):
             warn(f"{option('object_classes')} has no effect, because the images in {path} name no classes")
         if options.min_score is not None and not self.files.has_scores:
             warn(f"{option('min_score')} has no effect, because the labels in {path} have no scores")
         self.description = f"{path}, read as {encoding}"
         if len(frames.used) > 1:
             self.description += f", for {len(self.labels)} of {len(frames.used)} frames ({how})"
-        self.description += f": {_check_objects(found, self.description)}"
+        is_filtered = options.object_classes or options.min_score is not None
+        if not any(one.count for one in found) and (is_filtered or frames.video or len(frames.used) > 1):
+            flags = ", ".join(map(option, ("label_table", "object_classes", "min_score")))
+            warn(f"{self.description}: found no object to refine the flow with. Check the files, and {flags}")
+        remedy = f"or pass {option('objects_format')} or {option('object_classes')}"
+        self.description += f": {check_traffic(found, self.description, remedy, MAX_USUAL_OBJECTS)}"
         self.fingerprint = self.digest_labels(options)
 
     def digest_labels(self, options: object = None) -> str:
@@ -187,7 +197,7 @@ class FileSource:
                 f"{next(iter(missing), 'none')}. Name them after the frames, give each row a `frame`, "
                 f"or pass {option('objects_start')}"
             )
-        if len(missing) > (len(labels) if names.are_rows else 0):
+        if len(missing) > (len(labels) if names.are_rows else 0) and not names.by_frame:
             warn(
                 f"{path} has no labels for {len(missing)} of {len(frames.used)} frames, such as frame "
                 f"{missing[0]}: they are assumed to have no objects"
@@ -218,7 +228,8 @@ class FileSource:
         return {frame: names for frame, names in match.labels.items() if taken.isdisjoint(names)}
 
     def _read(self, names: Sequence[str], size: Size) -> Instances:
-        return without_windshield(self.files.read(names, size), f"{option('objects')} {self._path}")
+        with warn_once(self._table.notices):
+            return without_windshield(self.files.read(names, size), f"{option('objects')} {self._path}")
 
     def finish(self) -> None:
         """Do nothing: files are checked when they are opened."""
@@ -276,21 +287,3 @@ def _size_of(frame: FrameKey, frames: InputFrames) -> Size:
         with suppress(DamagedFile, OSError):
             return read_full_depth(frame, upright=True).shape[:2]
     return frames.size or next(single_frames([frames.video or Path(str(frame))]).frames).image.shape[:2]
-
-
-def _check_objects(found: Sequence[Instances], source: str) -> str:
-    """Describe the objects of some frames, and warn if they are implausible."""
-    count = np.mean([objects.count for objects in found] or 0)
-    share = np.mean([np.mean(objects.ids > 0) for objects in found] or 0)
-    if not count:
-        flags = ", ".join(map(option, ("label_table", "object_classes", "min_score")))
-        warn(
-            f"{source}: found no object, so the flow is refined without labels. Check the files, and {flags}"
-        )
-    elif share > MAX_COVERED_FRAC or count > 100:
-        warn(
-            f"{source}: {count:.0f} objects cover {share:.0%} of a frame, which is unusual for traffic. "
-            f"Label only what may move, or pass {option('objects_format')} or {option('object_classes')}"
-        )
-    where = "an average labeled frame" if len(found) > 1 else "the frame"
-    return f"{count:.3g} {'object covers' if count == 1 else 'objects cover'} {share:.1%} of {where}"

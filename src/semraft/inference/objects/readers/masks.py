@@ -9,6 +9,7 @@ import numpy as np
 from semraft.data.files import jpeg, png
 from semraft.data.files.channels import alpha_holds_ids, read_samples
 from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
+from semraft.inference.objects.checks import check_edges
 from semraft.inference.objects.instances import Instances, number_values, split_into_parts
 from semraft.inference.objects.readers.class_scores import as_stack, cut_score_map, without_batch_axes
 from semraft.storage.npz import ANY_SHAPE, read_npy
@@ -104,6 +105,7 @@ def to_values(pixels: np.ndarray, blending: Blending = "any") -> tuple[np.ndarra
         return _sharpen(np.atleast_3d(levels).clip(0).astype(np.uint8)), True
     if blending == "any" and has_8_bits and 1 < top < 64 and values.min() == 0 and _has_ramps(values):
         return _without_seams(values, top + 1), True
+    check_edges(pixels)
     return values, False
 
 
@@ -176,6 +178,9 @@ def _sharpen(image: np.ndarray) -> np.ndarray:
         raise NotAMask(
             "looks like a photograph, or like labels drawn over one: save the masks on a plain background"
         )
+    is_flat = ~np.atleast_3d(cv2.morphologyEx(image, cv2.MORPH_GRADIENT, _SQUARE)).any(axis=2)
+    if distance[is_flat].max(initial=0) > LEVEL_TOLERANCE / 4:  # A flat region has lost its own level.
+        check_edges(image)
     if len(levels) > 2:
         nearest = _without_seams(nearest, len(levels))
     exact = np.array(levels)
@@ -186,8 +191,8 @@ def _sharpen(image: np.ndarray) -> np.ndarray:
 
 def _without_seams(nearest: np.ndarray, count: int) -> np.ndarray:
     """Remove the thin seams in which the blend of two colors resembles a third."""
-    is_seam = np.ones(nearest.shape, bool)
-    for at in range(count):
+    is_seam = nearest > 0  # A thin strip of the background is a gap.
+    for at in range(1, count):
         is_seam &= (
             cv2.morphologyEx((nearest == at).view(np.uint8), cv2.MORPH_OPEN, _SQUARE, iterations=2) == 0
         )

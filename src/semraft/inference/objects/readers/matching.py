@@ -70,6 +70,8 @@ class LabelNames(NamedTuple):
     """The number of the first frame, if their format defines it."""
     are_exact: bool = False
     """Whether semraft wrote them, so that they have exactly the names of their frames."""
+    by_frame: dict[str, str] | None = None
+    """The label of each frame that a table names in addition to its number."""
 
 
 class Match(NamedTuple):
@@ -104,6 +106,10 @@ def match_frames(
         ValueError: The labels fit the frames in several ways.
     """
     paths = {frame: _path_of(frames, frame) for frame in frames.used}
+    if labels.by_frame and start is None and step is None:
+        files = LabelFiles([Path(f"{name}.png") for name in labels.by_frame], same_names=True)
+        if named := _match_names(paths, files):
+            return Match({frame: [labels.by_frame[name]] for frame, (name,) in named.items()}, "by name")
     groups = _group_by_frame(labels, list(paths.values()))
     sequences = [] if labels.are_exact and start is None and step is None else _sequences(frames, labels)
     match = None
@@ -111,8 +117,7 @@ def match_frames(
         match = _match_numbers(sequences[0], list(groups), labels, start, step)
     if match is None:
         files = LabelFiles([Path(f"{name}.png") for name in groups], labels.are_exact, paths.values())
-        by_name = {frame: files.of(path) for frame, path in paths.items()}
-        found = {frame: [file.as_posix()[:-4]] for frame, file in by_name.items() if file}
+        found = _match_names(paths, files)
         # A sequence that has a folder of labels to itself may be numbered differently there.
         homes = [
             {os.path.dirname(found[key][0]) for key in one.frames.values() if key in found}
@@ -142,6 +147,10 @@ def match_frames(
     if names := next(filter(None, match.labels.values()), None):
         _warn_of_other_drive(frames.video, sequences, names[0])
     return match._replace(labels={frame: names for frame, names in chosen.items() if names})
+
+
+def _match_names(paths: dict[FrameKey, str], files: LabelFiles) -> dict[FrameKey, list[str]]:
+    return {frame: [file.as_posix()[:-4]] for frame, path in paths.items() if (file := files.of(path))}
 
 
 def _warn_of_other_drive(video: Path | None, sequences: list[_Sequence], label: str) -> None:

@@ -10,9 +10,10 @@ from semraft.data.files import png
 from semraft.data.files.channels import CHANNELS
 from semraft.data.labels.label_counts import LabelCounts, count_arrays, count_labels
 from semraft.data.labels.label_images import ClassGuess, classes_of_counts, is_panoptic
-from semraft.data.labels.label_tables import MAX_FOREIGN_FRAC
+from semraft.data.labels.label_tables import MAX_FOREIGN_FRAC, count_classes
 from semraft.data.labels.public_classes import BDD100K_PANOPTIC_CLASSES, CITYSCAPES_CLASSES
 from semraft.data.labels.taxonomy import (
+    LABEL_TABLES,
     VIPER_CLASSES,
     look_up_ids,
     pack_colors,
@@ -21,6 +22,7 @@ from semraft.data.labels.taxonomy import (
     require_known_ids,
     viper_instances_of_colors,
 )
+from semraft.inference.objects.checks import check_table
 from semraft.inference.objects.instances import (
     Instances,
     as_regions,
@@ -30,7 +32,7 @@ from semraft.inference.objects.instances import (
 from semraft.inference.objects.readers.masks import COLOR, read_pixels, to_values
 from semraft.notices import join_some, option, warn
 from semraft.ops.classes import THINGS
-from semraft.sample import SourceClass
+from semraft.sample import IGNORE_LABEL, SourceClass
 from semraft.storage.paths import absolute_path
 
 Reader = tuple[Callable[[Path], Instances], str]
@@ -72,6 +74,8 @@ class KnownTable:
         self.stated = stated
         self.of_scores: dict[int, Decode] = {}
         """How scores have been decoded, by their number of classes."""
+        self.notices: set[str] = set()
+        """The warnings that the source has caused, for `warn_once`."""
         self._classes: ClassGuess | None = None
         self._coding: tuple[int, str] | None = None
 
@@ -93,6 +97,10 @@ class KnownTable:
         guess = classes_of_counts(counts, name, self.stated)
         if guess.sure == "guess":
             return None
+        if self.stated and not (guess.by_color or counts.stated):
+            void = SourceClass(count_classes(self.stated), "void", (0, 0, 0), IGNORE_LABEL)
+            guess = guess._replace(classes=(*guess.classes, void))
+            check_table(counts.ids, self.stated, name or "objects")
         self._classes = guess
         return guess
 
@@ -197,6 +205,11 @@ def find_public_reader(
     if guess is None:
         return None
     return lambda file: _read_classes(file, guess), f"classes ({guess.found})"
+
+
+def decode_classes(table: IdTable, shift: int, ids: np.ndarray) -> Instances:
+    """Return the people and vehicles in an image whose ids exceed those of a table by `shift`."""
+    return _regions_of_classes(ids - shift, _thing_names(LABEL_TABLES[table]))
 
 
 def _read_values(file: Path) -> np.ndarray:

@@ -1,6 +1,7 @@
 """The reader of a stack (K, H, W), which holds class scores or instance masks, for arrays and files alike."""
 
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -8,13 +9,14 @@ import numpy as np
 from semraft import notices
 from semraft.config.data import ID_TABLES, IdTable
 from semraft.config.label_models import ObjectOptions
+from semraft.data.labels.label_tables import IdCounts, count_by_thirds, count_classes, find_shift
 from semraft.data.labels.taxonomy import LABEL_TABLES
 from semraft.inference.objects.detections import mask_detection, paint, remove_repeats
 from semraft.inference.objects.instances import Instances, as_regions, split_into_parts
 from semraft.inference.objects.readers.class_scores import (
     Scores,
     assigns_every_pixel,
-    mask_threshold,
+    cut_masks,
     reduce_stack,
 )
 from semraft.inference.objects.readers.masks import read_pixels, read_stack
@@ -22,15 +24,11 @@ from semraft.inference.objects.readers.public_labels import (
     Decode,
     KnownTable,
     Reader,
-    has_background,
+    decode_classes,
     labels_scenery,
 )
 from semraft.notices import option, warn
 from semraft.sample import IGNORE_LABEL
-
-
-class UnknownClasses(ValueError):
-    """Scores of which it is unknown which classes may move."""
 
 
 def decode_scores(stack: np.ndarray, table: KnownTable) -> Instances | None:
@@ -51,12 +49,7 @@ def find_stack_reader(files: Sequence[Path], options: ObjectOptions, table: Know
         are_scores = any(one.is_complete or (one.are_logits and one.is_mostly_empty) for one in sample)
         if are_scores:  # These options describe the image of the best classes.
             return None
-    try:
-        decode = _choose_decoder(sample, table)
-    except UnknownClasses:
-        if all(labels_scenery(one.classes) for one in sample):
-            raise
-        decode = _decode_foreground  # As in a label image, near objects may hide most of the background.
+    decode = _choose_decoder(sample, table)
     if decode is None:
         return _read_masks, "one mask for each object"
     return lambda file: decode(read_pixels(file)), f"the scores of {sample[0].layers} classes"
@@ -66,34 +59,50 @@ def _choose_decoder(sample: Sequence[Scores], table: KnownTable) -> Decode | Non
     """Return the decoder for the best classes of some frames, or None if their layers are masks.
 
     Raises:
-        UnknownClasses: The layers are classes of no known table, and class 0 is not the background.
+        ValueError: The layers are classes of no known table, and class 0 is not the background.
     """
     layers = sample[0].layers
     images = [one.classes for one in sample]
     is_complete = 2 * sum(one.is_complete for one in sample) >= len(sample)
     is_binary = all(one.is_binary for one in sample)
-    fits_stated = table.stated is not None and _has_classes(table.stated, layers)
+    fits_stated = table.stated is not None and abs(count_classes(table.stated) - layers) <= 1
     if not (is_complete or any(one.are_logits for one in sample) or (fits_stated and not is_binary)):
         return None
+    if table.stated and abs(count_classes(table.stated) - layers) == 1:
+        return table.of_scores.get(layers) or _place_void(images, layers, table.stated, table.of_scores)
     if table.stated and not fits_stated:
         warn(f"{option('label_table', table.stated)} does not have {layers} classes, as the scores do")
     decode = table.of_scores.get(layers)
     if decode in (None, _decode_foreground):  # A road that fills the frame looks like a background.
         decode = KnownTable(table.stated).find_decoder(images) or (decode if is_complete else None)
-    if decode is None and is_complete and all(map(has_background, images)):
+    if decode is None and is_complete and not all(map(labels_scenery, images)):
         decode = _decode_foreground
     if decode is not None:
         table.of_scores[layers] = decode
     elif is_complete and not is_binary:
-        raise UnknownClasses(f"holds the scores of {layers} classes of no known table: {_remedy()}")
+        raise ValueError(f"holds the scores of {layers} classes of no known table: {_remedy()}")
     elif all(one.are_logits and one.is_mostly_empty for one in sample):
         warn(f"objects: most of the {layers} masks are empty. If these are class scores, {_remedy()}")
     return decode
 
 
-def _has_classes(table: IdTable, count: int) -> bool:
-    """Return whether a table has this many classes. A segmenter may add or omit a class for void."""
-    return abs(sum(entry.id != IGNORE_LABEL for entry in LABEL_TABLES[table]) - count) <= 1
+def _place_void(
+    images: Sequence[np.ndarray], layers: int, table: IdTable, proven: dict[int, Decode]
+) -> Decode:
+    """Return the decoder of scores that add a void class to a table or omit one, in front or at the end."""
+    extra = layers - count_classes(table)
+    shift = find_shift(IdCounts(*np.sum(list(map(count_by_thirds, images)), axis=0)), table, (0, extra))
+    if extra < 0 and LABEL_TABLES[table][-1].id == layers and LABEL_TABLES[table][0].common != IGNORE_LABEL:
+        shift = 0  # Only the last class can be void, as in CamVid.
+    if shift is not None:
+        return proven.setdefault(layers, partial(decode_classes, table, shift))
+    if any(decode_classes(table, shift, image).count for image in images for shift in (0, extra)):
+        warn(
+            f"objects: the scores have {layers} classes and {option('label_table', table)} has "
+            f"{layers - extra}, so void is taken to be the last class. If it is the first, pass "
+            f"{'`scores[1:]`' if extra > 0 else '`scores.argmax(0) + 1`'}"
+        )
+    return partial(decode_classes, table, 0)
 
 
 def _remedy() -> str:
@@ -116,5 +125,5 @@ def _read_masks(file: Path) -> Instances:
             "is not a stack of scores or masks: save one number per pixel (H, W) in each file, such as the "
             "`argmax` of a segmenter's scores over the classes"
         )
-    masks = [mask_detection(mask) for mask in stack > mask_threshold(stack) if mask.any()]
+    masks = [mask_detection(mask) for mask in cut_masks(stack) if mask.any()]
     return paint(remove_repeats(masks)[0], stack.shape[1:])

@@ -9,11 +9,10 @@ from pathlib import Path
 from statistics import median_low
 
 from semraft.inference.objects.detections import DetectionFile, FrameDetections
+from semraft.inference.objects.readers.box_columns import NUMBER, find_columns
 from semraft.inference.objects.readers.box_rows import (
-    NUMBER,
     Row,
     explain,
-    find_columns,
     mot_columns,
     parse_mots,
     parse_row,

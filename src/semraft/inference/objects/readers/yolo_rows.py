@@ -10,7 +10,8 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.inference.objects.detections import NO_BOX, RELATIVE, Detection, box_around, make_box
-from semraft.inference.objects.readers.box_rows import NUMBER, parse_score, parse_whole
+from semraft.inference.objects.readers.box_columns import NUMBER
+from semraft.inference.objects.readers.box_rows import parse_score, parse_whole
 from semraft.notices import option
 
 MIN_AGREEMENT = 0.75

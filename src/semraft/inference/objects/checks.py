@@ -1,0 +1,147 @@
+"""The check that follows every reader of labels: it reports objects that are lost or implausible."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import numpy as np
+
+from semraft.config.data import IdTable
+from semraft.data.labels.label_levels import has_blended_corners, is_interpolated
+from semraft.data.labels.label_sizes import resize_labels
+from semraft.data.labels.label_tables import (
+    IdCounts,
+    contradiction,
+    count_classes,
+    find_shift,
+    recognize_table,
+)
+from semraft.data.labels.taxonomy import LABEL_TABLES
+from semraft.inference.objects.detections import Detection, boxes_in_frame, paint
+from semraft.inference.objects.instances import Instances, Size
+from semraft.inference.objects.own_vehicle import MAX_COVERED_FRAC
+from semraft.notices import option, warn
+from semraft.ops.classes import THINGS
+from semraft.sample import IGNORE_LABEL
+
+MAX_METERS = 5
+"""The width and the height of a road user in meters stay below this number, which few boxes in pixels do."""
+MAX_SPECK_PX = 2
+"""A box whose sides are no longer than this shows nothing."""
+MAX_OUTSIDE_FRAC = 0.25
+"""A tracker may extrapolate this fraction of its boxes beyond the frame."""
+MAX_USUAL_OBJECTS = 100
+
+
+def check_loss(source: str, held: int, kept: int, reason: str) -> None:
+    """Warn if a step of the reading keeps less than half of the objects that the labels held."""
+    if 2 * kept < held:
+        warn(f"{source}: {held - kept} of {held} objects are left out, because {reason}")
+
+
+def check_edges(image: np.ndarray) -> None:
+    """Warn if interpolation has blended the numbers or colors of an image that are taken for exact."""
+    levels = image if image.ndim == 2 else image.sum(axis=2, dtype=np.float32)
+    has_regions = (levels[1:] == levels[:-1]).any()
+    if has_regions and (is_interpolated(levels) or has_blended_corners(levels)):
+        warn(
+            "objects: the labels are blended along their edges, so objects may be lost, merged or added: "
+            "resize labels with nearest-neighbor interpolation"
+        )
+
+
+def check_table(counts: IdCounts, table: IdTable, source: str) -> None:
+    """Warn if the ids of class maps contradict the table that the user has stated."""
+    pixels, void = counts.whole, count_classes(table)
+    if pixels[void + 1 : IGNORE_LABEL].any():  # These ids raise an error when they are read.
+        return
+    things = pixels[[entry.id for entry in LABEL_TABLES[table] if entry.common in THINGS]].sum()
+    has_background = all(2 * part[0] > part.sum() for part in (pixels, counts.upper))
+    if shift := find_shift(counts, table, (-1, 0, 1), lead=1):
+        doubt = (
+            f"a void class in front seems to shift the ids: if so, pass `ids {'-' if shift > 0 else '+'} 1`"
+        )
+    elif contradiction(counts, table):
+        doubt = f"the ids look like {recognize_table(counts)}: if so, state that table"
+    elif has_background and 2 * things < pixels[1:].sum():
+        doubt = "it makes scenery of most of the labeled pixels: omit it for masks and object numbers"
+    elif pixels[void] and shift is None:
+        doubt = f"it lacks the id {void}, which is taken for void: if void is 0, pass `ids - 1`"
+    else:
+        return
+    warn(f"{source}: {option('label_table', table)} is applied, but {doubt}")
+
+
+def resize_checked(found: Instances, size: Size, source: str) -> Instances:
+    """Scale objects to their frame, and warn if most of them vanish."""
+    if found.ids.shape == size[:2]:
+        return found
+    resized = replace(found, ids=resize_labels(found.ids, size)).select()
+    reason = "they are smaller than a pixel of the frame: use larger frames"
+    check_loss(source, found.count, resized.count, reason)
+    return resized
+
+
+def paint_checked(detections: Sequence[Detection], size: Size, source: str) -> Instances:
+    """Draw detections, and warn if most of them vanish or if boxes have almost no size."""
+    found = paint(detections, size)
+    drawn = [one for one in detections if not (callable(one.outline) or one.is_tight)]
+    is_box = np.array([one.outline is None for one in drawn], bool)
+    boxes = boxes_in_frame(drawn, size)
+    sides = (boxes[:, 2:] - boxes[:, :2]).max(axis=1)
+    tiny = np.count_nonzero(sides < MAX_METERS)
+    if 2 * tiny > len(detections) or (sides[is_box] <= MAX_SPECK_PX).any():
+        warn(
+            f"{source}: {tiny} of {len(detections)} boxes are smaller than {MAX_METERS} px. If their sizes "
+            "are meters or fractions of the frame, give them in pixels"
+        )
+    elif (outside := np.sum(_fractions_inside(detections, size) < 0.1)) > len(detections) / 2:
+        warn(f"{source}: {outside} of {len(detections)} objects lie {_describe_outside(size)}")
+    else:
+        reason = "they coincide or cover no pixel: check their coordinates and frame numbers"
+        check_loss(source, len(detections), found.count, reason)
+    return found
+
+
+def check_units(samples: Sequence[tuple[list[Detection], Size]]) -> None:
+    """Raise a ValueError if the detections of some frames are not in the pixels of these frames."""
+    if not samples:
+        return
+    size = samples[0][1]
+    if all(boxes_in_frame(*sample).max() <= MAX_SPECK_PX for sample in samples):
+        raise ValueError(f"the boxes are fractions of the frame: multiply them by {size[1]} and {size[0]}")
+    inside = np.concatenate([_fractions_inside(*sample) for sample in samples])
+    if (outside := np.mean(inside < 0.7)) > MAX_OUTSIDE_FRAC:
+        message = f"{outside:.0%} of the boxes reach far {_describe_outside(size)}"
+        if np.mean(inside < 0.1) > MAX_OUTSIDE_FRAC:
+            raise ValueError(message)
+        warn(message)
+
+
+def _fractions_inside(detections: Sequence[Detection], size: Size) -> np.ndarray:
+    boxes = boxes_in_frame(detections, size)
+    clipped = boxes.clip(0, (size[1], size[0]) * 2)
+    areas, inside = ((edges[:, 2:] - edges[:, :2]).prod(axis=1) for edges in (boxes, clipped))
+    return np.asarray(inside / np.maximum(areas, 1e-9))
+
+
+def _describe_outside(size: Size) -> str:
+    return (
+        f"outside the frames ({size[1]}x{size[0]}): check that they were made at this resolution, and that "
+        "corners and sizes are not confused"
+    )
+
+
+def check_traffic(found: Sequence[Instances], source: str, remedy: str, most: float = np.inf) -> str:
+    """Describe the objects of some frames, and warn if they fill a frame or number more than `most`."""
+    count = np.mean([objects.count for objects in found] or 0)
+    covered = np.mean([np.count_nonzero(objects.ids) / objects.ids.size for objects in found] or 0)
+    if covered > MAX_COVERED_FRAC or count > most:
+        finding = f"hold {count:.0f} objects"
+        if covered > MAX_COVERED_FRAC:
+            finding = f"cover most of the frame ({covered:.0%})"
+        warn(
+            f"{source}: the labels {finding}, which is unusual for traffic. Name the table of their classes "
+            f"with {option('label_table')}, or label only what may move, {remedy}"
+        )
+    where = "an average labeled frame" if len(found) > 1 else "the frame"
+    return f"{count:.3g} {'object covers' if count == 1 else 'objects cover'} {covered:.1%} of {where}"

@@ -1,0 +1,151 @@
+"""A statement decides first and the data next. A remaining doubt or a loss is reported once."""
+
+import cv2
+import numpy as np
+import pytest
+
+from semraft import SemraftWarning
+from semraft.data.files.pictures import write_ids, write_palette
+from semraft.data.labels.taxonomy import PALETTE
+from semraft.inference.objects import InputFrames, KnownTable, open_objects, to_instances
+from semraft.storage.output_folder import OutputFolder
+from semraft.video.sequence.writers.tables import TABLES
+from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
+from tests.unit.inference.objects.readers import test_segmenters
+from tests.unit.inference.objects.readers.test_segmenters import TRAIN_IDS, to_logits
+
+pytestmark = pytest.mark.filterwarnings("error", "ignore:.*(masks are resized|most of the frame)")
+convert = test_segmenters.convert
+
+
+@pytest.mark.parametrize("shift", [0, 1])
+def test_the_street_shows_the_place_of_void_and_a_stream_keeps_it(shift, convert):
+    table = KnownTable("train-ids")
+    for classes in (TRAIN_IDS, np.where(CARS, 13, 19)):
+        found = convert(to_logits((classes + shift) % 20, 20), table)
+        assert_two_cars(found)
+        assert found.classes == ("car", "car")
+
+
+def test_an_unproven_place_of_void_is_reported(convert):
+    with pytest.warns(SemraftWarning, match=r"last class.*scores\[1:\]"):
+        assert_two_cars(convert(to_logits(np.where(CARS, 13, 19), 20), KnownTable("train-ids")))
+
+
+def test_a_class_map_may_end_in_void(convert):
+    classes = TRAIN_IDS.copy()
+    classes[-2:] = 19
+    assert_two_cars(convert(classes, KnownTable("train-ids")))
+
+
+@pytest.mark.parametrize(("ids", "remedy"), [(TRAIN_IDS + 1, "ids - 1"), (CARS, "omit it")])
+def test_ids_that_contradict_their_table_are_reported(ids, remedy, convert):
+    with pytest.warns(SemraftWarning, match=f"label_table.*{remedy}"):
+        convert(ids, KnownTable("train-ids"))
+
+
+def test_a_near_truck_may_hide_most_of_the_background(convert):
+    truck = np.zeros(SIZE, int)
+    truck[10:90, 20:140] = 1
+    with pytest.warns(SemraftWarning, match="most of the frame"):
+        assert convert(to_logits(truck, 2)).boxes.tolist() == [[20, 10, 140, 90]]
+
+
+SCALED = {
+    "resized mask": cv2.resize((CARS > 0) / 255, None, fx=2, fy=2),
+    "half precision": np.float16(CARS / 255),
+    "divided by the maximum": CARS / 2,
+    "masks": np.stack([CARS == 1, CARS == 2]) / 255,
+    "log-probabilities": to_logits(CARS > 0, 2).log_softmax(0)[1],
+}
+
+
+@pytest.mark.parametrize("kind", SCALED)
+def test_scaled_labels_keep_their_objects(kind, convert):
+    assert_two_cars(convert(SCALED[kind]))
+
+
+def test_interpolated_ids_are_restored_and_reported(convert):
+    with pytest.warns(SemraftWarning, match="nearest-neighbor"):
+        assert_two_cars(convert(cv2.resize(CARS / 255, None, fx=2, fy=2)))
+
+
+def test_classes_that_were_divided_by_their_maximum_are_restored_and_reported(convert):
+    with pytest.warns(SemraftWarning, match="maximum"):
+        assert_two_cars(convert(TRAIN_IDS / 13))
+
+
+def test_enlarged_probabilities_on_zeros_are_not_ids(rng):
+    small = (CARS[::4, ::4] > 0) * rng.uniform(0.995, 1, (24, 40))
+    assert_two_cars(to_instances(np.kron(small, np.ones((4, 4))), SIZE))
+
+
+def read_row(folder, titles, cells):
+    (folder / "0.csv").write_text(f"frame,{titles}\n0,{cells}\n", "utf-8")
+    return to_instances(folder / "0.csv", SIZE)
+
+
+@pytest.mark.parametrize(
+    ("titles", "cells"),
+    [
+        ("bbox_width,bbox_height,width,height,class", "40,24,18,15,car"),
+        ("bbox_width,bbox_height,right,bottom,class", "40,24,24,32,car"),
+        ("width,height,w,h,class", "1.8,1.5,40,24,car"),
+        ("width,height,width,height,class", "1.8,1.5,40,24,car"),
+        ("w,h,name,type,class", "40,24,first,truck,car"),
+        ("w,h,name,type,class", "40,24,first,car,2"),
+    ],
+)
+def test_further_columns_change_no_box_or_class(titles, cells, tmp_path):
+    found = read_row(tmp_path, f"left,top,{titles}", f"96,40,{cells}")
+    assert found.boxes.tolist() == [[96, 40, 136, 64]]
+    assert found.classes == ("car",)
+
+
+@pytest.mark.parametrize(("titles", "cells"), [("width,height", "18,15"), ("score,conf", "0.9,0.1")])
+def test_rival_columns_are_reported(titles, cells, tmp_path):
+    with pytest.warns(SemraftWarning, match=f"'{titles.split(',')[0]}' in place of"):
+        read_row(tmp_path, f"left,top,w,h,{titles}", f"96,40,40,24,{cells}")
+
+
+@pytest.mark.parametrize(
+    ("objects", "reason"),
+    [
+        ([[96, 40, 97.8, 41.5]], "meters"),
+        ([[96, 40, 96, 64]], "no area"),
+        (4 * BOXES, "outside"),
+        ({"boxes": BOXES, "scores": [0.1, 0.2]}, "0.25"),
+        (CARS / 3.5 + 0.1, "flat regions"),
+    ],
+)
+def test_a_loss_is_reported_once(objects, reason):
+    table = KnownTable()
+    with pytest.warns(SemraftWarning, match=reason):
+        to_instances(objects, SIZE, table)
+    to_instances(objects, SIZE, table)
+
+
+def test_a_frame_without_objects_gets_no_message(convert):
+    assert convert(0 * CARS).count == 0
+
+
+@pytest.mark.parametrize("classes", [("truck", "person"), ("7", "0"), None])
+def test_the_own_table_gives_its_frames_boxes_and_classes(classes, tmp_path):
+    boxes = [[20, 20, 80, 80], [70, 30, 100, 60]]
+    rows = [
+        ",".join(map(str, ["002", 1, 0.1, at, "labeled", name, *boxes[at], *[""] * 9]))
+        for at, name in enumerate(classes or ("", ""))
+    ]
+    (tmp_path / "a.csv").write_bytes(TABLES["objects"].header() + "\n".join(rows).encode())
+    images = [tmp_path / f"00{number}.png" for number in range(1, 5)]
+    found = open_objects(tmp_path / "a.csv", InputFrames.of_images(images, SIZE)).instances(images[1], FRAME)
+    assert found.boxes.tolist() == boxes
+    assert found.classes == classes
+
+
+def test_the_own_label_images_give_their_classes(tmp_path):
+    folder = OutputFolder(tmp_path)
+    write_ids(folder.claim("instances/clip_000000.png"), CARS)
+    write_palette(folder.claim("classes/clip_000000.png"), np.uint8([255, 10, 11])[CARS], PALETTE)
+    assert open_for_video(tmp_path).instances(0, FRAME).classes == ("car", "large_vehicle")
+    assert open_for_video(tmp_path, object_classes=("truck",)).instances(0, FRAME).count == 1
