@@ -42,7 +42,11 @@ def centered(box):
 
 
 def pose(box, values):
-    points = np.random.default_rng(box).uniform([*box[:2], 0.1], [*box[2:], 1], (17, 3)) / (WIDTH, HEIGHT, 1)
+    points = np.random.default_rng(np.int64(box)).uniform([*box[:2], 0.1], [*box[2:], 1], (17, 3)) / (
+        WIDTH,
+        HEIGHT,
+        1,
+    )
     return [*relative(centered(box)), *points[:, :values].ravel()]
 
 

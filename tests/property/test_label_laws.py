@@ -1,0 +1,75 @@
+"""Labels that an ordinary program has changed give the same objects, or a message.
+
+`python -m tests.property.test_label_laws 1000` tries that many seeds of each form, and prints the failures.
+"""
+
+import sys
+import tempfile
+import warnings
+from collections import Counter
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from semraft import SemraftWarning
+from semraft.inference.objects import KnownTable, to_instances
+from tests.property.label_forms import FORMS, Choices, deliver, draw_street
+from tests.unit.inference.objects.drawn import SIZE
+
+TOLERANCE_PX = 2
+"""Labels at half the resolution move an edge by up to one of their pixels."""
+
+
+def is_same(found, street, has_names):
+    if found.count != len(street.boxes):
+        return False
+    errors = np.abs(street.boxes[:, None] - found.boxes).max(axis=2)
+    names = found.classes and [
+        found.classes[at].replace("pedestrian", "person") for at in errors.argmin(axis=1)
+    ]
+    return errors.min(axis=1).max() <= TOLERANCE_PX and (not has_names or names == street.names)
+
+
+def try_seed(form, seed):
+    """Return the outcome for one input, and the choices that made the input."""
+    choices = Choices(seed)
+    street = draw_street(choices.rng)
+    labels = form(street, choices)
+    with tempfile.TemporaryDirectory() as folder, warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always", SemraftWarning)
+        warnings.filterwarnings(
+            "ignore", ".*(masks are resized|columns are not used)"
+        )  # They excuse nothing.
+        objects = deliver(labels.objects, Path(folder), choices.pick)
+        try:
+            found = to_instances(objects, SIZE, KnownTable(labels.table))
+        except ValueError as error:
+            is_explained = "objects" in str(error) or folder in str(error)
+            return "rejected" if is_explained else "wrong", choices.made
+    if is_same(found, street, labels.has_names):
+        return "same", choices.made
+    return "warned" if caught else "wrong", choices.made
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("form", FORMS)
+def test_changed_labels_give_the_same_objects_or_a_message(form):
+    results = [try_seed(form, seed) for seed in range(25)]
+    assert [choices for outcome, choices in results if outcome == "wrong"] == []
+    assert any(outcome == "same" for outcome, _ in results)
+
+
+def search(seeds):
+    for form in FORMS:
+        outcomes = Counter()
+        for seed in range(seeds):
+            outcome, choices = try_seed(form, seed)
+            outcomes[outcome] += 1
+            if outcome == "wrong":
+                print(form.__name__, seed, choices)
+        print(form.__name__, dict(outcomes), flush=True)
+
+
+if __name__ == "__main__":
+    search(int(sys.argv[1]))
