@@ -21,6 +21,7 @@ TURING = 7.5
 """The lowest compute capability of the build for CUDA 13.0."""
 BLACKWELL = 10.0
 """The first compute capability that the build for CUDA 12.6 lacks."""
+CUDA_12_DRIVER = 525
 CUDA_13_DRIVER = 580
 
 
@@ -75,13 +76,18 @@ def _advise_for_card(index: int = 0) -> str | None:
     if not (match := re.match(r"(\d+\.\d+), *(\d+)", answer)):
         return None
     capability = float(match[1])
-    has_old_driver = int(match[2]) < CUDA_13_DRIVER
+    driver = int(match[2])
+    has_old_driver = driver < CUDA_13_DRIVER
     if capability < MAXWELL:
         return f"no supported build of torch runs on compute capability {capability}"
-    cuda = "12.6" if capability < TURING or (has_old_driver and capability < BLACKWELL) else "13.0"
+    runs_no_build = driver < CUDA_12_DRIVER
+    # If the driver must be replaced anyway, the installed build can stay.
+    prefers_12 = torch.version.cuda == "12.6" if runs_no_build else has_old_driver
+    cuda = "12.6" if capability < TURING or (prefers_12 and capability < BLACKWELL) else "13.0"
     steps = []
-    if has_old_driver and cuda in ("13.0", torch.version.cuda):
-        steps.append(f"install NVIDIA's driver {CUDA_13_DRIVER} or later")
+    if runs_no_build or (has_old_driver and cuda in ("13.0", torch.version.cuda)):
+        later = "" if capability < TURING else " or later"  # Later drivers have dropped the older cards.
+        steps.append(f"install NVIDIA's driver {CUDA_13_DRIVER}{later}")
     if cuda != torch.version.cuda:
         steps.append(_advise_build(cuda))
     return ", and ".join(steps)

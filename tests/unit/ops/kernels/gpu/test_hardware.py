@@ -105,6 +105,11 @@ def test_an_old_driver_stops_training_but_not_prediction(
         ("12.0, 570.86", "13.0", "too old", ["driver 580"]),
         ("12.0, 581.57", "12.6", "no kernel image", ["cu130"]),
         ("7.0, 581.57", "13.0", "no kernel image", ["cu126"]),
+        ("7.5, 470.256.02", "13.0", "too old", ["driver 580"]),
+        ("7.5, 470.256.02", "12.6", "too old", ["driver 580"]),
+        ("8.6, 515.65", None, "", ["driver 580", "cu130"]),
+        ("7.0, 470.82", "13.0", "too old", ["driver 580", "cu126"]),
+        ("7.5, 525.60", "13.0", "too old", ["cu126"]),
         ("3.7, 470.82", "13.0", "too old", []),
     ],
 )
