@@ -109,7 +109,9 @@ def with_begun_variants(study: Study, folder: Path, only: str) -> Study:
         return study
     if begun == set(study.variants) or asks_for_more:
         of_added = {name: reference for name, reference in study.against.items() if name not in begun}
-        return replace(study, against=OptionalReferences(stored["against"] | of_added))
+        merged = replace(study, against=OptionalReferences(stored["against"] | of_added))
+        is_optional = isinstance(study.against, OptionalReferences)
+        return merged if is_optional else replace(merged, against=dict(merged.against))
     added = ", ".join(name for name in study.variants if name not in begun)
     without = f" without {added}" if added else ""
     warn(f"{folder} holds an earlier version of the study {study.name}, which is continued{without}")

@@ -14,7 +14,7 @@ from semraft.runs.directory import CONFIG, has_results, write_text
 from semraft.runs.study_layout import START
 from semraft.studies.job import Job
 from semraft.studies.precision import fixes_precision
-from semraft.studies.study import JOBS, Study, protocol_changes, settings_of, with_seeds
+from semraft.studies.study import JOBS, OptionalReferences, Study, protocol_changes, settings_of, with_seeds
 from semraft.studies.weights import weights_checksums
 from semraft.training.records.release import rules_of_study
 
@@ -27,7 +27,8 @@ def load_stored_study(folder: Path) -> Study:
         name: load_config(folder / JOBS / f"{name}-seed{seeds[0]}.json") for name in stored["variants"]
     }
     return Study(
-        **{name: stored[name] for name in ("name", "about", "base", "against", "question", "metric")},
+        **{name: stored[name] for name in ("name", "about", "base", "question", "metric")},
+        against=(OptionalReferences if stored.get("optional_references") else dict)(stored["against"]),
         variants=variants,
         seeds=seeds,
         may_differ=tuple(settings_of(variants[stored["base"]])),

@@ -26,7 +26,7 @@ from semraft.studies.job import Job, is_done
 from semraft.studies.lock import lock_study
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial
 from semraft.studies.progress import run_jobs
-from semraft.studies.study import JOBS, START, Study, override
+from semraft.studies.study import JOBS, START, OptionalReferences, Study, override
 from semraft.studies.weights import copied_weights, require_same_weights, with_stored_spelling
 from semraft.training.records.resuming import restore_last_checkpoint
 
@@ -101,6 +101,8 @@ def _reporting_changes(study: Study, folder: Path) -> Iterator[None]:
 
 
 def _warn_of_absent_references(study: Study, selected: set[str], started: set[str]) -> None:
+    if isinstance(study.against, OptionalReferences) and study.base in selected | started:
+        return
     by_reference: dict[str, list[str]] = {}
     for name in sorted(selected - {study.base}):
         by_reference.setdefault(study.against.get(name, study.base), []).append(name)

@@ -28,7 +28,8 @@ NAMES = ("recipe", "seed", "output")
 class OptionalReferences(dict[str, str]):
     """A value of `Study.against` whose entries apply only if the study has both of their variants.
 
-    A built-in study can thus gain a comparison without breaking a user's copy that has fewer variants.
+    A built-in study can thus gain a comparison without breaking a user's copy that has fewer variants. A
+    variant is also compared with the base for as long as `--only` has left out its reference.
     """
 
 
@@ -153,6 +154,7 @@ class Study:
             "metric": self.metric,
             "base": self.base,
             "against": dict(self.against),
+            **({"optional_references": True} if isinstance(self.against, OptionalReferences) else {}),
             **({"start": self.start.to_json()} if self.start else {}),
             "protocol": protocol,
             "variants": list(self.variants),

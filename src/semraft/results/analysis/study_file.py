@@ -41,6 +41,8 @@ class StudyFile(TypedDict):
     metric: NotRequired[str]
     base: str
     against: NotRequired[dict[str, str]]
+    optional_references: NotRequired[bool]
+    """Whether the base replaces a reference that is skipped."""
     protocol: Settings
     variants: list[str]
     seeds: list[int]
@@ -67,6 +69,14 @@ def read_study(folder: Path) -> dict[str, Any]:
 def selected_variants(study: Mapping[str, Any]) -> list[str]:
     """Return the variants of a study.json, except for those that `--only` has always left out."""
     return [name for name in study["variants"] if name not in study.get("skipped", ())]
+
+
+def references_of(study: Mapping[str, Any]) -> dict[str, str]:
+    """Return the reference of each variant of a study.json that is not compared with the base."""
+    selected = selected_variants(study)
+    if not study.get("optional_references") or study["base"] not in selected:
+        return dict(study["against"])
+    return {name: reference for name, reference in study["against"].items() if reference in selected}
 
 
 def start_of(config: Mapping[str, Any]) -> tuple[Any, ...]:

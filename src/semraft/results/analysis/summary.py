@@ -40,6 +40,7 @@ from semraft.results.analysis.study_file import (
     RUNS,
     SPLIT_TITLES,
     read_study,
+    references_of,
     selected_variants,
 )
 from semraft.results.analysis.study_runs import as_planned, protocol_of, with_moved_starts
@@ -107,7 +108,8 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Su
         raise ValueError(f"{study}: no run has finished yet")
     protocol = protocol_of(described, runs)
     require_one_protocol(runs, protocol)
-    done, against = variants(runs), described["against"]
+    done = variants(runs)
+    against = references_of(described)
     # If only a part of the study was run, its reference serves as the base. A single variant needs none.
     candidates = done if len(done) == 1 else (described["base"], *against.values())
     base = next((name for name in candidates if name in done), described["base"])
