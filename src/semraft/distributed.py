@@ -128,7 +128,17 @@ def process_count() -> int:
 
 @contextmanager
 def lockstep() -> Iterator[None]:
-    """State that all processes compute the same losses inside a `with` block, even without gradients."""
+    """State that all processes compute the same losses inside a `with` block, even without gradients.
+
+    Each loss then divides by the pixels of all processes, as a loss with gradients does. The mean of the
+    processes' values is the mean over all pixels. A loss waits until every process has called it.
+
+    Examples:
+        >>> flow, valid = torch.ones(1, 2, 8, 8), torch.ones(1, 8, 8, dtype=torch.bool)
+        >>> with torch.no_grad(), lockstep():
+        ...     float(semraft.losses.sequence_loss([flow], flow, valid))
+        0.0
+    """
     token = _in_lockstep.set(True)
     try:
         yield

@@ -32,6 +32,8 @@ def test_only_training_exchanges_the_pixel_counts(loss, monkeypatch):
     assert loss(flow).item() == pytest.approx(1)
     assert loss(flow.detach()).item() == pytest.approx(2)
     with torch.no_grad():
+        with distributed.lockstep():
+            assert loss(flow).item() == pytest.approx(1)
         with distributed.joined_processes(flow.device, Path("run")):
             assert loss(flow).item() == pytest.approx(1)
         assert loss(flow).item() == pytest.approx(2)
