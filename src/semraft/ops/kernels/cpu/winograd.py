@@ -24,7 +24,15 @@ _NEAR2, _NEAR3, _FAR2, _FAR3 = NEAR**2, NEAR**3, FAR**2, FAR**3
 
 
 def input_6(d0, d1, d2, d3, d4, d5):
-    """Compute the input transform B^T d for 3 taps, from the six values of a tile."""
+    """Compute the input transform B^T d for 3 taps, from the six values of a tile.
+
+    B^T = [ 225/256        0  -169/64        0  1  0 ]
+          [       0   -45/32     -9/4      5/8  1  0 ]
+          [       0    45/32     -9/4     -5/8  1  0 ]
+          [       0  -75/128   -25/64      3/2  1  0 ]
+          [       0   75/128   -25/64     -3/2  1  0 ]
+          [       0  225/256        0  -169/64  0  1 ]
+    """
     a, b = d4 - _FAR2 * d2, NEAR * (d3 - _FAR2 * d1)
     c, d = d4 - _NEAR2 * d2, FAR * (d3 - _NEAR2 * d1)
     product, total = _NEAR2 * _FAR2, _NEAR2 + _FAR2
@@ -33,7 +41,13 @@ def input_6(d0, d1, d2, d3, d4, d5):
 
 
 def output_6(m0, m1, m2, m3, m4, m5):
-    """Compute the output transform A^T m, which interpolates six products to four outputs."""
+    """Compute the output transform A^T m, which interpolates six products to four outputs.
+
+    A^T = [ 1        1         1     1      1  0 ]
+          [ 0      5/8      -5/8   3/2   -3/2  0 ]
+          [ 0    25/64     25/64   9/4    9/4  0 ]
+          [ 0  125/512  -125/512  27/8  -27/8  1 ]
+    """
     even, odd, even_far, odd_far = m1 + m2, m1 - m2, m3 + m4, m3 - m4
     second, third = NEAR * odd + FAR * odd_far, _NEAR2 * even + _FAR2 * even_far
     return m0 + even + even_far, second, third, _NEAR3 * odd + _FAR3 * odd_far + m5
@@ -47,7 +61,17 @@ def gradient_6(g0, g1, g2, g3):
 
 
 def input_8(d0, d1, d2, d3, d4, d5, d6, d7):
-    """Compute the input transform B^T d for 5 taps."""
+    """Compute the input transform B^T d for 5 taps.
+
+    B^T = [ -1     0  21/4      0  -21/4      0  1  0 ]
+          [  0     1     1  -17/4  -17/4      1  1  0 ]
+          [  0    -1     1   17/4  -17/4     -1  1  0 ]
+          [  0   1/2   1/4   -5/2   -5/4      2  1  0 ]
+          [  0  -1/2   1/4    5/2   -5/4     -2  1  0 ]
+          [  0     2     4   -5/2     -5    1/2  1  0 ]
+          [  0    -2     4    5/2     -5   -1/2  1  0 ]
+          [  0    -1     0   21/4      0  -21/4  0  1 ]
+    """
     a, b = d6 + d2 - 4.25 * d4, d5 + d1 - 4.25 * d3
     c = d6 - 1.25 * d4 + 0.25 * d2
     d = 2 * d5 - 2.5 * d3 + 0.5 * d1
@@ -58,7 +82,13 @@ def input_8(d0, d1, d2, d3, d4, d5, d6, d7):
 
 
 def output_8(m0, m1, m2, m3, m4, m5, m6, m7):
-    """Compute the output transform A^T m for 5 taps."""
+    """Compute the output transform A^T m for 5 taps.
+
+    A^T = [ 1  1   1  1   1    1     1  0 ]
+          [ 0  1  -1  2  -2  1/2  -1/2  0 ]
+          [ 0  1   1  4   4  1/4   1/4  0 ]
+          [ 0  1  -1  8  -8  1/8  -1/8  1 ]
+    """
     even, odd, even2, odd2, even_half, odd_half = m1 + m2, m1 - m2, m3 + m4, m3 - m4, m5 + m6, m5 - m6
     second = odd + 2 * odd2 + 0.5 * odd_half
     third = even + 4 * even2 + 0.25 * even_half

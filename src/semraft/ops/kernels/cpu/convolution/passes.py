@@ -27,7 +27,21 @@ GRAIN_PRODUCTS = 4_000_000
 
 
 class _Plan(NamedTuple):
-    """The sizes of a pass. Each of its `shares` is one thread's range of tiles, and has `room` floats."""
+    """The sizes of a pass. Each of its `shares` is one thread's range of tiles, and has `room` floats.
+
+    The room holds matrices of `point_stride` floats. Each belongs to one of the P points, and has a row of
+    `tile_stride` floats for each tile of a block. The spare part holds one tile during its transform.
+
+        _convolve   reads    |            | inputs 0   | ... | inputs P-2   | inputs P-1 | spare |
+                    writes   | products 0 | products 1 | ... | products P-1 |            | spare |
+
+        _correlate           | inputs 0 | ... | inputs P-1 | slopes 0 | ... | slopes P-1 | spare |
+
+    The slopes are the transformed gradients, which are packed more tightly, as panels. `_correlate` sums into
+    one spectrum per share, and these follow the last room:
+
+        | room 0 | room 1 | ... | totals 0 | totals 1 | ...
+    """
 
     points: int
     panels: int
@@ -111,7 +125,9 @@ def _make_plan(grid: Grid, shape: tuple[int, ...], threads: int, is_gradient: bo
     block = min(block, ROWS * -(-tiles // (blocks * ROWS)))
     tile_stride = _odd_lines(max(depth + LANES - 1, panels * LANES))
     point_stride = _odd_lines(block * tile_stride)
-    room = (2 * points if is_gradient else points + 1) * point_stride + (points + 1) * tile_stride
+    matrices = 2 * points if is_gradient else points + 1
+    spare = (points + 1) * tile_stride
+    room = matrices * point_stride + spare
     return _Plan(points, panels, depth, tiles, shares, block, tile_stride, point_stride, room)
 
 
