@@ -29,11 +29,12 @@ def in_team(kernel: Callable[..., None], count: int, *arguments: Any, grain: int
     if not has_team(torch._C.__file__):
         in_threads(kernel, count, *arguments)
         return
-    parts = iter(split_rows(count, count // grain))
+    parts = split_rows(count, count // grain)
+    waiting = iter(parts)
 
     def work() -> None:
-        for part in parts:
+        for part in waiting:
             kernel(part.start, part.stop, *arguments)
 
     # A smaller team would end the other threads, and torch would have to start them again.
-    run_on_team(torch._C.__file__, torch.get_num_threads(), work)
+    run_on_team(torch._C.__file__, torch.get_num_threads(), work, workers=len(parts))

@@ -1,5 +1,6 @@
 """Kernels on torch's threads, and networks that threads share."""
 
+import ctypes
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -73,3 +74,19 @@ def test_no_state_passes_between_threads_or_calls():
     assert (changed - flows[0]).abs().mean() > 0.01
     with use_kernels("plain"):
         torch.testing.assert_close(changed, predict(pairs[0]), rtol=0, atol=1e-3)
+
+
+@pytest.mark.skipif(not openmp.has_team(torch._C.__file__), reason="needs the OpenMP of Linux")
+def test_threads_without_a_part_stay_out_of_python(monkeypatch):
+    entered = []
+    monkeypatch.setattr(openmp, "_call", openmp._Task(entered.append))
+    with with_threads(8):
+        team.in_team(lambda start, stop: None, 3)
+    assert len(entered) == 2
+
+
+@pytest.mark.skipif(not openmp.has_team(torch._C.__file__), reason="needs the OpenMP of Linux")
+def test_a_preloaded_openmp_comes_before_that_of_the_library(monkeypatch):
+    libraries = {None: ctypes.CDLL(torch._C.__file__), "linked": ctypes.CDLL(torch._C.__file__)}
+    monkeypatch.setattr(ctypes, "CDLL", libraries.get)
+    assert openmp._find_team("linked").start is libraries[None].GOMP_parallel_start
