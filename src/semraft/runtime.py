@@ -6,7 +6,6 @@ import platform
 import re
 import subprocess
 import sys
-import warnings
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -33,6 +32,7 @@ from semraft.ops.kernels.gpu.hardware import advise_other_build, unusable_gpu
 from semraft.storage.versions import FORMAT_VERSIONS
 from semraft.system.limits import usable_cores, usable_memory
 from semraft.system.memory import keep_freed_memory as keep_freed_memory
+from semraft.system.shared_state import recorded_warnings
 
 MAX_WORKERS, MAX_WORKERS_ON_CPU = 16, 2
 """Maximum number of loader workers that `auto` starts for training on a GPU and on a CPU."""
@@ -102,8 +102,7 @@ def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
     cpu = torch.device("cpu")
     if name == "cpu":
         return cpu, ""
-    with warnings.catch_warnings(record=True) as caught:  # torch reports an old driver only as a warning.
-        warnings.simplefilter("always")
+    with recorded_warnings() as caught:  # torch reports an old driver only as a warning.
         accelerator = torch.accelerator.current_accelerator() if torch.accelerator.is_available() else None
     torch_warning = next((str(found.message).partition("\n")[0] for found in caught), "")
     kind, count = (accelerator.type, torch.accelerator.device_count()) if accelerator else ("", 0)

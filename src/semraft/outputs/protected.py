@@ -7,7 +7,6 @@ folder is semraft's. The user's own files stay writable, also beside the records
 import ast
 import json
 import re
-import warnings
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -20,6 +19,7 @@ from semraft.runs.study_layout import INITIAL, JOBS, STUDY
 from semraft.shipped import HERE
 from semraft.storage.pack_layout import JOURNAL, MANIFEST, UNFINISHED, is_pack
 from semraft.storage.table_rows import find_header, keyword, read_lines
+from semraft.system.shared_state import recorded_warnings
 
 
 class Records(NamedTuple):
@@ -76,7 +76,7 @@ def _holds_pair_table(folder: Path) -> bool:
 def _is_program(path: Path) -> bool:
     """Return whether a file holds statements of Python. JSON and CSV can be valid expressions."""
     try:
-        with warnings.catch_warnings(action="ignore"):
+        with recorded_warnings():
             statements = ast.parse(path.read_bytes()).body
     except (OSError, SyntaxError, ValueError):
         return False

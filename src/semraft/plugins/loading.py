@@ -7,7 +7,6 @@ import os
 import pickle
 import re
 import sys
-import threading
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from importlib.machinery import ModuleSpec
@@ -22,6 +21,7 @@ from semraft.plugins.neighbors import Neighborhood
 from semraft.plugins.plugin_code import PluginCode
 from semraft.storage.paths import PathName, user_path
 from semraft.storage.user_code import CodeLocation, PluginError, PluginRecord, report_errors
+from semraft.system.shared_state import process_lock
 
 PluginSource = PathName | ModuleType
 """The path of a Python file, the name of a module, or an imported module."""
@@ -71,7 +71,7 @@ class Plugin:
         return _find_line(self.file, rf"^{kind}\b", rf"""["']{re.escape(str(name))}["']\s*[:\]]""")
 
 
-REGISTRY_LOCK = threading.RLock()
+REGISTRY_LOCK = process_lock()
 """The lock for every change of the registries, which all threads share."""
 
 _imported: dict[str, Plugin] = {}

@@ -2,9 +2,10 @@
 
 import ast
 import hashlib
-import warnings
 from contextlib import suppress
 from functools import lru_cache
+
+from semraft.system.shared_state import recorded_warnings
 
 
 @lru_cache(maxsize=256)
@@ -16,7 +17,7 @@ def code_digest(source: bytes) -> str:
 
 def parse_source(source: bytes) -> ast.Module:
     """Parse a file. Its warnings and errors are reported only if it is imported."""
-    with warnings.catch_warnings(action="ignore"), suppress(SyntaxError, ValueError):
+    with recorded_warnings(), suppress(SyntaxError, ValueError):
         return ast.parse(source)
     return ast.Module(body=[], type_ignores=[])
 

@@ -4,11 +4,12 @@ import errno
 import os
 import socket
 import sys
-import threading
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import IO, Any
 from weakref import WeakValueDictionary
+
+from semraft.system.shared_state import process_lock
 
 NO_LOCKS = (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP)
 """Error codes that indicate a lack of lock support (NFS without lockd, Lustre without -o flock)."""
@@ -17,7 +18,7 @@ POLL_S = 0.005
 
 _signed: WeakValueDictionary[tuple[int, int, int], IO[str]] = WeakValueDictionary()
 """The files of `take_signed`, by the id of the process and the device and inode of the file."""
-_SIGNING = threading.Lock()
+_SIGNING = process_lock()
 
 
 class LockHeld(Exception):

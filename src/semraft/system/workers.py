@@ -15,10 +15,11 @@ from multiprocessing.context import BaseContext, SpawnContext, SpawnProcess
 from typing import Any, Generic, TypeVar
 
 from semraft import notices
+from semraft.system.shared_state import process_lock
 from semraft.system.signals import ignore_stop_signals
 
 Result = TypeVar("Result")
-_STARTING = threading.Lock()
+_STARTING = process_lock()
 
 
 def are_forked() -> bool:

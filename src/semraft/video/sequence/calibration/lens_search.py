@@ -6,13 +6,13 @@ from itertools import pairwise
 from typing import NamedTuple
 
 import numpy as np
-from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.geometry.camera import Camera
 from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import reduced_size, resize_mask, scaling, shrink
 from semraft.sample import Mask
+from semraft.system.thread_limits import one_blas_thread
 from semraft.video.drive.camera_parameters.adjustment import MIN_FRAMES, LensFit, fit_lens
 from semraft.video.drive.camera_parameters.corner_tracks import track_through
 from semraft.video.drive.camera_parameters.lens import combine_fits, is_usable, with_measured_lens
@@ -152,7 +152,7 @@ def _fit_stretch(camera: Camera, stretch: _Stretch, fixed: Mask | None) -> LensF
         shrink(to_gray(frame), size) for frame in footage.read_frames(stretch.pairs.start, steps, stride)
     )
     # With one thread, the rounding does not depend on the number of jobs.
-    with threadpool_limits(1):
+    with one_blas_thread():
         seen = track_through(
             ((gray, number % key_every == 0) for number, gray in enumerate(grays)),
             None if fixed is None else resize_mask(fixed, size),
