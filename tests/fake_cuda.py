@@ -74,6 +74,8 @@ def record_launch(kernel: Any, _: Any, *arguments: Any) -> None:
 class LikeCuda(TorchDispatchMode):
     """Returns 0 for every read of a value, and applies the checks of CUDA's fused optimizer."""
 
+    allows_kernels = True
+
     def __torch_dispatch__(self, operation: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         name = operation._schema.name.removeprefix("aten::")
         if name == "_local_scalar_dense":

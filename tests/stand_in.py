@@ -242,6 +242,8 @@ def sent_there(values: Any) -> Any:
 class MadeThere(TorchDispatchMode):
     """Handles factory functions that create tensors with `device="standin"`."""
 
+    allows_kernels = True
+
     def __torch_dispatch__(self, operation: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         return perform(operation, args, kwargs or {})
 

@@ -10,6 +10,7 @@ import safetensors.torch
 import torch
 from benchmarks.tools.pretrain import half_precision
 from torch import Tensor, nn
+from torch.utils.flop_counter import FlopCounterMode
 
 from semraft.models.raft import ARCHITECTURES, RAFT
 from semraft.models.weights import convert, load_model, revert
@@ -150,3 +151,16 @@ def test_weights_in_half_precision_load_everywhere(tmp_path: Path) -> None:
             "semraft",
             "small",
         )
+
+
+@pytest.mark.extended
+def test_the_flop_counter_gives_torchvisions_counts() -> None:
+    def count(model: nn.Module) -> tuple[int, int]:
+        with FlopCounterMode(display=False) as counter:
+            result = model(*textures(128, 128, batch=1), 2)
+            forward = counter.get_total_flops()
+            sum(getattr(result, "flows", result)).sum().backward()
+        return forward, counter.get_total_flops()
+
+    theirs, ours = make_pair("small")
+    assert count(ours) == count(theirs)

@@ -170,6 +170,8 @@ def line(name: str, work: Work, seconds: float, setting: Setting) -> Row:
 class Operations(TorchDispatchMode):
     """Counts the operations that compute or copy, excluding views and allocations."""
 
+    allows_kernels = True
+
     def __init__(self) -> None:
         super().__init__()
         self.count = 0

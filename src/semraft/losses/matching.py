@@ -8,6 +8,7 @@ from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import Term, TermInputs
 from semraft.losses.reduction import at_least_float32, masked_mean
 from semraft.ops.bounds import in_frame
+from semraft.ops.kernels.backends import without_autocast
 from semraft.ops.warp import target
 from semraft.sample import required
 
@@ -51,7 +52,7 @@ def matching(
     x, y = target(flow)
     mask = mask & in_frame(x, y)
 
-    with torch.autocast(features1.device.type, enabled=False):
+    with without_autocast(features1.device):
         rows1 = (at_least_float32(features1) / channels**0.5).flatten(2).transpose(1, 2)
         columns2 = at_least_float32(features2).flatten(2)
         log_probability = torch.log_softmax(rows1 @ columns2, dim=-1)  # B hw hw

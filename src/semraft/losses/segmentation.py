@@ -11,6 +11,7 @@ from torch.nn import functional as F
 from semraft.losses.arguments import checked_loss
 from semraft.losses.auxiliary_term import DECODED, PLACE, Term, TermInputs
 from semraft.losses.reduction import Flows, Loss, PixelValues, at_least_float32, masked_mean, over_refinements
+from semraft.ops.kernels.backends import without_autocast
 from semraft.ops.kernels.first_order import first_order
 from semraft.ops.warp import warp
 from semraft.sample import IGNORE_LABEL, required
@@ -73,7 +74,7 @@ def _frame_loss(
     if not dice:
         return loss
     overlaps = zeros.scatter_add(1, targets, of_target.exp() * is_known)
-    with torch.autocast(logits.device.type, enabled=False):  # A count of pixels overflows in float16.
+    with without_autocast(logits.device):  # A count of pixels overflows in float16.
         predicted = (log_probabilities.exp() @ is_known[..., None])[..., 0]
     return loss + dice * masked_mean(1 - 2 * overlaps / (predicted + counts).clamp(min=1), counts > 0)
 

@@ -56,7 +56,7 @@ class Backbone(nn.Module):
             self.name: str = described["name"]
             self.network = _build(described["config"]) if network is None else network
             for name in ("mean", "std"):
-                values = torch.tensor(described[f"image_{name}"]).view(3, 1, 1)
+                values = torch.tensor(described[f"image_{name}"], dtype=torch.float32).view(3, 1, 1)
                 self.register_buffer(name, values, persistent=False)
         except (json.JSONDecodeError, KeyError, TypeError) as error:
             raise ValueError(f"the description of the decoder's backbone is corrupt: {error}") from error

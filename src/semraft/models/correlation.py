@@ -25,6 +25,7 @@ from semraft.models.fast.correlation import kernel_lookup, with_gradient_of_poin
 from semraft.models.fast.equations import has_fast_path, is_edited
 from semraft.models.kernel_choice import describe_error, kernels_work, prefers_plain, reject_kernels
 from semraft.models.memory import volumes_fit
+from semraft.ops.kernels.backends import without_autocast
 from semraft.ops.kernels.compiled import has_cpu_kernel, require_triton_cache
 from semraft.system import linux_needed
 
@@ -50,7 +51,7 @@ def all_pairs(
     (section 3.2) scales afterwards.
     """
     batch, channels, height, width = features1.shape
-    with torch.autocast(features1.device.type, enabled=False):
+    with without_autocast(features1.device):
         rows = (in_full_precision(features1) / channels**0.5).flatten(2).transpose(1, 2)  # B hw C
         columns = in_full_precision(features2).flatten(2)  # B C hw
         return torch.matmul(rows, columns).view(batch, height, width, height, width)

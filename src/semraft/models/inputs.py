@@ -5,10 +5,10 @@ import math
 from collections.abc import Callable, Collection
 from typing import Any
 
-import torch
 from torch import Tensor
 
 from semraft.models.encoder import STRIDE
+from semraft.ops.kernels.backends import has_autocast
 from semraft.ops.kernels.conv2d import computed_in
 from semraft.ops.kernels.switch import fixed_shape
 
@@ -54,6 +54,8 @@ def check_inputs(image1: Tensor, image2: Tensor, num_updates: int, flow_init: Te
             raise ValueError(f"{name}: expected a tensor (B, 3, H, W), got {found}")
     check_call(image1, image2, num_updates)
     batch, _, height, width = fixed_shape(image1)
+    if batch == 0:
+        raise ValueError("the batch is empty: pass at least one pair of images")
     if min(height, width) < MIN_SIZE_PX:
         raise ValueError(
             f"images are {height} x {width} px, but the minimum is {MIN_SIZE_PX} x {MIN_SIZE_PX}: resize them"
@@ -78,7 +80,7 @@ def reject_half_weights(weight: Tensor) -> None:
     """Raise a ValueError for weights in half precision, which cannot read the float32 correlation."""
     if weight.dtype.itemsize > 2:
         return
-    if not torch.is_autocast_enabled(weight.device.type) or computed_in(weight) != weight.dtype:
+    if not has_autocast(weight.device) or computed_in(weight) != weight.dtype:
         name = str(weight.dtype).removeprefix("torch.")
         raise ValueError(
             f'the network was cast to {name}: keep its weights in float32 and pass precision="{name}" to '

@@ -26,7 +26,14 @@ from semraft.models.inputs import (
     size_multiple_of,
 )
 from semraft.models.memory import choose_recompute, maybe_checkpoint
-from semraft.models.network import evaluation_mode, get_architecture, get_class_list, reference_tensor
+from semraft.models.network import (
+    evaluation_mode,
+    full_precision_of,
+    get_architecture,
+    get_class_list,
+    move_to_network,
+    reference_tensor,
+)
 from semraft.models.own_members import replaceable
 from semraft.models.refinement import (
     EncodedPair,
@@ -259,6 +266,8 @@ class IterativeNetwork(NetworkWithHeads):
     def _prepare_images(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B 3 P Q"]:
         """Scale images to -1..1, and repeat their edges up to the network's multiple."""
         reject_half_weights(reference_tensor(self))
+        if images.dtype == torch.float64 or not images.is_floating_point():
+            images = images.to(full_precision_of(self))  # The weights decide, and not the default type.
         scaled = 2 * (images / 255) - 1
         padding = self._padding(images)
         is_padded = is_tracing() or any(padding)  # A trace may be called with another size.
@@ -415,8 +424,7 @@ class IterativeNetwork(NetworkWithHeads):
                 raise ValueError(
                     f"network {self.arch!r} cannot read classes: omit {option('model.conditioning')}"
                 )
-            device = reference_tensor(self).device
-            self.label_conditioning = LabelConditioning(conditioning, sum(channels)).to(device)
+            self.label_conditioning = move_to_network(LabelConditioning(conditioning, sum(channels)), self)
         return self
 
     def freeze_encoder(self, encoder: Encoder) -> None:

@@ -39,7 +39,7 @@ def use_kernels(choice: KernelChoice) -> Iterator[None]:
     Args:
         choice: "auto" uses a device's kernels if they work. "plain" runs the layers' equations as they are
             written, with only PyTorch operations. A second derivative needs those operations, and
-            `torch.jit.trace` and `torch.func` always get them.
+            traces, `torch.func` and modes such as `FlopCounterMode` always get them.
 
     Examples:
         >>> with use_kernels("plain"):
@@ -54,7 +54,7 @@ def use_kernels(choice: KernelChoice) -> Iterator[None]:
 
 def prefers_plain(device: torch.device) -> bool:
     """Check whether the plain lookup was selected or is needed, or the kernels have failed on this device."""
-    return needs_plain() or device in _rejected
+    return needs_plain() or device.type == "meta" or device in _rejected
 
 
 def reject_kernels(device: torch.device, reason: str) -> None:

@@ -13,7 +13,8 @@ from torch.utils.checkpoint import checkpoint
 from semraft.config import Recompute
 from semraft.config.architectures import architecture_of
 from semraft.ops.kernels.conv2d import computed_in
-from semraft.ops.kernels.switch import choose_for_thread, current_choice, is_transformed
+from semraft.ops.kernels.plain_layers import has_global_hooks
+from semraft.ops.kernels.switch import choose_for_thread, current_choice, ignoring_observers, is_transformed
 
 RecomputeMode = Literal["nothing", "ends", "everything"]
 """The activations that are recomputed in the backward pass: `config.Recompute` without `auto`."""
@@ -84,14 +85,17 @@ def volumes_fit(batch: int, cells: int, trains: bool, device: torch.device) -> b
 def maybe_checkpoint(model: nn.Module, again: bool, function: Callable[..., Any], *arguments: Any) -> Any:
     """Call `function`, a part of `model`, with activation checkpointing if `again` is set.
 
-    `torch.func` and traces do not support checkpointing, so they keep the activations.
+    `torch.func` and traces do not support checkpointing, and a mode would see the operations twice, so they
+    keep the activations.
     """
     if not again or not torch.is_grad_enabled() or is_transformed():
         return function(*arguments)
     choice = current_choice()
+    is_hooked = has_global_hooks()
 
     def with_same_kernels(*inputs: Any) -> Any:
-        with choose_for_thread(choice):  # The backward pass may run after a block of `use_kernels`.
+        # The backward pass may run after a block of `use_kernels`, or inside a FLOP counter.
+        with choose_for_thread(choice), nullcontext() if is_hooked else ignoring_observers():
             return function(*inputs)
 
     return checkpoint(

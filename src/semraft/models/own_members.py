@@ -1,7 +1,9 @@
 """What happens when a program gives a network a member whose name semraft uses too."""
 
+from functools import partial
 from typing import Any, TypeVar, cast
 
+import torch
 from torch import nn
 
 Member = TypeVar("Member")
@@ -23,6 +25,9 @@ class _ReplaceableMember:
         # torch.compile cannot trace `property.__get__`.
         if network is not None and isinstance(self.member, property) and self.member.fget is not None:
             return self.member.fget(network)
+        # After a graph break, torch would rebuild a bound method through this descriptor, without end.
+        if network is not None and torch.compiler.is_dynamo_compiling():
+            return partial(self.member, network)
         return self.member.__get__(network, kind)
 
 

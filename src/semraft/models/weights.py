@@ -221,7 +221,7 @@ def _model_of(tensors: Any, arch: str | None) -> FlowNetwork:
                 f"{error}; for a plugin's network, also name the architecture ({names})"
             ) from error
         require_finite(state)
-        model = build_empty_model(found, extras_of(state))
+        model = build_empty_model(found, extras_of(state)).float()  # The default type may be any other.
         model.load_state_dict(state)
     if "semraft" in tensors:  # In third-party checkpoints, these keys may mean something else.
         model.validation_updates = tensors.get("validation_updates", model.validation_updates)

@@ -9,7 +9,7 @@ from semraft.config import DECODERS, HEADS, Head
 from semraft.models.backbone import Backbone
 from semraft.models.decoder import UNetDecoder
 from semraft.models.heads import OcclusionHead, SegmentationDecoder, given_by, heads_of, make_head
-from semraft.models.network import FlowNetwork, reference_tensor
+from semraft.models.network import FlowNetwork, move_to_network
 from semraft.models.occlusion_head import WarpOcclusionHead
 from semraft.sample import Prediction
 
@@ -58,13 +58,13 @@ class NetworkWithHeads(FlowNetwork):
         Raises:
             ValueError: A name is unknown, or the network does not offer what a head reads.
         """
-        device = reference_tensor(self).device
         for head in heads:
             if head not in HEADS:
                 raise ValueError(f"heads is {heads!r}: expected a list of names from {', '.join(HEADS)}")
             if head not in self.heads:
                 widths = (0, 0) if head == "warp-occlusion" else self._input_channels(head)
-                setattr(self, _attribute_of(head), make_head(head, *widths, seed, backbone).to(device))
+                added = move_to_network(make_head(head, *widths, seed, backbone), self)
+                setattr(self, _attribute_of(head), added)
                 others = (other for other in self._added_heads if _attribute_of(other) != _attribute_of(head))
                 self._added_heads = (*others, head)
         return self

@@ -67,7 +67,7 @@ class _CensusDifference(torch.autograd.Function):
             of_grey1 = torch.cat([_slopes(image, grey1[None], slope[None]) for image, slope in pairs]).sum(
                 dim=0
             )
-        if has_cpu_kernel(grey2):
+        if has_cpu_kernel(grey2) and has_cpu_kernel(gradient):
             return of_grey1, census_numba.slopes(grey1, grey2, gradient)
         parts = zip(*(torch.split(images, _at_once(grey1)) for images in (grey2, gradient)), strict=True)
         return of_grey1, torch.cat([_slopes(grey1, *part) for part in parts])

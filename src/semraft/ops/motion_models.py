@@ -18,6 +18,7 @@ from jaxtyping import Bool, Float, Int64
 from torch import Tensor
 
 from semraft.ops.classes import PLANAR, RIGID
+from semraft.ops.kernels.backends import without_autocast
 from semraft.ops.labels import INSTANCE_STEP, largest_segments
 from semraft.sample import IGNORE_LABEL
 
@@ -128,7 +129,7 @@ def model_residuals(
     products = torch.cat(
         [known, target[:, :1] * known[:, :2], target[:, 1:] * known[:, :2], moved], dim=1
     ).transpose(1, 2)
-    with torch.autocast(flows.device.type, enabled=False):  # Autocast would multiply in half precision.
+    with without_autocast(flows.device):  # Autocast would multiply in half precision.
         of_blocks = products @ products.mT
         sums = of_blocks.new_zeros(len(flows), len(pixels.size), 9, 9)
         means = sums.index_add(1, pixels.segment, of_blocks) / pixels.size.to(sums.dtype)[:, None, None]

@@ -12,6 +12,7 @@ from semraft.config import RunConfig
 from semraft.data.loader import training_batches
 from semraft.distributed import joined_processes
 from semraft.models.kernel_choice import use_kernels
+from semraft.ops.kernels.backends import has_autocast, without_autocast
 from semraft.system.workers import is_spawned_worker
 from semraft.training.device import training_device
 from semraft.training.monitor.gradient_stats import separates_terms
@@ -75,6 +76,8 @@ def train(
         held.enter_context(use_kernels(config.kernels))
         held.enter_context(runtime.deterministic_algorithms(config.deterministic))
         device = held.enter_context(training_device(config))
+        if has_autocast(device):  # The caller's autocast would reach the losses and the backward pass.
+            held.enter_context(without_autocast(device))
         runtime.keep_freed_memory()
         processes = held.enter_context(joined_processes(device, run))
         held.enter_context(record_refused_file(run))

@@ -319,6 +319,8 @@ def test_computing_again_keeps_less() -> None:
 class _Layouts(TorchDispatchMode):
     """Records concatenations, sums and convolutions of features whose result is not channels_last."""
 
+    allows_kernels = True
+
     OPERATIONS = ("convolution", "cat", "add", "mul", "sigmoid", "tanh", "lerp", "relu_")
 
     def __init__(self) -> None:

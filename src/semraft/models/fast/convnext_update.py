@@ -11,6 +11,7 @@ from torch.nn import functional as F
 
 from semraft.models.fast.equations import runs_as_written
 from semraft.models.fast.update import Kernels
+from semraft.ops.kernels.backends import without_autocast
 from semraft.ops.kernels.conv2d import (
     Convolution,
     Kernel,
@@ -57,7 +58,7 @@ class FastConvNeXtBlock(nn.Module):
         """Prepare the weights for all iterations of a pair, or return None if the layers must be called."""
         if runs_as_written(type(self)._equations) or not self._has_plain_layers():
             return None
-        with torch.autocast(like.device.type, enabled=False):
+        with without_autocast(like.device):
             scaled = self.to_hidden.weight.flatten(1) * self.scale
             weight, bias = scaled @ self.contract.weight, scaled @ self.contract.bias
         fused = None

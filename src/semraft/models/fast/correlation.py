@@ -10,6 +10,7 @@ import torch
 from torch import Tensor
 
 from semraft.notices import inform
+from semraft.ops.kernels.backends import without_autocast
 from semraft.ops.kernels.conv2d import in_fast_format
 from semraft.ops.kernels.first_order import kernel_backward
 
@@ -114,7 +115,7 @@ _read_once: Callable[..., Tensor] = _ReadOnce.apply
 
 
 def _stored_volume(kernels: ModuleType, features1: Tensor, averaged2: list[Tensor], radius: int) -> Read:
-    with torch.autocast(features1.device.type, enabled=False):
+    with without_autocast(features1.device):
         rows = features1.permute(0, 2, 3, 1).flatten(1, 2) / features1.shape[1] ** 0.5
         volumes = [
             torch.matmul(rows, features.flatten(2)).view(-1, *features.shape[2:]) for features in averaged2

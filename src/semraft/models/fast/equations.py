@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 import torch
 
 from semraft.notices import inform
-from semraft.ops.kernels.switch import current_choice
+from semraft.ops.kernels.switch import needs_plain
 
 Equations = TypeVar("Equations", bound=Callable[..., Any])
 
@@ -23,7 +23,7 @@ DIGESTS = {
     "BottleneckBlock._equations": "878c29455efa",
     "Encoder._equations": "c5057e9ef9b6",
     "ConvNeXtBlock._equations": "f4b0b34620f4",
-    "all_pairs": "61bf171a01cc",
+    "all_pairs": "545b45690313",
     "pyramid": "d546efd8ce1d",
     "pool_pyramid": "283465c67bb2",
     "lookup": "ca4e46736567",
@@ -61,8 +61,8 @@ def is_edited(equations: Callable[..., Any]) -> bool:
 
 
 def runs_as_written(equations: Callable[..., Any]) -> bool:
-    """Return whether a function must be called, because it was edited or plain kernels are selected."""
-    return current_choice() == "plain" or is_edited(equations)
+    """Return whether a function must be called, because it was edited or only plain operations may run."""
+    return needs_plain() or is_edited(equations)
 
 
 @cache

@@ -30,7 +30,7 @@ from semraft.ops.kernels.cpu.convolution.epilogue import BLEND, GATES
 from semraft.ops.kernels.cpu.convolution.function import convolve_and_finish
 from semraft.ops.kernels.cpu.unrolled import LANES
 from semraft.ops.kernels.plain_layers import is_plain
-from semraft.ops.kernels.switch import fixed_shape
+from semraft.ops.kernels.switch import fixed_shape, has_observing_mode
 
 Kernels = Mapping[nn.Module, Kernel]
 """Maps each plain convolution to its prepared weights (see `prepare_all`)."""
@@ -118,6 +118,8 @@ class FastConvGRU(nn.Module):
     def prepare(self, context: Float[Tensor, "B C h w"]) -> GateConstants | Tensor:
         """Compute the constants of a pair. If the layers must be called, that is the context itself."""
         if is_edited(type(self)._equations):
+            return context
+        if has_observing_mode() and type(self).__base__ is FastConvGRU:  # It would count the unused share.
             return context
         convolutions = (self.update_gate, self.reset_gate, self.candidate)
         if not all(map(is_plain_convolution, convolutions)):

@@ -23,9 +23,10 @@ from numba.core import event
 from torch import Tensor
 
 from semraft.notices import inform, warn
+from semraft.ops.kernels.cache_files import KeyedCacheFile
 from semraft.ops.kernels.cache_stamps import digest_imports
 from semraft.ops.kernels.side_tasks import map_side_by_side, split_rows
-from semraft.ops.kernels.switch import needs_plain
+from semraft.ops.kernels.switch import has_own_memory, needs_plain
 from semraft.storage.paths import user_path
 from semraft.system.files import own_temporary_folder
 
@@ -44,7 +45,9 @@ def _decorator(**options: Any) -> Callable[[Callable[..., Any]], Any]:
         dispatcher: Any = njit(**options)(inspect.unwrap(func))
         # Numba has no public way to name further sources. With NUMBA_DISABLE_JIT, there is no cache.
         if index := getattr(getattr(dispatcher, "_cache", None), "_cache_file", None):
-            index._source_stamp = index._source_stamp, digest_imports(func.__module__)
+            stamp = index._source_stamp, digest_imports(func.__module__)
+            name = index._index_name.removesuffix(".nbi")
+            dispatcher._cache._cache_file = KeyedCacheFile(index._cache_path, name, stamp)  # type: ignore[no-untyped-call]
         return dispatcher
 
     return decorate
@@ -112,9 +115,11 @@ def has_cpu_kernel(x: Tensor, dtypes: tuple[torch.dtype, ...] = (torch.float32, 
     Float64 tensors always use PyTorch operations, which the tests use as the reference for the kernels.
     torch.export and torch.compile use them too, because their graphs cannot contain Numba kernels.
     """
-    if x.device.type != "cpu" or x.dtype not in dtypes:
+    if not x.is_cpu or x.dtype not in dtypes:
         return False
-    return not (torch.compiler.is_compiling() or needs_plain() or _IS_JIT_DISABLED)
+    if torch.compiler.is_compiling() or needs_plain() or _IS_JIT_DISABLED:
+        return False
+    return has_own_memory(x) and x.numel() > 0
 
 
 class _CompilationNotice(event.Listener):

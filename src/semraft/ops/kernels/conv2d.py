@@ -1,11 +1,10 @@
-"""Convolutions that use the fastest algorithm for the device, and control of their precision.
+"""Convolutions that use the fastest algorithm for the device.
 
 The results are equivalent to `conv2d`. `prepare` converts the weights for the algorithm once, and all flow
 update iterations reuse them.
 """
 
-import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Any, NamedTuple, TypeGuard
 
 import torch
@@ -13,6 +12,10 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn import functional as F
 
+from semraft.ops.kernels.backends import autocast as autocast
+from semraft.ops.kernels.backends import exact_float32 as exact_float32
+from semraft.ops.kernels.backends import has_autocast
+from semraft.ops.kernels.backends import one_size as one_size
 from semraft.ops.kernels.compiled import has_cpu_kernel
 from semraft.ops.kernels.cpu.convolution import function as fused
 from semraft.ops.kernels.plain_layers import is_plain
@@ -98,61 +101,9 @@ def _kernel_size(weight: Tensor) -> tuple[int, int]:
     return height, width
 
 
-def autocast(device: torch.device, precision: str) -> contextlib.AbstractContextManager[Any]:
-    """Return the context manager for a forward pass in this precision. For float32 it disables TF32."""
-    if precision == "float32":
-        return exact_float32(device)
-    return torch.autocast(device.type, dtype=getattr(torch, precision))
-
-
-@contextlib.contextmanager
-def exact_float32(device: torch.device) -> Iterator[None]:
-    """Keep a CUDA device from rounding float32 to the 10 bits of TF32, as cuDNN does by default."""
-    with contextlib.ExitStack() as stack:
-        if device.type == "cuda":
-            # torch has two sets of switches, and reading an older one raises an error if the sets disagree.
-            # The older ones come first, so that they stay readable for a custom network.
-            with contextlib.suppress(RuntimeError):
-                stack.enter_context(_switch(torch.backends.cudnn, "allow_tf32", False))
-            with contextlib.suppress(RuntimeError):
-                if (before := torch.get_float32_matmul_precision()) != "highest":
-                    on_cpu = getattr(torch.backends.mkldnn, "matmul", None)
-                    if hasattr(on_cpu, "fp32_precision"):  # Restoring the older switch overwrites this one.
-                        stack.enter_context(_switch(on_cpu, "fp32_precision", "ieee"))
-                    torch.set_float32_matmul_precision("highest")
-                    stack.callback(torch.set_float32_matmul_precision, before)
-            for backend in (getattr(torch.backends.cudnn, "conv", None), torch.backends.cuda.matmul):
-                if getattr(backend, "fp32_precision", "") == "tf32":  # Since torch 2.9.
-                    stack.enter_context(_switch(backend, "fp32_precision", "ieee"))
-        yield
-
-
-@contextlib.contextmanager
-def one_size() -> Iterator[None]:
-    """Enable cuDNN's benchmark mode, which suits training because all crops have the same size.
-
-    cuDNN then times its algorithms once per input size and uses the fastest. The mode stays off when
-    deterministic algorithms are requested, because another process could select another algorithm.
-    """
-    with _switch(torch.backends.cudnn, "benchmark", not torch.are_deterministic_algorithms_enabled()):
-        yield
-
-
-@contextlib.contextmanager
-def _switch(backend: object, name: str, value: object) -> Iterator[None]:
-    """Set an attribute of one of `torch.backends` for the duration of the context."""
-    before = getattr(backend, name)
-    setattr(backend, name, value)
-    try:
-        yield
-    finally:
-        setattr(backend, name, before)
-
-
 def computed_in(x: Tensor) -> torch.dtype:
     """Return the dtype in which `x` is convolved: the autocast dtype if enabled, otherwise `x.dtype`."""
-    device = x.device.type
-    return torch.get_autocast_dtype(device) if torch.is_autocast_enabled(device) else x.dtype
+    return torch.get_autocast_dtype(x.device.type) if has_autocast(x.device) else x.dtype
 
 
 def fast_format(x: Tensor) -> torch.memory_format:

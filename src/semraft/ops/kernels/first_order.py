@@ -15,6 +15,8 @@ from torch.utils.checkpoint import CheckpointError
 
 Backward = Callable[..., tuple[Tensor | None, ...]]
 
+_USE_PLAIN = 'run the forward pass inside `with semraft.models.kernel_choice.use_kernels("plain")`'
+
 
 class _Barrier(torch.autograd.Function):
     """Links a gradient to the tensors that it depends on, and raises an error if that link is followed."""
@@ -52,7 +54,14 @@ def first_order(message: str) -> Callable[[Backward], Backward]:
     return decorate
 
 
-kernel_backward = first_order(
-    "semraft's kernels have no second derivative: run the forward pass inside "
-    '`with semraft.models.kernel_choice.use_kernels("plain")`'
-)
+def kernel_backward(backward: Backward) -> Backward:
+    """Decorate a `backward` that runs a kernel, so that it names the switch for what a kernel cannot do."""
+
+    @first_order(f"semraft's kernels have no second derivative: {_USE_PLAIN}")
+    @wraps(backward)
+    def guarded(ctx: Any, *gradients: Tensor) -> tuple[Tensor | None, ...]:
+        if not all(map(torch._C._has_storage, gradients)):
+            raise RuntimeError(f"semraft's kernels cannot read batched gradients: {_USE_PLAIN}")
+        return backward(ctx, *gradients)
+
+    return guarded

@@ -9,6 +9,8 @@ from typing import TypeGuard, TypeVar
 from torch import nn
 from torch.nn.modules import module as torch_module
 
+from semraft.ops.kernels.switch import ignores_observers
+
 Layer = TypeVar("Layer", bound=nn.Module)
 
 
@@ -30,7 +32,14 @@ def has_hooks(layer: nn.Module) -> bool:
         or layer._forward_hooks
         or layer._backward_pre_hooks
         or layer._backward_hooks
-        or torch_module._global_forward_pre_hooks
+        or (has_global_hooks() and not ignores_observers())
+    )
+
+
+def has_global_hooks() -> bool:
+    """Return whether a hook is registered for all modules, as `FlopCounterMode` does."""
+    return bool(
+        torch_module._global_forward_pre_hooks
         or torch_module._global_forward_hooks
         or torch_module._global_backward_pre_hooks
         or torch_module._global_backward_hooks

@@ -8,12 +8,14 @@ from contextlib import contextmanager
 import torch
 from torch import Tensor
 from torch.autograd import forward_ad
+from torch.utils._device import DeviceContext
 
 from semraft.config import KernelChoice
 
 
 class _ThreadState(threading.local):
     choice: KernelChoice | None = None
+    ignores_observers = False
 
 
 _thread = _ThreadState()
@@ -49,6 +51,22 @@ def choose_for_process(choice: KernelChoice) -> Iterator[None]:
         del _open_blocks[block]
 
 
+@contextmanager
+def ignoring_observers() -> Iterator[None]:
+    """Keep this thread's fast paths under modes and global hooks, to repeat a pass that ran without them."""
+    previous = _thread.ignores_observers
+    _thread.ignores_observers = True
+    try:
+        yield
+    finally:
+        _thread.ignores_observers = previous
+
+
+def ignores_observers() -> bool:
+    """Return whether this thread is inside `ignoring_observers`."""
+    return _thread.ignores_observers
+
+
 def is_tracing() -> bool:
     """Return whether `torch.jit.trace` is recording, under which the sizes of a tensor are tensors too."""
     return bool(torch.jit.is_tracing())  # type: ignore[attr-defined, no-untyped-call]
@@ -59,14 +77,43 @@ def fixed_shape(x: Tensor) -> tuple[int, ...]:
     return tuple(map(operator.index, x.shape)) if is_tracing() else tuple(x.shape)
 
 
-def is_transformed() -> bool:
-    """Return whether a trace, `torch.func` or forward-mode differentiation is following the operations.
+def has_observing_mode() -> bool:
+    """Return whether a dispatch mode or a function mode gets this thread's operations.
 
-    None of them can see into a kernel. torch has no public function that detects the last two.
+    A default device does not count. A dispatch mode that simulates a device or measures the fast paths keeps
+    those paths with a true attribute `allows_kernels`.
     """
     if torch.compiler.is_compiling():
         return False
-    return is_tracing() or torch._C._are_functorch_transforms_active() or forward_ad._current_level >= 0
+    dispatch_depth = torch._C._len_torch_dispatch_stack()
+    function_depth = torch._C._len_torch_function_stack()
+    if not (dispatch_depth or function_depth) or ignores_observers():
+        return False
+    if dispatch_depth:
+        modes = map(torch._C._get_dispatch_stack_at, range(dispatch_depth))
+        return not any(getattr(mode, "allows_kernels", False) for mode in modes)
+    modes = map(torch._C._get_function_stack_at, range(function_depth))
+    return not all(isinstance(mode, DeviceContext) for mode in modes)
+
+
+def is_transformed() -> bool:
+    """Return whether a mode, a trace, `torch.func` or forward-mode differentiation follows the operations.
+
+    None of them can see into a kernel. torch has a public function only for detecting a trace.
+    """
+    if torch.compiler.is_compiling():
+        return False
+    return (
+        torch._C._is_tracing()
+        or torch._C._are_functorch_transforms_active()
+        or forward_ad._current_level >= 0
+        or has_observing_mode()
+    )
+
+
+def has_own_memory(x: Tensor) -> bool:
+    """Return whether a tensor's values are at its address, unlike those of a fake, wrapped or batched one."""
+    return type(x).__torch_dispatch__ is Tensor.__torch_dispatch__ and torch._C._has_storage(x)
 
 
 def needs_plain() -> bool:

@@ -30,9 +30,13 @@ class Map(NamedTuple):
 
 
 class _Room(threading.local):
-    """One buffer serves all layers, so that it stays in the caches and on huge pages."""
+    """One buffer serves all layers, so that it stays in the caches and on huge pages.
 
-    values: Tensor
+    It must not be a tensor. Freeing a tensor takes the GIL again, which crashes Python before 3.12.4 when a
+    native thread returns from its callback.
+    """
+
+    values: np.ndarray
     address = 0
     floats = 0
 
@@ -44,15 +48,24 @@ def address_of(x: Tensor) -> int:
     """Return the address of a tensor's first value.
 
     Raises:
-        RuntimeError: The tensor does not hold float32 in the CPU's memory.
+        RuntimeError: The tensor does not hold aligned float32 in the CPU's memory.
     """
     if x.dtype != torch.float32 or not x.is_cpu or not (address := x.data_ptr()):
         raise RuntimeError(f"expected float32 in the CPU's memory, got {x.dtype} on {x.device}")
+    if address % 4:
+        raise RuntimeError("expected a tensor that is aligned to four bytes: pass its clone")
     return address // 4
+
+
+def as_dense(x: Tensor) -> Tensor:
+    """Make a tensor contiguous and aligned. A tensor that is mapped from a file can begin at any byte."""
+    return x.clone(memory_format=torch.contiguous_format) if x.data_ptr() % 4 else x.contiguous()
 
 
 def as_pixels(x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C H W"]:
     """Convert a tensor to channels_last, unless it is a slice of the channels of such a tensor."""
+    if x.data_ptr() % 4:
+        return x.clone(memory_format=torch.channels_last)
     if x.is_contiguous(memory_format=torch.channels_last):
         return x
     _, channels, height, width = x.shape
@@ -88,8 +101,8 @@ def reserve_room(floats: int) -> int:
     """Return the address of memory to work in, which is valid until this thread reserves room again."""
     if _room.floats < floats:
         _room.floats = 0  # An interrupt must not leave the size without its memory.
-        _room.values = empty(max(floats, HUGE_FLOATS))
-        _room.address = address_of(_room.values)
+        _room.values = _aligned_array((max(floats, HUGE_FLOATS),))
+        _room.address = _room.values.ctypes.data // 4
         _room.floats = len(_room.values)
     return _room.address
 

@@ -14,7 +14,8 @@ from semraft.ops.kernels.cpu import winograd
 from semraft.ops.kernels.cpu.convolution import passes
 from semraft.ops.kernels.cpu.convolution.epilogue import LINEAR, RELU
 from semraft.ops.kernels.cpu.convolution.weights import to_spectrum
-from semraft.ops.kernels.cpu.maps import as_pixels
+from semraft.ops.kernels.cpu.maps import as_dense, as_pixels
+from semraft.ops.kernels.switch import has_own_memory, is_transformed
 
 MIN_CHANNELS = 8
 MIN_TILES = 12
@@ -77,7 +78,7 @@ def convolve_and_finish(
     elif bias.shape != (shape[0],):
         raise RuntimeError(f"weights of size {list(shape)} do not fit a bias of size {list(bias.shape)}")
     layer = passes.Layer(tuple([part.shape for part in parts]), shape, spectrum.shape, stride)
-    return passes.convolve(layer, parts, spectrum, bias.contiguous(), kind, operands)
+    return passes.convolve(layer, parts, spectrum, as_dense(bias), kind, operands)
 
 
 def _readable(parts: Sequence[Tensor], spectrum: Tensor) -> list[Tensor]:
@@ -111,7 +112,8 @@ class _Convolution(torch.autograd.Function):
         needs_weight, needs_bias, *needs_parts = ctx.needs_input_grad[3:]
         if rectified is not None:
             gradient = torch.ops.aten.threshold_backward.default(gradient, rectified, 0)
-        gradient = as_pixels(gradient)
+        if not _needs_torch(gradient):
+            gradient = as_pixels(gradient)
         of_parts: Sequence[Tensor | None] = [None] * len(parts)
         if any(needs_parts):
             of_all = _input_gradient(gradient, parts, weight, mirrored, ctx.stride)
@@ -127,11 +129,16 @@ class _Convolution(torch.autograd.Function):
 _apply: Callable[..., Tensor] = _Convolution.apply
 
 
+def _needs_torch(gradient: Tensor) -> bool:
+    """Return whether a backward pass is differentiated, observed or batched, unlike its forward pass."""
+    return torch.is_grad_enabled() or is_transformed() or not has_own_memory(gradient)
+
+
 def _input_gradient(
     gradient: Tensor, parts: Sequence[Tensor], weight: Tensor, mirrored: Tensor | None, stride: int
 ) -> Tensor:
     outputs, channels, height, width = weight.shape
-    if stride > 1 or torch.is_grad_enabled():  # Only torch's operation has a second derivative.
+    if stride > 1 or _needs_torch(gradient):
         remainders = [(size - 1) % stride for size in parts[0].shape[2:]]
         with torch.autocast("cpu", enabled=False):
             return F.conv_transpose2d(gradient, weight, None, stride, (height // 2, width // 2), remainders)
@@ -143,7 +150,7 @@ def _input_gradient(
 def _weight_gradient(
     gradient: Tensor, parts: Sequence[Tensor], shape: torch.Size, spectrum_shape: torch.Size, stride: int
 ) -> Tensor:
-    if torch.is_grad_enabled():
+    if _needs_torch(gradient):
         differentiate: Callable[..., Tensor] = conv2d_weight
         return differentiate(
             torch.cat(list(parts), dim=1), shape, gradient, stride, (shape[2] // 2, shape[3] // 2)

@@ -12,7 +12,7 @@ from torch import Tensor
 from semraft.ops.kernels.compiled import exact_kernel
 from semraft.ops.kernels.cpu import winograd
 from semraft.ops.kernels.cpu.convolution.tiles import transform_tile
-from semraft.ops.kernels.cpu.maps import address_of, empty
+from semraft.ops.kernels.cpu.maps import address_of, as_dense, empty
 from semraft.ops.kernels.cpu.unrolled import (
     LANES,
     at_least,
@@ -64,7 +64,7 @@ def to_spectrum(
 
     With `mirror`, they are flipped and transposed, which maps the output's gradient to the input's.
     """
-    weight = weight.contiguous()
+    weight = as_dense(weight)
     outputs, channels, height, width = weight.shape
     taps = height * width
     first = address_of(weight)

@@ -1,0 +1,37 @@
+"""The precision of a pass does not depend on the caller or on other threads."""
+
+from contextlib import ExitStack
+
+import pytest
+import torch
+
+from semraft.ops.kernels.conv2d import autocast, exact_float32
+
+CPU = torch.device("cpu")
+
+
+def test_tf32_stays_off_until_the_last_of_two_overlapping_passes_ends():
+    with ExitStack() as first:
+        first.enter_context(exact_float32(torch.device("cuda")))
+        with exact_float32(torch.device("cuda")):
+            first.close()
+            assert not torch.backends.cudnn.allow_tf32
+    assert torch.backends.cudnn.allow_tf32
+
+
+@pytest.mark.skipif(not hasattr(torch.backends.mkldnn, "matmul"), reason="needs torch 2.9")
+def test_a_cpu_does_not_multiply_float32_in_bfloat16(request):
+    request.addfinalizer(lambda: setattr(torch.backends.mkldnn.matmul, "fp32_precision", "none"))
+    torch.backends.mkldnn.matmul.fp32_precision = "bf16"
+    with autocast(CPU, "float32"):
+        assert torch.backends.mkldnn.matmul.fp32_precision == "ieee"
+    assert torch.backends.mkldnn.matmul.fp32_precision == "bf16"
+
+
+def test_a_pass_does_not_read_the_weights_that_its_caller_has_cast():
+    layer = torch.nn.Linear(2, 2, bias=False)
+    with torch.autocast("cpu", torch.bfloat16):
+        layer(torch.ones(1, 2))
+        layer.weight.data.zero_()
+        with autocast(CPU, "bfloat16"):
+            assert not layer(torch.ones(1, 2)).any()
