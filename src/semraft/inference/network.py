@@ -1,8 +1,7 @@
 """Run a network on image pairs: padding, the initial flow, and the conversion to NumPy arrays."""
 
-import threading
-from collections.abc import Collection, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import replace
 from typing import Any, Literal, NamedTuple
 
@@ -22,10 +21,11 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.notices import warn
 from semraft.ops.bounds import in_frame
-from semraft.ops.kernels.conv2d import autocast
+from semraft.ops.kernels.backends import autocast, has_autocast
 from semraft.ops.occlusion import occlusion_mask
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
 from semraft.sample.samples import map_fields
+from semraft.system.shared_state import process_lock
 
 EARLY_UPDATES = 6
 """The number of iterations per coarse scale, and the iteration whose flow initializes DIS in the fusion.
@@ -35,7 +35,7 @@ further iterations from raising the error on real pairs.
 """
 HeadOutput = Literal["labels", "occlusion"]
 HEAD_OUTPUTS: tuple[HeadOutput, ...] = ("labels", "occlusion")
-_NETWORK_TURN = threading.RLock()
+_NETWORK_TURN = process_lock()
 _MAPS = ("backward_flow", "occlusion", "segmentation1", "segmentation2", "uncertainty")
 """The optional fields of a `Prediction` that have a value for each pixel."""
 
@@ -69,6 +69,18 @@ def _is_built_in(network: FlowNetwork) -> bool:
 def network_turn(network: FlowNetwork) -> AbstractContextManager[object]:
     """Return the context in which a thread may run a network."""
     return nullcontext() if is_reentrant(network) else _NETWORK_TURN
+
+
+@contextmanager
+def predicting(network: FlowNetwork, precision: str) -> Iterator[None]:
+    """Let this thread run a network in evaluation mode and in this precision."""
+    device = reference_tensor(network).device
+    if precision == "float32" and has_autocast(device):
+        dtype = torch.get_autocast_dtype(device.type)
+        if any(weight.dtype == dtype for weight in network.parameters()):  # Such weights need that autocast.
+            precision = str(dtype).removeprefix("torch.")
+    with network_turn(network), evaluation_mode(network), autocast(device, precision):
+        yield
 
 
 def padding_of(
@@ -184,7 +196,7 @@ def run_batch(
         and accepts_keywords(inner.forward, ("with_decoder", "with_heads"))
     ):
         shortcuts = {"with_decoder": False} if outputs else {"with_heads": False}
-    with evaluation_mode(model), autocast(parameter.device, precision):
+    with predicting(model, precision):
         if len(pairs) == 1 and (
             features := shared_features(model, pairs[0][:2], images, (precision, padding))
         ):

@@ -7,15 +7,14 @@ from jaxtyping import Float32
 from torch.nn import functional as F
 
 from semraft.geometry.sizes import interpolate, reduced_size, shrink
-from semraft.inference.network import network_turn, padding_of
+from semraft.inference.network import padding_of, predicting
 from semraft.inference.scene.bars import find_picture
 from semraft.inference.settings import Settings, working_size
 from semraft.models.custom import unwrap_module
 from semraft.models.inputs import size_multiple_of
 from semraft.models.iterative import IterativeNetwork
-from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
+from semraft.models.network import FlowNetwork, reference_tensor
 from semraft.notices import option
-from semraft.ops.kernels.conv2d import autocast
 from semraft.sample import IGNORE_LABEL, Image, Labels
 
 ClassScores = Float32[np.ndarray, "_ _ _"]
@@ -71,7 +70,7 @@ def class_probabilities(network: FlowNetwork, image: Image, settings: Settings) 
     picture = torch.from_numpy(np.array(small[rows, columns], order="C"))
     height, width = picture.shape[:2]
     left, _, top, _ = padding = padding_of(height, width, multiple=size_multiple_of(model))
-    with network_turn(network), evaluation_mode(model), autocast(parameter.device, settings.precision):
+    with predicting(network, settings.precision):
         images = picture.permute(2, 0, 1)[None].to(parameter.device).to(parameter.dtype)
         logits = model.segment(F.pad(images, padding, mode="replicate"))
         found = logits[0, :, top : top + height, left : left + width].float().softmax(dim=0).cpu()

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, Literal, NamedTuple
 
 import numpy as np
@@ -89,7 +89,7 @@ class Stream:
     """Predicts the flow between consecutive frames from past frames only, in constant memory.
 
     The stream learns from its frames what is fixed to the camera and how the road moves, so its results
-    improve during the first second of a drive.
+    improve during the first second of a drive. It can be pickled only before its first frame.
 
     Args:
         model: A network, as for `predict`.
@@ -190,13 +190,22 @@ class Stream:
             warn_of_unused(options.object_options, objects, is_tracked=not independent)
         elif replace(options.object_options, label_table=None) != ObjectOptions():
             warn('object_options has no effect unless objects is "detect" or "decoder"')
-        self._steps = Steps(network, options, settings, source, outputs=options.head_outputs)
+        self._open_steps = partial(Steps, network, options, settings, source, outputs=options.head_outputs)
+        self._steps = self._open_steps()
         self._class_names = network.class_names
         self._frames = 0
         self._clock = Clock(frames_per_s)
         self._latest: _Frame | None = None
         self._was_rejected = False
         self._had_road = False
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Leave out the steps of a new stream, which hold locks and have not learned anything."""
+        return vars(self) if self._frames else vars(self) | {"_steps": None}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state)
+        self._steps = state["_steps"] or self._open_steps()
 
     @property
     def class_names(self) -> tuple[str, ...]:

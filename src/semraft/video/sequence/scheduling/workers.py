@@ -7,17 +7,19 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
+from threading import Thread
 from typing import TypeVar
 
-import cv2
 import torch
-from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 
 from semraft.inference.network import is_reentrant
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.notices import option, warn
+from semraft.ops.kernels.switch import has_observing_mode
 from semraft.runtime import own_cores
 from semraft.system.limits import usable_memory
+from semraft.system.shared_state import process_lock
+from semraft.system.thread_limits import one_blas_thread, one_opencv_thread
 
 Given = TypeVar("Given")
 Result = TypeVar("Result")
@@ -38,6 +40,7 @@ MIN_PAIRS_PER_JOB = 30
 """Fewer pairs take less time than the start of a process."""
 WAITING_TASKS = 2
 """The number of tasks that are ready for the next free worker."""
+_DEFAULT_THREADS_LOCK = process_lock()
 
 
 def choose_jobs(pairs: Sequence[int], pixels: int, gpus: int, detects: bool) -> int:
@@ -96,26 +99,23 @@ def map_in_order(
     custom network on the CPU keeps torch's threads, because it runs for one worker at a time.
 
     With 0 workers, the tasks run one by one in the calling thread, and the libraries keep their threads.
+    The same holds under a mode such as a FLOP counter, which sees only its own thread.
     """
-    if not workers:
+    if not workers or has_observing_mode():
         yield from map(function, tasks)
         return
     device = reference_tensor(network).device
-    torch_threads = torch.get_num_threads()
 
     def start_thread() -> None:
         if device.type != "cpu":
             torch.accelerator.set_device_index(device.index or 0)
         if device.type != "cpu" or is_reentrant(network):
-            torch.get_num_threads()  # The first call in a thread would undo the next line.
-            torch.set_num_threads(1)
+            _use_one_torch_thread()
 
     with ExitStack() as stack:
-        stack.callback(torch.set_num_threads, torch_threads)
-        stack.callback(cv2.setNumThreads, cv2.getNumThreads())
-        cv2.setNumThreads(1)
-        stack.enter_context(threadpool_limits(1, "blas"))
-        stack.enter_context(evaluation_mode(network))  # The workers must not switch the mode for each other.
+        stack.enter_context(one_opencv_thread())
+        stack.enter_context(one_blas_thread())
+        stack.enter_context(evaluation_mode(network))  # This saves a switch for each pair.
         pool = ThreadPoolExecutor(workers, "semraft-pair", start_thread)
         stack.callback(pool.shutdown, cancel_futures=True)
         running: deque[Future[Result]] = deque()
@@ -125,3 +125,18 @@ def map_in_order(
                 yield running.popleft().result()
         while running:
             yield running.popleft().result()
+
+
+def _use_one_torch_thread() -> None:
+    """Limit torch in a new thread, and in no other.
+
+    `set_num_threads` also sets the default, which each thread adopts for good in its first call of torch. A
+    short-lived thread therefore restores that default at once.
+    """
+    with _DEFAULT_THREADS_LOCK:
+        default = torch.get_num_threads()
+        if default > 1:
+            torch.set_num_threads(1)
+            restorer = Thread(target=torch.set_num_threads, args=(default,))
+            restorer.start()
+            restorer.join()
