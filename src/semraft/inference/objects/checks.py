@@ -16,7 +16,7 @@ from semraft.data.labels.label_tables import (
     recognize_table,
 )
 from semraft.data.labels.taxonomy import LABEL_TABLES
-from semraft.inference.objects.detections import Detection, boxes_in_frame, paint
+from semraft.inference.objects.detections import Detection, boxes_in_frame, paint, remove_repeats
 from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.own_vehicle import MAX_COVERED_FRAC
 from semraft.notices import option, warn
@@ -81,8 +81,11 @@ def resize_checked(found: Instances, size: Size, source: str) -> Instances:
     return resized
 
 
-def paint_checked(detections: Sequence[Detection], size: Size, source: str) -> Instances:
-    """Draw detections, and warn if most of them vanish or if boxes have almost no size."""
+def paint_checked(detections: list[Detection], size: Size, source: str) -> Instances:
+    """Draw detections, and warn if most of them vanish, or if some have almost no size or share an id."""
+    detections, shared = remove_repeats(detections)
+    if shared:
+        warn(f"{source}: several objects have the track id {shared[0]}, so it is not used for them")
     found = paint(detections, size)
     drawn = [one for one in detections if not (callable(one.outline) or one.is_tight)]
     is_box = np.array([one.outline is None for one in drawn], bool)

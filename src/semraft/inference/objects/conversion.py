@@ -23,7 +23,6 @@ from semraft.inference.objects.detections import (
     is_wanted,
     make_box,
     mask_detection,
-    remove_repeats,
     require_ordered,
 )
 from semraft.inference.objects.instances import Instances, Size
@@ -268,10 +267,7 @@ def _from_fields(
                 raise ValueError(f"has {len(found)} objects, but {len(values)} values of their {field}")
             changes: list[Any] = [{field: convert(value)} for value in _array(values).tolist()]
             found = [one._replace(**change) for one, change in zip(found, changes, strict=True)]
-    found, shared = remove_repeats(_select(found, min_score))
-    if shared:
-        warn(f"objects: several objects have the track id {shared[0]}, so it is not used for them")
-    return paint_checked(found, size, "objects")
+    return paint_checked(_select(found, min_score), size, "objects")
 
 
 def _select(found: list[Detection], min_score: float) -> list[Detection]:

@@ -1,7 +1,7 @@
 """The meaning of a table's columns. An explicit title decides first, and then the values."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 import numpy as np
 
@@ -35,6 +35,7 @@ _TITLES = {
 }
 """The titles that each column may have. Those before a `>` are more explicit than those after it."""
 KNOWN_TITLES = frozenset(" ".join(_TITLES.values()).split())
+_OWN_TITLES = {"name", "frame", "time_s", "source", "class"}
 _CONTEXT = "image", "video", "image_width", "image_height", "number"
 _STARTS = ("left", "top"), ("center_x", "center_y"), ("x", "y")
 _SIZES = ("right", "bottom"), ("width", "height")
@@ -42,8 +43,6 @@ COORDINATES = [name for pair in (*_STARTS, *_SIZES) for name in pair]
 DETAILS = "name", "number", "score", "track"
 Cells = dict[str, list[str]]
 """The cells of some rows, by the titles of their columns."""
-Rejected = frozenset[tuple[str, str]]
-"""Pairs of a meaning and of a title that does not have it."""
 
 
 def _find_titles(name: str, titles: Sequence[str]) -> list[str]:
@@ -55,7 +54,7 @@ def _find_titles(name: str, titles: Sequence[str]) -> list[str]:
     return []
 
 
-def find_columns(titles: Sequence[str], rejected: Rejected = frozenset()) -> dict[str, int]:
+def find_columns(titles: Sequence[str], rejected: Container[tuple[str, str]] = ()) -> dict[str, int]:
     """Return the index of each known column, or an empty dict if the titles lack the columns of a box."""
     at = {}
     for name in _TITLES:
@@ -63,29 +62,37 @@ def find_columns(titles: Sequence[str], rejected: Rejected = frozenset()) -> dic
             at[name] = titles.index(found[0])
     starts, sizes = ([pair for pair in pairs if at.keys() >= set(pair)] for pairs in (_STARTS, _SIZES))
     sizes.sort(key=lambda pair: not keyword(titles[at[pair[0]]]).startswith("bb"))
-    chosen = (*starts[0], *sizes[0], "frame", *_CONTEXT, *DETAILS) if starts and sizes else ()
-    return {name: at[name] for name in chosen if name in at}
+    used = (*starts[0], *sizes[0], "frame", *_CONTEXT, *DETAILS) if starts and sizes else ()
+    return {name: at[name] for name in used if name in at}
 
 
-def is_own_table(titles: Sequence[str]) -> bool:
-    """Return whether these are the titles of semraft's table of objects, in which `name` is the frame's."""
-    return {"name", "frame", "time_s", "source", "class"} <= set(titles)
+class Columns:
+    """The choice among the titles with one meaning, which a sample of the rows decides."""
 
+    def __init__(self, cells: Cells) -> None:
+        self.is_own = cells.keys() >= _OWN_TITLES
+        """Whether this is semraft's table of objects, in which `name` is the frame's."""
+        rivals = {key: _find_titles(key, [*cells]) for key in find_columns([*cells]) if key not in _CONTEXT}
+        if "name" in rivals and not self.is_own:
+            rivals["name"] = _find_classes(cells) or rivals["name"]
+        if len(rivals.get("width", ())) == len(rivals.get("height", ())) > 1:
+            rivals["width"], rivals["height"] = _find_sizes(cells, rivals)
+        self._rejected = set[tuple[str, str]]()
+        doubts = []
+        for name, titles in rivals.items():
+            taken, *rest = [title for title in titles if any(cells[title])] or titles
+            self._rejected.update((name, title) for title in cells if title != taken)
+            doubts += [f"{taken!r} in place of {one!r}" for one in rest if _differ(cells[taken], cells[one])]
+        finding = f"several columns have one meaning, and semraft uses {', '.join(doubts)}"
+        self.warning = f"{finding}: rename the wrong ones" if doubts else ""
 
-def choose_columns(cells: Cells) -> tuple[Rejected, str]:
-    """Choose among the titles with one meaning. Also return a warning if the choice is not proven."""
-    rivals = {name: _find_titles(name, [*cells]) for name in find_columns([*cells]) if name not in _CONTEXT}
-    if "name" in rivals and not is_own_table([*cells]):
-        rivals["name"] = _find_classes(cells) or rivals["name"]
-    if len(rivals.get("width", ())) == len(rivals.get("height", ())) > 1:
-        rivals["width"], rivals["height"] = _find_sizes(cells, rivals)
-    rejected, doubts = [], []
-    for name, titles in rivals.items():
-        taken, *others = [title for title in titles if any(cells[title])] or titles
-        rejected += [(name, title) for title in cells if title != taken]
-        doubts += [f"{taken!r} in place of {one!r}" for one in others if _differ(cells[taken], cells[one])]
-    warning = f"several columns have one meaning, and semraft uses {', '.join(doubts)}: rename the wrong ones"
-    return frozenset(rejected), warning if doubts else ""
+    def find(self, titles: tuple[str, ...], named: int | None) -> dict[str, int]:
+        """Find the columns of a row. The column `named` holds the name of an image, whatever its title."""
+        found = find_columns(["" if at == named else one for at, one in enumerate(titles)], self._rejected)
+        if not found:
+            raise ValueError("expected COCO's `bbox`, or keys such as x_min, y_min, x_max and y_max")
+        # Beside frame numbers, such a file may also be the crop of the object.
+        return found if named is None or "frame" in found else found | {"image": named}
 
 
 def _to_numbers(cells: Sequence[str]) -> np.ndarray:

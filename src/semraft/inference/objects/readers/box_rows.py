@@ -1,12 +1,14 @@
 """The rows of tables with a header, and of MOT, MOTS and KITTI."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH
 from semraft.inference.objects.detections import MAX_COORDINATE, Box, Detection, make_box
 from semraft.inference.objects.readers.box_columns import COORDINATES, DETAILS, NUMBER
 from semraft.inference.objects.readers.run_lengths import run_length_detection
+from semraft.sample import DamagedFile
 
 _MOT_COLUMNS = "frame", "track", "left", "top", "width", "height", "score", "name"
 _MOT_CLASSES = (
@@ -15,20 +17,26 @@ _MOT_CLASSES = (
 )
 MOT_TRUTHS = {"MOT ground truth": [], "MOTChallenge's ground truth": _MOT_CLASSES.split(", ")}
 """The kinds of MOT files that have a flag in place of the score, and their classes from 1."""
-Row = tuple[int | None, Detection]
-"""The number of a frame, if the row has one, and an object in it."""
 
 
-def explain(error: Exception) -> str:
-    """Return the reason why a row cannot be parsed, in the user's terms."""
-    return str(error).replace("could not convert string to float:", "expected a number, got")[:300]
+@contextmanager
+def located(place: str, *others: type[Exception]) -> Iterator[None]:
+    """Add a place to a ValueError or to one of the `others`, and give its reason in the user's terms."""
+    try:
+        yield
+    except DamagedFile:
+        raise
+    except (ValueError, *others) as error:
+        reason = "has too few values" if isinstance(error, IndexError) else str(error)
+        reason = re.sub(r"could not convert string to float:(.{,60}).*", r"expected a number, got\1", reason)
+        raise ValueError(f"{place}: {reason}") from error
 
 
 def parse_whole(text: str, what: str, least: int) -> int:
     """Parse an integer that may be written as a float."""
     number = float(text)
     if not (least <= number < 2**53 and number.is_integer()):
-        raise ValueError(f"the {what} is {text}: expected an integer of at least {least}")
+        raise ValueError(f"the {what} is {text[:60]}: expected an integer of at least {least}")
     return int(number)
 
 
@@ -36,18 +44,18 @@ def parse_score(text: str) -> float | None:
     """Parse a score. An empty cell and -1 give None."""
     score = float(text or -1)
     if not abs(score) < 1e9:
-        raise ValueError(f"the score is {text}: expected a number")
+        raise ValueError(f"the score is {text[:60]}: expected a number")
     return None if score == -1 else score
 
 
-def parse_row(row: Sequence[str], at: dict[str, int]) -> Row:
-    """Parse a row with the columns of `find_columns`. The columns "x" and "y" are taken for the corner."""
+def parse_row(row: Sequence[str], at: dict[str, int]) -> tuple[int | None, Detection]:
+    """Return the frame, if any, and the object of a row. The columns "x" and "y" are taken for the corner."""
     x, y, *ends = (float(row[at[key]]) for key in COORDINATES if key in at)
     others = [float(row[at[key]]) for key in ("image_width", "image_height") if key in at and row[at[key]]]
     if "center_x" in at:
         x, y = (2 * x - ends[0], 2 * y - ends[1]) if "right" in at else (x - ends[0] / 2, y - ends[1] / 2)
     box = make_box(x, y, *ends) if "right" in at else make_box(x, y, x + ends[0], y + ends[1])
-    name, number, score, track = (row[at[k]] if at.get(k, len(row)) < len(row) else "" for k in DETAILS)
+    name, number, score, track = (row[at[key]] if key in at else "" for key in DETAILS)
     name, number = (re.sub(r"^-1(\.0*)?$|\.0+$", "", text) for text in (name or number, number))
     track_id = parse_whole(track or "-1", "track id", -1)
     detection = Detection(box, name, parse_score(score), track_id, number=number)
@@ -73,7 +81,7 @@ def with_point(cell: str) -> str:
     return cell.replace(",", ".") if "," in cell and NUMBER.fullmatch(cell) else cell
 
 
-def parse_mots(row: Sequence[str]) -> Row:
+def parse_mots(row: Sequence[str]) -> tuple[int | None, Detection]:
     """Parse a frame, a track id, a class, and the size and run lengths of a mask."""
     name = {"1": "car", "2": "pedestrian", "10": "ignore"}.get(row[2], row[2])
     found = run_length_detection(parse_whole(row[3], "height", 1), parse_whole(row[4], "width", 1), row[5])

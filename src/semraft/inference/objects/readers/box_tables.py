@@ -11,15 +11,8 @@ import numpy as np
 
 from semraft.config.formats import IMAGES
 from semraft.inference.objects.detections import Detection, DetectionFile, FrameDetections, box_around
-from semraft.inference.objects.readers.box_columns import (
-    KNOWN_TITLES,
-    NUMBER,
-    Rejected,
-    choose_columns,
-    find_columns,
-    is_own_table,
-)
-from semraft.inference.objects.readers.box_rows import explain, has_box, parse_row, parse_whole, with_point
+from semraft.inference.objects.readers.box_columns import KNOWN_TITLES, NUMBER, Columns, find_columns
+from semraft.inference.objects.readers.box_rows import has_box, located, parse_row, parse_whole, with_point
 from semraft.inference.objects.readers.mixed_sequences import SourcedRow, check_one_sequence
 from semraft.storage.table_rows import (
     DELIMITERS,
@@ -108,33 +101,32 @@ def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str) -> Detectio
         rows = ((place, _flatten(place, row)) for place, row in rows)
         sample = list(islice(rows, SAMPLED_ROWS))
         titles = list(dict.fromkeys(title for _, row in sample for title in row))
-        rejected, doubt = choose_columns({key: [_cell(row.get(key)) for _, row in sample] for key in titles})
-        is_own = is_own_table(titles)
+        choice = Columns({key: [_cell(row.get(key)) for _, row in sample] for key in titles})
+        find = lru_cache(choice.find)
         for place, row in chain(sample, rows):
-            try:
+            with located(place, TypeError, KeyError):
                 cells = list(map(_cell, row.values()))
                 named = next((at for at, cell in enumerate(cells) if cell.lower().endswith(IMAGES)), None)
-                columns = _columns_of(tuple(row), named, rejected)
+                columns = find(tuple(row), named)
                 frame = _frame_of(cells, columns)
                 source = " ".join(cells[columns[name]] for name in ("video", "image") if name in columns)
                 found = frames.setdefault(frame, [])
                 track = -1
                 if has_box(cells, columns):
-                    found.append(_with_outline(parse_row(cells, columns)[1], row)._replace(is_tight=is_own))
-                    track = found[-1].track
-                if is_own:
+                    box = parse_row(cells, columns)[1]._replace(is_tight=choice.is_own)
+                    found.append(_with_outline(box, row))
+                    track = box.track
+                if choice.is_own:
                     names[frame] = str(row["name"])
                 if source:
                     sourced.append(SourcedRow(place, source, frame, track))
-            except (ValueError, TypeError, KeyError) as error:
-                raise ValueError(f"{place}: {explain(error)}") from error
-        warning = "; ".join(filter(None, (doubt, check_one_sequence(sourced))))
+        warning = "; ".join(filter(None, (choice.warning, check_one_sequence(sourced))))
     if not frames:
         return DetectionFile("", {None: []})
     unknown = (title.strip() for title in row if keyword(title) not in (*KNOWN_TITLES, *_NESTED))
     unused = tuple(unknown) if None in frames and "box" not in row else ()
     has_plain_xy = columns.keys() >= {"x", "width"}
-    first = 0 if is_own else None
+    first = 0 if choice.is_own else None
     return DetectionFile(kind, frames, first, has_plain_xy, unused=unused, warning=warning, frame_names=names)
 
 
@@ -183,16 +175,6 @@ def _flatten(place: str, row: dict[str, Any]) -> dict[str, Any]:
                 raise ValueError(f"{place}: expected a box such as {{'x1': 10, ...}}") from error
     box = row["box"] if isinstance(row.get("box"), dict) else {}
     return row | {str(title): value for title, value in box.items()}
-
-
-@lru_cache(maxsize=64)
-def _columns_of(titles: tuple[str, ...], named: int | None, rejected: Rejected) -> dict[str, int]:
-    """Find the columns of a row. The column `named` holds the name of an image file, whatever its title."""
-    columns = find_columns(["" if at == named else title for at, title in enumerate(titles)], rejected)
-    if not columns:
-        raise ValueError("expected COCO's `bbox`, or keys such as x_min, y_min, x_max and y_max")
-    # Beside frame numbers, such a file may also be the crop of the object.
-    return columns if named is None or "frame" in columns else columns | {"image": named}
 
 
 def _frame_of(cells: Sequence[str], columns: dict[str, int]) -> int | str | None:

@@ -1,7 +1,6 @@
 """The class numbers of common segmenters, by which a class map on a background of 0 can be noticed."""
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
 import numpy as np
 
@@ -9,22 +8,15 @@ MIN_CAR_FRAC = 0.25
 """Cars cover at least this fraction of the labeled pixels. Fewer cars gain little from being separated."""
 MIN_TRAFFIC_FRAC = 0.75
 """At least this fraction of the numbers stands for people and vehicles."""
-
-
-class _Numbers(NamedTuple):
-    car: int
-    others: tuple[int, ...]
-    """The numbers of people and of the other vehicles."""
-
-
 _TABLES = {
-    "Pascal VOC": _Numbers(7, (2, 6, 14, 15, 19)),
-    "Cityscapes' trainIds": _Numbers(13, (11, 12, 14, 15, 16, 17, 18)),
-    "Cityscapes' labelIds": _Numbers(26, (24, 25, 27, 28, 29, 30, 31, 32, 33)),
-    "COCO": _Numbers(3, (1, 2, 4, 6, 7, 8)),
-    "ADE20K": _Numbers(20, (12, 80, 83, 102, 116, 127)),
-    "semraft's common classes": _Numbers(10, (8, 9, 11)),
+    "Pascal VOC": (7, (2, 6, 14, 15, 19)),
+    "Cityscapes' trainIds": (13, (11, 12, 14, 15, 16, 17, 18)),
+    "Cityscapes' labelIds": (26, (24, 25, 27, 28, 29, 30, 31, 32, 33)),
+    "COCO": (3, (1, 2, 4, 6, 7, 8)),
+    "ADE20K": (20, (12, 80, 83, 102, 116, 127)),
+    "semraft's common classes": (10, (8, 9, 11)),
 }
+"""The number of cars, and the numbers of people and of the other vehicles."""
 
 
 def describe_class_numbers(images: Sequence[np.ndarray]) -> str:

@@ -1,7 +1,5 @@
 """A segmenter's scores, which have the same shapes as label images and stacks of instance masks."""
 
-from typing import NamedTuple
-
 import numpy as np
 
 from semraft.data.labels.label_levels import MAX_SCALED_IDS, find_plateaus, restore_ids
@@ -20,29 +18,18 @@ MAX_OVERSHOOT = 0.5
 """Interpolation takes probabilities at most this far below 0 or above 1."""
 
 
-class Scores(NamedTuple):
-    """The best layer of each pixel of a stack, and the evidence on whether the layers are classes."""
+class Scores:
+    """The best layer of each pixel of a stack (K, H, W), and the evidence that the layers are classes."""
 
-    classes: np.ndarray
-    layers: int
-    is_complete: bool
-    """Whether the layers leave no background."""
-    are_logits: bool
-    """The offset of logits is arbitrary, so even the best class may be negative."""
-    is_binary: bool
-    is_mostly_empty: bool
-
-
-def reduce_stack(stack: np.ndarray) -> Scores:
-    """Reduce scores or masks (K, H, W) to the best layer of each pixel."""
-    return Scores(
-        classes=stack.argmax(axis=0),
-        layers=len(stack),
-        is_complete=assigns_every_pixel(stack),
-        are_logits=bool(stack.min() < 0),
-        is_binary=bool(np.isin(stack[:, ::4, ::4], (0, 1, 255)).all()),
-        is_mostly_empty=bool(np.mean(stack.max(axis=(1, 2)) <= 0) > 0.5),
-    )
+    def __init__(self, stack: np.ndarray) -> None:
+        self.classes = stack.argmax(axis=0)
+        self.layers = len(stack)
+        self.is_complete = assigns_every_pixel(stack)
+        """Whether the layers leave no background."""
+        self.are_logits = bool(stack.min() < 0)
+        """The offset of logits is arbitrary, so even the best class may be negative."""
+        self.is_binary = bool(np.isin(stack[:, ::4, ::4], (0, 1, 255)).all())
+        self.is_mostly_empty = bool(np.mean(stack.max(axis=(1, 2)) <= 0) > 0.5)
 
 
 def without_batch_axes(array: np.ndarray) -> np.ndarray:

@@ -1,8 +1,7 @@
 """A set of text or JSON files of detections, and the decisions that need all of them."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -26,11 +25,7 @@ from semraft.inference.objects.readers.box_rows import MOT_TRUTHS
 from semraft.inference.objects.readers.box_tables import LIST, TABLE
 from semraft.inference.objects.readers.json_files import read_json_file
 from semraft.inference.objects.readers.matching import FrameKey, LabelNames
-from semraft.inference.objects.readers.text_files import (
-    find_yolo_layout,
-    read_text_file,
-    read_user_text,
-)
+from semraft.inference.objects.readers.text_files import find_yolo_layout, read_text_file, read_user_text
 from semraft.notices import option, warn
 from semraft.sample import DamagedFile, spread
 from semraft.storage.paths import absolute_path
@@ -43,22 +38,14 @@ MAX_UNGROUPED_FRAC = 0.1
 """labelme's groups join the parts of an object. They are track ids only if nearly every object has one."""
 
 
-@contextmanager
-def naming(path: Path) -> Iterator[None]:
-    """Add a path to the message of a ValueError."""
-    try:
-        yield
-    except DamagedFile:
-        raise
-    except ValueError as error:
-        raise ValueError(f"{option('objects')} {path}: {error}") from error
-
-
 class DetectionFiles:
     """Text or JSON files, each for one frame or for a whole sequence."""
 
     def __init__(self, folder: Path, files: list[Path], options: ObjectOptions, size: Size | None) -> None:
-        self.options, self.formats, self.classes = options, dict[str, None](), _read_classes(folder, files)
+        self.options = options
+        self.formats: dict[str, None] = {}
+        self.class_list = _find_class_list(folder, files)
+        self.classes = _read_classes(self.class_list) if self.class_list else {}
         self.yolo = find_yolo_layout(files, options.objects_format)
         self.files: dict[str, Path] = {}
         self.held: dict[str, list[Detection]] = {}
@@ -68,15 +55,13 @@ class DetectionFiles:
         self.found_classes = Counter[str]()
         self.images: set[str] = set()
         """The names that stand for images which a file lists, and not for the file itself."""
-        unused: dict[str, None] = {}
         warning = ""
         by_frame: dict[str, str] = {}
-        empty, shared, tally = list[str](), list[str](), Counter[str]()
+        empty, tally = list[str](), Counter[str]()
         are_rows, first_number, plain = False, None, []
         for file in files:
             content, stem = self._read(file), file.relative_to(folder).with_suffix("").as_posix()
             self.formats[content.format] = None
-            unused |= dict.fromkeys(content.unused)
             if content.warning and not warning:
                 warning = f"{file}: {content.warning}"
             # Among files of one image each, the file's own name is more reliable than a copied column.
@@ -109,9 +94,7 @@ class DetectionFiles:
                 tally["scored"] += sum(one.score is not None for one in found)
                 tally["held"] += sum(one.has_area and is_wanted(one.name) for one in found)
                 empty += [place for one in found if not one.has_area]
-                distinct, shared_ids = remove_repeats(kept)
-                tally["tracked"] += sum(one.track >= 0 for one in distinct)
-                shared += [place] * len(shared_ids)
+                tally["tracked"] += sum(one.track >= 0 for one in remove_repeats(kept)[0])
                 plain += [one.box for one in kept if content.has_plain_xy]
                 if key is not None:
                     self.held[name] = kept
@@ -127,11 +110,9 @@ class DetectionFiles:
         if warning:
             warn(warning)
         if len(files) == 1:
-            report_unknown(files[0], unused, ("frame", "filename"))
+            report_unknown(files[0], content.unused, ("frame", "filename"))
         if empty:
             warn(f"detections without area are left out: {len(empty)} of {total}, first in {empty[0]}")
-        if shared and self.has_tracks:
-            warn(f"objects with the same track id get new ids: {len(shared)} times, first in {shared[0]}")
 
     def _read(self, file: Path) -> DetectionFile:
         """Read a file, and name the classes that it only numbers."""
@@ -174,18 +155,17 @@ class DetectionFiles:
             found = self._select(self._read(self.files[name]).frames[None])
         if self.are_centers:
             found = [one._replace(box=tuple(_centered(np.array([one.box]))[0])) for one in found]
-        return remove_repeats(found)[0] if self.has_tracks else [one._replace(track=-1) for one in found]
+        return found if self.has_tracks else [one._replace(track=-1) for one in found]
 
     def read(self, names: Sequence[str], size: Size) -> Instances:
         """Return the objects of one frame."""
-        with naming(self.files[names[0]]):
-            found = paint_checked(self.detections(names[0]), size, str(self.files[names[0]]))
+        found = paint_checked(self.detections(names[0]), size, str(self.files[names[0]]))
         if self.has_usable_ids and found.track_ids is None:  # The tracker must leave room for later ids.
             return replace(found, track_ids=np.full(found.count, -1))
         return found
 
 
-def find_class_list(folder: Path, files: Sequence[Path]) -> Path | None:
+def _find_class_list(folder: Path, files: Sequence[Path]) -> Path | None:
     """Return the list of classes beside the files or a YOLO dataset's YAML, if there is one."""
     whole = absolute_path(folder)
     lists = [place / name for place in (folder, files[0].parent, whole.parent) for name in CLASS_LISTS]
@@ -193,10 +173,8 @@ def find_class_list(folder: Path, files: Sequence[Path]) -> Path | None:
     return next((path for path in lists if path.is_file() and path not in files), None)
 
 
-def _read_classes(folder: Path, files: Sequence[Path]) -> dict[str, str]:
+def _read_classes(path: Path) -> dict[str, str]:
     """Return the name of each class number."""
-    if (path := find_class_list(folder, files)) is None:
-        return {}
     if path.suffix != ".yaml":
         return {str(number): line.strip() for number, line in enumerate(read_user_text(path).splitlines())}
     try:

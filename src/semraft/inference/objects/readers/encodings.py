@@ -42,7 +42,6 @@ from semraft.inference.objects.readers.public_labels import (
     spell_value,
     way_to_state,
 )
-from semraft.inference.objects.readers.stacks import find_stack_reader
 from semraft.notices import option, warn
 
 MIN_BORDER_FRAC = 0.75
@@ -52,6 +51,7 @@ OUTLINE_FRAC = 0.01
 """Half the width of the widest void outline, as a fraction of the image."""
 _WHITE = (255, 65535, -1)
 _VOC_VOID = COLOR | 0xE0E0C0
+_TABLE_NEEDS = "it needs class ids from 0 to 255, and no mask, lossy compression or interpolation"
 _STATE_THE_ARRAY = (
     "Pass `objects=array > 0` for classes, or `objects=semraft.Instances(array)` if each number is one object"
 )
@@ -99,10 +99,8 @@ def recognize_values(
     """
     if stated in ("mask", "inverted-mask"):
         return Encoding(f"a mask ({stated})", 0 if stated == "mask" else None, is_mask=True)
-    counts: Counter[int] = Counter()
-    each = [np.unique(image, return_counts=True) for image in images]
-    for found, sizes in each:
-        counts.update(dict(zip(found.tolist(), sizes.tolist(), strict=True)))
+    numbers, sizes = np.unique(np.concatenate(images, axis=None), return_counts=True)
+    counts = Counter(dict(zip(numbers.tolist(), sizes.tolist(), strict=True)))
     background, notes = 0, ["soft edges made sharp"] * is_soft
     ((commonest, pixels),) = counts.most_common(1)
     is_plain = stated == "auto" and (commonest >= COLOR or len(counts) == 2)
@@ -142,7 +140,7 @@ def recognize_values(
         )
     elif noun == "number" and not is_soft:
         # Tools that restart the numbering in each frame leave no gaps.
-        used = [set(found.tolist()) & values for found, _ in each]
+        used = [set(np.unique(image).tolist()) & values for image in images]
         encoding = encoding._replace(are_tracks=any(len(own) < max(own, default=0) for own in used))
     return encoding._replace(description=encoding.description + (f" ({', '.join(notes)})" if notes else ""))
 
@@ -207,11 +205,10 @@ def decode_array(array: np.ndarray, table: KnownTable) -> Instances:
     values, is_soft = to_values(array, "none" if table.stated else "levels")
     if is_soft and array.dtype.kind != "f":
         warn("objects: the values are blended along the edges, so they are read as a soft mask, not as ids")
-    is_binary = array.dtype == bool
-    if not (is_soft or is_binary) and (decode := table.find_decoder([values])):
+    if not (is_soft or array.dtype == bool) and (decode := table.find_decoder([values])):
         return decode(values)
     if table.stated:
-        warn(f"objects: label_table is not applied, because {_why_no_table_fits(not is_soft, is_binary)}")
+        warn(f"objects: label_table is not applied, because {_TABLE_NEEDS}")
     has_numbers = not is_soft and (array.ndim == 2 or values.max() < COLOR)
     stated = "instances" if has_numbers and not _is_mask(values, array.dtype, "objects") else "auto"
     # One image does not show whether its numbers are the same in the next frame.
@@ -250,8 +247,6 @@ def choose_reader(files: Sequence[Path], options: ObjectOptions, known: KnownTab
     Raises:
         ValueError: The images are photographs, or hold classes that no known table can read.
     """
-    if of_stacks := find_stack_reader(files, options, known):
-        return of_stacks
     pixels = [read_pixels(file) for file in files]
     is_binary = all(image.dtype == bool for image in pixels)
     stated = options.objects_format
@@ -291,8 +286,7 @@ def choose_reader(files: Sequence[Path], options: ObjectOptions, known: KnownTab
                 f"`classes > 0`. For objects, pass {way_to_state('instances')}"
             )
     if table:
-        reason = _why_no_table_fits(are_exact, is_binary)
-        warn(f"{files[0]}: {option('label_table')} is not applied, because {reason}")
+        warn(f"{files[0]}: {option('label_table')} is not applied, because {_TABLE_NEEDS}")
     return lambda file: encoding.decode(to_values(read_pixels(file), blending)[0]), encoding.description
 
 
@@ -305,21 +299,13 @@ def _require_background(decoded: Sequence[np.ndarray], are_exact: bool, has_tabl
     if has_table or not are_exact:
         raise ValueError(
             f"{finding}, but {option('label_table')} cannot be applied, because "
-            f"{_why_no_table_fits(are_exact)}. Save the segmenter's class ids as 8-bit PNG files"
+            f"{_TABLE_NEEDS}. Save the segmenter's class ids as 8-bit PNG files"
         )
     raise ValueError(
         f"{finding}, but of no known table. Name it with {option('label_table')} ({', '.join(ID_TABLES)}), "
         f"list the numbers of the classes that may move with {option('object_classes')}, or pass "
         f"{option('objects_format')} instances"
     )
-
-
-def _why_no_table_fits(are_exact: bool, is_binary: bool = False) -> str:
-    if is_binary:
-        return "a mask has no classes"
-    if are_exact:
-        return "some numbers lie outside 0 to 255"
-    return "lossy compression or interpolation has changed the values"
 
 
 def read_own_instances(folder: Path, file: Path) -> Instances:

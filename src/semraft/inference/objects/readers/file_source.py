@@ -4,8 +4,7 @@ import hashlib
 import re
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from contextlib import suppress
-from dataclasses import replace
+from contextlib import AbstractContextManager, suppress
 from functools import cached_property, partial
 from pathlib import Path
 from typing import get_args
@@ -21,16 +20,13 @@ from semraft.inference.objects.detections import Detection, is_wanted, mask_dete
 from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.labeling.class_names import with_common_names
 from semraft.inference.objects.own_vehicle import without_windshield
-from semraft.inference.objects.readers.detection_files import (
-    SAMPLED_FRAMES,
-    DetectionFiles,
-    find_class_list,
-    naming,
-)
+from semraft.inference.objects.readers.box_rows import located
+from semraft.inference.objects.readers.detection_files import SAMPLED_FRAMES, DetectionFiles
 from semraft.inference.objects.readers.encodings import choose_reader, read_own_instances
 from semraft.inference.objects.readers.masks import NotAMask, read_pixels, to_values
 from semraft.inference.objects.readers.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
 from semraft.inference.objects.readers.public_labels import KnownTable
+from semraft.inference.objects.readers.stacks import find_stack_reader
 from semraft.inference.objects.readers.text_files import NOT_XML
 from semraft.notices import option, warn, warn_once
 from semraft.sample import DamagedFile, spread
@@ -50,6 +46,7 @@ class MaskFiles:
     """Label images, one for each frame or one for each object."""
 
     has_scores = False
+    images = ()
 
     def __init__(
         self, folder: Path, files: Sequence[Path], options: ObjectOptions, table: KnownTable
@@ -61,6 +58,7 @@ class MaskFiles:
         own = f"{INSTANCES_FOLDER}/{files[0].relative_to(folder).as_posix()}"
         is_own = folder.name == INSTANCES_FOLDER and own in written_before(folder.parent)
         self.names = LabelNames(list(self.files), are_exact=is_own)
+        self._wanted = with_common_names(options.object_classes) if is_own else options.object_classes
         self.reader: Callable[[Path], Instances] | None = None
 
     def prepare(self, labels: dict[FrameKey, list[str]]) -> tuple[list[FrameKey], str]:
@@ -75,27 +73,24 @@ class MaskFiles:
             return sample, "one mask for each object"
         if self.names.are_exact:
             self.reader = partial(read_own_instances, self._folder)
-            self.options = replace(
-                self.options, object_classes=with_common_names(self.options.object_classes)
-            )
             return sample, "one number for each object"
         files = [self.files[labels[frame][0]] for frame in sample]
-        with naming(files[0]), warn_once(self._table.notices):
-            self.reader, description = choose_reader(files, self.options, self._table)
+        with _naming(files[0]), warn_once(self._table.notices):
+            of_stacks = find_stack_reader(files, self.options, self._table)
+            self.reader, description = of_stacks or choose_reader(files, self.options, self._table)
         return sample, description
 
     def read(self, names: Sequence[str], size: Size) -> Instances:
         """Return the objects in the files of one frame."""
         file = self.files[names[0]]
-        with naming(file):
-            if self.reader is None:
-                return paint([self._one_object(self.files[name]) for name in names], size)
-            found = self.reader(file)
-            resized = resize_checked(found, size, str(file))
+        if self.reader is None:
+            return paint([self._one_object(self.files[name]) for name in names], size)
+        found = self.reader(file)
+        resized = resize_checked(found, size, str(file))
         if found.ids.shape != size[:2]:
             height, width = found.ids.shape
             warn(f"{file} is {width}x{height}, so the masks are resized to the frames, {size[1]}x{size[0]}")
-        wanted = [is_wanted(name, self.options.object_classes) for name in resized.classes or ()]
+        wanted = [is_wanted(name, self._wanted) for name in resized.classes or ()]
         return resized.select(np.array(wanted) if wanted else None)
 
     def _one_object(self, file: Path) -> Detection:
@@ -118,7 +113,8 @@ class FileSource:
         self, path: Path, frames: InputFrames, options: ObjectOptions, table: KnownTable | None = None
     ) -> None:
         self._table = table or KnownTable(options.label_table or None)
-        with naming(path):
+        self._numbering = options.objects_start, options.objects_step
+        with _naming(path):
             folder, files = _list_files(path, frames, options.objects_format)
             self.inputs = list(files)
             """The files that are read."""
@@ -127,19 +123,16 @@ class FileSource:
                 self.files = MaskFiles(folder, files, options, self._table)
             else:
                 self.files = DetectionFiles(folder, files, options, frames.size)
-                self.inputs += filter(None, [find_class_list(folder, files)])
-            self.labels, how, self.skipped = self._match(path, frames, options)
+                self.inputs += filter(None, [self.files.class_list])
+            self.labels, how, self.skipped = self._match(path, frames)
         sample, encoding = self.files.prepare(self.labels)
-        sizes = {frame: _size_of(frame, frames) for frame in sample}
+        sampled = [(self.labels[frame], _size_of(frame, frames)) for frame in sample]
         self._path = path
         self._frames = frames
-        self._options = options
         if isinstance(self.files, DetectionFiles):
-            with naming(path):
-                check_units(
-                    [(self.files.detections(self.labels[frame][0]), size) for frame, size in sizes.items()]
-                )
-        found = [self._read(self.labels[frame], size) for frame, size in sizes.items()]
+            with _naming(path):
+                check_units([(self.files.detections(names[0]), size) for names, size in sampled])
+        found = [self._read(names, size) for names, size in sampled]
         if options.object_classes and any(one.count and one.classes is None for one in found):
             warn(f"{option('object_classes')} has no effect, because the images in {path} name no classes")
         if options.min_score is not None and not self.files.has_scores:
@@ -171,19 +164,19 @@ class FileSource:
             digest.update(file.read_bytes())
         return digest.hexdigest()
 
-    def _match(self, path: Path, frames: InputFrames, options: ObjectOptions) -> Match:
+    def _match(self, path: Path, frames: InputFrames) -> Match:
         names = self.files.names
         is_single = len(names.names) == len(frames.used) == 1 and not (names.are_rows and frames.video)
         if path.is_file() and is_single:
-            _warn_of_other_image(path, self.files, frames.used[0])
+            for name in self.files.images:
+                if isinstance(frame := frames.used[0], Path) and frame.stem not in name:
+                    warn(f"{path} lists only the image {name}, but its objects are used for {frame.name}")
             return Match({frames.used[0]: list(names.names)}, "")
         if path.is_file() and path.suffix.lower() in MASK_SUFFIXES:
             raise ValueError("is one image, but there are several pairs: pass a folder")
         if frames.video is None and not all(isinstance(frame, Path) for frame in frames.used):
             raise ValueError("holds several frames: pass it to predict_files, or pass the objects of one")
-        labels, how, skipped = match = match_frames(
-            frames, names, options.objects_start, options.objects_step
-        )
+        labels, how, skipped = match = match_frames(frames, names, *self._numbering)
         missing = [frame for frame in frames.used if frame not in labels and frame not in skipped]
         if not labels and not missing:
             raise ValueError(
@@ -220,27 +213,22 @@ class FileSource:
         taken = {name for names in self.labels.values() for name in names}
         every = InputFrames(self._frames.all, self._frames.all, self._frames.size)
         try:
-            match = match_frames(
-                every, self.files.names, self._options.objects_start, self._options.objects_step
-            )
+            match = match_frames(every, self.files.names, *self._numbering)
         except ValueError:
             return {}
         return {frame: names for frame, names in match.labels.items() if taken.isdisjoint(names)}
 
     def _read(self, names: Sequence[str], size: Size) -> Instances:
-        with warn_once(self._table.notices):
+        with _naming(self.files.files[names[0]]), warn_once(self._table.notices):
             return without_windshield(self.files.read(names, size), f"{option('objects')} {self._path}")
 
     def finish(self) -> None:
         """Do nothing: files are checked when they are opened."""
 
 
-def _warn_of_other_image(path: Path, files: MaskFiles | DetectionFiles, frame: FrameKey) -> None:
-    """Warn if the only image that a file lists is not the frame that gets its objects."""
-    if isinstance(files, DetectionFiles) and isinstance(frame, Path):
-        for name in files.images:
-            if frame.stem not in name:
-                warn(f"{path} lists only the image {name}, but its objects are used for {frame.name}")
+def _naming(path: Path) -> AbstractContextManager[None]:
+    """Add a path to the message of a ValueError."""
+    return located(f"{option('objects')} {path}")
 
 
 def _list_files(path: Path, frames: InputFrames, stated: str) -> tuple[Path, list[Path]]:

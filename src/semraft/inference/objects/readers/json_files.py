@@ -2,7 +2,7 @@
 
 import base64
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -20,12 +20,14 @@ from semraft.inference.objects.detections import (
     make_box,
     paint,
 )
+from semraft.inference.objects.readers.box_rows import located
 from semraft.inference.objects.readers.box_tables import LIST, read_named_rows
 from semraft.inference.objects.readers.run_lengths import run_length_detection
 from semraft.inference.objects.readers.text_files import read_user_text
 from semraft.sample import Mask
 from semraft.storage.npz import MAX_PIXELS
 from semraft.storage.records import Count, DamagedFile
+from semraft.storage.table_rows import as_damaged
 
 _Track = Annotated[int, msgspec.Meta(gt=-(2**53), lt=2**53)] | None
 _STROKES = ("point", "points", "line", "linestrip")
@@ -114,9 +116,8 @@ def read_json_file(path: Path, as_drawn: bool = False) -> DetectionFile:
     if document.shapes is None:
         raise DamagedFile(path, "has neither COCO's `annotations` nor labelme's `shapes`")
     images = (document.image or path.name,)
-    if not as_drawn:
-        return DetectionFile("labelme", {None: _join_groups(_labelme(path, document, _shape))}, images=images)
-    shapes = list(_labelme(path, document, _drawn_shape))
+    drawn = _labelme(path, document, as_drawn)
+    shapes = list(drawn) if as_drawn else _join_groups(drawn)
     embedded = document.embedded if isinstance(document.embedded, str) else ""
     return DetectionFile("labelme", {None: shapes}, images=images, embedded=embedded)
 
@@ -126,12 +127,10 @@ def _coco(path: Path, document: _Document, place: str) -> FrameDetections:
     images = {str(image.id): image for image in document.images}
     frames: FrameDetections = {image.file_name or image.id: [] for image in images.values()}
     for at, entry in enumerate(document.annotations or ()):
-        try:
+        with as_damaged(path), located(f"at `{place}[{at}]`"):
             found, image = _annotation(entry), images.get(str(entry.image_id))
             if images and image is None:
                 raise ValueError(f"no image has the id {entry.image_id!r}")
-        except ValueError as error:
-            raise DamagedFile(path, f"{error} - at `{place}[{at}]`") from error
         attributes = entry.attributes if isinstance(entry.attributes, dict) else {}
         tracks = entry.track_id, entry.instance_id, attributes.get("track_id")
         category = str(entry.category_id)
@@ -175,16 +174,12 @@ def _annotation(entry: _Annotation) -> Detection:
     return Detection(make_box(left, top, left + width, top + height))
 
 
-def _labelme(
-    path: Path, document: _Document, convert: Callable[[_Shape, tuple[int, int] | None], Detection | None]
-) -> Iterator[Detection]:
-    """Convert the shapes in the order of the file, and skip those for which `convert` returns None."""
+def _labelme(path: Path, document: _Document, as_drawn: bool) -> Iterator[Detection]:
+    """Convert the shapes in the order of the file. Lines and points have no area, so they form no objects."""
     for at, shape in enumerate(document.shapes or ()):
-        try:
-            found = convert(shape, _canvas(document))
-        except ValueError as error:
-            raise DamagedFile(path, f"{error} - at `$.shapes[{at}]`") from error
-        if found is not None:
+        if as_drawn or shape.shape_type not in _STROKES:
+            with as_damaged(path), located(f"at `$.shapes[{at}]`"):
+                found = _shape(shape, _canvas(document), as_drawn)
             track = -1 if shape.group_id is None else shape.group_id
             yield found._replace(name=str(shape.label).strip(), score=shape.score, track=track)
 
@@ -213,24 +208,11 @@ def _is_unfinished(shape: _Shape) -> bool:
     return len(shape.points) < (2 if needs_two else 3)
 
 
-def _drawn_shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection | None:
-    """Keep the points of a shape. An unfinished shape has no outline."""
-    if shape.mask:
-        return _shape(shape, canvas)
-    points = np.array(shape.points).reshape(-1, 2)
-    kind = shape.shape_type or "polygon"
-    if _is_unfinished(shape):
-        return Detection(NO_BOX)
-    return Detection(box_around(points), outline=[points], canvas=canvas, shape_type=kind)
-
-
-def _shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection | None:
-    """Convert a shape to an area. Lines and points have none."""
-    if shape.shape_type in _STROKES:
-        return None
+def _shape(shape: _Shape, canvas: tuple[int, int] | None, as_drawn: bool) -> Detection:
+    """Convert a shape to an area, or keep its points as drawn. An unfinished shape has no outline."""
     points = np.array(shape.points).reshape(-1, 2)
     is_box = shape.shape_type is None and len(points) == 2  # A detector's script may omit the type.
-    if _is_unfinished(shape) and not is_box:
+    if _is_unfinished(shape) and (as_drawn or not is_box):
         return Detection(NO_BOX)
     left, top, right, bottom = box_around(points)
     if shape.mask:
@@ -242,11 +224,14 @@ def _shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection | None:
         shift = np.array([[1.0, 0, int(left)], [0, 1, int(top)]])
         box = make_box(int(left), int(top), int(left) + patch.shape[1], int(top) + patch.shape[0])
         return Detection(box, outline=lambda: cv2.warpAffine(patch, shift, canvas[::-1]) > 0, canvas=canvas)
-    if shape.shape_type == "circle":
+    kind = ""
+    if as_drawn:
+        kind = shape.shape_type or "polygon"
+    elif shape.shape_type == "circle":
         points = _circle(points[0], np.hypot(*points[1] - points[0]))
     elif len(points) == 2:
         points = np.array([[left, top], [right, top], [right, bottom], [left, bottom]])
-    return Detection(box_around(points), outline=[points], canvas=canvas)
+    return Detection(box_around(points), outline=[points], canvas=canvas, shape_type=kind)
 
 
 def _circle(center: np.ndarray, radius: float) -> np.ndarray:

@@ -20,7 +20,7 @@ class LabelFiles:
             names of one sequence, it serves no other.
     """
 
-    def __init__(self, files: Sequence[Path], same_names: bool, frames: Iterable[str] = ()) -> None:
+    def __init__(self, files: Sequence[Path], same_names: bool, frames: Iterable[str]) -> None:
         self.by_name = {file.with_suffix("").parts: file for file in files}
         numbered = [] if same_names else [file for file in files if numbers(file.as_posix())]
         self.by_numbers = FrameNames(numbered)

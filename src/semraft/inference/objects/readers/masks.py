@@ -1,5 +1,6 @@
 """Reading of mask images, and their reduction to one exact value per region."""
 
+import re
 from pathlib import Path
 from typing import Literal
 
@@ -28,6 +29,7 @@ MIN_FILL_FRAC = 0.3
 """An object fills this fraction of its box, however small it is. A blended value forms rings or specks."""
 Blending = Literal["none", "levels", "any"]
 """What may have been blended: nothing, the gray levels or colors of a mask, or also small object numbers."""
+_LOSSY_WEBP = re.compile(rb"(?s)RIFF.{4}WEBP.*?VP8 .{7}\x9d\x01\x2a")  # A chunk with VP8's start code.
 _SQUARE = np.ones((3, 3), np.uint8)
 
 
@@ -69,13 +71,7 @@ def _read_array(path: Path) -> np.ndarray:
 def is_lossy(path: Path) -> bool:
     """Return whether a file is a JPEG image, or a WebP image with lossy compression."""
     data = read_bytes(path)
-    if data[:4] + data[8:12] != b"RIFFWEBP":
-        return data.startswith(jpeg.SIGNATURE)
-    start = 12
-    while start < len(data) and data[start : start + 4] != b"VP8L":  # The chunk of a lossless image.
-        length = int.from_bytes(data[start + 4 : start + 8], "little")
-        start += 8 + length + length % 2
-    return start >= len(data)
+    return data.startswith(jpeg.SIGNATURE) or bool(_LOSSY_WEBP.match(data))
 
 
 def to_values(pixels: np.ndarray, blending: Blending = "any") -> tuple[np.ndarray, bool]:

@@ -107,8 +107,7 @@ def match_frames(
     """
     paths = {frame: _path_of(frames, frame) for frame in frames.used}
     if labels.by_frame and start is None and step is None:
-        files = LabelFiles([Path(f"{name}.png") for name in labels.by_frame], same_names=True)
-        if named := _match_names(paths, files):
+        if named := _match_names(paths, labels.by_frame, exact=True):
             return Match({frame: [labels.by_frame[name]] for frame, (name,) in named.items()}, "by name")
     groups = _group_by_frame(labels, list(paths.values()))
     sequences = [] if labels.are_exact and start is None and step is None else _sequences(frames, labels)
@@ -116,8 +115,7 @@ def match_frames(
     if len(sequences) == 1 and (frames.video or len(sequences[0].frames) >= len(frames.all)):
         match = _match_numbers(sequences[0], list(groups), labels, start, step)
     if match is None:
-        files = LabelFiles([Path(f"{name}.png") for name in groups], labels.are_exact, paths.values())
-        found = _match_names(paths, files)
+        found = _match_names(paths, groups, labels.are_exact)
         # A sequence that has a folder of labels to itself may be numbered differently there.
         homes = [
             {os.path.dirname(found[key][0]) for key in one.frames.values() if key in found}
@@ -149,7 +147,8 @@ def match_frames(
     return match._replace(labels={frame: names for frame, names in chosen.items() if names})
 
 
-def _match_names(paths: dict[FrameKey, str], files: LabelFiles) -> dict[FrameKey, list[str]]:
+def _match_names(paths: dict[FrameKey, str], names: Iterable[str], exact: bool) -> dict[FrameKey, list[str]]:
+    files = LabelFiles([Path(f"{name}.png") for name in names], exact, paths.values())
     return {frame: [file.as_posix()[:-4]] for frame, path in paths.items() if (file := files.of(path))}
 
 

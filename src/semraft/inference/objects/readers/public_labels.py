@@ -13,7 +13,6 @@ from semraft.data.labels.label_images import ClassGuess, classes_of_counts, is_p
 from semraft.data.labels.label_tables import MAX_FOREIGN_FRAC, count_classes
 from semraft.data.labels.public_classes import BDD100K_PANOPTIC_CLASSES, CITYSCAPES_CLASSES
 from semraft.data.labels.taxonomy import (
-    LABEL_TABLES,
     VIPER_CLASSES,
     look_up_ids,
     pack_colors,
@@ -23,12 +22,7 @@ from semraft.data.labels.taxonomy import (
     viper_instances_of_colors,
 )
 from semraft.inference.objects.checks import check_table
-from semraft.inference.objects.instances import (
-    Instances,
-    as_regions,
-    number_values,
-    split_into_parts,
-)
+from semraft.inference.objects.instances import Instances, as_regions, number_values, split_into_parts
 from semraft.inference.objects.readers.masks import COLOR, read_pixels, to_values
 from semraft.notices import join_some, option, warn
 from semraft.ops.classes import THINGS
@@ -81,8 +75,14 @@ class KnownTable:
 
     def find_coding(self, images: Sequence[np.ndarray], is_named: bool = False) -> tuple[int, str] | None:
         """Return the factor of the class in instances with Cityscapes' classes, and a description."""
-        if coding := _find_cityscapes_coding(images, is_named):
-            self._coding = coding
+        values = np.unique(np.concatenate([np.unique(image) for image in images]))
+        zeros = np.mean([np.mean(image == 0) for image in images])
+        is_instance = np.isin(values // 1000, list(_thing_names(CITYSCAPES_CLASSES)))
+        has_instances = is_named or is_instance.any()
+        if zeros < MIN_BACKGROUND_FRAC and _CITYSCAPES_ROAD * 256 in values and values.max() < 34 * 256:
+            self._coding = 256, "KITTI's instances (256 x class + number)"
+        elif _CITYSCAPES_ROAD in values and has_instances and (is_instance | (values < 34)).all():
+            self._coding = 1000, "Cityscapes' instanceIds"
         elif self._coding and not all(_fits_coding(image, self._coding[0]) for image in images):
             return None
         return self._coding
@@ -123,7 +123,7 @@ class KnownTable:
                 f"holds values that {option('label_table', self.stated)} lacks ({join_some(foreign, 5)}): "
                 "name the segmenter's table"
             )
-        return _regions_of_classes(ids, _thing_names(guess.classes))
+        return decode_classes(guess.classes, ids)
 
 
 def _look_up(values: np.ndarray, guess: ClassGuess) -> tuple[np.ndarray, np.ndarray]:
@@ -161,9 +161,15 @@ def way_to_state(kind: str) -> str:
 
 def find_bitmask_reader(pixels: Sequence[np.ndarray]) -> Reader | None:
     """Return the reader of BDD100K's bitmasks, or None if the images from `read_pixels` are not bitmasks."""
-    if not all(image.shape[2:] == (4,) for image in pixels) or not _is_bdd_bitmask(pixels):
+    if not all(image.shape[2:] == (4,) for image in pixels):
         return None
-    is_panoptic_file = max(image[..., 0].max() for image in pixels) > len(_BDD_INSTANCES)
+    # Red holds a class, green four flags, and blue and alpha the number of an instance.
+    red, green, _, _ = np.max([image.max(axis=(0, 1)) for image in pixels], axis=0)
+    are_scaled = all(image.dtype.kind == "f" and image.max() <= 1 for image in pixels)
+    has_numbers = any((image[..., 3] % 255).any() for image in pixels)
+    if are_scaled or not (0 < red <= 40 and green < 16 and has_numbers):
+        return None
+    is_panoptic_file = red > len(_BDD_INSTANCES)
     names = _thing_names(BDD100K_PANOPTIC_CLASSES) if is_panoptic_file else dict(enumerate(_BDD_INSTANCES, 1))
     return lambda file: _coded(_bdd_codes(file), 1 << 16, names), "BDD100K's bitmasks"
 
@@ -181,8 +187,9 @@ def find_public_reader(
     values = np.unique(np.concatenate([np.unique(image) for image in images]))
     if coding := table.find_coding(images, files[0].stem.endswith("_instanceIds")):
         per_class, description = coding
-        names = _thing_names(CITYSCAPES_CLASSES)
-        return lambda file: _coded(_read_values(file), per_class, names), description
+        return lambda file: _coded(
+            _read_values(file), per_class, _thing_names(CITYSCAPES_CLASSES)
+        ), description
     is_mots = np.isin(values, (0, MOTS_IGNORE)) | np.isin(values // 1000, list(MOTS_CLASSES))
     if values.any() and is_mots.all():
         if MOTS_IGNORE not in values:  # Without this value, a tracker's ids look the same.
@@ -207,9 +214,11 @@ def find_public_reader(
     return lambda file: _read_classes(file, guess), f"classes ({guess.found})"
 
 
-def decode_classes(table: IdTable, shift: int, ids: np.ndarray) -> Instances:
-    """Return the people and vehicles in an image whose ids exceed those of a table by `shift`."""
-    return _regions_of_classes(ids - shift, _thing_names(LABEL_TABLES[table]))
+def decode_classes(classes: Sequence[SourceClass], ids: np.ndarray, shift: int = 0) -> Instances:
+    """Return the regions of people and vehicles in an image whose ids exceed the classes' by `shift`."""
+    names = {number + shift: name for number, name in _thing_names(classes).items()}
+    parts, found = split_into_parts(np.where(np.isin(ids, list(names)), ids.astype(np.int32) + 1, 0))
+    return as_regions(Instances(parts, tuple(names[value - 1] for value in found.tolist())))
 
 
 def _read_values(file: Path) -> np.ndarray:
@@ -221,7 +230,7 @@ def _read_classes(file: Path, guess: ClassGuess) -> Instances:
         ids = read_source_ids(file, guess.table)
     else:
         ids = require_known_ids(file, _class_codes(_read_values(file), guess), guess.table, guess.by_color)
-    return _regions_of_classes(ids, _thing_names(guess.classes))
+    return decode_classes(guess.classes, ids)
 
 
 def _read_viper_instances(file: Path) -> Instances:
@@ -256,24 +265,6 @@ def _class_codes(values: np.ndarray, guess: ClassGuess) -> np.ndarray:
     return pack_colors(colors) if guess.by_color else colors[..., CHANNELS.index(guess.channel or "red")]
 
 
-def _find_cityscapes_coding(images: Sequence[np.ndarray], is_named: bool = False) -> tuple[int, str] | None:
-    """Recognize instances with Cityscapes' classes. Return the factor of the class, and a description."""
-    values = np.unique(np.concatenate([np.unique(image) for image in images]))
-    zeros = np.mean([np.mean(image == 0) for image in images])
-    if zeros < MIN_BACKGROUND_FRAC and _CITYSCAPES_ROAD * 256 in values and values.max() < 34 * 256:
-        return 256, "KITTI's instances (256 x class + number)"
-    is_instance = np.isin(values // 1000, list(_thing_names(CITYSCAPES_CLASSES)))
-    if _CITYSCAPES_ROAD in values and (is_named or is_instance.any()) and (is_instance | (values < 34)).all():
-        return 1000, "Cityscapes' instanceIds"
-    return None
-
-
-def _regions_of_classes(ids: np.ndarray, names: dict[int, str]) -> Instances:
-    """Return the connected regions of the named classes in an image of class ids."""
-    parts, found = split_into_parts(np.where(np.isin(ids, list(names)), ids.astype(np.int32) + 1, 0))
-    return as_regions(Instances(parts, tuple(names[value - 1] for value in found.tolist())))
-
-
 def _thing_names(classes: Sequence[SourceClass]) -> dict[int, str]:
     return {entry.id: entry.name or str(entry.id) for entry in classes if entry.common in THINGS}
 
@@ -284,16 +275,6 @@ def _coded(values: np.ndarray, per_class: int, names: dict[int, str], are_tracks
     ids, found = number_values(np.where(np.isin(classes, list(names)), values, 0))
     named = tuple(names[value // per_class or value] for value in found.tolist())
     return Instances(ids, named, None, found.astype(np.int64) if are_tracks else None, found < per_class)
-
-
-def _is_bdd_bitmask(images: Sequence[np.ndarray]) -> bool:
-    """Return whether red holds a class, green four flags, and blue and alpha the number of an instance."""
-    if all(image.dtype.kind == "f" and image.max() <= 1 for image in images):  # Colors, divided by 255.
-        return False
-    red, green, _, alpha = np.max([image.max(axis=(0, 1)) for image in images], axis=0)
-    return bool(
-        0 < red <= 40 and green < 16 and alpha and any((image[..., 3] % 255).any() for image in images)
-    )
 
 
 def _bdd_codes(file: Path) -> np.ndarray:

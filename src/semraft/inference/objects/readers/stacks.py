@@ -11,14 +11,10 @@ from semraft.config.data import ID_TABLES, IdTable
 from semraft.config.label_models import ObjectOptions
 from semraft.data.labels.label_tables import IdCounts, count_by_thirds, count_classes, find_shift
 from semraft.data.labels.taxonomy import LABEL_TABLES
-from semraft.inference.objects.detections import mask_detection, paint, remove_repeats
-from semraft.inference.objects.instances import Instances, as_regions, split_into_parts
-from semraft.inference.objects.readers.class_scores import (
-    Scores,
-    assigns_every_pixel,
-    cut_masks,
-    reduce_stack,
-)
+from semraft.inference.objects.detections import mask_detection, paint
+from semraft.inference.objects.instances import Instances
+from semraft.inference.objects.readers.class_scores import Scores, assigns_every_pixel, cut_masks
+from semraft.inference.objects.readers.encodings import Encoding
 from semraft.inference.objects.readers.masks import read_pixels, read_stack
 from semraft.inference.objects.readers.public_labels import (
     Decode,
@@ -30,25 +26,26 @@ from semraft.inference.objects.readers.public_labels import (
 from semraft.notices import option, warn
 from semraft.sample import IGNORE_LABEL
 
+_decode_foreground = Encoding("classes on a background of 0", are_classes=True).decode
+
 
 def decode_scores(stack: np.ndarray, table: KnownTable) -> Instances | None:
     """Return the objects in a segmenter's scores for each class, or None if the stack holds masks."""
     if stack.dtype == bool and not assigns_every_pixel(stack):  # This saves the slow `argmax`.
         return None
-    scores = reduce_stack(stack)
+    scores = Scores(stack)
     decode = _choose_decoder([scores], table)
     return None if decode is None else decode(scores.classes)
 
 
 def find_stack_reader(files: Sequence[Path], options: ObjectOptions, table: KnownTable) -> Reader | None:
     """Return the reader for a sample of files, or None if they are to be read as label images."""
-    sample = [reduce_stack(stack) for stack in map(read_stack, files) if stack is not None]
+    sample = [Scores(stack) for stack in map(read_stack, files) if stack is not None]
     if len(sample) < len(files):
         return None
-    if options.objects_format != "auto" or options.object_classes:
-        are_scores = any(one.is_complete or (one.are_logits and one.is_mostly_empty) for one in sample)
-        if are_scores:  # These options describe the image of the best classes.
-            return None
+    are_scores = any(one.is_complete or (one.are_logits and one.is_mostly_empty) for one in sample)
+    if are_scores and (options.objects_format != "auto" or options.object_classes):
+        return None  # These options describe the image of the best classes.
     decode = _choose_decoder(sample, table)
     if decode is None:
         return _read_masks, "one mask for each object"
@@ -90,19 +87,20 @@ def _place_void(
     images: Sequence[np.ndarray], layers: int, table: IdTable, proven: dict[int, Decode]
 ) -> Decode:
     """Return the decoder of scores that add a void class to a table or omit one, in front or at the end."""
+    classes = LABEL_TABLES[table]
     extra = layers - count_classes(table)
     shift = find_shift(IdCounts(*np.sum(list(map(count_by_thirds, images)), axis=0)), table, (0, extra))
-    if extra < 0 and LABEL_TABLES[table][-1].id == layers and LABEL_TABLES[table][0].common != IGNORE_LABEL:
+    if extra < 0 and classes[-1].id == layers and classes[0].common != IGNORE_LABEL:
         shift = 0  # Only the last class can be void, as in CamVid.
     if shift is not None:
-        return proven.setdefault(layers, partial(decode_classes, table, shift))
-    if any(decode_classes(table, shift, image).count for image in images for shift in (0, extra)):
+        return proven.setdefault(layers, partial(decode_classes, classes, shift=shift))
+    if any(decode_classes(classes, image, shift).count for image in images for shift in (0, extra)):
         warn(
             f"objects: the scores have {layers} classes and {option('label_table', table)} has "
             f"{layers - extra}, so void is taken to be the last class. If it is the first, pass "
             f"{'`scores[1:]`' if extra > 0 else '`scores.argmax(0) + 1`'}"
         )
-    return partial(decode_classes, table, 0)
+    return partial(decode_classes, classes)
 
 
 def _remedy() -> str:
@@ -110,12 +108,6 @@ def _remedy() -> str:
     if notices.is_command_line:
         other = f"list the numbers of the classes that may move with {option('object_classes')}"
     return f"name their table with {option('label_table')} ({', '.join(ID_TABLES)}), or {other}"
-
-
-def _decode_foreground(classes: np.ndarray) -> Instances:
-    """Return the connected regions of all classes except 0."""
-    ids, found = split_into_parts(classes)
-    return as_regions(Instances(ids, tuple(map(str, found.tolist()))))
 
 
 def _read_masks(file: Path) -> Instances:
@@ -126,4 +118,4 @@ def _read_masks(file: Path) -> Instances:
             "`argmax` of a segmenter's scores over the classes"
         )
     masks = [mask_detection(mask) for mask in cut_masks(stack) if mask.any()]
-    return paint(remove_repeats(masks)[0], stack.shape[1:])
+    return paint(masks, stack.shape[1:])

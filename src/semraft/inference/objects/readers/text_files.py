@@ -1,27 +1,19 @@
 """Text files of detections: the recognition of their format, and the formats without a header."""
 
 import re
-from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from itertools import islice, takewhile, zip_longest
+from math import isnan, nan
 from pathlib import Path
 from statistics import median_low
 
-from semraft.inference.objects.detections import DetectionFile, FrameDetections
+from semraft.inference.objects.detections import Detection, DetectionFile, FrameDetections
 from semraft.inference.objects.readers.box_columns import NUMBER, find_columns
-from semraft.inference.objects.readers.box_rows import (
-    Row,
-    explain,
-    mot_columns,
-    parse_mots,
-    parse_row,
-    with_point,
-)
+from semraft.inference.objects.readers.box_rows import located, mot_columns, parse_mots, parse_row, with_point
 from semraft.inference.objects.readers.box_tables import find_box_header, read_box_table, unambiguous_rows
 from semraft.inference.objects.readers.yolo_rows import YoloLayout, infer_layout
-from semraft.sample import spread
-from semraft.storage.records import DamagedFile
+from semraft.sample import DamagedFile, spread
 from semraft.storage.spreadsheet import decode_text
 from semraft.storage.table_rows import MAX_TITLE_LINES, SPACES, Header, as_damaged, split_cells, split_lines
 
@@ -48,12 +40,10 @@ def read_user_text(path: Path) -> str:
             f"has {size >> 20} MB, but the limit is {MAX_FILE_BYTES >> 20} MB: drop the detections with low "
             "scores, or write one file for each frame",
         )
-    try:
+    with as_damaged(path):
         if path.suffix.lower() in (".xml", ".zip"):
             raise ValueError(NOT_XML)
         return decode_text(path.read_bytes())[0]
-    except ValueError as error:
-        raise DamagedFile(path, str(error)) from error
 
 
 def read_text_file(path: Path, stated: str = "auto", yolo: YoloLayout | None = None) -> DetectionFile:
@@ -70,26 +60,20 @@ def read_text_file(path: Path, stated: str = "auto", yolo: YoloLayout | None = N
     if not rows:
         return DetectionFile("", {None: []})
     delimiter = next((_delimiter(line) for _, line in rows if _is_row(line)), SPACES)
-    found: FrameDetections = defaultdict(list)
+    sample = _sample_rows(rows, SAMPLED_ROWS)
+    found: FrameDetections = {}
     with as_damaged(path):
-        try:
+        with located(f"line {rows[0][0]}", IndexError):
             _require_known_titles(titles, len(_cells(rows[0][1], delimiter)))
-            kind, parse, first_number = _choose_parser(_sample_rows(rows, SAMPLED_ROWS), stated, yolo)
-        except (IndexError, ValueError) as error:
-            raise _row_error(rows[0][0], error) from error
+            kind, parse, first_number = _choose_parser(sample, stated, yolo)
         split = ((number, _split(line, delimiter)) for number, line in rows)
         for number, cells in unambiguous_rows(split, _MOT_BOX if "MOT" in kind else (), delimiter):
-            try:
+            with located(f"line {number}", IndexError):
+                if kind != "MOTS" and "YOLO" not in kind and len(cells) != len(sample[0]):
+                    raise ValueError(f"has {len(cells)} values, but the first row has {len(sample[0])}")
                 frame, detection = parse(list(map(with_point, cells)))
-            except (IndexError, ValueError) as error:
-                raise _row_error(number, error) from error
-            found[frame].append(detection)
-    return DetectionFile(kind, dict(found), first_number)
-
-
-def _row_error(number: int, error: Exception) -> ValueError:
-    reason = "has too few values" if isinstance(error, IndexError) else explain(error)
-    return ValueError(f"line {number}: {reason}")
+            found.setdefault(frame, []).append(detection)
+    return DetectionFile(kind, found, first_number)
 
 
 def find_yolo_layout(files: Sequence[Path], stated: str) -> YoloLayout | None:
@@ -124,7 +108,7 @@ def _table_header(lines: Sequence[str], stated: str) -> Header | None:
     if stated != "auto" or not is_in_order or columns.keys() & {"frame", "image"}:
         return header
     numbers = _medians(_sample_rows(list(enumerate(lines)), SAMPLED_ROWS))
-    return None if numbers and None not in numbers and _are_fractions(numbers) else header
+    return None if numbers and _are_fractions(numbers) else header
 
 
 def _as_plain_table(lines: Sequence[str], header: Header) -> tuple[list[str], Header]:
@@ -223,45 +207,42 @@ def _require_known_titles(titles: Sequence[str], width: int) -> None:
             )
 
 
-def _medians(rows: Sequence[list[str]]) -> list[float | None]:
-    """Return the median of each of the first six columns, or None for a column of words.
+def _medians(rows: Sequence[list[str]]) -> list[float]:
+    """Return the median of each of the first six columns, or NaN for a column of words.
 
     One broken cell must not change the format, so a column of words has no number in any row.
     """
     columns = islice(zip_longest(*rows, fillvalue=""), 6)
     numbers = ([float(cell) for cell in column if NUMBER.fullmatch(cell)] for column in columns)
-    return [median_low(column) if column else None for column in numbers]
+    return [median_low(column) if column else nan for column in numbers]
 
 
-def _are_fractions(medians: Sequence[float | None]) -> bool:
-    return all(number is not None and abs(number) <= 2 for number in medians[1:5])
+def _are_fractions(medians: Sequence[float]) -> bool:
+    return not isnan(sum(medians)) and all(abs(number) <= 2 for number in medians[1:5])
 
 
 def _is_yolo(rows: Sequence[list[str]], stated: str) -> bool:
     if stated != "auto":
         return stated.startswith("yolo")
     numbers = _medians(rows)
-    known = [number for number in numbers if number is not None]
-    if len(known) < len(numbers):
-        return False
-    is_short_mot = len(rows[0]) == 6 and known[1].is_integer() and known[5] > 1
-    return _are_fractions(known) or (len(rows[0]) <= 6 and not is_short_mot)
+    is_short_mot = len(rows[0]) == 6 and numbers[1].is_integer() and numbers[5] > 1
+    return _are_fractions(numbers) or (len(rows[0]) <= 6 and not is_short_mot and not isnan(sum(numbers)))
 
 
 def _choose_parser(
     rows: Sequence[list[str]], stated: str, yolo: YoloLayout | None
-) -> tuple[str, Callable[[list[str]], Row], int | None]:
+) -> tuple[str, Callable[[list[str]], tuple[int | None, Detection]], int | None]:
     """Return the name of the format, the parser of a row, and the number of the format's first frame."""
     if not rows or _is_yolo(rows, stated):
         layout = yolo or infer_layout(rows, stated)
         return "YOLO poses" if layout.keypoint_values else "YOLO", lambda row: (None, layout.parse(row)), None
-    cells, is_word = rows[0], [number is None for number in _medians(rows)]
+    cells, is_word = rows[0], list(map(isnan, _medians(rows)))
     if stated in ("auto", "kitti") and len(cells) >= 8 and (is_word[0] or is_word[2]):
         columns = {"name": 0, "left": 4, "top": 5, "right": 6, "bottom": 7}
         columns |= {"score": 15} if len(cells) == 16 + 2 * is_word[2] else {}
         if is_word[2]:
             columns = {name: at + 2 for name, at in columns.items()} | {"frame": 0, "track": 1}
-        return "KITTI", lambda row: parse_row(_as_long(row, cells), columns), 0
+        return "KITTI", lambda row: parse_row(row, columns), 0
     if stated != "kitti" and is_word == [False] * 5 + [True]:
         return "MOTS", parse_mots, None
     if stated == "kitti" or any(is_word) or len(cells) < 6:
@@ -272,10 +253,4 @@ def _choose_parser(
     kind, columns = mot_columns(rows)
     if stated == "centers":
         columns |= {"center_x": columns.pop("left"), "center_y": columns.pop("top")}
-    return kind, lambda row: parse_row(_as_long(row, cells), columns), 1
-
-
-def _as_long(row: list[str], first: list[str]) -> list[str]:
-    if len(row) != len(first):
-        raise ValueError(f"has {len(row)} values, but the first row has {len(first)}")
-    return row
+    return kind, lambda row: parse_row(row, columns), 1

@@ -191,7 +191,7 @@ def test_nearer_and_smaller_boxes_stay_visible():
         ("0.txt", "hello\n", "line 1"),
         ("a.json", json.dumps(RESULTS, indent=1)[:-40], r"line \d\d"),
         ("a.json", json.dumps([RESULTS[0], RESULTS[1] | {"score": "high"}]), r"\[1\].score"),
-        ("a.json", json.dumps([RESULTS[0], RESULTS[1] | {"bbox": [1, 2]}]), r"bbox.*\[1\]"),
+        ("a.json", json.dumps([RESULTS[0], RESULTS[1] | {"bbox": [1, 2]}]), r"\[1\].*bbox"),
         ("a.json", coco("segmentation", [[[1, 2, [3]]]]), r"annotations\[0\]"),
         ("a.json", coco("segmentation", [{"size": SIZE, "counts": COMPRESSED[0][:-1]}]), r"annotations\[0\]"),
         ("a.json", coco("segmentation", [{"size": [10**6] * 2, "counts": [10**12]}]), "1000000x1000000"),

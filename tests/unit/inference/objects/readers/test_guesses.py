@@ -118,7 +118,7 @@ def test_a_second_run_that_is_appended_keeps_the_ids(tmp_path):
 
 
 def test_only_a_shared_id_is_given_up(tmp_path):
-    with pytest.warns(SemraftWarning, match="same track id.*clip_1.txt"):
+    with pytest.warns(SemraftWarning, match="clip_1.txt.*track id 6"):
         found = read(tmp_path, {"clip_1.txt": TRACKED + "2 0.5 0.1 0.1 0.1 0.8 6"})
     assert found.track_ids.tolist() == [5, -1, -1]
     with pytest.warns(SemraftWarning, match="track id 4"):
