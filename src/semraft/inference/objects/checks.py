@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
+import cv2
 import numpy as np
 
 from semraft.config.data import IdTable
@@ -16,7 +17,7 @@ from semraft.data.labels.label_tables import (
     recognize_table,
 )
 from semraft.data.labels.taxonomy import LABEL_TABLES
-from semraft.inference.objects.detections import Detection, boxes_in_frame, paint, remove_repeats
+from semraft.inference.objects.detections import MIN_SCORE, Detection, boxes_in_frame, paint, remove_repeats
 from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.own_vehicle import MAX_COVERED_FRAC
 from semraft.notices import option, warn
@@ -25,11 +26,17 @@ from semraft.sample import IGNORE_LABEL
 
 MAX_METERS = 5
 """The width and the height of a road user in meters stay below this number, which few boxes in pixels do."""
+MAX_ASPECT = 8
+"""No road user is more slender than this, unless the edge of the frame cuts it."""
 MAX_SPECK_PX = 2
 """A box whose sides are no longer than this shows nothing."""
 MAX_OUTSIDE_FRAC = 0.25
 """A tracker may extrapolate this fraction of its boxes beyond the frame."""
 MAX_USUAL_OBJECTS = 100
+MAX_FRINGED_NUMBERS = 6
+"""More objects leave slivers by hiding each other, and their interpolation shows along many edges."""
+FRINGE_REACH_PX = 8
+"""A sliver within this distance of a wider part with its number belongs to that part."""
 
 
 def check_loss(source: str, held: int, kept: int, reason: str) -> None:
@@ -42,11 +49,29 @@ def check_edges(image: np.ndarray) -> None:
     """Warn if interpolation has blended the numbers or colors of an image that are taken for exact."""
     levels = image if image.ndim == 2 else image.sum(axis=2, dtype=np.float32)
     has_regions = (levels[1:] == levels[:-1]).any()
-    if has_regions and (is_interpolated(levels) or has_blended_corners(levels)):
+    if has_regions and (is_interpolated(levels) or has_blended_corners(levels) or _has_fringe(levels)):
         warn(
             "objects: the labels are blended along their edges, so objects may be lost, merged or added: "
             "resize labels with nearest-neighbor interpolation"
         )
+
+
+def _has_fringe(levels: np.ndarray) -> bool:
+    """Return whether a stray sliver between an object and the background has half of the object's number."""
+    labeled = levels[levels != 0]
+    is_class_map = 2 * labeled.size > levels.size  # There, a pole may lie between the road and the sky.
+    if is_class_map or not 1 < len(np.unique(labeled)) <= MAX_FRINGED_NUMBERS:
+        return False
+    image = levels.astype(np.float32, order="C")
+    lowest, highest = (change(image, np.ones((3, 3), np.uint8)) for change in (cv2.erode, cv2.dilate))
+    rounding = highest > 7  # Among smaller numbers, too many would be roughly half of another.
+    is_half = (lowest == 0) & (image > 0) & (np.abs(2 * image - highest) <= rounding)
+    for pixel in np.argwhere(is_half):
+        near = tuple(slice(max(at - FRINGE_REACH_PX, 0), at + FRINGE_REACH_PX + 1) for at in pixel)
+        if is_half[near][image[near] == image[*pixel]].all():
+            # An object that passes behind the other one also touches it elsewhere.
+            return bool(is_half[(image == image[*pixel]) & (highest == highest[*pixel])].all())
+    return False
 
 
 def check_table(counts: IdCounts, table: IdTable, source: str) -> None:
@@ -90,18 +115,21 @@ def paint_checked(detections: list[Detection], size: Size, source: str) -> Insta
     drawn = [one for one in detections if not (callable(one.outline) or one.is_tight)]
     is_box = np.array([one.outline is None for one in drawn], bool)
     boxes = boxes_in_frame(drawn, size)
-    sides = (boxes[:, 2:] - boxes[:, :2]).max(axis=1)
-    tiny = np.count_nonzero(sides < MAX_METERS)
-    if 2 * tiny > len(detections) or (sides[is_box] <= MAX_SPECK_PX).any():
+    shorter, longer = np.sort(boxes[:, 2:] - boxes[:, :2]).T
+    is_whole = ((boxes[:, :2] > 0) & (boxes[:, 2:] + 1 < size[1::-1])).all(axis=1)
+    is_line = is_box & is_whole & (longer > MAX_ASPECT * shorter)
+    tiny = np.count_nonzero(np.where(is_line, shorter, longer) < MAX_METERS)
+    if 2 * tiny > len(detections) or (longer[is_box] <= MAX_SPECK_PX).any():
         warn(
-            f"{source}: {tiny} of {len(detections)} boxes are smaller than {MAX_METERS} px. If their sizes "
+            f"{source}: {tiny} of {len(detections)} boxes are narrower than {MAX_METERS} px. If their sizes "
             "are meters or fractions of the frame, give them in pixels"
         )
     elif (outside := np.sum(_fractions_inside(detections, size) < 0.1)) > len(detections) / 2:
         warn(f"{source}: {outside} of {len(detections)} objects lie {_describe_outside(size)}")
     else:
         reason = "they coincide or cover no pixel: check their coordinates and frame numbers"
-        check_loss(source, len(detections), found.count, reason)
+        held = sum(one.score is None or one.score >= MIN_SCORE for one in detections)
+        check_loss(source, held, found.count, reason)
     return found
 
 

@@ -272,15 +272,16 @@ def _from_fields(
 
 def _select(found: list[Detection], min_score: float) -> list[Detection]:
     """Return the objects that have an area and a sufficient score. Empty masks and boxes are padding."""
-    held = [one for one in found if any(one.box) and is_wanted(one.name)]
+    held = [one for one in found if len(set(one.box)) > 1 and is_wanted(one.name)]
     sized = [one for one in held if one.has_area]
     if any(one.is_reversed for one in found):
         warn("objects: a box with a negative width or height is left out")
     else:
         check_loss("objects", len(held), len(sized), "they have no area: pass left, top, right and bottom")
     kept = [one for one in sized if one.score is None or one.score >= min_score]
-    reason = f"their scores are below {min_score}: to use them, pass them without `scores`"
-    check_loss("objects", len(sized), len(kept), reason)
+    if not kept:  # Beside its objects, a detector lists many more candidates with low scores.
+        reason = f"their scores are below {min_score}: to use them, pass them without `scores`"
+        check_loss("objects", len(sized), 0, reason)
     return kept
 
 

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Container, Sequence
+from itertools import product
 
 import numpy as np
 
@@ -75,7 +76,7 @@ class Columns:
         rivals = {key: _find_titles(key, [*cells]) for key in find_columns([*cells]) if key not in _CONTEXT}
         if "name" in rivals and not self.is_own:
             rivals["name"] = _find_classes(cells) or rivals["name"]
-        if len(rivals.get("width", ())) == len(rivals.get("height", ())) > 1:
+        if len(rivals.get("width", ())) * len(rivals.get("height", ())) > 1:
             rivals["width"], rivals["height"] = _find_sizes(cells, rivals)
         self._rejected = set[tuple[str, str]]()
         doubts = []
@@ -123,11 +124,12 @@ def _find_classes(cells: Cells) -> list[str]:
 def _find_sizes(cells: Cells, rivals: dict[str, list[str]]) -> tuple[list[str], list[str]]:
     """Return the widths and the heights that are neither meters nor the image's, with the smallest first."""
     start = next([rivals[x][0], rivals[y][0]] for x, y in _STARTS if x in rivals)
-    pairs = list(zip(rivals["width"], rivals["height"], strict=True))
+    sides = rivals["width"], rivals["height"]
+    pairs = list(zip(*sides, strict=True) if len(sides[0]) == len(sides[1]) else product(*sides))
     corners, *sizes = np.nan_to_num(
         [[_to_numbers(cells[title]) for title in pair] for pair in (start, *pairs)]
     )
-    in_pixels = [at for at, size in enumerate(sizes) if size.max() >= MAX_METERS] or [0]
-    first, *others = sorted(in_pixels, key=lambda at: sizes[at].sum())
+    in_pixels = [at for at, size in enumerate(sizes) if (size >= MAX_METERS).any(axis=1).all()]
+    first, *others = sorted(in_pixels or range(len(pairs)), key=lambda at: sizes[at].sum())
     kept = [first, *(at for at in others if (sizes[at] < corners + sizes[first] / 2).any())]
     return [pairs[at][0] for at in kept], [pairs[at][1] for at in kept]

@@ -8,6 +8,7 @@ from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH
 from semraft.inference.objects.detections import MAX_COORDINATE, Box, Detection, make_box
 from semraft.inference.objects.readers.box_columns import COORDINATES, DETAILS, NUMBER
 from semraft.inference.objects.readers.run_lengths import run_length_detection
+from semraft.notices import warn
 from semraft.sample import DamagedFile
 
 _MOT_COLUMNS = "frame", "track", "left", "top", "width", "height", "score", "name"
@@ -20,13 +21,13 @@ MOT_TRUTHS = {"MOT ground truth": [], "MOTChallenge's ground truth": _MOT_CLASSE
 
 
 @contextmanager
-def located(place: str, *others: type[Exception]) -> Iterator[None]:
-    """Add a place to a ValueError or to one of the `others`, and give its reason in the user's terms."""
+def located(place: str, kinds: tuple[type[Exception], ...] = (ValueError,)) -> Iterator[None]:
+    """Add a place to an error of these kinds, and raise it as a ValueError in the user's terms."""
     try:
         yield
     except DamagedFile:
         raise
-    except (ValueError, *others) as error:
+    except kinds as error:
         reason = "has too few values" if isinstance(error, IndexError) else str(error)
         reason = re.sub(r"could not convert string to float:(.{,60}).*", r"expected a number, got\1", reason)
         raise ValueError(f"{place}: {reason}") from error
@@ -104,7 +105,11 @@ def mot_columns(rows: Sequence[Sequence[str]]) -> tuple[str, dict[str, int]]:
     by_track = {(float(row[1]), float(row[6])) for row in rows if float(row[1]) >= 0}
     # Scores in percent are whole numbers too, but they are never 0, and they vary along a track.
     is_class = 0 in seventh or 0 < len(by_track) == len(dict(by_track))
-    if is_class and not has_classes and seventh - {1} and all(v >= 0 and v.is_integer() for v in seventh):
+    may_be_class = not has_classes and seventh - {1} and all(v >= 0 and v.is_integer() for v in seventh)
+    if may_be_class and 0 not in seventh and len(dict(by_track)) in (0, len(rows)):
+        taken = "class" if is_class else "score"
+        warn(f"objects: MOT's column 7 is taken for the {taken}: add a header with `score` or `class` there")
+    if is_class and may_be_class:
         at["name"] = at.pop("score")
         has_scores = bool(eighth) and all(0 <= value <= 1 for value in eighth)
         return "MOT with the class in column 7", at | ({"score": 7} if has_scores else {})

@@ -52,7 +52,7 @@ def read_box_table(path: Path, lines: Sequence[str], header: Header) -> Detectio
     with as_damaged(path):
         surplus = _count_surplus_cells(path, lines, header)
     widened = header._replace(cells=header.cells + [""] * surplus)
-    content = read_named_rows(path, _named_rows(path, lines, widened), TABLE)
+    content = read_named_rows(path, _named_rows(path, lines, widened), TABLE, header.cells)
     if not surplus:
         return content
     warning = (
@@ -86,7 +86,7 @@ def _have_row_names(rows: Sequence[Sequence[str]], header: Header) -> bool:
     return frames[0] <= 1 and frames == sorted(frames) and not is_one_track
 
 
-def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str) -> DetectionFile:
+def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str, header: list[str]) -> DetectionFile:
     """Group the boxes of some rows by their frame number, or else by the name of their image.
 
     Raises:
@@ -94,17 +94,16 @@ def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str) -> Detectio
     """
     frames: FrameDetections = {}
     sourced: list[SourcedRow] = []
-    row: dict[str, Any] = {}
     columns: dict[str, int] = {}
     names = {}
     with as_damaged(path):
         rows = ((place, _flatten(place, row)) for place, row in rows)
         sample = list(islice(rows, SAMPLED_ROWS))
-        titles = list(dict.fromkeys(title for _, row in sample for title in row))
+        titles = list(dict.fromkeys(title for _, row in sample for title in row)) or header
         choice = Columns({key: [_cell(row.get(key)) for _, row in sample] for key in titles})
         find = lru_cache(choice.find)
         for place, row in chain(sample, rows):
-            with located(place, TypeError, KeyError):
+            with located(place, (ValueError, TypeError, KeyError)):
                 cells = list(map(_cell, row.values()))
                 named = next((at for at, cell in enumerate(cells) if cell.lower().endswith(IMAGES)), None)
                 columns = find(tuple(row), named)
@@ -121,10 +120,10 @@ def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str) -> Detectio
                 if source:
                     sourced.append(SourcedRow(place, source, frame, track))
         warning = "; ".join(filter(None, (choice.warning, check_one_sequence(sourced))))
-    if not frames:
+    if not frames and not choice.is_own:
         return DetectionFile("", {None: []})
-    unknown = (title.strip() for title in row if keyword(title) not in (*KNOWN_TITLES, *_NESTED))
-    unused = tuple(unknown) if None in frames and "box" not in row else ()
+    unknown = (title.strip() for title in titles if keyword(title) not in (*KNOWN_TITLES, *_NESTED))
+    unused = tuple(unknown) if None in frames and "box" not in titles else ()
     has_plain_xy = columns.keys() >= {"x", "width"}
     first = 0 if choice.is_own else None
     return DetectionFile(kind, frames, first, has_plain_xy, unused=unused, warning=warning, frame_names=names)

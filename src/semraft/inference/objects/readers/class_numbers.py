@@ -25,12 +25,11 @@ def describe_class_numbers(images: Sequence[np.ndarray]) -> str:
     Track ids can have the same numbers by chance, so this justifies only a warning.
     """
     labeled = np.concatenate([image[(image > 0) & (image != 255)] for image in images])
-    numbers, pixels = np.unique(labeled, return_counts=True)
+    numbers = np.unique(labeled)
     if len(numbers) == numbers.max(initial=0):  # Objects are usually numbered without gaps.
         return ""
-    fractions = pixels / pixels.sum()
     for name, (car, others) in _TABLES.items():
-        car_frac = fractions[numbers == car].sum()
+        car_frac = np.mean(labeled == car)
         traffic_frac = np.isin(numbers, (car, *others)).mean()
         if car_frac >= MIN_CAR_FRAC and traffic_frac >= MIN_TRAFFIC_FRAC:
             return f"the number {car} is read as one object, but it is also the class of all cars in {name}"

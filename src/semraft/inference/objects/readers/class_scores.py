@@ -54,8 +54,8 @@ def cut_score_map(array: np.ndarray) -> np.ndarray:
         return np.asarray(scores > (0.5 if 0.75 < levels[0] <= 1 else levels[0] / 2))
     if has_zero and 1 < len(levels) <= MAX_SCALED_IDS:
         check_edges(scores)
-        if scores.max() == 1 and scores[0].all():
-            warn("objects: the classes seem to be divided by their maximum, which is guessed: pass integers")
+        if scores.max() <= 1 and scores[0].all():
+            warn("objects: the classes seem to be divided by a maximum, which is guessed: pass integers")
         return restore_ids(scores, plateaus)
     cut = 0 if scores.min() < -MAX_OVERSHOOT else 0.5
     if cut and scores.max() >= 1 + MAX_OVERSHOOT:

@@ -10,7 +10,7 @@ import yaml
 
 from semraft.config.label_models import ObjectOptions
 from semraft.data.frames import IMAGES
-from semraft.inference.objects.checks import check_loss, paint_checked
+from semraft.inference.objects.checks import paint_checked
 from semraft.inference.objects.detections import (
     MAX_OBJECTS,
     MIN_SCORE,
@@ -55,15 +55,14 @@ class DetectionFiles:
         self.found_classes = Counter[str]()
         self.images: set[str] = set()
         """The names that stand for images which a file lists, and not for the file itself."""
-        warning = ""
         by_frame: dict[str, str] = {}
         empty, tally = list[str](), Counter[str]()
         are_rows, first_number, plain = False, None, []
         for file in files:
             content, stem = self._read(file), file.relative_to(folder).with_suffix("").as_posix()
             self.formats[content.format] = None
-            if content.warning and not warning:
-                warning = f"{file}: {content.warning}"
+            if content.warning:
+                warn(f"{file}: {content.warning}")
             # Among files of one image each, the file's own name is more reliable than a copied column.
             is_of_one = len(files) > 1 and len(content.frames) == 1 and content.format in (TABLE, LIST)
             for key, found in content.frames.items():
@@ -92,7 +91,6 @@ class DetectionFiles:
                 tally["reversed"] += sum(one.is_reversed for one in found)
                 tally["untracked"] += sum(one.track < 0 for one in found)
                 tally["scored"] += sum(one.score is not None for one in found)
-                tally["held"] += sum(one.has_area and is_wanted(one.name) for one in found)
                 empty += [place for one in found if not one.has_area]
                 tally["tracked"] += sum(one.track >= 0 for one in remove_repeats(kept)[0])
                 plain += [one.box for one in kept if content.has_plain_xy]
@@ -104,11 +102,6 @@ class DetectionFiles:
         self.has_scores = tally["scored"] > 0
         self.has_tracks = "labelme" not in self.formats or tally["untracked"] <= MAX_UNGROUPED_FRAC * total
         self.has_usable_ids = self.has_tracks and tally["tracked"] > 0
-        if options.min_score is None and not options.object_classes:
-            reason = f"their scores are below {MIN_SCORE}: choose the limit with {option('min_score')}"
-            check_loss(str(files[0]), tally["held"], sum(kept for _, kept in self.counts.values()), reason)
-        if warning:
-            warn(warning)
         if len(files) == 1:
             report_unknown(files[0], content.unused, ("frame", "filename"))
         if empty:
@@ -140,7 +133,7 @@ class DetectionFiles:
         for frame, names in labels.items():
             if len(names) > 1:
                 raise ValueError(f"both {names[0]} and {names[1]} fit the frame {frame}: remove one of them")
-        total, kept = np.sum([self.counts[names[0]] for names in labels.values()], axis=0)
+        total, kept = np.sum([self.counts[names[0]] for names in labels.values()] or [(0, 0)], axis=0)
         description = " and ".join(filter(None, self.formats)) or "empty files"
         if kept < total:
             flags = f"{option('min_score')} or {option('object_classes')}"

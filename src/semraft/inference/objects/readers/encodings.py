@@ -51,7 +51,7 @@ OUTLINE_FRAC = 0.01
 """Half the width of the widest void outline, as a fraction of the image."""
 _WHITE = (255, 65535, -1)
 _VOC_VOID = COLOR | 0xE0E0C0
-_TABLE_NEEDS = "it needs class ids from 0 to 255, and no mask, lossy compression or interpolation"
+_TABLE_NEEDS = "it needs class ids from 0 to 255 as in a PNG, without lossy compression or interpolation"
 _STATE_THE_ARRAY = (
     "Pass `objects=array > 0` for classes, or `objects=semraft.Instances(array)` if each number is one object"
 )
@@ -297,10 +297,7 @@ def _require_background(decoded: Sequence[np.ndarray], are_exact: bool, has_tabl
         return
     finding = f"only {background:.0%} is background, so these seem to be classes"
     if has_table or not are_exact:
-        raise ValueError(
-            f"{finding}, but {option('label_table')} cannot be applied, because "
-            f"{_TABLE_NEEDS}. Save the segmenter's class ids as 8-bit PNG files"
-        )
+        raise ValueError(f"{finding}, but {option('label_table')} cannot be applied, because {_TABLE_NEEDS}")
     raise ValueError(
         f"{finding}, but of no known table. Name it with {option('label_table')} ({', '.join(ID_TABLES)}), "
         f"list the numbers of the classes that may move with {option('object_classes')}, or pass "

@@ -114,7 +114,7 @@ class FileSource:
     ) -> None:
         self._table = table or KnownTable(options.label_table or None)
         self._numbering = options.objects_start, options.objects_step
-        with _naming(path):
+        with _naming(path), warn_once(self._table.notices):
             folder, files = _list_files(path, frames, options.objects_format)
             self.inputs = list(files)
             """The files that are read."""
@@ -140,8 +140,9 @@ class FileSource:
         self.description = f"{path}, read as {encoding}"
         if len(frames.used) > 1:
             self.description += f", for {len(self.labels)} of {len(frames.used)} frames ({how})"
-        is_filtered = options.object_classes or options.min_score is not None
-        if not any(one.count for one in found) and (is_filtered or frames.video or len(frames.used) > 1):
+        is_filtered = options.object_classes or options.min_score is not None or self.files.has_scores
+        expects_objects = is_filtered or frames.video or len(frames.used) > 1
+        if self.labels and expects_objects and not any(one.count for one in found):
             flags = ", ".join(map(option, ("label_table", "object_classes", "min_score")))
             warn(f"{self.description}: found no object to refine the flow with. Check the files, and {flags}")
         remedy = f"or pass {option('objects_format')} or {option('object_classes')}"
@@ -157,15 +158,16 @@ class FileSource:
         return self._digest(self._labels_of_last, None)
 
     def _digest(self, labels: dict[FrameKey, list[str]], options: object) -> str:
-        digest = hashlib.sha256(
-            repr((options, list(labels.values()), getattr(self.files, "classes", 0))).encode()
-        )
+        settings = options, list(labels.values()), getattr(self.files, "classes", 0)
+        digest = hashlib.sha256(repr(settings).encode())
         for file in dict.fromkeys(self.files.files[name] for names in labels.values() for name in names):
             digest.update(file.read_bytes())
         return digest.hexdigest()
 
     def _match(self, path: Path, frames: InputFrames) -> Match:
         names = self.files.names
+        if not names.names:
+            return Match({}, "no rows")
         is_single = len(names.names) == len(frames.used) == 1 and not (names.are_rows and frames.video)
         if path.is_file() and is_single:
             for name in self.files.images:
@@ -212,11 +214,10 @@ class FileSource:
         """The labels of the frames that start no pair. They are optional, so they need not fit."""
         taken = {name for names in self.labels.values() for name in names}
         every = InputFrames(self._frames.all, self._frames.all, self._frames.size)
-        try:
+        with suppress(ValueError):
             match = match_frames(every, self.files.names, *self._numbering)
-        except ValueError:
-            return {}
-        return {frame: names for frame, names in match.labels.items() if taken.isdisjoint(names)}
+            return {frame: names for frame, names in match.labels.items() if taken.isdisjoint(names)}
+        return {}
 
     def _read(self, names: Sequence[str], size: Size) -> Instances:
         with _naming(self.files.files[names[0]]), warn_once(self._table.notices):

@@ -100,7 +100,7 @@ def read_json_file(path: Path, as_drawn: bool = False) -> DetectionFile:
     try:
         if content.lstrip().startswith(b"[") and not re.search(rb'"(bbox|segmentation)"\s*:', content):
             rows = enumerate(_ROWS_DECODER.decode(content))
-            return read_named_rows(path, ((f"at `$[{at}]`", row) for at, row in rows), LIST)
+            return read_named_rows(path, ((f"at `$[{at}]`", row) for at, row in rows), LIST, header=[])
         document = _DECODER.decode(content)
     except (msgspec.DecodeError, RecursionError) as error:
         byte = re.search(r"\(byte (\d+)\)", str(error))
@@ -194,9 +194,8 @@ def _join_groups(shapes: Iterable[Detection]) -> list[Detection]:
             united = partial(_unite, before, found)
             outline = one + two if isinstance(one, list) and isinstance(two, list) else united
             box = box_around(np.reshape([before.box, found.box], (-1, 2)))
-            groups[key] = found._replace(box=box, outline=outline) if found.has_area else before
-        else:
-            groups[key] = found
+            found = found._replace(box=box, outline=outline) if found.has_area else before
+        groups[key] = found
     return list(groups.values())
 
 
@@ -228,15 +227,11 @@ def _shape(shape: _Shape, canvas: tuple[int, int] | None, as_drawn: bool) -> Det
     if as_drawn:
         kind = shape.shape_type or "polygon"
     elif shape.shape_type == "circle":
-        points = _circle(points[0], np.hypot(*points[1] - points[0]))
+        turn = np.linspace(0, 2 * np.pi, 48)
+        points = points[0] + np.hypot(*points[1] - points[0]) * np.stack([np.cos(turn), np.sin(turn)], 1)
     elif len(points) == 2:
         points = np.array([[left, top], [right, top], [right, bottom], [left, bottom]])
     return Detection(box_around(points), outline=[points], canvas=canvas, shape_type=kind)
-
-
-def _circle(center: np.ndarray, radius: float) -> np.ndarray:
-    turn = np.linspace(0, 2 * np.pi, 48)
-    return np.asarray(center + radius * np.stack([np.cos(turn), np.sin(turn)], 1))
 
 
 def _unite(*parts: Detection) -> Mask:

@@ -156,7 +156,8 @@ def _has_ramps(values: np.ndarray) -> bool:
 
 def _sharpen(image: np.ndarray) -> np.ndarray:
     """Give each pixel of an image (H, W, C) the nearest of the colors that fill an area."""
-    ranges = np.atleast_3d(cv2.morphologyEx(image, cv2.MORPH_GRADIENT, _SQUARE, iterations=2)).max(axis=2)
+    gradients = (cv2.morphologyEx(image, cv2.MORPH_GRADIENT, _SQUARE, iterations=px) for px in (1, 2, 4))
+    near, ranges, far = (np.atleast_3d(gradient).max(axis=2) for gradient in gradients)
     flat = image[ranges <= 8]
     _, first, counts = np.unique(_pack(flat), return_index=True, return_counts=True)
     colors = flat[first[np.argsort(-counts, kind="stable")]].astype(np.int16)
@@ -174,8 +175,9 @@ def _sharpen(image: np.ndarray) -> np.ndarray:
         raise NotAMask(
             "looks like a photograph, or like labels drawn over one: save the masks on a plain background"
         )
-    is_flat = ~np.atleast_3d(cv2.morphologyEx(image, cv2.MORPH_GRADIENT, _SQUARE)).any(axis=2)
-    if distance[is_flat].max(initial=0) > LEVEL_TOLERANCE / 4:  # A flat region has lost its own level.
+    # A flat region may lose its level, and a blur may add one. JPEG shifts levels only in blocks of 8 px.
+    is_lost = (distance[near == 0] > LEVEL_TOLERANCE / 4).any() or (distance[far == 0] > 2).any()
+    if is_lost or (image.shape[2] == 1 and len(levels) > max(2, len(np.unique(nearest[ranges == 0])))):
         check_edges(image)
     if len(levels) > 2:
         nearest = _without_seams(nearest, len(levels))

@@ -106,11 +106,11 @@ def match_frames(
         ValueError: The labels fit the frames in several ways.
     """
     paths = {frame: _path_of(frames, frame) for frame in frames.used}
-    if labels.by_frame and start is None and step is None:
-        if named := _match_names(paths, labels.by_frame, exact=True):
-            return Match({frame: [labels.by_frame[name]] for frame, (name,) in named.items()}, "by name")
+    is_stated = start is not None or step is not None
+    if labels.by_frame and not is_stated and (named := _match_names(paths, labels.by_frame, exact=True)):
+        return Match({frame: [labels.by_frame[name]] for frame, (name,) in named.items()}, "by name")
     groups = _group_by_frame(labels, list(paths.values()))
-    sequences = [] if labels.are_exact and start is None and step is None else _sequences(frames, labels)
+    sequences = [] if labels.are_exact and not is_stated else _sequences(frames, labels)
     match = None
     if len(sequences) == 1 and (frames.video or len(sequences[0].frames) >= len(frames.all)):
         match = _match_numbers(sequences[0], list(groups), labels, start, step)

@@ -11,7 +11,8 @@ from semraft.config.data import ID_TABLES, IdTable
 from semraft.config.label_models import ObjectOptions
 from semraft.data.labels.label_tables import IdCounts, count_by_thirds, count_classes, find_shift
 from semraft.data.labels.taxonomy import LABEL_TABLES
-from semraft.inference.objects.detections import mask_detection, paint
+from semraft.inference.objects.checks import paint_checked
+from semraft.inference.objects.detections import mask_detection
 from semraft.inference.objects.instances import Instances
 from semraft.inference.objects.readers.class_scores import Scores, assigns_every_pixel, cut_masks
 from semraft.inference.objects.readers.encodings import Encoding
@@ -118,4 +119,4 @@ def _read_masks(file: Path) -> Instances:
             "`argmax` of a segmenter's scores over the classes"
         )
     masks = [mask_detection(mask) for mask in cut_masks(stack) if mask.any()]
-    return paint(masks, stack.shape[1:])
+    return paint_checked(masks, stack.shape[1:], str(file))

@@ -63,12 +63,12 @@ def read_text_file(path: Path, stated: str = "auto", yolo: YoloLayout | None = N
     sample = _sample_rows(rows, SAMPLED_ROWS)
     found: FrameDetections = {}
     with as_damaged(path):
-        with located(f"line {rows[0][0]}", IndexError):
+        with located(f"line {rows[0][0]}", (ValueError, IndexError)):
             _require_known_titles(titles, len(_cells(rows[0][1], delimiter)))
             kind, parse, first_number = _choose_parser(sample, stated, yolo)
         split = ((number, _split(line, delimiter)) for number, line in rows)
         for number, cells in unambiguous_rows(split, _MOT_BOX if "MOT" in kind else (), delimiter):
-            with located(f"line {number}", IndexError):
+            with located(f"line {number}", (ValueError, IndexError)):
                 if kind != "MOTS" and "YOLO" not in kind and len(cells) != len(sample[0]):
                     raise ValueError(f"has {len(cells)} values, but the first row has {len(sample[0])}")
                 frame, detection = parse(list(map(with_point, cells)))

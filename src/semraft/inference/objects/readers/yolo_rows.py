@@ -12,7 +12,7 @@ import numpy as np
 from semraft.inference.objects.detections import NO_BOX, RELATIVE, Detection, box_around, make_box
 from semraft.inference.objects.readers.box_columns import NUMBER
 from semraft.inference.objects.readers.box_rows import parse_score, parse_whole
-from semraft.notices import option
+from semraft.notices import option, warn
 
 MIN_AGREEMENT = 0.75
 """Rows are poses only if this fraction of their points lies in the box of their first four values."""
@@ -65,12 +65,17 @@ def infer_layout(cells: Sequence[Sequence[str]], stated: str) -> YoloLayout:
         order = (2, 3) if 38 <= usual <= 40 else (3, 2)
         votes = {values: sum(_fraction_in_box(row, values) for row in alike) for values in order}
         best = max(votes, key=votes.__getitem__)
-        fits = votes[best] >= MIN_AGREEMENT * len(rows) and 2 * sum(map(_crosses_itself, alike)) >= len(rows)
+        are_crossed = 2 * sum(map(_crosses_itself, alike)) >= len(rows)
+        fits = are_crossed and votes[best] >= MIN_AGREEMENT * len(rows)
         keypoint_values = best if fits or stated == "yolo-pose" else 0
+        if are_crossed and not keypoint_values:
+            warn(f"YOLO's polygons cross themselves: for poses, pass {option('objects_format', 'yolo-pose')}")
     rows = [row for row in (_without_keypoints(row, keypoint_values) for row in rows) if len(row) > 4]
     tracked = [row for row in rows if row[-1] > 1 and row[-1].is_integer()]
     if not tracked and all(row[-1] in (0, 1) and not _may_end_in_a_corner(row, stated) for row in rows):
         tracked = rows
+    if usual == 6 and all(row[-1] % 1 and not _may_end_in_a_corner(row, stated) for row in rows):
+        warn("YOLO's rows are read as triangles: if they are boxes, remove the columns after the score")
     parities = Counter(len(row) % 2 for row in tracked).most_common(1)
     has_polygons = sum(len(row) > 6 for row in rows) > len(cells) / 2
     return YoloLayout(keypoint_values, has_polygons, parities[0][0] if parities else None)

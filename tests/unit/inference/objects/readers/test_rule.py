@@ -92,6 +92,8 @@ def read_row(folder, titles, cells):
         ("bbox_width,bbox_height,right,bottom,class", "40,24,24,32,car"),
         ("width,height,w,h,class", "1.8,1.5,40,24,car"),
         ("width,height,width,height,class", "1.8,1.5,40,24,car"),
+        ("w,h,width,class", "40,24,1.8,car"),
+        ("w,h,width,height,class", "40,24,12,3.5,car"),
         ("w,h,name,type,class", "40,24,first,truck,car"),
         ("w,h,name,type,class", "40,24,first,car,2"),
     ],
@@ -112,6 +114,7 @@ def test_rival_columns_are_reported(titles, cells, tmp_path):
     ("objects", "reason"),
     [
         ([[96, 40, 97.8, 41.5]], "meters"),
+        ([[96, 40, 97.8, 64]], "meters"),
         ([[96, 40, 96, 64]], "no area"),
         (4 * BOXES, "outside"),
         ({"boxes": BOXES, "scores": [0.1, 0.2]}, "0.25"),
@@ -149,3 +152,70 @@ def test_the_own_label_images_give_their_classes(tmp_path):
     write_palette(folder.claim("classes/clip_000000.png"), np.uint8([255, 10, 11])[CARS], PALETTE)
     assert open_for_video(tmp_path).instances(0, FRAME).classes == ("car", "large_vehicle")
     assert open_for_video(tmp_path, object_classes=("truck",)).instances(0, FRAME).count == 1
+
+
+@pytest.mark.parametrize("name", ["clip_objects.csv", "drive_0013_objects.csv"])
+def test_the_own_table_without_rows_has_no_objects(name, tmp_path):
+    (tmp_path / name).write_bytes(TABLES["objects"].header())
+    assert open_for_video(tmp_path / name, 20).instances(0, FRAME).count == 0
+    assert to_instances(tmp_path / name, SIZE).count == 0
+
+
+def test_a_detectors_weak_candidates_are_no_loss(tmp_path):
+    boxes, scores = np.vstack([BOXES, BOXES + 5, BOXES - 5]), [0.9, 0.8, 0.2, 0.1, 0.05, 0.01]
+    assert_two_cars(to_instances({"boxes": boxes, "scores": scores}, SIZE))
+    np.savetxt(tmp_path / "0.txt", np.column_stack([boxes, scores]), header="x1 y1 x2 y2 score")
+    assert_two_cars(to_instances(tmp_path / "0.txt", SIZE))
+    with pytest.warns(SemraftWarning, match="min_score"):
+        read_row(tmp_path, "x1,y1,x2,y2,score", "96,40,136,64,0.1")
+
+
+@pytest.mark.parametrize(
+    ("row", "doubt"),
+    [
+        ("1,4,96,40,40,24,87,-1,-1,-1", "for the class"),
+        ("1,-1,96,40,40,24,3,-1,-1,-1", "for the score"),
+        ("0 0.5 0.5 0.1 0.1 0.1 0.4 0.4 0.1 0.6 0.2 0.7 0.3", "yolo-pose"),
+        ("0 0.5 0.5 0.2 0.3 0.9 0.4", "triangles"),
+    ],
+)
+def test_unproven_columns_without_titles_are_reported(row, doubt, tmp_path):
+    (tmp_path / "0.txt").write_text(row, "utf-8")
+    with pytest.warns(SemraftWarning, match=doubt):
+        to_instances(tmp_path / "0.txt", SIZE)
+
+
+def test_a_single_blended_corner_is_reported(convert):
+    ids = CARS.copy()
+    ids[44, 15] = 1
+    with pytest.warns(SemraftWarning, match="nearest-neighbor"):
+        convert(ids)
+
+
+def test_classes_with_an_unknown_scale_are_reported(convert):
+    with pytest.warns(SemraftWarning, match="maximum"):
+        convert(TRAIN_IDS / 18, KnownTable("train-ids"))
+
+
+def test_equal_masks_are_reported(convert):
+    with pytest.warns(SemraftWarning, match="coincide"):
+        convert(np.stack([CARS > 0] * 3))
+
+
+def test_padding_and_weak_duplicates_are_no_loss():
+    assert_two_cars(to_instances(np.vstack([BOXES, np.full((9, 4), -1)]), SIZE))
+    assert_two_cars(to_instances([[*box, score] for score in (0.9, 0.1, 0.05) for box in BOXES], SIZE))
+
+
+def test_a_dark_object_that_sharpening_removes_is_reported(tmp_path):
+    cv2.imwrite(str(tmp_path / "0.png"), cv2.blur(np.uint8([0, 8, 255])[CARS], (3, 3)))
+    with pytest.warns(SemraftWarning, match="nearest-neighbor"):
+        to_instances(tmp_path / "0.png", SIZE)
+
+
+def test_a_level_that_only_blurring_has_made_is_reported(tmp_path):
+    mask = np.uint8(CARS > 0) * 255
+    mask[8:32, [70, 71, 76, 77]] = 255
+    cv2.imwrite(str(tmp_path / "0.png"), cv2.GaussianBlur(mask, (0, 0), 3))
+    with pytest.warns(SemraftWarning, match="nearest-neighbor"):
+        to_instances(tmp_path / "0.png", SIZE)
