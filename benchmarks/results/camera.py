@@ -17,22 +17,6 @@ car never stops (model-labelled). The clips allow these checks:
 
 Stop detection is tested on three cameras of KITTI and DDAD that are stationary beside moving traffic. The
 stop is detected in 17 of their 18 pairs, which get the status `standing`.
-
-On eight drives, `steps` gave these scores with release 0.9.0 or earlier:
-
-| turned off | speed error (%) | no speed (%) | EPE / Fl | static pixels marked as moving (%) |
-| --- | --- | --- | --- | --- |
-| none | 4.4 | 6.2 | 6.36 / 16.1 | 0.15 |
-| road tilt | 4.3 | 5.9 | 6.45 / 17.0 | 0.15 |
-| heading from lane lines | 7.4 | 5.6 | 6.86 / 19.3 | 0.19 |
-| landmarks | 4.5 | 9.7 | 6.36 / 16.1 | 0.15 |
-| fixed parts | 4.3 | 6.2 | 7.87 / 19.9 | 0.95 |
-| detection of the road behind reflections | 4.4 | 6.2 | 6.74 / 17.6 | 0.45 |
-| depth propagation | 4.4 | 6.2 | 7.03 / 17.1 | 0.15 |
-| confirmation of moving regions | 4.4 | 6.2 | 6.36 / 16.1 | 0.19 |
-
-Two further components make no difference on these drives. One is the corner term, which bounds the speed
-where the road is hard to see. The other is the measured change of speed, which reveals dropped frames.
 """
 
 import argparse

@@ -67,6 +67,15 @@ def test_a_car_that_brakes_comes_to_stand():
 
 
 @pytest.mark.extended
+def test_a_camera_that_measures_no_road_notices_a_start(monkeypatch):
+    monkeypatch.setattr("semraft.video.drive.camera.measurements.MIN_FORWARD_COSINE", 2)
+    follower = CameraFollower()
+    steps = [follower.observe(*images, True, 0.1) for images in pairwise(film("stop")[1][::-1])]
+    assert steps[3].travel.distance_m == 0
+    assert steps[-1].travel.distance_m != 0
+
+
+@pytest.mark.extended
 def test_drops_on_the_windshield_are_no_evidence_that_the_camera_stands():
     drops = np.full((180, 320, 3), 140, np.uint8)
     rng = np.random.default_rng(0)
