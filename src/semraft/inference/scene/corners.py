@@ -69,8 +69,6 @@ def to_regions(points: Points, size: tuple[int, ...]) -> np.ndarray:
 def track_corners(gray1: Gray, gray2: Gray, ignored: Region) -> CornerTracks:
     """Track the strongest corner of each cell with the Lucas-Kanade method."""
     starts = find_corners(gray1, ignored, FAINT_CORNER)
-    if not len(starts):
-        return CornerTracks(starts, starts, 0)
     ends, is_found = follow_both_ways(gray1, gray2, starts)
     return CornerTracks(starts[is_found], ends[is_found], len(starts))
 
@@ -94,12 +92,14 @@ def strongest_in_cells(strength: np.ndarray, side: int) -> tuple[Points, Values]
 
 
 def follow_both_ways(
-    gray1: Gray, gray2: Gray, starts: Points, max_return_px: float = 0.5, levels: int = 3
+    gray1: Gray, gray2: Gray, starts: Points, levels: int = 3
 ) -> tuple[Points, Bool[np.ndarray, " _"]]:
     """Track points to image 2, and mark the points that pass a forward-backward check."""
+    if not len(starts):
+        return starts, np.zeros(0, bool)
     ends, is_found = _follow(gray1, gray2, starts, levels)
     back, is_found_back = _follow(gray2, gray1, ends, levels)
-    return ends, is_found & is_found_back & (np.linalg.norm(back - starts, axis=1) < max_return_px)
+    return ends, is_found & is_found_back & (np.linalg.norm(back - starts, axis=1) < 0.5)
 
 
 def _follow(gray1: Gray, gray2: Gray, points: Points, levels: int) -> tuple[Points, Bool[np.ndarray, " _"]]:

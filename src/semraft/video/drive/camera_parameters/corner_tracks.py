@@ -8,7 +8,7 @@ import numpy as np
 from jaxtyping import Bool, Float, Integer
 
 from semraft.inference.scene.corners import Points, follow_both_ways
-from semraft.inference.scene.matching import Gray, Map, Region
+from semraft.inference.scene.matching import Gray, Map, Region, sample
 
 CORNERS = 300
 """The number of corners in each key frame."""
@@ -57,25 +57,21 @@ def track_through(frames: Iterable[tuple[Gray, bool]], ignored: Region | None) -
     Frame-to-frame tracking drifts as a corner grows, which biases the lens. The corner's first patch is
     therefore aligned again in each key frame (Shi and Tomasi, 1994).
     """
-    corners: _Corners | None = None
+    corners = _start(np.zeros((0, 2), np.float32), np.zeros((0, 0), np.float32), 0)
     before = None
     count = 0
     rows: list[np.ndarray] = []
     for gray, is_key in frames:
-        if corners is not None and before is not None:
+        if before is not None:
             corners = _follow(corners, before, gray)
         before = gray
         if not is_key:
             continue
         smooth = cv2.GaussianBlur(gray.astype(np.float32), (5, 5), 0.7)
-        if corners is not None:
-            corners = _align(corners, smooth)
-        known = np.zeros((0, 2), np.float32) if corners is None else corners.warps[:, :, 2]
-        added = _start(_find_new_corners(gray, known, ignored), smooth, count)
+        corners = _align(corners, smooth)
+        added = _start(_find_new_corners(gray, corners.warps[:, :, 2], ignored), smooth, count)
         count += len(added.numbers)
-        corners = (
-            added if corners is None else _Corners(*map(np.concatenate, zip(corners, added, strict=True)))
-        )
+        corners = _Corners(*map(np.concatenate, zip(corners, added, strict=True)))
         rows.append(np.c_[corners.numbers, np.full(len(corners.numbers), len(rows)), corners.warps[:, :, 2]])
     table = np.concatenate([np.zeros((0, 4)), *rows])
     table = table[np.argsort(table[:, 0], kind="stable")]
@@ -85,8 +81,6 @@ def track_through(frames: Iterable[tuple[Gray, bool]], ignored: Region | None) -
 
 
 def _follow(corners: _Corners, gray1: Gray, gray2: Gray) -> _Corners:
-    if not len(corners.numbers):
-        return corners
     warps = corners.warps.copy()
     warps[:, :, 2], is_found = follow_both_ways(gray1, gray2, warps[:, :, 2].copy(), levels=4)
     is_inside = (warps[:, :, 2] > RADIUS_PX) & (warps[:, :, 2] < np.array(gray2.shape[::-1]) - 1 - RADIUS_PX)
@@ -129,8 +123,7 @@ def _cut(image: Map, warps: Float[np.ndarray, "N 2 3"]) -> Float[np.ndarray, "N 
     """Sample patches, and give each the mean 0 and the norm 1."""
     if not len(warps):
         return np.zeros((0, _SIDE.size**2), np.float32)
-    x, y = np.ascontiguousarray((warps @ _OFFSETS).transpose(1, 0, 2))
-    patches = cv2.remap(image, x, y, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE)
+    patches = sample(image, np.ascontiguousarray((warps @ _OFFSETS).transpose(1, 0, 2)))
     patches = patches - patches.mean(axis=1, keepdims=True)
     return np.asarray(patches / (np.linalg.norm(patches, axis=1, keepdims=True) + 1e-3))
 

@@ -34,8 +34,6 @@ def measure_sweep(gray1: Gray, gray2: Gray) -> float:
     left, top = width // 4, height // 8
     ahead = gray1[top : 2 * height // 3, left : width - left]
     starts = find_corners(ahead, SCAN_CORNERS, 0.01, 6) + np.array([left, top], np.float32)
-    if not len(starts):
-        return math.nan
     ends, is_found = follow_both_ways(gray1, gray2, starts)
     if is_found.sum() < max(len(starts) / 8, 4):
         return math.nan
