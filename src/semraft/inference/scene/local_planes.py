@@ -33,20 +33,23 @@ def fit_local_planes(
     affinities: Affinities,
     epipole: Float32[np.ndarray, " 3"],
     road: Map | None,
+    wanted: Region,
 ) -> Map:
     """Interpolate the `known` parallax of the half grid by fitting a robust, edge-aware plane at each point.
 
-    `px_per_unit` is the flow that one unit of parallax causes, and `road` is the parallax of the road.
+    `px_per_unit` is the flow that one unit of parallax causes, and `road` is the parallax of the road. The
+    points that are not `wanted` get an arbitrary finite value.
     """
     # A plane across two surfaces has a wrong slope, so it needs sharper edges than a mean does.
     links = [one * one * one for one in affinities]
     ground = np.full_like(parallax, np.inf) if road is None else GROUND_RATIO * road
     epipole_on_grid = epipole / np.array([2.0, 2.0, 1.0])
     along_path = ALONG_PATH * px_per_unit**2
+    priors = epipole_on_grid, along_path, ground, UPRIGHT
     weights = known.astype(np.float32)
     moments = np.empty((2, *parallax.shape, planes_numba.MOMENTS))
     channels = (0,) * planes_numba.MOMENTS
-    fit = np.empty_like(parallax)
+    fit = np.zeros_like(parallax)
     for is_repeated in (False, True):
         if is_repeated:
             # Reflections, windows and gaps match behind their surface, so only such matches lose weight.
@@ -54,14 +57,6 @@ def fit_local_planes(
             weights = known * cauchy_weight(behind_px**2)
         in_threads(planes_numba.weighted_moments, len(fit), parallax, weights, moments)
         map_side_by_side(lambda group: scene_numba.spread_along_links(group, *links, channels), moments)
-        in_threads(
-            planes_numba.planes_of_moments,
-            len(fit),
-            moments,
-            epipole_on_grid,
-            along_path,
-            ground,
-            UPRIGHT,
-            fit,
-        )
+        points = wanted if is_repeated else known
+        in_threads(planes_numba.planes_of_moments, len(fit), moments, priors, points, fit)
     return fit

@@ -79,7 +79,8 @@ def solve_static_scene(
         return camera.targets(np.maximum(parallax, floor)), known, road
 
     # An extrapolated plane may not leave the range of the sweep, nor sink below the road.
-    filled = fit_local_planes(parallax, known, px_per_unit, affinities, camera.epipole, road)
+    wanted = ~(known & background)
+    filled = fit_local_planes(parallax, known, px_per_unit, affinities, camera.epipole, road, wanted)
     filled = np.maximum(filled.clip(parallax.min(), parallax.max()), floor)
     known &= background | (np.abs(filled - parallax) * px_per_unit < OBJECT_RELIEF_PX)
     return camera.targets(cv2.medianBlur(np.where(known, parallax, filled), 5)), known, road
@@ -99,7 +100,10 @@ def refill_static_scene(
         return static, matched
     parallax, px_per_unit = camera.parallax(static)
     background = matches.objects == 0
-    filled = fit_local_planes(parallax, known, px_per_unit, matches.affinities, camera.epipole, geometry.road)
+    wanted = ~(known & background)
+    filled = fit_local_planes(
+        parallax, known, px_per_unit, matches.affinities, camera.epipole, geometry.road, wanted
+    )
     filled = filled.clip(parallax.min(), parallax.max())
     if geometry.road is not None:
         filled = np.where(background, np.maximum(filled, np.minimum(parallax, geometry.road)), filled)

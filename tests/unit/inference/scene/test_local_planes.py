@@ -15,7 +15,7 @@ FORWARD = -80, -60, -1
 def fill(parallax, known, epipole=FORWARD, objects=NO_OBJECTS, road=None):
     affinities = find_affinities(np.zeros((*X.shape, 3), np.uint8), objects)
     given = np.where(known, parallax, 99).astype(np.float32)
-    return fit_local_planes(given, known, np.ones_like(X), affinities, np.float32(epipole), road)
+    return fit_local_planes(given, known, np.ones_like(X), affinities, np.float32(epipole), road, X >= 0)
 
 
 def test_planes_fill_a_hole_and_stop_at_an_outline():

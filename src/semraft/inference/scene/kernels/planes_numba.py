@@ -26,16 +26,19 @@ def weighted_moments(start, stop, values, weights, moments):
 
 
 @kernel
-def planes_of_moments(start, stop, moments, epipole, along_path, ground, upright, fit):
-    """Solve for each pixel's least-squares plane from its moment sums, and write the plane's value there.
+def planes_of_moments(start, stop, moments, priors, wanted, fit):
+    """Solve for each wanted pixel's least-squares plane from its moment sums, and write its value there.
 
     Two priors act on the slope. The plane should be 0 at the homogeneous point `epipole`, with a weight of
     `along_path` times the mean squared residual of the plane without priors. If its centroid lies above
     `ground`, it should also be constant along y, with the weight `upright`.
     """
+    epipole, along_path, ground, upright = priors
     height, width = fit.shape
     for y in range(start, stop):
         for x in range(width):
+            if not wanted[y, x]:
+                continue
             low, high = moments[0, y, x], moments[1, y, x]
             scale = 1 / (low[0] + 1e-300)
             mean_x, mean_y, mean = low[1] * scale, low[2] * scale, low[3] * scale
