@@ -96,8 +96,6 @@ def _rests_at_sides(gray1: Gray, gray2: Gray, fixed: Region, on_road: Region | N
     corners = corners[
         (np.minimum(across, 1 - across) < SIDE_FRAC) & (down > TEXT_FRAC) & (down < 1 - HOOD_FRAC)
     ]
-    if len(corners) < MIN_REGIONS:
-        return False
     ends, is_found = follow_both_ways(gray1, gray2, corners)
     rests = _find_resting(ends - corners, is_found, STILL_PX)
     regions = to_regions(corners, size)

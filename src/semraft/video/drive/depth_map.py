@@ -90,7 +90,8 @@ def _find_measured(parallax: Map, moving: Region, camera: CameraMotion, sources:
     epipole = (camera.intrinsics @ camera.translation).astype(np.float32)
     along = epipole[:2, None, None] - pixels * epipole[2]
     px_per_unit = px_per_step * length(along)
-    ground = _ground_depth(camera, sources.road, pixels)
+    plane = np.zeros(3) if sources.road is None else np.linalg.solve(camera.intrinsics.T, sources.road.plane)
+    ground = transform(plane[None], pixels)[0]  # The road's inverse depth is negative above the horizon.
 
     is_measured = depth * px_per_unit > MIN_PARALLAX_PX
     # Flat road has the depth of the road's plane.
@@ -127,12 +128,6 @@ def _place_objects(inverse_depth: Map, moving: Region, sources: DepthSources) ->
         np.copyto(window, nearest * shape, "unsafe", own & ~is_measured)
 
 
-def _ground_depth(camera: CameraMotion, road: RoadMotion | None, pixels: Positions) -> Map:
-    """Return the inverse depth of the road, which is negative above the horizon, or 0 without a road."""
-    plane = np.zeros(3) if road is None else np.linalg.solve(camera.intrinsics.T, road.plane)
-    return np.asarray(transform(plane[None], pixels)[0])
-
-
 def _is_flat(image: Image, along: Positions) -> Region:
     """Find the open or bright regions without texture along the epipolar lines, up to their edges."""
     gray = shrink(to_gray(image), along.shape[1:])
@@ -167,6 +162,4 @@ def _has_visible_base(moving: Region, fixed: Region) -> Region:
     _, parts = cv2.connectedComponents(moving.view(np.uint8))
     is_cut = dilate(fixed, 5)
     is_cut[-2:] = True
-    is_seen = np.ones(parts.max() + 1, bool)
-    is_seen[parts[is_cut]] = False
-    return np.asarray(moving & is_seen[parts])
+    return np.asarray(moving & ~np.isin(parts, np.unique(parts[is_cut])))

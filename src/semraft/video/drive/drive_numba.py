@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from semraft.ops.kernels.compiled import finite_kernel
+from semraft.ops.kernels.compiled import expanded, finite_kernel
 
 
 @finite_kernel
@@ -17,28 +17,16 @@ def match_patches(image, patches, far, dips, epipole, levels, step_px, costs):
     right, bottom = np.float32(image.shape[1] - 1.001), np.float32(image.shape[0] - 1.001)
     for patch in range(len(patches)):
         last, last_x, last_y = 0, np.float32(-1e9), np.float32(-1e9)
-        middle = far[:, patch, lines // 2, samples // 2]
         for at in range(len(levels)):
-            move = levels[at] * dips[patch, lines // 2, samples // 2]
-            depth = middle[2] + move * epipole[2]
-            center_x, center_y = (
-                (middle[0] + move * epipole[0]) / depth,
-                (middle[1] + move * epipole[1]) / depth,
-            )
+            center_x, center_y = _project(far, dips, epipole, patch, lines // 2, samples // 2, levels[at])
             if (center_x - last_x) ** 2 + (center_y - last_y) ** 2 < step_px**2 and at < len(levels) - 1:
                 continue
             total, energy, own = np.float32(0), np.float32(0), np.float32(0)
             for line in range(lines):
                 a, b, aa, ab, bb = np.float32(0), np.float32(0), np.float32(0), np.float32(0), np.float32(0)
                 for sample in range(samples):
-                    move = levels[at] * dips[patch, line, sample]
-                    scale = np.float32(1) / (far[2, patch, line, sample] + move * epipole[2])
-                    x = min(
-                        max((far[0, patch, line, sample] + move * epipole[0]) * scale, np.float32(0)), right
-                    )
-                    y = min(
-                        max((far[1, patch, line, sample] + move * epipole[1]) * scale, np.float32(0)), bottom
-                    )
+                    x, y = _project(far, dips, epipole, patch, line, sample, levels[at])
+                    x, y = min(max(x, np.float32(0)), right), min(max(y, np.float32(0)), bottom)
                     column, row, one = np.uint32(x), np.uint32(y), np.uint32(1)
                     x, y = x - np.float32(column), y - np.float32(row)
                     upper = image[row, column] + x * (image[row, column + one] - image[row, column])
@@ -55,6 +43,15 @@ def match_patches(image, patches, far, dips, epipole, levels, step_px, costs):
                 share = (levels[between] - levels[last]) / (levels[at] - levels[last])
                 costs[patch, between] = costs[patch, last] + share * (costs[patch, at] - costs[patch, last])
             last, last_x, last_y = at, center_x, center_y
+
+
+@expanded
+def _project(far, dips, epipole, patch, line, sample, level):
+    move = level * dips[patch, line, sample]
+    scale = np.float32(1) / (far[2, patch, line, sample] + move * epipole[2])
+    x = (far[0, patch, line, sample] + move * epipole[0]) * scale
+    y = (far[1, patch, line, sample] + move * epipole[1]) * scale
+    return x, y
 
 
 @finite_kernel

@@ -125,9 +125,7 @@ def _continue_track(fresh: Hypothesis, known: KnownCar, is_leaving: bool) -> Hyp
 
 def let_move(parked: Hypothesis) -> Hypothesis:
     """Return the same car with a motion of its own."""
-    std = parked.std.copy()
-    std[at.MOTION] = MOVING_STD
-    return parked._replace(std=std)
+    return parked._replace(std=with_entry(parked.std, at.MOTION, MOVING_STD))
 
 
 def rate_state(state: State) -> float:
@@ -149,8 +147,8 @@ def advance(view: RoadView, state: State) -> State:
     return later
 
 
-def with_entry(state: State, entry: int, value: float) -> State:
-    """Return a copy of a state with one changed entry."""
+def with_entry(state: State, entry: int | slice, value: float | tuple[float, ...]) -> State:
+    """Return a copy of a state with one changed entry or range."""
     changed = state.copy()
     changed[entry] = value
     return changed

@@ -5,6 +5,7 @@ The lens is Fitzgibbon's division model: the pixel at p focal lengths from the c
 unknowns are the step from each key frame to the next, and each corner's inverse depth in its first frame.
 """
 
+from itertools import accumulate
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -172,9 +173,7 @@ def _guess_steps(seen: Observations, focal_px: float) -> Float[np.ndarray, "F 4 
 def _project(unknowns: _Unknowns, links: _Links, with_cameras: bool = False) -> _Projection:
     focal_px = np.exp(unknowns.lens[0])
     k = unknowns.lens[1]
-    poses = np.tile(np.eye(4), (len(unknowns.steps) + 1, 1, 1))
-    for number, step in enumerate(unknowns.steps):
-        poses[number + 1] = poses[number] @ step
+    poses = np.array(list(accumulate(unknowns.steps, np.matmul, initial=np.eye(4))))
     motions = (np.linalg.inv(poses)[:, None] @ poses)[links.frames, links.hosts]
     rotations, translations = motions[:, :3, :3], motions[:, :3, 3]
     inverse_depths = unknowns.inverse_depths[links.corners, None]

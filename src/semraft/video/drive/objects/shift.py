@@ -4,7 +4,7 @@ A label's outline jitters, and dense flow is smoothed toward the background, so 
 change of scale. Corners on the object do, once the expected motion is compensated.
 """
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import cv2
 import numpy as np
@@ -13,7 +13,7 @@ from semraft.geometry.body import Body, Vector
 from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.sizes import Matrix
 from semraft.inference.scene.corners import Points
-from semraft.inference.scene.patch_tracking import sample_patch, track_corners
+from semraft.inference.scene.patch_tracking import NOTHING, sample_patch, track_corners
 from semraft.inference.scene.robust import RobustLoss, fit_robustly, geman_mcclure_weight
 from semraft.sample import Flow, Mask
 
@@ -31,7 +31,6 @@ INDEPENDENT_POINTS = 10
 """The number of matches that count as independent, although their windows overlap."""
 RELIEF_M = 0.6
 """The typical deviation of a point's depth from the shape of the `Body`."""
-_NOTHING: Any = None  # OpenCV's type annotations do not allow None for an optional array.
 
 
 class Shift(NamedTuple):
@@ -60,7 +59,7 @@ def measure_shift(
         for at in (0, 1)
     )
     grid = cv2.merge(np.meshgrid(x, y))
-    inside = cv2.remap(mask.view(np.uint8), grid - box[:2].astype(np.float32), _NOTHING, cv2.INTER_NEAREST)
+    inside = cv2.remap(mask.view(np.uint8), grid - box[:2].astype(np.float32), NOTHING, cv2.INTER_NEAREST)
     # Near the outline, and most of all in the corners of a box, a window also shows the background.
     rim = cv2.distanceTransform(inside, cv2.DIST_L2, 3)
     first = sample_patch(pyramids[0][level], grid / 2**level)
