@@ -26,6 +26,7 @@ from semraft.inference.scene.overrides import Weights, favor_agreement, favor_be
 from semraft.inference.scene.proposals import Candidates, Proposals
 from semraft.inference.scene.ratings import to_cells
 from semraft.inference.scene.selector import CONFIDENCE, MOVING, load_selector
+from semraft.ops.kernels.backends import isolated_inference
 from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side, split_rows
 from semraft.sample import Flow
 
@@ -78,7 +79,7 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
     costs = [one.point_cost for one in rated]
     fits = SideTask(_rate_costs, costs)
     evidence = collect_evidence(rated, shared.result())
-    with torch.inference_mode(), torch.autocast("cpu", enabled=False):
+    with isolated_inference():
         logits = load_selector()(torch.from_numpy(evidence)[None])[0].contiguous().numpy()
     _add_priors(logits[:COUNT], proposals)
     cells = _to_lanes(list(_softmax(logits[:COUNT])))

@@ -23,6 +23,17 @@ def autocast(device: torch.device, precision: str) -> Iterator[None]:
         yield
 
 
+@contextlib.contextmanager
+def isolated_inference() -> Iterator[None]:
+    """Run an auxiliary model in inference mode, outside the caller's autocast on any device."""
+    cpu = torch.device("cpu")
+    with torch.inference_mode(), exact_float32(cpu), contextlib.ExitStack() as stack:
+        for device in (cpu, torch.accelerator.current_accelerator()):
+            if device is not None and has_autocast(device):
+                stack.enter_context(without_autocast(device))
+        yield
+
+
 def has_autocast(device: torch.device) -> bool:
     """Return whether autocast is enabled for a device. torch rejects that question for `meta`."""
     return device.type != "meta" and torch.is_autocast_enabled(device.type)

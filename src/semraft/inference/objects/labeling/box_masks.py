@@ -10,6 +10,7 @@ from jaxtyping import Float
 from torch import Tensor, nn
 
 from semraft.inference.objects.labeling.pretrained import Pretrained
+from semraft.ops.kernels.backends import isolated_inference
 from semraft.ops.kernels.conv2d import autocast
 from semraft.sample import Image, Mask
 
@@ -76,7 +77,7 @@ def _masks_in_band(
         yield mask
 
 
-@torch.inference_mode()
+@isolated_inference()
 def masks_in_tiles(
     sam: Pretrained, image: Image, boxes: Float[np.ndarray, "N 4"], precision: str = "float32"
 ) -> list[Mask]:

@@ -17,6 +17,7 @@ from semraft.inference.objects.labeling.fovea import Fovea
 from semraft.inference.objects.labeling.pretrained import load_pretrained
 from semraft.notices import join_some, option
 from semraft.ops.classes import THINGS
+from semraft.ops.kernels.backends import isolated_inference
 from semraft.ops.kernels.conv2d import autocast
 from semraft.sample import IGNORE_LABEL, Image, Labels, Mask
 
@@ -117,7 +118,7 @@ class Labeler:
         objects, classes = self.run(image)
         return ImageLabels(classes, objects.ids)
 
-    @torch.inference_mode()
+    @isolated_inference()
     def run(self, image: Image, max_side: int | None = None) -> tuple[Instances, Labels]:
         """Return the objects of an image, and the common class of each pixel.
 
@@ -139,7 +140,7 @@ class Labeler:
         class_of = {segment["id"]: segment["label_id"] for segment in found["segments_info"]}
         return self._segments(found["segmentation"].cpu().numpy().astype(np.int32), class_of)
 
-    @torch.inference_mode()
+    @isolated_inference()
     def detect(self, image: Image, max_side: int | None = None) -> list[Detection]:
         """Return the boxes that a detector finds in an image."""
         (found,) = self.pretrained.processor.post_process_object_detection(
@@ -155,7 +156,7 @@ class Labeler:
         """Whether the model is DETR, whose time falls with the size of its input."""
         return self.is_detector and self.pretrained.model.config.model_type == "detr"
 
-    @torch.inference_mode()
+    @isolated_inference()
     def detect_in_view(self, image: Image, fovea: Fovea, precision: str = "float32") -> list[Detection]:
         """Return the boxes that DETR finds in the view of a fovea, in the pixels of the image."""
         model, processor, _ = self.pretrained
@@ -176,7 +177,7 @@ class Labeler:
             if share.sum() > self.min_score
         ]
 
-    @torch.inference_mode()
+    @isolated_inference()
     def outline(self, boxes: list[Detection], image: Image, max_side: int | None = None) -> Instances:
         """Return the objects in a detector's boxes, with their masks if there is a mask model."""
         if self.sam is None or not boxes:

@@ -20,6 +20,7 @@ from semraft.inference.objects.labeling import box_masks, pretrained
 from semraft.inference.objects.labeling.box_masks import _decode, _embed_with_sam2, _embed_without_padding
 from semraft.inference.objects.labeling.class_names import class_lookup
 from semraft.inference.objects.labeling.labeler import Labeler, without_duplicates
+from tests.contract.test_callers_state import default_type
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.patience import PATIENCE_S
 from tests.unit.inference.objects.labeling.tiny_models import save_published_families, save_tiny_models
@@ -313,3 +314,14 @@ def test_the_classes_to_detect_may_be_a_list(models):
     options = ObjectOptions(model=str(models / "detector"), mask_model=None)
     vars(options)["object_classes"] = ["car, automobile"]  # Only the tests check the constructor's types.
     assert open_objects("detect", None, options).instances(0, street().image1).count == 1
+
+
+@pytest.mark.extended
+def test_the_callers_autocast_and_default_type_do_not_reach_the_models(models):
+    labeler = Labeler(str(models / "detector"), str(models / "sam"))
+    image = street().image1
+    boxes = labeler.detect(image)
+    instances = labeler(image).instances
+    with torch.autocast("cpu", torch.bfloat16), default_type(torch.float64):
+        assert [one.score for one in labeler.detect(image)] == [one.score for one in boxes]
+        np.testing.assert_array_equal(labeler(image).instances, instances)
