@@ -35,7 +35,6 @@ from semraft.sample import FlowSample, Image, Mask
 from semraft.video.drive.camera.follower import ENOUGH_PAIRS
 from semraft.video.sequence.options import StreamOptions
 from semraft.video.sequence.pairs.steps import Steps
-from semraft.video.sequence.pairs.tasks import Handover
 
 HIGHWAY_RATE, CAMERAS_RATE = 25.0, 10.0
 
@@ -62,7 +61,7 @@ def solve(
         elif any(number + ahead in wanted for ahead in (1, 2)) and steps.uses_sequence:
             steps.solve(task)
         else:
-            task.handover.set_result(Handover())
+            task.release()
 
 
 def behind_a_windshield(frames: Sequence[Image]) -> tuple[list[Image], Mask]:

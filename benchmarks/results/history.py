@@ -4,7 +4,7 @@
 
 A `Stream` gets all frames of a clip, and only its last pair is scored. `semraft.predict` gets only that pair.
 The objects of KITTI 2015 are the people and vehicles of its masks, including parked ones. The objects of a
-synthetic drive are its moving pixels. The settings were chosen on the synthetic drives of `--seed 1`.
+synthetic drive are its moving pixels. The drives of `--seed 1` guided the settings.
 """
 
 import argparse
@@ -18,7 +18,14 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 import torch
-from benchmarks.results.tables import Table, add_store_option, format_cell, print_header, print_row, report_table
+from benchmarks.results.tables import (
+    Table,
+    add_store_option,
+    format_cell,
+    print_header,
+    print_row,
+    report_table,
+)
 from benchmarks.tools.footage import draw_footage, drive
 
 import semraft

@@ -4,7 +4,7 @@ The road's axes start at the camera, and point to the right, down, and along the
 start on the ground below its middle, and point to its right, down and forward.
 """
 
-from typing import NamedTuple, Protocol, runtime_checkable
+from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Float64
@@ -37,14 +37,3 @@ class KnownCar(NamedTuple):
     state: np.ndarray
     support: float
     """The total weight of the matches that agreed with its fit."""
-
-
-@runtime_checkable
-class CarMemory(Protocol):
-    """The cars that a sequence passes from pair to pair, by their numbers in the present pair's labels."""
-
-    def recall(self) -> dict[int, KnownCar]:
-        """Return the cars of the preceding pair."""
-
-    def remember(self, cars: dict[int, KnownCar]) -> None:
-        """Keep these cars for the next pair."""

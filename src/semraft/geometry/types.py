@@ -8,9 +8,9 @@ import numpy as np
 from jaxtyping import Bool, Float, Float32
 
 from semraft.geometry.body import Body
-from semraft.geometry.car_state import CarMemory
 from semraft.geometry.deferred import Deferring
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG
+from semraft.geometry.memory import Memory
 from semraft.geometry.sizes import Matrix, interpolate, resize_flow, resize_mask, scaling
 from semraft.storage.pickles import accepts_old_pickles
 
@@ -138,12 +138,14 @@ class Hints:
     """The pixels of labels that are not passed as objects. They leave holes in the boxes that they cover."""
     classes: tuple[str, ...] = ()
     """The name of each labeled object's class, starting with object 1. It is empty if they have none."""
-    cars: CarMemory | None = None
-    """The fitted cars of a sequence."""
+    memory: Memory | None = None
+    """The link to the preceding and the next pair of a sequence."""
     regions: frozenset[int] = frozenset()
     """The labeled objects that are connected regions of a class, and so may hold several instances."""
     possible_cars: frozenset[int] = frozenset()
     """The labeled objects that a duplicate detection or an earlier frame has called a car."""
+    is_trial: bool = False
+    """Whether a better flow is computed if the pair is rejected. A doubtful stop then counts as rejected."""
 
     def cropped(self, rows: slice, columns: slice) -> "Hints":
         """Return the hints for a part of the images."""

@@ -24,7 +24,6 @@ from semraft.inference.scene.carried_labels import carry_labels
 from semraft.inference.scene.dense import dense_inverse_search
 from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.scene.pipeline import refine_scene
-from semraft.inference.scene.two_view import CLOSE_CALL
 from semraft.inference.segmentation import (
     has_decoder,
     has_occlusion_head,
@@ -107,10 +106,9 @@ def estimate_pair(
             found = with_scene(Estimate(flows=[scene.flow], backward_flow=back), scene)
     elif settings.short_pass:
         short = run_short_pass(network, first, second, settings, keep, backward, top_padding)
-        short = apply_finish(
-            first, second, short, short.flows[-1], "rigid", ids, small_hints, options, objects2
-        )
-        if short.scene is not None and not short.scene.is_rejected and short.scene.reason != CLOSE_CALL:
+        trial = replace(small_hints, is_trial=True)
+        short = apply_finish(first, second, short, short.flows[-1], "rigid", ids, trial, options, objects2)
+        if short.scene is not None and not short.scene.is_rejected:
             found = short
     if found is None:
         found = run_network(
@@ -283,8 +281,9 @@ def _refine_backward(
     objects2: Instances | None,
 ) -> Flow:
     """Refine a backward flow. Without `objects2`, the refined `forward` flow moves the objects of image 1."""
-    # The tracks describe the forward motion, and the next pair must not get the cars of this direction.
-    hints = replace(hints, road=hints.road and hints.road.reversed(), bodies=(), dropped=None, cars=None)
+    # The tracks and the memory describe the forward motion.
+    road = hints.road and hints.road.reversed()
+    hints = replace(hints, road=road, bodies=(), dropped=None, memory=None, is_trial=False)
     if objects2 is not None:
         _, hints = split_objects(objects2, replace(hints, incomplete=frozenset()))
         objects = resize_mask(objects2.ids, image2.shape)

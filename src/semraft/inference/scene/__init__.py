@@ -5,6 +5,7 @@ The static scene is rigid, so its flow lies on epipolar lines, and each object h
 
 1. `two_view` estimates the camera's motion and the road from the matches that lie on texture.
 2. `proposals` collects candidate flows: the given one, DIS, the static scene, the road, and object motions.
+   In a sequence, `traffic` adds the moving objects that it remembers or finds.
 3. `selection` lets a small network choose among them from the `evidence`, and rate its choice.
    With labeled objects, `labels` repeats that choice around them.
 4. `dense` adds subpixel detail, and `cars` gives near labeled cars the flow of a car's shape.

@@ -25,16 +25,14 @@ class Affinities(NamedTuple):
     columns: Map
 
 
-def find_affinities(colors: UInt8[np.ndarray, "h w 3"], objects: Integer[np.ndarray, "h w"]) -> Affinities:
-    """Compute the affinities of neighbors from their colors, and weaken them across object outlines."""
+def find_affinities(colors: UInt8[np.ndarray, "h w 3"], step_px: int = 2) -> Affinities:
+    """Compute the affinities of neighbors that are `step_px` apart, from their colors."""
     affinities = []
     decay = np.full((1, 3), 1 / (3 * EDGE_LEVELS), np.float32)
     for one, other in _NEIGHBORS:
         difference = cv2.absdiff(colors[one], colors[other]).astype(np.float32)
-        affinities.append(np.exp(-2 / REACH_PX - cv2.transform(difference, decay)))
-    found = Affinities(*affinities)
-    cut_outlines(found, objects)
-    return found
+        affinities.append(np.exp(-step_px / REACH_PX - cv2.transform(difference, decay)))
+    return Affinities(*affinities)
 
 
 def cut_outlines(affinities: Affinities, objects: Integer[np.ndarray, "h w"]) -> None:

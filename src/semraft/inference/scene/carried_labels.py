@@ -24,12 +24,13 @@ def carry_labels(objects: ObjectIds, flow: Flow) -> ObjectIds:
         rows, columns = np.nonzero(mask & (prior[box] > 0))  # The corners of a box are background.
         starts = np.array([columns + box[1].start, rows + box[0].start], np.float32)
         targets = starts + flow[box][rows, columns].T
-        reached = _move_box(box, starts, targets, flow.shape) if is_box else _draw_points(targets, flow.shape)
+        reached = _move_box(box, starts, targets, flow.shape) if is_box else draw_points(targets, flow.shape)
         carried[reached] = objects[box][mask][0]
     return carried
 
 
-def _draw_points(targets: np.ndarray, size: tuple[int, ...]) -> Region:
+def draw_points(targets: np.ndarray, size: tuple[int, ...]) -> Region:
+    """Return the mask that some x and y (2, N) cover."""
     x, y = np.rint(targets).astype(np.intp)
     is_inside = (x >= 0) & (x < size[1]) & (y >= 0) & (y < size[0])
     reached = np.zeros(size[:2], np.uint8)

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from semraft.inference.scene.matching import ImagePair, Positions, Region, length
+from semraft.inference.scene.matching import EVERYWHERE, Box, ImagePair, Positions, Region, length
 from semraft.inference.scene.two_view import TwoView
 
 MOVING_PX = 1.0
@@ -13,11 +13,11 @@ FOOT_FRAC = 0.2
 """Maximum relative difference between the parallax of a static object and of the road below it."""
 
 
-def is_not_static(pair: ImagePair, geometry: TwoView, targets: Positions) -> Region:
-    """Return the points whose flow is off its epipolar line, or would put them below the road."""
-    camera = geometry.camera
+def is_not_static(pair: ImagePair, geometry: TwoView, targets: Positions, box: Box = EVERYWHERE) -> Region:
+    """Return the points of a box whose flow is off its epipolar line, or would put them below the road."""
+    camera = geometry.camera.at(*box)
     road = geometry.road
-    lowest = 0 if road is None else (1 - FOOT_FRAC) * road.clip(0)
+    lowest = 0 if road is None else (1 - FOOT_FRAC) * road[box].clip(0)
     nearest = camera.targets(np.maximum(camera.parallax(targets)[0], lowest))
-    tolerance_px = MOVING_PX + MOVING_FRAC * length(targets - pair.pixels)
+    tolerance_px = MOVING_PX + MOVING_FRAC * length(targets - pair.pixels[:, *box])
     return np.asarray(length(targets - nearest) > tolerance_px)

@@ -93,4 +93,4 @@ def _find_accepted(proposals: Proposals, claimed: Positions, earlier: Positions,
             credit=credit,
         )
         is_contradicted[box] |= judge(own, weights=weights) | judge(ids[box] == 0)
-    return np.asarray(is_near & ~is_contradicted)
+    return np.asarray(is_near & ~is_contradicted & ~proposals.on_object)

@@ -13,6 +13,7 @@ from semraft.inference.scene.matching import (
     NEUTRAL_COST,
     Box,
     ImagePair,
+    Map,
     Positions,
     Region,
     dilate,
@@ -42,6 +43,7 @@ class Matches(NamedTuple):
     """A match for each point of the half grid, with its reliability."""
 
     targets: Positions
+    cost: Map
     usable: Region
     """The points that are neither fixed to the camera nor next to an outline, where matches mix surfaces."""
     trusted: Region
@@ -58,7 +60,7 @@ def find_matches(
 ) -> Matches:
     """Take the better of two flows at each point. DIS cannot track a pixel that leaves the image."""
     objects = np.zeros(fixed.shape, np.int32)
-    affinities = SideTask(lambda: find_affinities(smooth_colors(pair.image1), objects))
+    affinities = SideTask(lambda: find_affinities(smooth_colors(pair.image1)))
     targets = given
     cost = pair.local_cost(given)
     if dis is not given:
@@ -70,7 +72,7 @@ def find_matches(
     trusted = usable & ~dilate(~pair.contains(targets) | (cost > MAX_TRUSTED_COST), 3)
     textured = pair.texture > min_texture
     voters = trusted & textured & (cost < NEUTRAL_COST)
-    return Matches(targets, usable, trusted, textured, voters, objects, affinities.result())
+    return Matches(targets, cost, usable, trusted, textured, voters, objects, affinities.result())
 
 
 def separate_objects(matches: Matches, objects: ObjectIds) -> Matches:

@@ -194,3 +194,14 @@ def transform(matrix: Float[np.ndarray, "rows 3"], points: Float32[np.ndarray, "
 def dilate(region: Region, height: int, width: int | None = None) -> Region:
     """Dilate a mask with a rectangle, which is a square by default."""
     return np.asarray(cv2.dilate(region.view(np.uint8), np.ones((height, width or height), np.uint8)) > 0)
+
+
+def close_gaps(region: Region, side: int) -> Region:
+    """Fill the gaps of a mask that are narrower than a square."""
+    return ~dilate(~dilate(region, side), side)
+
+
+def fill_hull(points: np.ndarray, size: tuple[int, ...]) -> Region:
+    """Draw the convex hull of some x and y (N, 2) into a mask of a height and width."""
+    corners = cv2.convexHull(points.astype(np.int32, order="C"))
+    return np.asarray(cv2.fillConvexPoly(np.zeros(size, np.uint8), corners, 1) > 0)

@@ -5,7 +5,7 @@ import numpy as np
 
 from semraft.inference.scene.consistency import FOOT_FRAC, MOVING_PX, is_not_static
 from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.matching import Box, Map, Positions, Region, dilate
+from semraft.inference.scene.matching import Box, Map, Positions, Region, close_gaps, dilate
 from semraft.inference.scene.objects import object_masks
 from semraft.inference.scene.proposals import Proposals
 
@@ -28,7 +28,7 @@ def find_moving(proposals: Proposals, targets: Positions, probability: Map) -> R
     deviates = is_not_static(proposals.pair, proposals.geometry, targets)
     unlabeled = deviates & (probability > MIN_PROBABILITY[proposals.geometry.status]) & (objects == 0)
     if proposals.geometry.status == "standing":  # Windows and poles leave gaps in a crossing car.
-        unlabeled = ~dilate(~dilate(unlabeled, _MAX_GAP), _MAX_GAP)
+        unlabeled = close_gaps(unlabeled, _MAX_GAP)
     moving = dilate(~dilate(~unlabeled, _MIN_REGION), _MIN_REGION) & (objects == 0)
     for box, mask in object_masks(objects):
         moves = deviates[box][mask].mean() > 0.5

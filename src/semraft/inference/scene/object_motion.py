@@ -37,6 +37,11 @@ def fit_affine(starts: Points, targets: Points, tolerance_px: float) -> Affine |
     return None if motion is None or not np.isfinite(motion).all() else np.asarray(motion)
 
 
+def thin_out(points: Points, count: int = 2000) -> Float32[np.ndarray, "2 M"]:
+    """Keep at most `count` evenly spaced points."""
+    return np.ascontiguousarray(points[:, :: -(-points.shape[1] // count)])
+
+
 def search_affine(pair: ImagePair, box: Box, mask: Region) -> Affine | None:
     """Find the shift and scale at which a masked box correlates best with image 2, or return None."""
     rows, columns = box
@@ -95,8 +100,8 @@ class Motion(NamedTuple):
         return targets if self.base is None else targets + self.base.targets(*pixels)
 
     def as_quadratic(self) -> "Motion":
-        """Return an affine motion with quadratic terms of zero."""
-        return self._replace(coefficients=np.pad(self.coefficients, ((0, 0), (0, 3))))
+        """Return the same motion with all six terms."""
+        return self._replace(coefficients=np.pad(self.coefficients, ((0, 0), (0, 3)))[:, :6])
 
 
 def to_motion(affine: Affine, points: Points) -> Motion:

@@ -6,7 +6,6 @@ from operator import itemgetter
 from typing import NamedTuple
 
 import numpy as np
-from jaxtyping import Float32
 
 from semraft.geometry.body import Body
 from semraft.inference.scene.completion import complete_mask
@@ -21,7 +20,15 @@ from semraft.inference.scene.matching import (
     Region,
     contrast_features,
 )
-from semraft.inference.scene.object_motion import Motion, Points, align, fit_affine, search_affine, to_motion
+from semraft.inference.scene.object_motion import (
+    Motion,
+    Points,
+    align,
+    fit_affine,
+    search_affine,
+    thin_out,
+    to_motion,
+)
 from semraft.inference.scene.rigid_body import NEAR_POINTS, fit_rigid_body
 from semraft.inference.scene.two_view import TwoView
 
@@ -38,7 +45,6 @@ MIN_INSIDE_FRAC = 0.8
 """The fraction of a parked car that must stay in the image for it to take the shape of the static scene."""
 _FIT_PX = 2.0
 _MIN_MATCHES = 10
-_MAX_POINTS = 2000
 
 
 class MovedObjects(NamedTuple):
@@ -86,13 +92,13 @@ def move_objects(
             box, whole = complete_mask(pair, matches, static, box, whole, motion)
             found.ids[box][whole] = number
             mask = whole
-            motion = align(motion, _thin(pair.pixels[:, *box][:, mask]), scales)
+            motion = align(motion, thin_out(pair.pixels[:, *box][:, mask]), scales)
         proposed = motion.targets(pair.pixels[:, *box])
         np.copyto(found.affine[:, *box], proposed, where=whole)
         if near_objects and is_near:
             curved = motion.as_quadratic()
             if motion.base is None or is_stationary:
-                curved = align(curved, _thin(pair.pixels[:, *box][:, mask]), scales)
+                curved = align(curved, thin_out(pair.pixels[:, *box][:, mask]), scales)
             usable = mask & matches.usable[box]
             proposed = fit_rigid_body(pair, geometry.camera, box, usable, curved, is_stationary)
             may_be_parked = is_stationary or (body is None and is_traffic[box][mask].mean() < 0.5)
@@ -128,13 +134,13 @@ def _fit_motion(
     The others are tried in turn, until the images confirm one.
     """
     pixels = pair.pixels[:, *box]
-    some = _thin(pixels[:, mask])
+    some = thin_out(pixels[:, mask])
     rated = []
     if body is not None:
         expected = to_motion(np.zeros((2, 3)), some)._replace(base=body)
         bonus = TRACK_BONUS + LEAVING_BONUS * (1 - pair.contains(expected.targets(some)).mean())
         for motion, share in ((expected, 1), (align(expected, some, scales), 0.8)):
-            rated.append((_mean_cost(pair, some, motion) - share * bonus, motion))
+            rated.append((mean_cost(pair, some, motion) - share * bonus, motion))
         cost, best = min(rated, key=itemgetter(0))
         if cost < GOOD_COST or body.is_stationary or mask.sum() < NEAR_POINTS:
             return best
@@ -144,14 +150,10 @@ def _fit_motion(
     for find_start in (*methods, partial(search_affine, pair, *_to_full_grid(box, mask))):
         if (start := find_start()) is not None:
             motion = align(to_motion(start, some), some, scales)
-            rated.append((_mean_cost(pair, some, motion), motion))
+            rated.append((mean_cost(pair, some, motion), motion))
             if rated[-1][0] < MATCHED_COST:
                 break
     return min(rated, key=itemgetter(0))[1] if rated else None
-
-
-def _thin(points: Points) -> Float32[np.ndarray, "2 M"]:
-    return np.ascontiguousarray(points[:, :: -(-points.shape[1] // _MAX_POINTS)])
 
 
 def object_masks(objects: ObjectIds) -> Iterator[tuple[Box, Region]]:
@@ -170,5 +172,6 @@ def _to_full_grid(box: Box, mask: Region) -> tuple[Box, Region]:
     return (rows, columns), mask.repeat(2, 0).repeat(2, 1)[:-1, :-1]
 
 
-def _mean_cost(pair: ImagePair, points: Points, motion: Motion) -> float:
+def mean_cost(pair: ImagePair, points: Points, motion: Motion) -> float:
+    """Return the mean cost of matching some points along a motion."""
     return float(pair.cost_of_points(points[:, None], motion.targets(points)[:, None]).mean())

@@ -8,16 +8,27 @@ import numpy as np
 from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask, scaling
 from semraft.geometry.types import Hints, Scene, SceneOptions
-from semraft.inference.scene.bare_road import find_bare_road
 from semraft.inference.scene.bars import crop, find_picture
 from semraft.inference.scene.cars.stage import shape_cars, shapes_cars
+from semraft.inference.scene.consistency import is_not_static
 from semraft.inference.scene.dense import refine_variationally, search_roughly
 from semraft.inference.scene.labels import apply_labels
-from semraft.inference.scene.matches import ObjectIds, smooth_colors
-from semraft.inference.scene.matching import Box, ImagePair, Positions, Region, from_half_grid, sharp_features
+from semraft.inference.scene.matches import ObjectIds, can_distinguish, smooth_colors
+from semraft.inference.scene.matching import (
+    Box,
+    ImagePair,
+    Positions,
+    Region,
+    from_half_grid,
+    length,
+    local_mean,
+    sharp_features,
+)
 from semraft.inference.scene.moving import find_moving, static_parallax
 from semraft.inference.scene.proposals import Proposals, propose
 from semraft.inference.scene.selection import Selection, select
+from semraft.inference.scene.traffic.outline import STUCK_PX
+from semraft.inference.scene.traffic.stage import add_traffic
 from semraft.inference.scene.unlabeled import halve_brightness
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks, without_spare_threads
 from semraft.sample import Flow, Image, required
@@ -25,6 +36,8 @@ from semraft.system.memory import raise_trim_threshold
 
 MIN_THREADED_PIXELS = 60_000
 """On smaller images, waking a thread takes longer than the stage that it would run."""
+BARE_FRAC = 0.2
+"""Motionless road with a smaller fraction of texture has matched dirt or compression blocks."""
 OFF_ROAD_SMOOTHNESS = 15.0
 """The smoothness of the subpixel refinement without a road. A street's value flattens small moving things."""
 
@@ -94,6 +107,8 @@ def _refine(
         small_hints,
         options,
     )
+    if hints.memory and proposals.geometry.motion is not None:
+        proposals = add_traffic(proposals, hints.memory)
     if flow is None and objects is None and proposals.is_road_known:
         # No proposal has more detail than the half grid, and a median does most of what the refinement would.
         selection = select(proposals, resize_flow(start, (small[0] // 2, small[1] // 2)), None)
@@ -108,6 +123,8 @@ def _refine(
         refined = selection.flow
         if options.subpixel:
             refined = _add_subpixel_detail(image1, image2, selection, proposals, keeps_given=flow is not None)
+    if hints.memory:
+        hints.memory.on_object = proposals.on_object
     if proposals.is_road_known:
         _restore_road(refined, proposals, hints.veiled, objects)
     # The marks do not use the shapes, because an oncoming car also fits as a nearer car that is parked.
@@ -137,18 +154,22 @@ def _add_subpixel_detail(
 
 
 def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objects: ObjectIds | None) -> None:
-    """Give the road's flow to bare road, and to the pixels that show mainly reflections."""
+    """Give the road's flow to bare road and to reflections, which both match without moving."""
     pair = proposals.pair
     size = flow.shape[:2]
-    road_flow = SideTask(_flow_to, proposals.candidates.road, pair, size)
     targets = pair.targets_of(resize_flow(flow, pair.size))
-    bare = find_bare_road(proposals, required(proposals.geometry.road), targets)
+    bare = (length(targets - pair.pixels) < STUCK_PX) & (required(proposals.geometry.road) > 0)
+    bare &= is_not_static(pair, proposals.geometry, targets) & ~proposals.on_object
+    if bare.any():
+        is_clear = can_distinguish(pair, targets, proposals.candidates.road)
+        bare &= local_mean(is_clear.astype(np.float32), 5) < BARE_FRAC
     is_road = from_half_grid(np.uint8(255) * bare, pair, size) > 50
     if veiled is not None:
         is_road |= resize_mask(veiled, size)
     if objects is not None:
         is_road &= (objects == 0) | resize_mask(proposals.behind, size)
-    cv2.copyTo(road_flow.result(), is_road.view(np.uint8), flow)
+    if is_road.any():
+        cv2.copyTo(_flow_to(proposals.candidates.road, pair, size), is_road.view(np.uint8), flow)
 
 
 def _describe(

@@ -17,7 +17,7 @@ from semraft.inference.scene.boxes import find_background, rate_boxes
 from semraft.inference.scene.consistency import is_not_static
 from semraft.inference.scene.dense import dense_inverse_search, opencv_flow
 from semraft.inference.scene.matches import Matches, ObjectIds, find_matches, separate_objects
-from semraft.inference.scene.matching import HALF, ImagePair, Map, Positions, Region, prepare_pair
+from semraft.inference.scene.matching import HALF, ImagePair, Map, Positions, Region, dilate, prepare_pair
 from semraft.inference.scene.objects import move_objects
 from semraft.inference.scene.ratings import Rating, find_cells, rate_proposal
 from semraft.inference.scene.static_scene import refill_static_scene, solve_static_scene
@@ -69,11 +69,17 @@ class Proposals(NamedTuple):
     matches: Matches
     fixed: Region
     """The points that are fixed to the camera, or that show mainly reflections."""
+    on_object: Region
+    """The unlabeled points of a sequence's moving objects. The known road and depth apply only elsewhere."""
     rated: tuple[tuple[Positions, Rating], ...] = ()
     """The candidates of the background with their ratings, which are computed beside the objects."""
     discoveries: tuple[Discovery, ...] = ()
     regions: frozenset[int] = frozenset()
     """The objects that are regions of a class map or a plain mask, or that were split from one."""
+
+    def get_rating(self, candidate: Positions) -> Rating:
+        """Return the rating of a candidate of the background."""
+        return next(rating for dense, rating in self.rated if dense is candidate)
 
 
 def propose(
@@ -105,6 +111,8 @@ def propose(
 
     matches = find_matches(pair, given, dis, fixed, options.min_texture)
     geometry, matches = _fit_camera(pair, matches, labeled, hints, options)
+    if hints.is_trial and geometry.is_close_call:
+        geometry = geometry._replace(status="not rigid", motion=None)
     geometry, static, road, matched = _propose_background(pair, geometry, matches, dis, hints, options)
     found = Proposals(
         pair,
@@ -121,13 +129,14 @@ def propose(
         added=nowhere,
         matches=matches,
         fixed=fixed,
+        on_object=nowhere,
     )
     rated = SideTask(_rate_background, found)
     if options.object_motion and options.unlabeled_objects and geometry.motion is not None:
         discoveries = find_unlabeled_objects(
             pair, geometry, static, matches.targets, ~fixed, found.is_road_known
         )
-        found = _add_discoveries(found, discoveries)
+        found = add_discoveries(found, discoveries)
     return found._replace(rated=rated.result()), flow
 
 
@@ -174,8 +183,15 @@ def add_labels(plain: Proposals, objects: ObjectIds, hints: Hints, options: Scen
     if options.object_motion and ids.any():
         found = _add_labeled_objects(found, matches._replace(objects=ids), prior, hints, options)
     # The discovered motion of a labeled object would spread it to the road around it.
-    others = (one for one in plain.discoveries if found.has_object_motion[one.box][one.hull].mean() < 0.5)
-    return _add_discoveries(found, tuple(others))
+    others = tuple(one for one in plain.discoveries if not _is_labeled(one, found.has_object_motion))
+    return add_discoveries(found, others)
+
+
+def _is_labeled(one: Discovery, labeled: Region) -> bool:
+    """Return whether labels cover a discovery. A confirmed object also supplies what a label misses."""
+    if one.is_confirmed:  # Its outline is coarse, so a rim around the label does not count.
+        return bool(dilate(labeled[one.box], 9)[one.hull].mean() > 0.97)
+    return bool(labeled[one.box][one.hull].mean() >= 0.5)
 
 
 def _rate_background(found: Proposals) -> tuple[tuple[Positions, Rating], ...]:
@@ -241,7 +257,7 @@ def _add_labeled_objects(
     )
 
 
-def _add_discoveries(found: Proposals, discoveries: tuple[Discovery, ...]) -> Proposals:
+def add_discoveries(found: Proposals, discoveries: tuple[Discovery, ...]) -> Proposals:
     """Propose the motions of discovered objects where no labeled object has a motion."""
     before = found.candidates
     labeled = found.has_object_motion
@@ -249,6 +265,14 @@ def _add_discoveries(found: Proposals, discoveries: tuple[Discovery, ...]) -> Pr
     affine = np.where(around, moved, before.affine)
     near = np.where(around, moved, before.near) if labeled.any() else affine
     candidates = before._replace(affine=affine, near=near)
+    on_object = np.zeros_like(hulls)
+    for one in discoveries:
+        if one.is_confirmed:
+            on_object[one.box] |= one.hull & ~labeled[one.box]
     return found._replace(
-        candidates=candidates, has_object_motion=labeled | around, hulls=hulls, discoveries=discoveries
+        candidates=candidates,
+        on_object=on_object,
+        has_object_motion=labeled | around,
+        hulls=hulls,
+        discoveries=discoveries,
     )

@@ -8,7 +8,9 @@ import numpy as np
 from semraft.inference.scene.camera import ParallaxModel
 from semraft.inference.scene.kernels import scene_numba
 from semraft.inference.scene.matching import (
+    EVERYWHERE,
     NEUTRAL_COST,
+    Box,
     ImagePair,
     Map,
     Positions,
@@ -31,12 +33,21 @@ class Cells(NamedTuple):
     has_lines: bool
 
 
+class Match(NamedTuple):
+    """Each point's cost, and each cell's cost, gray-level difference and fraction inside image 2."""
+
+    point_cost: Map
+    cost: Map
+    brightness: Map
+    inside: Map
+
+
 class Rating(NamedTuple):
-    """The evidence for one proposal. All but `point_cost` is per cell."""
+    """The evidence for one proposal, per cell."""
 
     channels: list[Map]
     flow: Positions
-    point_cost: Map
+    match: Match
     cost: Map
     inside: Map
     target_cells: Positions
@@ -64,7 +75,7 @@ def rate_proposal(pair: ImagePair, cells: Cells, dense: Positions) -> Rating:
     """Compare the targets of one proposal with the images and the geometry."""
     targets = np.ascontiguousarray(dense[:, *cells.corners])
     flow = targets - cells.pixels
-    point_cost, cost, brightness, inside = _compare_images(pair, dense)
+    _, cost, brightness, inside = match = compare_images(pair, dense)
     counts = np.zeros_like(cost)
     best_arrivals = np.ones_like(cost)
     smooth = local_mean(cost, 3)
@@ -83,16 +94,16 @@ def rate_proposal(pair: ImagePair, cells: Cells, dense: Positions) -> Rating:
         compress(length(flow)) / 2 - 1,
         np.copysign(np.log(np.abs(above) + np.sqrt(above * above + 1)), above) / 2,  # A faster arcsinh.
     ]
-    return Rating(channels, flow, point_cost, smooth, inside, at, best_arrivals)
+    return Rating(channels, flow, match, smooth, inside, at, best_arrivals)
 
 
-def _compare_images(pair: ImagePair, targets: Positions) -> tuple[Map, Map, Map, Map]:
-    """Return each point's cost, and each cell's cost, gray-level difference and fraction inside image 2."""
-    sums = np.zeros((len(pair.texture) // 2, pair.texture.shape[1] // 2, 5), np.float32)
-    point_cost = pair.cost(targets, cells=sums)
+def compare_images(pair: ImagePair, targets: Positions, box: Box = EVERYWHERE) -> Match:
+    """Match the points in a box of the half grid with their targets."""
+    sums = np.zeros((targets.shape[1] // 2, targets.shape[2] // 2, 5), np.float32)
+    point_cost = pair.cost(targets, box, sums)
     brightness, slope_x, slope_y, gray, inside = cv2.split(sums / 4)
     cost = np.minimum((brightness + slope_x + slope_y) / 3, 1)
-    return point_cost, cost + (1 - inside) * (NEUTRAL_COST - cost), gray * inside, inside
+    return Match(point_cost, cost + (1 - inside) * (NEUTRAL_COST - cost), gray * inside, inside)
 
 
 def compress(values: Map) -> Map:

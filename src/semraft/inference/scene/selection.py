@@ -37,6 +37,10 @@ The geometry fails more often on the synthetic scenes than on real streets, so t
 """
 KNOWN_ROAD_PRIOR = 2.5
 """Added to the logit of a road from a sequence, which is more reliable than one pair's matches."""
+OBJECT_PRIOR = 2.0
+"""Subtracted from the logits of the background on a moving object of a sequence."""
+LEAVING_PRIOR = 5.0
+"""Added to the logit of that object's motion where it leaves the image, and no match can decide."""
 RAISED_PRIOR = 4.0
 """Subtracted from the road's logit where the static scene was matched above it, as on a sidewalk."""
 RAISED_PX = 0.5
@@ -76,7 +80,7 @@ def select(proposals: Proposals, given: Flow, objects: ObjectIds | None) -> Sele
     shared = SideTask(describe_pair, proposals)
     targets = SideTask(_interleave, proposals.candidates)
     rated = rate_candidates(proposals)
-    costs = [one.point_cost for one in rated]
+    costs = [one.match.point_cost for one in rated]
     fits = SideTask(_rate_costs, costs)
     evidence = collect_evidence(rated, shared.result())
     with isolated_inference():
@@ -141,12 +145,19 @@ def _weigh_points(proposals: Proposals, cells: Weights, fits: Weights, costs: li
 def _add_priors(logits: Float32[np.ndarray, "proposals h w"], proposals: Proposals) -> None:
     """Add to the selector's logits what synthetic scenes do not show, in place."""
     geometry = proposals.geometry
+    on_object = to_cells(proposals.on_object)
+    if on_object.any():
+        leaves = to_cells(~proposals.pair.contains(proposals.candidates.affine))
+        _, _, static, road, affine, _ = logits
+        static -= OBJECT_PRIOR * on_object
+        road -= OBJECT_PRIOR * on_object
+        affine += LEAVING_PRIOR * on_object * leaves
     if geometry.road is None:
         return
     logits += np.array(ROAD_PRIOR, np.float32)[:, None, None]
     for_road = -RAISED_PRIOR * _rate_raised_ground(proposals, geometry.road)
     if proposals.is_road_known:  # Above the horizon, this proposal is only a guess of infinite depth.
-        for_road += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0)
+        for_road += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0) * (1 - on_object)
     logits[Candidates._fields.index("road")] += for_road
     given = Candidates._fields.index("given")
     rating = _rate_given_flow(proposals, _softmax(logits)[given])

@@ -44,14 +44,13 @@ def solve_static_scene(
     """
     camera = geometry.camera
     road = geometry.road
-    background = matches.objects == 0
     affinities = matches.affinities
     slopes = SideTask(_slope_along_lines, pair, camera)
     given, px_per_unit, on_line = static_matches(pair.pixels, camera, matches.targets)
     slope = slopes.result()
     lowest = np.full_like(given, -1e3)
     if road is not None:
-        is_flat = background & (road > 0) & (slope < FLAT_SLOPE)
+        is_flat = (road > 0) & (slope < FLAT_SLOPE)
         lowest = np.where(is_flat, road * (1 - BELOW_ROAD_FRAC) - 1 / px_per_unit, lowest)
     known = matches.trusted & on_line & (given > lowest)
     if known.sum() < MIN_KNOWN_POINTS:
@@ -61,28 +60,26 @@ def solve_static_scene(
     parallax, reliable = sweep(pair, camera, given, px_per_unit, known, lowest, affinities, is_road_known)
     known = reliable & matches.usable
     targets = camera.targets(parallax)
-    measured = known & background & (length(targets - pair.pixels) > 1)
+    measured = known & (length(targets - pair.pixels) > 1)
     if search_road:
         better = find_road(pair, camera, targets, measured & matches.textured, MAX_SWEPT_BELOW_FRAC)
         if better is not None:
             road = better
-        marked = find_marked_road(pair, camera, road, background & matches.usable & (slope > MARK_SLOPE))
+        marked = find_marked_road(pair, camera, road, matches.usable & (slope > MARK_SLOPE))
         if marked is not None:
             road = marked
 
     floor = np.full_like(given, -1e3)
     if road is not None:
         ground = _lower_ground(road, parallax, measured, slope, affinities)
-        floor = np.where(background & (road > 0), ground, floor)
+        floor = np.where(road > 0, ground, floor)
         known &= parallax > floor * (1 - BELOW_ROAD_FRAC) - 1 / px_per_unit
     if known.sum() < MIN_KNOWN_POINTS:
         return camera.targets(np.maximum(parallax, floor)), known, road
 
     # An extrapolated plane may not leave the range of the sweep, nor sink below the road.
-    wanted = ~(known & background)
-    filled = fit_local_planes(parallax, known, px_per_unit, affinities, camera.epipole, road, wanted)
+    filled = fit_local_planes(parallax, known, px_per_unit, affinities, camera.epipole, road, ~known)
     filled = np.maximum(filled.clip(parallax.min(), parallax.max()), floor)
-    known &= background | (np.abs(filled - parallax) * px_per_unit < OBJECT_RELIEF_PX)
     return camera.targets(cv2.medianBlur(np.where(known, parallax, filled), 5)), known, road
 
 

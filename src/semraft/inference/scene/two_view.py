@@ -38,8 +38,6 @@ STATIONARY_FRAC = 0.85
 """The camera counts as stationary if a homography has this fraction of the fundamental matrix's inliers."""
 CLEAR_FRAC = 0.9
 """Unless the homography has this fraction of all matches, a better flow may still show a drive."""
-CLOSE_CALL = "one homography fits the matches almost as well as a moving camera"
-"""The reason of such a pair."""
 MIN_DRIVE_FRAC = 0.35
 """Minimum fraction of the matches that must fit the camera's motion if a road confirms that motion."""
 ROCKING_PX = 4.0
@@ -61,6 +59,8 @@ class TwoView(NamedTuple):
     motion: CameraMotion | None = None
     road: Map | None = None
     """The parallax of the road's plane, which is negative above the horizon."""
+    is_close_call: bool = False
+    """Whether a stationary camera only narrowly beats a moving one."""
 
 
 def estimate_two_view(
@@ -81,7 +81,7 @@ def estimate_two_view(
         drive, inlier_frac = _fit_drive(pair, matches, flowing, intrinsics, known)
         return _with_known_road(pair, drive if inlier_frac > MIN_DRIVE_FRAC else None, hinted.result())
     found = _fit_majority(pair, matches, voters, flowing, intrinsics, options)
-    is_open = found.status in ("driving", "not rigid") or found.reason == CLOSE_CALL
+    is_open = found.status in ("driving", "not rigid") or found.is_close_call
     may_rest = is_open and resting.sum() > MIN_RESTING_VOTES * voters.sum()
     direction = required(found.motion).translation if found.status == "driving" else None
     if may_rest and is_background_at_rest(pair, direction, _find_street(pair, found, matches, flowing)):
@@ -124,7 +124,7 @@ def _fit_majority(
     stationary, plane_frac = _fit_stationary(pair, matches, voters, intrinsics, PLANE_PX)
     if plane_frac < STATIONARY_FRAC * inlier_frac:
         return drive
-    return stationary if plane_frac > CLEAR_FRAC else stationary._replace(reason=CLOSE_CALL)
+    return stationary._replace(is_close_call=plane_frac <= CLEAR_FRAC)
 
 
 def _fit_stationary(

@@ -27,6 +27,7 @@ from semraft.inference.scene.matching import (
     Positions,
     Region,
     dilate,
+    fill_hull,
     length,
     local_mean,
     normalize_contrast,
@@ -69,6 +70,8 @@ class Discovery(NamedTuple):
     """The convex hull of its matches."""
     targets: Positions
     cost: Map
+    is_confirmed: bool = False
+    """Whether it is a moving object of a sequence. `hull` is then its outline."""
 
 
 def find_unlabeled_objects(
@@ -118,7 +121,7 @@ def draw_discoveries(
     targets = static.copy()
     cost = np.full(free.shape, np.inf, np.float32)
     hulls = np.zeros_like(free)
-    for box, hull, proposed, own_cost in discoveries:
+    for box, hull, proposed, own_cost, _ in discoveries:
         taken = (own_cost < cost[box]) & free[box]
         np.copyto(targets[:, *box], proposed, where=taken)
         np.copyto(cost[box], own_cost, where=taken)
@@ -241,6 +244,5 @@ def _surroundings(points: Points, size: tuple[int, ...]) -> tuple[Box, Region]:
     border = 0.7 * (high - low) + 10
     left, top = np.maximum(low - border, 0).astype(int).tolist()
     right, bottom = np.minimum(high + border, size[::-1]).astype(int).tolist()
-    hull = np.zeros((bottom - top, right - left), np.uint8)
-    cv2.fillConvexPoly(hull, cv2.convexHull((points.T - [left, top]).astype(np.int32)), 1)
-    return (slice(top, bottom), slice(left, right)), dilate(hull > 0, 5)
+    hull = fill_hull(points.T - [left, top], (bottom - top, right - left))
+    return (slice(top, bottom), slice(left, right)), dilate(hull, 5)

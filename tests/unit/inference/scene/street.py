@@ -6,6 +6,8 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
+from semraft.inference.scene import CameraMotion, RoadMotion
+
 HEIGHT, WIDTH, FOCAL_PX, CAMERA_HEIGHT_M = 160, 384, 260.0, 1.6
 LENS = np.array([[FOCAL_PX, 0, WIDTH / 2], [0, FOCAL_PX, HEIGHT / 2 - 10], [0, 0, 1]])
 PIXELS = np.indices((HEIGHT, WIDTH), np.float32)[::-1].copy()
@@ -18,6 +20,10 @@ MOTIONS = {
 }
 """The camera's translation in meters (right, down, ahead) and its rotation in radians, for each motion."""
 CROSSING = 1.5, 0.0, 0.0
+ROAD = RoadMotion(
+    CameraMotion(LENS, np.eye(3), np.array([0, 0, -1.0])), np.array([0, 0.8 / CAMERA_HEIGHT_M, 0])
+)
+"""The road of the motion "forward", as a sequence would give it."""
 _BORDER_PX = 96
 
 

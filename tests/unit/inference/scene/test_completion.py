@@ -9,8 +9,7 @@ from semraft.data.frames import FramePair
 from semraft.geometry.body import Body
 from semraft.inference.scene import Hints, SceneOptions
 from semraft.inference.scene.pipeline import refine_scene
-from tests.unit.inference.scene.street import CROSSING, LENS, street
-from tests.unit.inference.scene.test_bare_road import ROAD
+from tests.unit.inference.scene.street import CROSSING, LENS, ROAD, street
 
 pytestmark = pytest.mark.extended
 

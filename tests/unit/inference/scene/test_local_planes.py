@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from semraft.inference.scene.affinities import find_affinities
+from semraft.inference.scene.affinities import cut_outlines, find_affinities
 from semraft.inference.scene.local_planes import fit_local_planes
 
 Y, X = np.indices((60, 192), np.float32)
@@ -13,7 +13,8 @@ FORWARD = -80, -60, -1
 
 
 def fill(parallax, known, epipole=FORWARD, objects=NO_OBJECTS, road=None):
-    affinities = find_affinities(np.zeros((*X.shape, 3), np.uint8), objects)
+    affinities = find_affinities(np.zeros((*X.shape, 3), np.uint8))
+    cut_outlines(affinities, objects)
     given = np.where(known, parallax, 99).astype(np.float32)
     return fit_local_planes(given, known, np.ones_like(X), affinities, np.float32(epipole), road, X >= 0)
 

@@ -18,7 +18,7 @@ from semraft.video.drive.camera.fixed_parts import KEPT_SEARCHES, FixedParts, ex
 from semraft.video.drive.camera.follower import CameraFollower, warm_up
 from semraft.video.drive.camera.road import road_homography
 from semraft.video.drive.camera.travel import Travel, metric_depth
-from semraft.video.drive.objects.persistence import confirm_moving
+from semraft.video.drive.objects.marks import confirm_moving
 
 SIZE = (180, 320)
 PIXELS = np.indices(SIZE, np.float32)[::-1].transpose(1, 2, 0).copy()
@@ -236,15 +236,17 @@ def with_half_depth(pair, wrong):
 
 def test_depth_that_was_measured_two_pairs_ago_fills_a_hole():
     first, *later = film("turning")[0][1:4]
+    nowhere = np.zeros(SIZE, bool)
     _, known = use_known_depth(
-        None, true_scene(first), first.sample.image1, first.sample.image2, np.zeros_like(first.sample.valid)
+        None, true_scene(first), first.sample.image1, first.sample.image2, nowhere, nowhere
     )
     for pair in later:
         hole = (PIXELS[..., 0] > 250) & (PIXELS[..., 1] > 100) & ~pair.sample.moving1
         scene = with_half_depth(pair, hole)
-        corrected, known = use_known_depth(
-            known, scene, pair.sample.image1, pair.sample.image2, np.zeros_like(first.sample.valid)
-        )
+        images = pair.sample.image1, pair.sample.image2
+        spared, _ = use_known_depth(known, scene, *images, nowhere, on_object=~nowhere)
+        np.testing.assert_array_equal(spared.flow, scene.flow)
+        corrected, known = use_known_depth(known, scene, *images, nowhere, nowhere)
     old, new = (np.linalg.norm(one.flow - pair.sample.flow, axis=2) for one in (scene, corrected))
     assert new[hole].mean() < 0.2 * old[hole].mean()
     assert new[~hole].mean() < 0.1

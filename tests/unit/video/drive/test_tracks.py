@@ -13,7 +13,8 @@ from semraft.inference.objects import Instances
 from semraft.video.drive.camera.travel import Travel
 from semraft.video.drive.objects.facts import CameraFacts
 from semraft.video.drive.objects.kinds import KINDS
-from semraft.video.drive.objects.labels import mark_moving, useful_labels
+from semraft.video.drive.objects.labels import useful_labels
+from semraft.video.drive.objects.marks import mark_moving
 from semraft.video.drive.objects.motion_verdict import decide_motion
 from semraft.video.drive.objects.motions import describe_objects
 from semraft.video.drive.objects.reading import read_track

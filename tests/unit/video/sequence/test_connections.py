@@ -7,8 +7,10 @@ import numpy as np
 import pytest
 
 import semraft
+from semraft.data.frames import FramePair
 from semraft.video.sequence.pairs import steps
 from semraft.video.sequence.writers.tables import TABLES
+from tests.unit.inference.scene.street import CROSSING, street
 from tests.unit.video.drive.test_speed import film
 from tests.unit.video.sequence.drives import drive_pairs
 from tests.unit.video.sequence.test_measures import facts_of
@@ -63,6 +65,34 @@ def test_the_stages_that_correct_the_moving_pixels_decide_the_result(stage, monk
     monkeypatch.setattr(steps, stage, mark_all)
     sample, last = drive_pairs()[1].sample, push_all(drive_pairs()[:2], has_labels=True)[-1]
     assert last.scene.moving[sample.instances1 > 0].all()
+
+
+@pytest.mark.parametrize("event", ["repeat", "gap", "cut"])
+def test_the_memory_outlasts_a_repeated_frame_but_no_gap_or_cut(event):
+    first, second = street(car_m=CROSSING)[:2]
+    third = np.random.default_rng(0).integers(0, 255, first.shape, np.uint8) if event == "cut" else second
+    sequence = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)._steps
+    counts = []
+    for pair in (
+        FramePair("0", first, second, "1"),
+        FramePair("5" if event == "gap" else "1", second, third, "6"),
+    ):
+        task = sequence.prepare(pair)
+        sequence.conclude(task, sequence.solve(task), None)
+        counts.append(len(sequence.state.objects))
+    assert counts[0] > 0
+    assert counts[1] == (counts[0] if event == "repeat" else 0)
+    resumed = steps.Steps(sequence.network, sequence.options, sequence.settings, state=sequence.state)
+    assert len(resumed.prepare(FramePair("6", third, first, "7")).incoming.objects.result()) == counts[1]
+
+
+def test_a_discovered_object_does_not_get_the_id_of_a_label():
+    scene = street(car_m=CROSSING)
+    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)
+    stream.push(
+        scene.image1, semraft.Instances(np.int32(scene.objects == 2), track_ids=np.array([1_000_001]))
+    )
+    assert [one.id for one in stream.push(scene.image2).objects][:2] == [1_000_001, 1_000_002]
 
 
 def test_the_tracks_learn_which_outlines_were_only_carried(monkeypatch):

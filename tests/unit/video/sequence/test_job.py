@@ -108,7 +108,7 @@ def test_an_interrupted_job_with_other_workers_ends_with_the_same_files(street, 
     def stop_once(self, task, **options):
         solved.append(task.pair.name)
         if solved.count("f3") == 1 and task.pair.name == "f3":
-            task.handover.set_result(steps.Handover())
+            task.release()
             raise KeyboardInterrupt
         return solve(self, task, **options)
 

@@ -123,7 +123,7 @@ def paint_shadow(canvas: Canvas, view: RoadView, car: CarFlow) -> None:
     follows = length(earlier - shadow) < apart_px - 1
     # A flow that mixes the shadow with the road lies between them, unlike the flow of a pole or a cyclist.
     follows &= length(earlier - shadow) + length(earlier - road) < 1.2 * apart_px + 2
-    follows &= is_near.reshape(follows.shape) & (proposals.objects[box] == 0)
+    follows &= is_near.reshape(follows.shape) & (proposals.objects[box] == 0) & ~proposals.on_object[box]
     follows &= ~_find_contradicted(canvas, car, box, road, follows)
     _paint(canvas, box, road, follows, 0)
     _paint(canvas, box, road, follows & proposals.behind[box], car.label.number)

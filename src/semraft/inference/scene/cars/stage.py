@@ -52,7 +52,7 @@ def shape_cars(
     near = _find_near_cars(proposals, ids, old, hints)
     labels = sorted(near, key=lambda label: -np.count_nonzero(label.mask))[:MAX_CARS]
     labels.sort(key=lambda label: label.box[0].stop)
-    known = hints.cars.recall() if hints.cars and labels else {}
+    known = hints.memory.recall_cars() if hints.memory and labels else {}
 
     cars: list[CarFlow] = []
     for label in labels:
@@ -61,11 +61,11 @@ def shape_cars(
         car = estimate_car(pair, view, label, old, poses, is_named)
         if car is not None and car.uncertainty < MAX_UNCERTAINTY:
             cars.append(car)
-    if hints.cars:
+    if hints.memory:
         # A car that enters the image has not been seen whole, and its track would keep a wrong first fit.
         seen = [car for car in cars if car.label.number in known or not any(car.label.at_border[:2])]
         later = {car.label.number: KnownCar(advance(view, car.state), car.support) for car in seen}
-        hints.cars.remember(later)
+        hints.memory.remember_cars(later)
 
     proposals = proposals._replace(objects=proposals.objects.copy(), behind=proposals.behind.copy())
     trust = float(np.median(selection.given_share[::16, ::16]))

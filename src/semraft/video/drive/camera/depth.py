@@ -10,7 +10,7 @@ import cv2
 import numpy as np
 
 from semraft.geometry.derived import to_gray
-from semraft.geometry.sizes import interpolate, reduced_size, resize_flow, shrink
+from semraft.geometry.sizes import interpolate, reduced_size, resize_flow, resize_mask, shrink
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.inference.scene.matching import Map, Positions, Region, length, local_mean, sample, transform
 from semraft.inference.scene.robust import RobustLoss, cauchy_weight, fit_robustly
@@ -52,11 +52,12 @@ class KnownDepth:
 
 @joining_side_tasks()
 def use_known_depth(
-    known: KnownDepth | None, scene: Scene, image1: Image, image2: Image, fixed: Region
+    known: KnownDepth | None, scene: Scene, image1: Image, image2: Image, fixed: Region, on_object: Region
 ) -> tuple[Scene, KnownDepth | None]:
     """Correct a scene with the depth of its image 1, and return it with the depth of its image 2.
 
     The scene may be smaller than the images. `fixed` marks its pixels that are fixed to the camera.
+    The mask `on_object` keeps its flow, but passes on its depth, which also predicts oncoming traffic.
     """
     if scene.inverse_depth is None:
         return scene, known if scene.status != "not rigid" else None
@@ -91,6 +92,7 @@ def use_known_depth(
             proposed = static + change * along / np.maximum(ratio + change * epipole[2], np.float32(0.2))
             rating = _rate_match(grays, proposed, is_fixed, 2 * MISMATCH, LEAVING)
             better = usable & (known.trust > MIN_TRUST) & (FADING * known.trust * rating > trust)
+            better &= ~resize_mask(on_object, size)
             pasted = SideTask(_paste, scene, fixed, better, proposed - pixels, expected)
             trust = np.where(better, FADING * known.trust * np.minimum(rating, 1), trust)
             depth = np.where(better, expected, depth)

@@ -10,11 +10,8 @@
   the object keep the static flow.
 """
 
-from dataclasses import replace
-
 import numpy as np
 
-from semraft.geometry.types import Scene
 from semraft.inference.objects import Instances
 from semraft.inference.scene.matches import ObjectIds
 from semraft.video.drive.objects.reading import Reading
@@ -36,16 +33,3 @@ def useful_labels(objects: Instances | None, readings: list[Reading]) -> ObjectI
         return None
     numbers = np.where(is_kept, np.arange(len(is_kept)), 0).astype(np.int32)
     return np.asarray(numbers[objects.ids])
-
-
-def mark_moving(scene: Scene, objects: Instances, readings: list[Reading]) -> Scene:
-    """Make the moving pixels of the labeled objects agree with their tracks, which span many pairs."""
-    moving = scene.moving.copy()
-    for number, ((left, top, right, bottom), one) in enumerate(zip(objects.boxes, readings, strict=True), 1):
-        window = moving[top:bottom, left:right]
-        mask = objects.ids[top:bottom, left:right] == number
-        if one.is_stationary:
-            window[mask] = False
-        elif one.moves and not window[mask].any():
-            window[mask] = True
-    return replace(scene, moving=moving)

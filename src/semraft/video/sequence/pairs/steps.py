@@ -5,7 +5,6 @@ may run for several pairs at once, so `prepare` may be several pairs ahead of `c
 """
 
 from collections.abc import Collection, Iterable, Iterator
-from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import replace
 from itertools import takewhile
@@ -40,17 +39,17 @@ from semraft.video.drive.camera.state import Step
 from semraft.video.drive.camera_parameters.frames import FrameShape, scale_camera
 from semraft.video.drive.depth_map import DepthSources, keep_measured_depth
 from semraft.video.drive.objects.facts import CameraFacts
-from semraft.video.drive.objects.labels import mark_moving, useful_labels
+from semraft.video.drive.objects.labels import useful_labels
+from semraft.video.drive.objects.marks import confirm_moving, mark_moving
 from semraft.video.drive.objects.motions import ObjectMotion, describe_objects
-from semraft.video.drive.objects.persistence import confirm_moving
 from semraft.video.drive.objects.reading import Reading
 from semraft.video.drive.objects.tracks import ObjectTracks, follow_objects
 from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.options import StreamOptions
-from semraft.video.sequence.pairs.cars import TrackedCars
 from semraft.video.sequence.pairs.classes import ClassFollower, ClassTask
+from semraft.video.sequence.pairs.memory import TaskMemory
 from semraft.video.sequence.pairs.pinhole import Pinhole
-from semraft.video.sequence.pairs.tasks import Handover, Rectified, StepsState, Task
+from semraft.video.sequence.pairs.tasks import Handover, Link, Rectified, StepsState, Task
 
 LARGE_PIXELS = 4_000_000
 """Frames with more pixels get a notice that names the option for the working size."""
@@ -89,8 +88,7 @@ class Steps:
         self._labeled, self._discovered = map(Tracker.from_state, (state.labeled, state.discovered))
         self._tracks = state.labeled_tracks
         self._key_frames = state.key_frames
-        self._last: Future[Handover] = Future()
-        self._last.set_result(state.handover)
+        self._last = Link().close(state.objects, state.handover)
         self._is_warm = False
         self._has_reported_fault = False
         self._pinhole: Pinhole | None = None
@@ -202,8 +200,8 @@ class Steps:
             readings = self._follow_labels(rectified, facts)
             incomplete = self._find_incomplete(rectified.objects)
 
-        preceding = self._last if follows and self.uses_sequence else None
-        self._last = Future()
+        incoming = self._last if follows and self.uses_sequence else Link().close()
+        self._last = Link()
         self._next_name = pair.name2
         self._was_cut = step.is_cut
         state = StepsState(
@@ -223,7 +221,7 @@ class Steps:
             settings,
             objects,
             readings,
-            preceding,
+            incoming,
             self._last,
             state,
             rectified,
@@ -306,17 +304,17 @@ class Steps:
             task.release()
 
     def _solve_rectified(self, task: Task, keeps_all: bool, backward: bool) -> Estimate:
+        """Take a pair through its stages, in the order that docs/design.md shows."""
         _, pair, step, objects = task.rectified
         images = pair.image1, pair.image2
         size = images[0].shape
         working = working_size(images[0].shape, task.settings)
         ids = useful_labels(objects, task.readings)
-        handover = Handover()
         bodies = tuple(one.body for one in task.readings)
-        cars = TrackedCars(task)
+        memory = TaskMemory(task) if task.is_drive and not step.is_repeated else None
         _, hints = split_objects(objects, step.hints)
         dropped = None if objects is None or ids is None else objects.ids != ids
-        hints = replace(hints, bodies=bodies, incomplete=task.incomplete, dropped=dropped, cars=cars)
+        hints = replace(hints, bodies=bodies, incomplete=task.incomplete, dropped=dropped, memory=memory)
         keep: Keep = "all" if keeps_all else "last"
         found = estimate_pair(
             self.network,
@@ -330,23 +328,21 @@ class Steps:
             outputs=self._pair_outputs,
             objects2=self._read_second_objects(task) if backward else None,
         )
-        before = Handover() if task.preceding is None else task.preceding.result()
+        before = task.incoming.handover.result()
+        if step.is_repeated:
+            task.outgoing.close(task.incoming.objects.result(), before)
         if found.scene is None:
             return to_full_size(found, size, hints)
         scene = _mark_tracks(found.scene, task, working)
-        first, second = (shrink(image, working) for image in images)
-        fixed = _find_fixed_pixels(first, second, hints.fixed, scene.moving.shape)
-        if task.step.is_repeated:
-            handover = before
-        elif task.is_drive:
-            scene, depth = use_known_depth(before.depth, scene, first, second, fixed)
+        if memory is not None:
+            first, second = (shrink(image, working) for image in images)
+            fixed, on_object = _find_foreground(first, second, hints.fixed, required(memory.on_object))
+            fixed = resize_mask(fixed, scene.moving.shape)
+            scene, depth = use_known_depth(before.depth, scene, first, second, fixed, on_object)
             # The caller may change the arrays of the result.
             copy = replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy())
-            handover = Handover(copy, depth, cars.by_track)
-        task.handover.set_result(handover)
-        if task.is_drive and not task.step.is_repeated:
-            if before.scene is not None:
-                scene = confirm_moving(before.scene, scene, ids)
+            task.outgoing.close(handover=Handover(copy, depth, memory.cars_by_track))
+            scene = confirm_moving(before.scene, scene, ids)
             scene = adopt_travel(scene, step.travel.resized(size, scene.moving.shape), fixed)
             sources = DepthSources(first, fixed, hints.road, step.travel.distance_m, objects, task.readings)
             scene = keep_measured_depth(scene, sources)
@@ -383,7 +379,8 @@ class Steps:
             task.state,
             discovered=self._discovered.state(),
             discovered_tracks=tracks,
-            handover=task.handover.result(),
+            handover=task.outgoing.handover.result(),
+            objects=task.outgoing.objects.result(),
             start=start,
             classes=None if task.classes is None else task.classes.second.result(),
         )
@@ -397,6 +394,8 @@ class Steps:
         resizing = SideTask(getattr, scene, "static_flow") if regions.count else None  # It is deferred.
         earlier = self.state.handover.scene
         earlier_flow = None if earlier is None else pinhole.restore_flow(earlier.flow, scene.flow.shape)
+        if task.objects is not None:  # Labels from an earlier job's table have the ids of discovered objects.
+            self._discovered.next_id = max(self._discovered.next_id, max(task.objects.numbers, default=0) + 1)
         regions = self._discovered.update(task.pair.image1, regions, earlier_flow)
         flow = pinhole.rectify_flow(scene.flow) if regions.count else None
         images = pair.image1, pair.image2
@@ -439,13 +438,16 @@ def discover(task: Task, found: Estimate) -> Instances | None:
     return None if found.scene is None else moving_regions(found.scene.moving, task.objects)
 
 
-def _find_fixed_pixels(image1: Image, image2: Image, known: Mask | None, size: tuple[int, ...]) -> Region:
-    """Return the black bars of two images and their known fixed pixels, as one mask of a height and width."""
+def _find_foreground(
+    image1: Image, image2: Image, known: Mask | None, objects: Region
+) -> tuple[Region, Region]:
+    """Return the fixed pixels with the black bars, and the mask of the objects between those bars."""
+    picture = find_picture(image1, image2)
     fixed = np.ones(image1.shape[:2], bool)
-    fixed[find_picture(image1, image2)] = False
-    if known is not None:
-        fixed |= resize_mask(known, fixed.shape)
-    return resize_mask(fixed, size)
+    fixed[picture] = False if known is None else resize_mask(known, fixed.shape)[picture]
+    on_object = np.zeros_like(fixed)
+    on_object[picture] = resize_mask(objects, fixed[picture].shape)
+    return fixed, on_object
 
 
 def _mark_tracks(scene: Scene, task: Task, working: tuple[int, ...]) -> Scene:

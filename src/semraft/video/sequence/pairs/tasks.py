@@ -9,6 +9,7 @@ import numpy as np
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.geometry.car_state import KnownCar
+from semraft.geometry.memory import KnownObject
 from semraft.geometry.types import Scene
 from semraft.inference.objects import FIRST_DISCOVERED_ID, Instances, Tracker
 from semraft.inference.objects.traffic import KeyFrames
@@ -33,6 +34,22 @@ class Handover:
 
 
 @dataclass(frozen=True)
+class Link:
+    """What a pair waits for. The objects come early, so that several pairs can select their flow at once."""
+
+    objects: Future[tuple[KnownObject, ...]] = field(default_factory=Future)
+    handover: Future[Handover] = field(default_factory=Future)
+
+    def close(self, objects: tuple[KnownObject, ...] = (), handover: Handover = Handover()) -> "Link":
+        """Set the values that are still missing."""
+        if not self.objects.done():
+            self.objects.set_result(objects)
+        if not self.handover.done():
+            self.handover.set_result(handover)
+        return self
+
+
+@dataclass(frozen=True)
 class StepsState:
     """What the pairs up to one pair leave for the next. No part of it is changed in place."""
 
@@ -49,6 +66,7 @@ class StepsState:
     camera: Camera | None = None
     key_frames: KeyFrames = field(default_factory=KeyFrames)
     classes: FrameClasses | None = None
+    objects: tuple[KnownObject, ...] = ()
 
 
 class Rectified(NamedTuple):
@@ -74,9 +92,8 @@ class Task:
     objects: Instances | None
     readings: list[Reading]
     """The tracks' estimates for `objects`. It is empty for a pair that is solved independently."""
-    preceding: Future[Handover] | None
-    handover: Future[Handover]
-    """`solve` sets this to the `preceding` of the next task."""
+    incoming: Link
+    outgoing: Link
     state: StepsState
     """The state after `prepare`, which `conclude` completes."""
     rectified: Rectified
@@ -92,7 +109,6 @@ class Task:
 
     def release(self) -> None:
         """Let the next task continue, also if this task has failed. It would otherwise wait forever."""
-        if not self.handover.done():
-            self.handover.set_result(Handover())
+        self.outgoing.close()
         if self.classes is not None and not self.classes.second.done():
             self.classes.second.set_result(None)

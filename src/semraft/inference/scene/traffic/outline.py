@@ -1,0 +1,170 @@
+"""The cells that follow a motion, and the test of whether they are a moving object.
+
+Any flow matches a flat area, so an object needs witnesses: textured cells at which its motion beats the
+background. They must be found again in every pair, so that a false object cannot keep itself alive.
+"""
+
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+
+from semraft.inference.scene.affinities import find_affinities, spread
+from semraft.inference.scene.camera import is_across
+from semraft.inference.scene.consistency import is_not_static
+from semraft.inference.scene.matches import SLOW_PX, can_distinguish, smooth_colors
+from semraft.inference.scene.matching import (
+    Box,
+    Map,
+    Positions,
+    Region,
+    close_gaps,
+    dilate,
+    fill_hull,
+    length,
+    local_mean,
+)
+from semraft.inference.scene.object_motion import Motion, Points
+from semraft.inference.scene.proposals import Proposals
+from semraft.inference.scene.ratings import CELL_PX, Cells, Match, Rating, compare_images
+from semraft.sample import required
+
+REACH_FRAC, REACH_CELLS = 0.4, 6
+"""An outline may exceed its seed by this fraction of the seed's box, plus this distance."""
+APART_PX, APART_FRAC = 1.5, 0.04
+"""Two flows compete if they differ by this distance, plus this fraction of their length."""
+MIN_GAIN = 0.05
+"""The matching cost by which a motion beats the background at a witness."""
+GAIN_RANGE = -0.2, 0.3
+"""The gain of a cell is bounded, because windows and wheels follow no motion."""
+FLAT_WEIGHT = 0.3
+"""The weight of a gain without texture, because the background also fails where it becomes occluded."""
+GRAY_GAIN, MAX_GRAY_LEVELS = 0.01, 12
+"""The gain per gray level by which the motion matches better, up to a limit. It finds flat paint."""
+SEED_GAIN = 0.1
+"""The gain of the cells between the witnesses, and of the seed's cells that leave the image."""
+MIN_MEAN_GAIN = 0.01
+"""The gain that a cell of an object needs, as a mean over its neighbors of similar color."""
+STUCK_PX = 3.0
+"""Below this flow, a match without texture may be fixed to the camera."""
+MIN_WITNESSES = 10
+WITNESS_FRAC, STILL_WITNESS_FRAC = 0.08, 0.25
+"""The further witnesses per cell. Reflections in the windshield have no flow, so such cells need more."""
+MIN_COLUMN_HEIGHT, MIN_HEIGHT = 0.2, 0.4
+"""The heights of each column and of the highest witness, in camera heights. They exclude shadows."""
+MIN_MOVING_FRAC = 0.2
+"""The fraction of the witnesses whose flow no static point could have."""
+ONCOMING_RATIOS = 1.4, 5.0
+"""Oncoming traffic stays on its epipolar lines, but has this multiple of the parallax of its ground."""
+MAX_ONCOMING_HEIGHT = 2.5
+"""A higher region that seems to float is the crown of a tree."""
+
+
+class Background(NamedTuple):
+    """What the motion of an object must beat in each cell."""
+
+    cells: Cells
+    static: Rating
+    road: Rating
+    is_textured: Region
+    """The cells that can be witnesses."""
+    cost: Map
+    """The lowest cost of the road and of the objects so far."""
+
+
+class Outline(NamedTuple):
+    """The cells of a box that follow a motion. The targets are on the half grid."""
+
+    box: Box
+    mask: Region
+    witnesses: Region
+    targets: Positions
+    match: Match
+
+
+def to_points(box: Box, step: int = 1) -> Box:
+    """Convert a box of cells to the half grid. A step of 2 selects the first point of each cell."""
+    rows, columns = (slice(2 * part.start, 2 * part.stop, step) for part in box)
+    return rows, columns
+
+
+def find_outline(found: Proposals, background: Background, points: Points, motion: Motion) -> Outline | None:
+    """Grow a region from some points of an object. Return None if it has too few witnesses."""
+    size = np.array(background.cost.shape)
+    places = np.minimum(points[::-1].T / CELL_PX + 0.5, size - 1).astype(np.intp)
+    reach = (REACH_FRAC * np.ptp(places, axis=0)).astype(int) + REACH_CELLS
+    first, last = np.maximum(places.min(axis=0) - reach, 0), np.minimum(places.max(axis=0) + reach, size)
+    box = slice(first[0], last[0]), slice(first[1], last[1])
+    corners = to_points(box, 2)
+    seed = np.zeros(last - first, bool)
+    seed[*(places - first).T] = True
+    seed = close_gaps(seed, 3)
+
+    targets = motion.targets(found.pair.pixels[:, *to_points(box)])
+    flow = targets[:, ::2, ::2] - background.cells.pixels[:, *box]
+    match = compare_images(found.pair, targets, to_points(box))
+    gain, witnesses = _compare_with_background(found, background, box, flow, match)
+    if not (witnesses & seed).any():
+        return None
+    gain += SEED_GAIN * (fill_hull(np.argwhere((witnesses & seed).T), seed.shape) + seed * (1 - match.inside))
+    affinities = find_affinities(smooth_colors(found.pair.image1)[corners].copy(), CELL_PX)
+    mask = (spread(gain[None], np.ones_like(seed), affinities)[0] > MIN_MEAN_GAIN) & ~found.fixed[corners]
+    mask = dilate(~dilate(~mask, 3), 3)
+    if found.geometry.road is not None:
+        # Flat road also matches a slow object, which therefore ends at its lowest edge.
+        has_edge = (witnesses & mask).sum(axis=1, keepdims=True) >= 2
+        mask &= np.logical_or.accumulate(has_edge[::-1])[::-1] | (length(flow) > SLOW_PX)
+        road = np.where(mask, found.geometry.road[corners], np.nan)
+        mask &= np.fmin.reduce(road) < (1 - MIN_COLUMN_HEIGHT) * np.fmax.reduce(road)
+    count, parts = cv2.connectedComponents(mask.view(np.uint8), connectivity=4)
+    mask = (np.bincount(parts[witnesses & mask & seed], minlength=count) >= 3)[parts]
+
+    is_wide = mask.any(axis=0).sum() > 3 * mask.any(axis=1).sum()  # Such a band is the dashboard's image.
+    needed = np.where(length(flow) < 1, 1 if is_wide else STILL_WITNESS_FRAC, WITNESS_FRAC) * match.inside
+    is_confirmed = witnesses[mask].sum() >= MIN_WITNESSES + needed[mask].sum()
+    return Outline(box, mask, witnesses & mask, targets, match) if is_confirmed else None
+
+
+def _compare_with_background(
+    found: Proposals, background: Background, box: Box, flow: Positions, match: Match
+) -> tuple[Map, Region]:
+    """Return how much better a flow matches in each cell, and its witnesses."""
+    static = background.static.match
+    pixels = background.cells.pixels[:, *box]
+    static_flow, road_flow = background.static.flow[:, *box], background.road.flow[:, *box]
+    apart_px = APART_PX + APART_FRAC * length(flow)
+    # The sweep also follows a car along the road, and then only the road competes.
+    is_rival = length(flow - static_flow) > apart_px
+    rival_cost = np.minimum(np.where(is_rival, static.cost[box], 1), background.cost[box])
+    rival_flow = np.where(is_rival, static_flow, road_flow)
+    gain = (rival_cost - match.cost) * match.inside
+    is_clear = can_distinguish(found.pair, pixels + flow, pixels + rival_flow, to_points(box, 2))
+    is_clear &= length(flow - road_flow) > apart_px
+    witnesses = is_clear & (gain > MIN_GAIN) & background.is_textured[box]
+    witnesses &= local_mean(witnesses.astype(np.float32), 3) > 0.3
+    if_flat = np.minimum(gain, FLAT_WEIGHT * gain * static.inside[box])
+    gain = np.where(is_clear, gain, if_flat).clip(*GAIN_RANGE)
+    levels = static.brightness[box].clip(max=MAX_GRAY_LEVELS) - match.brightness.clip(max=MAX_GRAY_LEVELS)
+    gain += GRAY_GAIN * levels * match.inside * static.inside[box]
+    # Dirt and compression blocks make flat road match a car that keeps its distance.
+    return np.where(witnesses | (length(flow) > STUCK_PX), gain, gain.clip(max=-MIN_GAIN)), witnesses
+
+
+def is_traffic(found: Proposals, outline: Outline) -> bool:
+    """Return whether a region moves, and rises from the road if there is one."""
+    geometry = found.geometry
+    corners = to_points(outline.box, 2)
+    targets = outline.targets[:, ::2, ::2]
+    moves = is_not_static(found.pair, geometry, targets, corners)[outline.witnesses].mean() > MIN_MOVING_FRAC
+    looks_aside = geometry.status == "driving" and is_across(required(geometry.motion).translation)
+    if looks_aside and found.pair.pixels[1][corners][outline.mask].min() > found.pair.size[0] / 2:
+        return False  # This is a reflection in the vehicle's own body.
+    if geometry.road is None:
+        return bool(moves)
+    # The lowest cells of a parked car move like the road, so the ground may lie below the outline.
+    if (ground := geometry.road[corners][dilate(outline.mask, 3)].max()) <= 0:
+        return False
+    height = 1 - geometry.road[corners][outline.witnesses].min() / ground
+    ratio = np.median(geometry.camera.at(*corners).parallax(targets)[0][outline.witnesses]) / ground
+    is_oncoming = ONCOMING_RATIOS[0] < ratio < ONCOMING_RATIOS[1] and height < MAX_ONCOMING_HEIGHT
+    return bool(height > MIN_HEIGHT and (moves or is_oncoming))

@@ -1,0 +1,98 @@
+"""The stage that confirms remembered and new objects, proposes their motions, and passes them on."""
+
+import numpy as np
+
+from semraft.geometry.memory import Memory
+from semraft.inference.scene.matching import close_gaps, dilate, fill_hull, length, local_mean, sample
+from semraft.inference.scene.object_motion import Motion, align, fit_affine, thin_out, to_motion
+from semraft.inference.scene.objects import LEAVING_BONUS, mean_cost
+from semraft.inference.scene.proposals import Proposals, add_discoveries
+from semraft.inference.scene.ratings import CELL_PX, find_cells
+from semraft.inference.scene.traffic.outline import Background, Outline, find_outline, is_traffic, to_points
+from semraft.inference.scene.traffic.seeds import MIN_SEED_CELLS, Seed, extrapolate, find_seeds, to_seed
+from semraft.inference.scene.unlabeled import AGREE_PX, MAX_PROPOSALS, Discovery
+
+MIN_TEXTURE = 2.0
+"""The standard deviation of the gray levels that a witness needs."""
+MAX_COST = 0.55
+"""A motion with a higher matching cost gains nothing, however badly the background matches."""
+GOOD_COST = 0.27
+"""No other motion is tried if the remembered one has less than this cost."""
+CURVED_CELLS = 300
+"""A larger object gets a quadratic motion."""
+MAX_GROWTH = 1.3
+"""The motion is fitted again if the outline exceeds its seed by this factor."""
+CHANGED_LEVELS = 5.0
+"""The difference of gray levels above which a cell does not match the road."""
+OUTLINE_BONUS = 0.2
+"""Where motions overlap, an object's cost is lower by this much inside its outline."""
+_FITTED_POINTS = 600
+
+
+def add_traffic(found: Proposals, memory: Memory) -> Proposals:
+    """Add the moving objects to the proposals. Only their confirmation waits for the preceding pair."""
+    cells = find_cells(found.pair, found.geometry)
+    static, road = map(found.get_rating, (found.candidates.static, found.candidates.road))
+    # Where the static scene leaves the image, any false match would beat it.
+    is_textured = ((found.pair.texture > MIN_TEXTURE) & ~found.fixed)[cells.corners] & (static.inside == 1)
+    background = Background(cells, static, road, is_textured, road.match.cost.clip(max=MAX_COST))
+    new = find_seeds(found, background)
+
+    remembered = [to_seed(found, known) for known in memory.recall_objects()]
+    explained = np.full((*is_textured.shape, 2), np.nan, np.float32)
+    objects = []
+    for seed in remembered + new:
+        if seed.points.shape[1] < MIN_SEED_CELLS or _is_explained(seed, explained):
+            continue
+        if (outline := _confirm(found, background, seed)) is not None:
+            box, mask, _, targets, match = outline
+            # Windows and wheels follow neither the object nor the background.
+            is_changed = road.match.brightness[box] > CHANGED_LEVELS
+            mask = close_gaps(mask | (fill_hull(np.argwhere(mask.T), mask.shape) & is_changed), 3)
+            explained[box][mask] = targets[:, ::2, ::2][:, mask].T
+            np.minimum(background.cost[box], match.cost, out=background.cost[box], where=mask)
+            hull = mask.repeat(2, 0).repeat(2, 1)
+            cost = local_mean(match.point_cost, 15) - np.float32(OUTLINE_BONUS) * hull
+            cost[~dilate(hull, 17)] = np.inf  # Farther away, the motion would only match a dark sky.
+            objects.append(Discovery(to_points(box), hull, targets, cost, is_confirmed=True))
+    largest = sorted(objects, key=lambda one: -np.count_nonzero(one.hull))[:MAX_PROPOSALS]
+    memory.remember_objects(tuple(extrapolate(found, one) for one in largest))
+    plain = found._replace(has_object_motion=np.zeros_like(found.hulls))
+    return add_discoveries(plain, (*found.discoveries, *objects)) if objects else found
+
+
+def _is_explained(seed: Seed, explained: np.ndarray) -> bool:
+    """Return whether most of a seed agrees with the targets of the objects so far."""
+    points, targets = thin_out(seed.points), thin_out(seed.targets)
+    apart_px = length(sample(explained, points[:, None] / CELL_PX)[0].T - targets)
+    return bool((apart_px < AGREE_PX + 0.1 * length(targets - points)).mean() > 0.5)
+
+
+def _confirm(found: Proposals, background: Background, seed: Seed) -> Outline | None:
+    if (motion := _fit_motion(found, seed)) is None:
+        return None
+    outline = find_outline(found, background, seed.points, motion)
+    if outline is not None and outline.mask.sum() > MAX_GROWTH * seed.points.shape[1]:
+        points = background.cells.pixels[:, *outline.box][:, outline.mask]
+        motion = motion.as_quadratic() if points.shape[1] > CURVED_CELLS else motion
+        motion = align(motion, thin_out(points, _FITTED_POINTS), [found.pair.features])
+        outline = find_outline(found, background, points, motion)
+    return outline if outline is not None and is_traffic(found, outline) else None
+
+
+def _fit_motion(found: Proposals, seed: Seed) -> Motion | None:
+    """Align a seed's motion to the images. If a remembered motion fails, try the dense matches too."""
+    pair = found.pair
+    points, targets = thin_out(seed.points, _FITTED_POINTS), thin_out(seed.targets, _FITTED_POINTS)
+    best, cost = None, np.inf
+    if seed.is_remembered:
+        blank = to_motion(np.zeros((2, 3)), points)
+        terms = (blank.as_quadratic() if seed.points.shape[1] > CURVED_CELLS else blank).terms(points)
+        expected = blank._replace(coefficients=np.linalg.lstsq(terms.T, targets.T)[0].T)
+        best = align(expected, points, [pair.features])
+        cost = mean_cost(pair, points, best) - LEAVING_BONUS * (1 - pair.contains(targets).mean())
+        targets = found.matches.targets[:, *(points[::-1] / 2).astype(np.intp)]
+    if cost < GOOD_COST or (affine := fit_affine(points, targets, 2.0)) is None:
+        return best
+    motion = align(to_motion(affine, points), points, [pair.features])
+    return motion if mean_cost(pair, points, motion) < cost else best

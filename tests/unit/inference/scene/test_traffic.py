@@ -1,0 +1,101 @@
+"""A sequence remembers its moving objects, and the images must confirm them."""
+
+from dataclasses import dataclass
+
+import cv2
+import numpy as np
+import pytest
+
+from semraft.geometry.memory import KnownObject
+from semraft.inference.scene import Hints, SceneOptions
+from semraft.inference.scene.pipeline import refine_scene
+from tests.unit.inference.scene.street import CROSSING, LENS, PIXELS, ROAD, street
+
+pytestmark = pytest.mark.extended
+
+NO_SEARCH = SceneOptions(unlabeled_objects=False, dis=False, car_shape=False)
+
+
+@dataclass
+class PlainMemory:
+    objects: tuple = ()
+    on_object: np.ndarray | None = None
+
+    def recall_objects(self):
+        return self.objects
+
+    def remember_objects(self, objects):
+        self.objects = objects
+
+    def recall_cars(self):
+        return {}
+
+    def remember_cars(self, cars):
+        assert not cars
+
+
+def remember(region, flow):
+    some = region[::4, ::4]
+    return PlainMemory((KnownObject(PIXELS[:, ::4, ::4][:, some], flow[::4, ::4][some].T),))
+
+
+def refine(images, given, memory, labels=None):
+    return refine_scene(*images[:2], given, labels, NO_SEARCH, Hints(road=ROAD, memory=memory))
+
+
+@pytest.mark.parametrize("is_partly_labeled", [False, True])
+def test_a_remembered_car_gets_the_flow_that_the_pair_misses(is_partly_labeled):
+    scene = street(car_m=CROSSING)
+    car = scene.objects == 1
+    labels = np.int32(np.hypot(PIXELS[0] - 155, PIXELS[1] - 92) < 15) if is_partly_labeled else None
+    alone = refine(scene, street().flow, PlainMemory(), labels)
+    found = refine(scene, street().flow, remember(car, scene.flow + 1), labels)
+    assert (scene.errors(alone.flow)[car] > 3).mean() > 0.5
+    assert (scene.errors(found.flow)[car] > 3).mean() < 0.1
+
+
+@pytest.mark.parametrize("car_m", [CROSSING, (0.0, 0.0, -0.8), (0.0, 0.0, 1.4)])
+def test_the_memory_predicts_a_moving_car_and_leaves_out_a_parked_one(car_m):
+    scene, memory = street(car_m=car_m), PlainMemory()
+    refine(scene, scene.flow, memory)
+    ids = scene.objects[::2, ::2]
+    assert memory.on_object[ids == 1].mean() > 0.75
+    assert not memory.on_object[ids == 2].any()
+    points, flow = memory.objects[0]
+    step_m = np.subtract(car_m, (0, 0, 0.8))
+    places_m = np.linalg.solve(LENS, np.vstack([points, np.ones(points.shape[1])])) * (10 + step_m[2])
+    ends = LENS @ (places_m + step_m[:, None])
+    assert np.median(np.linalg.norm(ends[:2] / ends[2] - points - flow, axis=0)) < 1
+
+
+@pytest.mark.parametrize("is_dark", [False, True])
+def test_a_false_object_is_forgotten(is_dark):
+    scene = street()
+    region = (PIXELS[1] > 80) & (abs(PIXELS[0] - 190) < 50)
+    dark = (PIXELS[1] > 60)[..., None] & is_dark
+    images = [np.where(dark, np.uint8(9), image) for image in scene[:2]]
+    memory = remember(region, np.full_like(scene.flow, (15, 0)))
+    found = refine(images, scene.flow, memory)
+    assert memory.objects == ()
+    assert not found.moving[region].any()
+
+
+def test_flat_road_does_not_take_the_flow_of_a_car_that_keeps_its_distance():
+    scene = street(car_m=(0.0, 0.0, 0.8))
+    car = scene.objects == 1
+    bare = (PIXELS[1] > 72) & ~car
+    # Faint dirt on the windshield matches at the car's flow, which is zero.
+    dirt = cv2.GaussianBlur(np.random.default_rng(0).normal(0, 9, bare.shape), (0, 0), 1.5)
+    asphalt = (70 + dirt[..., None]).astype(np.uint8)
+    door = np.s_[85:102, 120:150]
+    images = [np.where(bare[..., None], asphalt, image) for image in scene[:2]]
+    for image in images:
+        image[door] = 70
+    given = np.where(bare[..., None], np.float32(0), scene.flow)
+    found = refine_scene(*images, given, hints=Hints(road=ROAD, memory=PlainMemory()))
+    away = scene.road & (cv2.dilate(car.astype(np.uint8), np.ones((25, 25))) == 0)  # Three cells.
+    away[:90] = False
+    assert (scene.errors(found.flow)[away] > 2).mean() < 0.03
+    assert not found.moving[away].any()
+    assert (scene.errors(found.flow)[car] > 1).mean() < 0.1
+    assert scene.errors(found.flow)[door].max() < 1
