@@ -74,7 +74,7 @@ def test_a_convolution_and_its_gradients(batch, size, widths, outputs, layer, is
     leaves = [leaf.requires_grad_() for leaf in (weight, bias, *parts)]
     spectra = weights.to_spectrum(weight, kernel in KERNELS and stride == 1), None
     alone = function.convolve([part[-1:] for part in parts], weight, bias, spectra, stride, True)
-    maps._room.values.numpy().fill(torch.nan)  # An earlier test may have made it an inference tensor.
+    maps._room.values.fill(torch.nan)
     with with_threads(threads):
         found = function.convolve(parts, weight, bias, spectra, stride, True)
         slope = torch.randn(found.shape)

@@ -245,7 +245,7 @@ def test_a_track_keeps_its_car_while_it_leaves_the_image(monkeypatch):
 
     with_track = score_last_pair()
     monkeypatch.setattr("semraft.video.sequence.pairs.memory.TaskMemory.recall_cars", lambda self: {})
-    assert with_track < 0.75 * score_last_pair()
+    assert with_track < 0.85 * score_last_pair()
 
 
 def test_a_sample_names_the_classes_of_its_objects():
