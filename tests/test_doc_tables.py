@@ -10,10 +10,13 @@ from benchmarks.timing.data_loading import PREDICTION_S, STEP_S
 from benchmarks.tools.write_tables import MARKED, PAGES, ROOT, build_tables, fill_page
 
 WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")]
-WITHOUT_LABELS = {"adaptation", "held-out", "other-cameras", "sequences", "static-streets"}
+WITHOUT_LABELS = {"adaptation", "held-out", "other-cameras", "static-streets"}
 UNLABELED_REVISION = 11
 """The last change of the flow without labels, which tests/golden/test_unlabeled_flow.py guards."""
-WITH_INSTANCES = {"cars-drives", "cars-hard", "cars-world", "moving-objects"}
+OF_SEQUENCES = {"cars-drives", "history", "moving-objects", "sequences"}
+SEQUENCE_REVISION = 16
+"""The last change of the flow of a sequence."""
+WITH_INSTANCES = {"cars-hard", "cars-world"}
 INSTANCE_REVISION = 13
 """The last change of the flow with instance masks or boxes."""
 CLASS_MAP_REVISION = 14
@@ -33,6 +36,7 @@ def test_every_table_is_marked_on_one_page():
 
 def test_the_scores_belong_to_the_present_method():
     needed = dict.fromkeys(WITHOUT_LABELS, UNLABELED_REVISION)
+    needed |= dict.fromkeys(OF_SEQUENCES, SEQUENCE_REVISION)
     needed |= dict.fromkeys(WITH_INSTANCES, INSTANCE_REVISION)
     stale = {
         name
