@@ -145,7 +145,7 @@ class Hints:
     possible_cars: frozenset[int] = frozenset()
     """The labeled objects that a duplicate detection or an earlier frame has called a car."""
     is_trial: bool = False
-    """Whether a better flow is computed if the pair is rejected. A doubtful stop then counts as rejected."""
+    """Whether a better flow is computed if the pair is rejected. An uncertain stop is then rejected."""
 
     def cropped(self, rows: slice, columns: slice) -> "Hints":
         """Return the hints for a part of the images."""

@@ -23,7 +23,7 @@ _SQUARE = np.ones((3, 3), np.uint8)
 
 
 def is_interpolated(image: np.ndarray) -> bool:
-    """Return whether many edges of an image (H, W) pass through values between those of their two sides."""
+    """Return whether many edges of an image (H, W) have intermediate values."""
     in_ramps = contrast = 0.0
     stride = 1 + min(image.shape) // 128
     for lines in (image[::stride], image.T[::stride]):
@@ -103,5 +103,5 @@ def restore_ids(image: np.ndarray, plateaus: Mask) -> np.ndarray:
 
 
 def _are_distinct(ids: np.ndarray) -> bool:
-    """Return whether rounding joins only those of some sorted ids that differ by a rounding error."""
+    """Return whether rounding merges sorted ids only if they differ by a rounding error."""
     return bool(((np.diff(np.rint(ids)) > 0) | (np.diff(ids) < 1e-6 * ids[1:])).all())

@@ -29,7 +29,7 @@ MAX_METERS = 5
 MAX_ASPECT = 8
 """No road user is more slender than this, unless the edge of the frame cuts it."""
 MAX_SPECK_PX = 2
-"""A box whose sides are no longer than this shows nothing."""
+"""A box whose sides have at most this length cannot show an object."""
 MAX_OUTSIDE_FRAC = 0.25
 """A tracker may extrapolate this fraction of its boxes beyond the frame."""
 MAX_USUAL_OBJECTS = 100
@@ -76,24 +76,25 @@ def _has_fringe(levels: np.ndarray) -> bool:
 
 def check_table(counts: IdCounts, table: IdTable, source: str) -> None:
     """Warn if the ids of class maps contradict the table that the user has stated."""
-    pixels, void = counts.whole, count_classes(table)
+    pixels = counts.whole
+    void = count_classes(table)
     if pixels[void + 1 : IGNORE_LABEL].any():  # These ids raise an error when they are read.
         return
     things = pixels[[entry.id for entry in LABEL_TABLES[table] if entry.common in THINGS]].sum()
     has_background = all(2 * part[0] > part.sum() for part in (pixels, counts.upper))
     if shift := find_shift(counts, table, (-1, 0, 1), lead=1):
-        doubt = (
+        issue = (
             f"a void class in front seems to shift the ids: if so, pass `ids {'-' if shift > 0 else '+'} 1`"
         )
     elif contradiction(counts, table):
-        doubt = f"the ids look like {recognize_table(counts)}: if so, state that table"
+        issue = f"the ids look like {recognize_table(counts)}: if so, state that table"
     elif has_background and 2 * things < pixels[1:].sum():
-        doubt = "it makes scenery of most of the labeled pixels: omit it for masks and object numbers"
+        issue = "it makes scenery of most of the labeled pixels: omit it for masks and object numbers"
     elif pixels[void] and shift is None:
-        doubt = f"it lacks the id {void}, which is taken for void: if void is 0, pass `ids - 1`"
+        issue = f"it lacks the id {void}, which is taken for void: if void is 0, pass `ids - 1`"
     else:
         return
-    warn(f"{source}: {option('label_table', table)} is applied, but {doubt}")
+    warn(f"{source}: {option('label_table', table)} is applied, but {issue}")
 
 
 def resize_checked(found: Instances, size: Size, source: str) -> Instances:

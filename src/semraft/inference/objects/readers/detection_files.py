@@ -56,7 +56,8 @@ class DetectionFiles:
         self.images: set[str] = set()
         """The names that stand for images which a file lists, and not for the file itself."""
         by_frame: dict[str, str] = {}
-        empty, tally = list[str](), Counter[str]()
+        empty: list[str] = []
+        tally = Counter[str]()
         are_rows, first_number, plain = False, None, []
         for file in files:
             content, stem = self._read(file), file.relative_to(folder).with_suffix("").as_posix()

@@ -236,7 +236,8 @@ def _choose_parser(
     if not rows or _is_yolo(rows, stated):
         layout = yolo or infer_layout(rows, stated)
         return "YOLO poses" if layout.keypoint_values else "YOLO", lambda row: (None, layout.parse(row)), None
-    cells, is_word = rows[0], list(map(isnan, _medians(rows)))
+    cells = rows[0]
+    is_word = list(map(isnan, _medians(rows)))
     if stated in ("auto", "kitti") and len(cells) >= 8 and (is_word[0] or is_word[2]):
         columns = {"name": 0, "left": 4, "top": 5, "right": 6, "bottom": 7}
         columns |= {"score": 15} if len(cells) == 16 + 2 * is_word[2] else {}

@@ -39,8 +39,9 @@ GAIN_RANGE = -0.2, 0.3
 """The gain of a cell is bounded, because windows and wheels follow no motion."""
 FLAT_WEIGHT = 0.3
 """The weight of a gain without texture, because the background also fails where it becomes occluded."""
-GRAY_GAIN, MAX_GRAY_LEVELS = 0.01, 12
-"""The gain per gray level by which the motion matches better, up to a limit. It finds flat paint."""
+GRAY_GAIN = 0.01
+"""The gain per gray level by which the motion matches better. It finds flat paint."""
+MAX_GRAY_LEVELS = 12
 SEED_GAIN = 0.1
 """The gain of the cells between the witnesses, and of the seed's cells that leave the image."""
 MIN_MEAN_GAIN = 0.01
