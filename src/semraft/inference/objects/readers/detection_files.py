@@ -67,14 +67,13 @@ class DetectionFiles:
             # Among files of one image each, the file's own name is more reliable than a copied column.
             is_of_one = len(files) > 1 and len(content.frames) == 1 and content.format in (TABLE, LIST)
             for key, found in content.frames.items():
-                name = stem if key is None else f"{stem}/{key}"
-                if isinstance(key, str) and is_of_one:
-                    name = stem
-                elif isinstance(key, str):
+                name = stem
+                if isinstance(key, str) and not is_of_one:
                     name = key.replace("\\", "/").lstrip("/")
                     name = name[: name.rfind(".")] if name.lower().endswith(IMAGES) else name
                     self.images.add(name)
-                elif key is not None:
+                elif isinstance(key, int):
+                    name = f"{stem}/{key}"
                     are_rows, first_number = True, content.first_number
                 if content.frame_names:
                     by_frame[content.frame_names[key]] = name

@@ -236,17 +236,16 @@ def _choose_parser(
     if not rows or _is_yolo(rows, stated):
         layout = yolo or infer_layout(rows, stated)
         return "YOLO poses" if layout.keypoint_values else "YOLO", lambda row: (None, layout.parse(row)), None
-    cells = rows[0]
     is_word = list(map(isnan, _medians(rows)))
-    if stated in ("auto", "kitti") and len(cells) >= 8 and (is_word[0] or is_word[2]):
+    if stated in ("auto", "kitti") and len(rows[0]) >= 8 and (is_word[0] or is_word[2]):
         columns = {"name": 0, "left": 4, "top": 5, "right": 6, "bottom": 7}
-        columns |= {"score": 15} if len(cells) == 16 + 2 * is_word[2] else {}
+        columns |= {"score": 15} if len(rows[0]) == 16 + 2 * is_word[2] else {}
         if is_word[2]:
             columns = {name: at + 2 for name, at in columns.items()} | {"frame": 0, "track": 1}
         return "KITTI", lambda row: parse_row(row, columns), 0
     if stated != "kitti" and is_word == [False] * 5 + [True]:
         return "MOTS", parse_mots, None
-    if stated == "kitti" or any(is_word) or len(cells) < 6:
+    if stated == "kitti" or any(is_word) or len(rows[0]) < 6:
         raise ValueError(
             f"is not a row of {'YOLO, MOT or KITTI' if stated == 'auto' else stated}: for other tables, add "
             "a header such as frame,id,left,top,width,height,score,class"
