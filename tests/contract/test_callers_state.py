@@ -31,6 +31,9 @@ from tests.unit.ops.kernels.test_team import with_threads
 
 pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")]
 
+# BLAS may round differently on another thread or at another address. These are torch's tolerances of float32.
+assert_close = partial(np.testing.assert_allclose, rtol=1.3e-6, atol=1e-5)
+
 
 @cache
 def dataset():
@@ -147,12 +150,12 @@ def test_a_call_neither_obeys_nor_changes_the_callers_state(name):
 
     with torch.autocast("cpu", torch.bfloat16), default_type(torch.float64):
         before = read_state(model)
-        np.testing.assert_array_equal(call(with_first_step(model, lambda: None)), expected)
+        assert_close(call(with_first_step(model, lambda: None)), expected)
         assert read_state(model) == before
 
     before = read_state(model)
     for result, threads in overlap(call, model):
-        np.testing.assert_array_equal(result, expected)
+        assert_close(result, expected)
         assert threads == 2
     assert read_state(model) == before
 
@@ -188,7 +191,7 @@ def test_a_flop_counter_sees_both_pairs_of_a_job():
 
 def test_a_new_stream_can_be_pickled():
     stream = semraft.Stream(random_network("segmentation"), finish="none")
-    np.testing.assert_array_equal(push_pair(pickle.loads(pickle.dumps(stream))), push_pair(stream))
+    assert_close(push_pair(pickle.loads(pickle.dumps(stream))), push_pair(stream))
 
 
 def call_in_native_threads(models):
