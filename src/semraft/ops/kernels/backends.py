@@ -8,6 +8,11 @@ import torch
 
 from semraft.system.shared_state import shared_setting
 
+# MKL 2024 detects the processor in its first call of tanh, exp, sqrt or the like, without a lock. Another
+# thread may meanwhile get a kernel with half the precision, so that call must run on one thread.
+# See https://github.com/pytorch/pytorch/issues/188792.
+torch.tanh(torch.zeros(1, dtype=torch.float32, device="cpu"))
+
 
 @contextlib.contextmanager
 def autocast(device: torch.device, precision: str) -> Iterator[None]:

@@ -6,6 +6,7 @@ import pytest
 import torch
 
 from semraft.ops.kernels.conv2d import autocast, exact_float32
+from tests.test_architecture import run_python
 
 CPU = torch.device("cpu")
 
@@ -35,3 +36,18 @@ def test_a_pass_does_not_read_the_weights_that_its_caller_has_cast():
         layer.weight.data.zero_()
         with autocast(CPU, "bfloat16"):
             assert not layer(torch.ones(1, 2)).any()
+
+
+TANH_AFTER_IMPORT = """
+import os, numpy, torch, semraft.models.raft
+
+os.environ["MKL_VML_DEBUG_CPU_TYPE"] = "9"
+values = torch.linspace(-3, 3, 1000)
+print(abs(values.tanh().numpy() - numpy.tanh(values.double().numpy())).max())
+"""
+
+
+@pytest.mark.extended
+def test_mkl_detects_the_processor_before_any_network_runs():
+    """If the detection is still to come, the variable gives it the code that a racing thread would read."""
+    assert float(run_python(TANH_AFTER_IMPORT)) < 4 * torch.finfo(torch.float32).eps
