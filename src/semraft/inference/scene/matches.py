@@ -97,10 +97,15 @@ def smooth_colors(image: np.ndarray) -> np.ndarray:
     return cv2.LUT(to_half_grid(cv2.GaussianBlur(image, (0, 0), 1.0)), _BRIGHTENED)
 
 
+def compute_gradient(pair: ImagePair, box: Box = EVERYWHERE) -> Positions:
+    """Return the gradient of image 1 in a box of the half grid, in gray levels per pixel."""
+    gray = np.ascontiguousarray(pair.sources[box][..., 3])
+    return np.stack([cv2.Sobel(gray, -1, x, 1 - x, scale=1 / 16) for x in (1, 0)])
+
+
 def can_distinguish(pair: ImagePair, targets: Positions, others: Positions, box: Box = EVERYWHERE) -> Region:
     """Return the points of a box whose texture can distinguish their targets from the other targets."""
-    gray = np.ascontiguousarray(pair.sources[box][..., 3])
-    gradient = np.stack([cv2.Sobel(gray, -1, x, 1 - x, scale=1 / 16) for x in (1, 0)])
+    gradient = compute_gradient(pair, box)
     apart = targets - others
     slope = np.abs((gradient * apart).sum(axis=0)) / (length(apart) + np.float32(1e-3))
     is_slow = length(targets - pair.pixels[:, *box]) < SLOW_PX

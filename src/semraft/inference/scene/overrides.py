@@ -51,6 +51,9 @@ def favor_agreement(weights: Weights, proposals: Proposals, costs: list[Map]) ->
     is_unchanged = (local_mean(change, 3) < NOISE_LEVELS) & (proposals.objects == 0)
     flow_px = length(dis - still)
     rests = (flow_px < MOVING_PX) | (local_mean(costs[_DIS] - costs[_ROAD], 5) > NOISE_COST)
+    # The outline of a sequence's object is coarse, so its rim and surroundings rest unless they change.
+    is_unchanged &= dilate(~proposals.on_object, 7)
+    rests |= dilate(proposals.on_object, 17)
     moves = ~rests & (length(given - dis) < flow_px / 2)
     if not proposals.objects.any():  # With labels, such a motion is the blur around an object.
         weights[..., _DIS] += np.float32(STILL_GAIN) * (is_unchanged & moves)

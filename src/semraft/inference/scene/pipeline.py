@@ -10,7 +10,7 @@ from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mas
 from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.inference.scene.bars import crop, find_picture
 from semraft.inference.scene.cars.stage import shape_cars, shapes_cars
-from semraft.inference.scene.consistency import is_not_static
+from semraft.inference.scene.consistency import is_lagging, is_not_static
 from semraft.inference.scene.dense import refine_variationally, search_roughly
 from semraft.inference.scene.labels import apply_labels
 from semraft.inference.scene.matches import ObjectIds, can_distinguish, smooth_colors
@@ -20,14 +20,12 @@ from semraft.inference.scene.matching import (
     Positions,
     Region,
     from_half_grid,
-    length,
     local_mean,
     sharp_features,
 )
 from semraft.inference.scene.moving import find_moving, static_parallax
 from semraft.inference.scene.proposals import Proposals, propose
 from semraft.inference.scene.selection import Selection, select
-from semraft.inference.scene.traffic.outline import STUCK_PX
 from semraft.inference.scene.traffic.stage import add_traffic
 from semraft.inference.scene.unlabeled import halve_brightness
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks, without_spare_threads
@@ -158,8 +156,8 @@ def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objec
     pair = proposals.pair
     size = flow.shape[:2]
     targets = pair.targets_of(resize_flow(flow, pair.size))
-    bare = (length(targets - pair.pixels) < STUCK_PX) & (required(proposals.geometry.road) > 0)
-    bare &= is_not_static(pair, proposals.geometry, targets) & ~proposals.on_object
+    bare = is_lagging(targets - pair.pixels, proposals.candidates.road - pair.pixels) & ~proposals.on_object
+    bare &= is_not_static(pair, proposals.geometry, targets) & (required(proposals.geometry.road) > 0)
     if bare.any():
         is_clear = can_distinguish(pair, targets, proposals.candidates.road)
         bare &= local_mean(is_clear.astype(np.float32), 5) < BARE_FRAC

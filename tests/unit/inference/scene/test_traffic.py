@@ -93,7 +93,7 @@ def test_flat_road_does_not_take_the_flow_of_a_car_that_keeps_its_distance():
         image[door] = 70
     given = np.where(bare[..., None], np.float32(0), scene.flow)
     found = refine_scene(*images, given, hints=Hints(road=ROAD, memory=PlainMemory()))
-    away = scene.road & (cv2.dilate(car.astype(np.uint8), np.ones((25, 25))) == 0)  # Three cells.
+    away = scene.road & (cv2.dilate(car.astype(np.uint8), np.ones((17, 17))) == 0)
     away[:90] = False
     assert (scene.errors(found.flow)[away] > 2).mean() < 0.03
     assert not found.moving[away].any()

@@ -11,8 +11,8 @@ import numpy as np
 
 from semraft.inference.scene.affinities import find_affinities, spread
 from semraft.inference.scene.camera import is_across
-from semraft.inference.scene.consistency import is_not_static
-from semraft.inference.scene.matches import SLOW_PX, can_distinguish, smooth_colors
+from semraft.inference.scene.consistency import is_lagging, is_not_static
+from semraft.inference.scene.matches import MIN_SINE, smooth_colors
 from semraft.inference.scene.matching import (
     Box,
     Map,
@@ -29,7 +29,7 @@ from semraft.inference.scene.proposals import Proposals
 from semraft.inference.scene.ratings import CELL_PX, Cells, Match, Rating, compare_images
 from semraft.sample import required
 
-REACH_FRAC, REACH_CELLS = 0.4, 6
+REACH_FRAC, REACH_CELLS = 0.4, 10
 """An outline may exceed its seed by this fraction of the seed's box, plus this distance."""
 APART_PX, APART_FRAC = 1.5, 0.04
 """Two flows compete if they differ by this distance, plus this fraction of their length."""
@@ -37,7 +37,7 @@ MIN_GAIN = 0.05
 """The matching cost by which a motion beats the background at a witness."""
 GAIN_RANGE = -0.2, 0.3
 """The gain of a cell is bounded, because windows and wheels follow no motion."""
-FLAT_WEIGHT = 0.3
+FLAT_WEIGHT = 0.5
 """The weight of a gain without texture, because the background also fails where it becomes occluded."""
 GRAY_GAIN = 0.01
 """The gain per gray level by which the motion matches better. It finds flat paint."""
@@ -46,10 +46,10 @@ SEED_GAIN = 0.1
 """The gain of the cells between the witnesses, and of the seed's cells that leave the image."""
 MIN_MEAN_GAIN = 0.01
 """The gain that a cell of an object needs, as a mean over its neighbors of similar color."""
-STUCK_PX = 3.0
-"""Below this flow, a match without texture may be fixed to the camera."""
+MIN_SLOPE, LAGGING_SLOPE = 0.4, 1.0
+"""The gray levels per pixel that tell a flow from the road's. A flow that lags behind it needs more."""
 MIN_WITNESSES = 10
-WITNESS_FRAC, STILL_WITNESS_FRAC = 0.08, 0.25
+WITNESS_FRAC, STILL_WITNESS_FRAC = 0.05, 0.25
 """The further witnesses per cell. Reflections in the windshield have no flow, so such cells need more."""
 MIN_COLUMN_HEIGHT, MIN_HEIGHT = 0.2, 0.4
 """The heights of each column and of the highest witness, in camera heights. They exclude shadows."""
@@ -69,6 +69,8 @@ class Background(NamedTuple):
     road: Rating
     is_textured: Region
     """The cells that can be witnesses."""
+    structure: np.ndarray
+    """The mean products xx, xy and yy of the gradient (3, h, w)."""
     cost: Map
     """The lowest cost of the road and of the objects so far."""
 
@@ -90,7 +92,7 @@ def to_points(box: Box, step: int = 1) -> Box:
 
 
 def find_outline(found: Proposals, background: Background, points: Points, motion: Motion) -> Outline | None:
-    """Grow a region from some points of an object. Return None if it has too few witnesses."""
+    """Grow a region from some points of an object. Return None unless its witnesses show traffic."""
     size = np.array(background.cost.shape)
     places = np.minimum(points[::-1].T / CELL_PX + 0.5, size - 1).astype(np.intp)
     reach = (REACH_FRAC * np.ptp(places, axis=0)).astype(int) + REACH_CELLS
@@ -104,7 +106,8 @@ def find_outline(found: Proposals, background: Background, points: Points, motio
     targets = motion.targets(found.pair.pixels[:, *to_points(box)])
     flow = targets[:, ::2, ::2] - background.cells.pixels[:, *box]
     match = compare_images(found.pair, targets, to_points(box))
-    gain, witnesses = _compare_with_background(found, background, box, flow, match)
+    lags = is_lagging(flow, background.road.flow[:, *box] * (background.cells.road[box] > 0))
+    gain, witnesses = _compare_with_background(background, box, flow, match, lags)
     if not (witnesses & seed).any():
         return None
     gain += SEED_GAIN * (fill_hull(np.argwhere((witnesses & seed).T), seed.shape) + seed * (1 - match.inside))
@@ -114,7 +117,7 @@ def find_outline(found: Proposals, background: Background, points: Points, motio
     if found.geometry.road is not None:
         # Flat road also matches a slow object, which therefore ends at its lowest edge.
         has_edge = (witnesses & mask).sum(axis=1, keepdims=True) >= 2
-        mask &= np.logical_or.accumulate(has_edge[::-1])[::-1] | (length(flow) > SLOW_PX)
+        mask &= np.logical_or.accumulate(has_edge[::-1])[::-1] | ~lags
         road = np.where(mask, found.geometry.road[corners], np.nan)
         mask &= np.fmin.reduce(road) < (1 - MIN_COLUMN_HEIGHT) * np.fmax.reduce(road)
     count, parts = cv2.connectedComponents(mask.view(np.uint8), connectivity=4)
@@ -123,35 +126,35 @@ def find_outline(found: Proposals, background: Background, points: Points, motio
     is_wide = mask.any(axis=0).sum() > 3 * mask.any(axis=1).sum()  # Such a band is the dashboard's image.
     needed = np.where(length(flow) < 1, 1 if is_wide else STILL_WITNESS_FRAC, WITNESS_FRAC) * match.inside
     is_confirmed = witnesses[mask].sum() >= MIN_WITNESSES + needed[mask].sum()
-    return Outline(box, mask, witnesses & mask, targets, match) if is_confirmed else None
+    outline = Outline(box, mask, witnesses & mask, targets, match)
+    return outline if is_confirmed and _is_traffic(found, outline) else None
 
 
 def _compare_with_background(
-    found: Proposals, background: Background, box: Box, flow: Positions, match: Match
+    background: Background, box: Box, flow: Positions, match: Match, lags: Region
 ) -> tuple[Map, Region]:
     """Return how much better a flow matches in each cell, and its witnesses."""
     static = background.static.match
-    pixels = background.cells.pixels[:, *box]
-    static_flow, road_flow = background.static.flow[:, *box], background.road.flow[:, *box]
     apart_px = APART_PX + APART_FRAC * length(flow)
     # The sweep also follows a car along the road, and then only the road competes.
-    is_rival = length(flow - static_flow) > apart_px
+    is_rival = length(flow - background.static.flow[:, *box]) > apart_px
     rival_cost = np.minimum(np.where(is_rival, static.cost[box], 1), background.cost[box])
-    rival_flow = np.where(is_rival, static_flow, road_flow)
     gain = (rival_cost - match.cost) * match.inside
-    is_clear = can_distinguish(found.pair, pixels + flow, pixels + rival_flow, to_points(box, 2))
-    is_clear &= length(flow - road_flow) > apart_px
+    apart = flow - background.road.flow[:, *box]
+    x, y = apart / (length(apart) + 1e-3)
+    xx, xy, yy = background.structure[:, *box]
+    least = np.maximum(np.where(lags, LAGGING_SLOPE, MIN_SLOPE) ** 2, MIN_SINE**2 * (xx + yy))
+    is_clear = (x * x * xx + 2 * x * y * xy + y * y * yy > least) & (length(apart) > apart_px)
     witnesses = is_clear & (gain > MIN_GAIN) & background.is_textured[box]
     witnesses &= local_mean(witnesses.astype(np.float32), 3) > 0.3
     if_flat = np.minimum(gain, FLAT_WEIGHT * gain * static.inside[box])
     gain = np.where(is_clear, gain, if_flat).clip(*GAIN_RANGE)
     levels = static.brightness[box].clip(max=MAX_GRAY_LEVELS) - match.brightness.clip(max=MAX_GRAY_LEVELS)
     gain += GRAY_GAIN * levels * match.inside * static.inside[box]
-    # Dirt and compression blocks make flat road match a car that keeps its distance.
-    return np.where(witnesses | (length(flow) > STUCK_PX), gain, gain.clip(max=-MIN_GAIN)), witnesses
+    return np.where(lags & ~witnesses, gain.clip(max=-MIN_GAIN), gain), witnesses
 
 
-def is_traffic(found: Proposals, outline: Outline) -> bool:
+def _is_traffic(found: Proposals, outline: Outline) -> bool:
     """Return whether a region moves, and rises from the road if there is one."""
     geometry = found.geometry
     corners = to_points(outline.box, 2)

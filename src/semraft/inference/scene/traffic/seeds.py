@@ -18,7 +18,7 @@ from semraft.inference.scene.unlabeled import Discovery
 from semraft.ops.bounds import in_frame
 
 MIN_SEED_CELLS = 6
-MAX_NEW_SEEDS = 8
+MAX_NEW_SEEDS = 6
 RAISED_RATIO = 1.15
 """A point with this multiple of the road's parallax is not on the ground."""
 
@@ -33,7 +33,7 @@ class Seed(NamedTuple):
 
 def find_seeds(found: Proposals, background: Background) -> list[Seed]:
     """Return the largest groups of matches that are not static, seem to float, or follow a discovery."""
-    cells, static, road, is_textured, _ = background
+    cells, static, road, is_textured, *_ = background
     matches = found.matches.targets[:, *cells.corners]
     swept = cells.pixels + static.flow
     rival = np.minimum(road.cost, np.where(length(matches - swept) > APART_PX, static.cost, 1))

@@ -3,16 +3,17 @@
 import numpy as np
 
 from semraft.geometry.memory import Memory
+from semraft.inference.scene.matches import compute_gradient
 from semraft.inference.scene.matching import close_gaps, dilate, fill_hull, length, local_mean, sample
 from semraft.inference.scene.object_motion import Motion, align, fit_affine, thin_out, to_motion
 from semraft.inference.scene.objects import LEAVING_BONUS, mean_cost
 from semraft.inference.scene.proposals import Proposals, add_discoveries
-from semraft.inference.scene.ratings import CELL_PX, find_cells
-from semraft.inference.scene.traffic.outline import Background, Outline, find_outline, is_traffic, to_points
+from semraft.inference.scene.ratings import CELL_PX, find_cells, to_cells
+from semraft.inference.scene.traffic.outline import Background, Outline, find_outline, to_points
 from semraft.inference.scene.traffic.seeds import MIN_SEED_CELLS, Seed, extrapolate, find_seeds, to_seed
 from semraft.inference.scene.unlabeled import AGREE_PX, MAX_PROPOSALS, Discovery
 
-MIN_TEXTURE = 2.0
+MIN_TEXTURE = 1.0
 """The standard deviation of the gray levels that a witness needs."""
 MAX_COST = 0.55
 """A motion with a higher matching cost gains nothing, however badly the background matches."""
@@ -35,7 +36,9 @@ def add_traffic(found: Proposals, memory: Memory) -> Proposals:
     static, road = map(found.get_rating, (found.candidates.static, found.candidates.road))
     # Where the static scene leaves the image, any false match would beat it.
     is_textured = ((found.pair.texture > MIN_TEXTURE) & ~found.fixed)[cells.corners] & (static.inside == 1)
-    background = Background(cells, static, road, is_textured, road.match.cost.clip(max=MAX_COST))
+    x, y = compute_gradient(found.pair)
+    structure = np.stack([to_cells(product) for product in (x * x, x * y, y * y)])
+    background = Background(cells, static, road, is_textured, structure, road.match.cost.clip(max=MAX_COST))
     new = find_seeds(found, background)
 
     remembered = [to_seed(found, known) for known in memory.recall_objects()]
@@ -77,7 +80,7 @@ def _confirm(found: Proposals, background: Background, seed: Seed) -> Outline | 
         motion = motion.as_quadratic() if points.shape[1] > CURVED_CELLS else motion
         motion = align(motion, thin_out(points, _FITTED_POINTS), [found.pair.features])
         outline = find_outline(found, background, points, motion)
-    return outline if outline is not None and is_traffic(found, outline) else None
+    return outline
 
 
 def _fit_motion(found: Proposals, seed: Seed) -> Motion | None:
