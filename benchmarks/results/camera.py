@@ -44,7 +44,7 @@ from semraft.data.files.pictures import read_image
 from semraft.geometry.lens import CAMERA_HEIGHT_M
 from semraft.geometry.types import RoadMotion
 from semraft.sample import Image
-from semraft.video.drive.camera.follower import CameraFollower, warm_up
+from semraft.video.drive.camera.follower import CameraFollower
 from semraft.video.drive.camera.road import road_homography
 from semraft.video.drive.camera.state import Step
 from semraft.video.sequence.options import StreamOptions
@@ -110,8 +110,8 @@ class Clip(NamedTuple):
 def follow(clip: Clip) -> list[Step]:
     """Follow the camera's state through a clip as a job does, without the flow."""
     pairs = to_pairs(clip.frames, clip.rate)
-    state = warm_up(pairs, None, clip.intrinsics, clip.height_m)
-    learner = CameraFollower(None, clip.intrinsics, state, clip.height_m)
+    learner = CameraFollower(intrinsics=clip.intrinsics, height_m=clip.height_m)
+    learner.warm_up(pairs)
     return [learner.observe(pair.image1, pair.image2, True, pair.duration_s) for pair in pairs]
 
 

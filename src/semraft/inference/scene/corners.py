@@ -24,6 +24,7 @@ STILL_PX = 0.15
 """The motion below which a track may be fixed to the camera."""
 REGION_ROWS, REGION_COLUMNS = 6, 10
 """Where tracks vote, each part of this grid has one vote, so that one textured object does not decide."""
+UPPER_REGIONS = REGION_COLUMNS * REGION_ROWS // 2
 
 
 class CornerTracks(NamedTuple):
@@ -38,9 +39,9 @@ class CornerTracks(NamedTuple):
         """The mask of the tracks that move in the image."""
         return np.asarray(np.linalg.norm(self.ends - self.starts, axis=1) > STILL_PX)
 
-    def regions(self, size: tuple[int, ...]) -> np.ndarray:
-        """Return the row-major index of the image region in which each track starts."""
-        return to_regions(self.starts, size)
+    def select(self, is_kept: Bool[np.ndarray, " _"]) -> "CornerTracks":
+        """Return some of the tracks."""
+        return self._replace(starts=self.starts[is_kept], ends=self.ends[is_kept])
 
     def rays(self, intrinsics: Matrix) -> tuple[np.ndarray, np.ndarray]:
         """Return the starts and the ends as rays (N, 3) with a depth of 1."""
@@ -49,13 +50,15 @@ class CornerTracks(NamedTuple):
 
 
 class GrayPair(NamedTuple):
-    """A pair at the working size of a drive."""
+    """A pair at the working size of a drive, with the time between its stamps and its camera's height."""
 
     grays: list[Gray]
     ignored: Region
     """The pixels that are fixed to the camera."""
     intrinsics: Matrix
     tracks: CornerTracks
+    step_s: float
+    height_m: float
     is_blocked: bool = False
     """Whether crossing traffic, whose tracks are left out, hides a part of a motionless background."""
 

@@ -41,7 +41,7 @@ MIN_BESIDE_FRAC = 0.2
 """The same limit for the regions that are level with a flow that looks like a drive."""
 FAINT_STILL_PX = 0.45
 """The noise of the track of a faint corner, as on a floor or in a dim or enlarged image."""
-MIN_SPREAD_FRAC = {"along": 0.85, "across": 0.65, "steep": 0.3}
+ALONG_FRAC, ACROSS_FRAC, STEEP_FRAC = 0.85, 0.65, 0.3
 """The fraction of the regions that must rest in each third of the image, by the rival drive's direction.
 
 The less that direction suits a vehicle, the less evidence is needed. Reflections in a windshield reach 0.75.
@@ -64,18 +64,12 @@ def is_background_at_rest(pair: ImagePair, direction: Values | None, on_road: Re
     fixed = np.zeros(size, bool) if pair.is_open is None else resize_mask(pair.is_open, size) == 0
     if _rests_at_sides(gray1, gray2, fixed, on_road):
         return True
-    return (
-        rate_resting(track_corners(gray1, gray2, fixed), size)
-        >= MIN_SPREAD_FRAC[_classify_direction(direction)]
-    )
-
-
-def _classify_direction(direction: Values | None) -> str:
-    if direction is None:  # A better flow may still show a usual drive.
-        return "along"
-    if abs(direction[1]) > STEEP_SINE:
-        return "steep"
-    return "across" if is_across(direction) else "along"
+    needed_frac = ALONG_FRAC  # Without a direction, a better flow may still show a usual drive.
+    if direction is not None and abs(direction[1]) > STEEP_SINE:
+        needed_frac = STEEP_FRAC
+    elif direction is not None and is_across(direction):
+        needed_frac = ACROSS_FRAC
+    return rate_resting(track_corners(gray1, gray2, fixed), size) >= needed_frac
 
 
 def rate_resting(tracks: CornerTracks, size: tuple[int, ...]) -> float:
@@ -83,8 +77,8 @@ def rate_resting(tracks: CornerTracks, size: tuple[int, ...]) -> float:
 
     The sky, the distance and the hood each fill only one third.
     """
-    rests = _find_resting(tracks.ends - tracks.starts, np.ones(len(tracks.starts), bool), FAINT_STILL_PX)
-    regions = tracks.regions(size)
+    rests = _find_resting(tracks.ends - tracks.starts, FAINT_STILL_PX)
+    regions = to_regions(tracks.starts, size)
     thirds = (3 * tracks.starts[:, 1] // size[0] == third for third in range(3))
     return min(len(set(regions[one & rests])) / max(len(set(regions[one])), MIN_REGIONS) for one in thirds)
 
@@ -97,7 +91,7 @@ def _rests_at_sides(gray1: Gray, gray2: Gray, fixed: Region, on_road: Region | N
         (np.minimum(across, 1 - across) < SIDE_FRAC) & (down > TEXT_FRAC) & (down < 1 - HOOD_FRAC)
     ]
     ends, is_found = follow_both_ways(gray1, gray2, corners)
-    rests = _find_resting(ends - corners, is_found, STILL_PX)
+    rests = _find_resting(np.where(is_found[:, None], ends - corners, np.inf), STILL_PX)
     regions = to_regions(corners, size)
     if len(set(regions[rests])) < max(MIN_REGIONS, MIN_RESTING_FRAC * len(set(regions))):
         return False
@@ -111,13 +105,11 @@ def _rests_at_sides(gray1: Gray, gray2: Gray, fixed: Region, on_road: Region | N
     return bool(rests_beside and rests.sum() > (~rests & follows[y, x]).sum())
 
 
-def _find_resting(
-    flow: Points, is_found: Bool[np.ndarray, " N"], tolerance_px: float
-) -> Bool[np.ndarray, " N"]:
+def _find_resting(flow: Points, tolerance_px: float) -> Bool[np.ndarray, " N"]:
     """Mark the corners that share the most common small shift, because a camera on a pole sways."""
-    small = flow[is_found & (np.linalg.norm(flow, axis=1) < SHAKE_PX)]
+    small = flow[np.linalg.norm(flow, axis=1) < SHAKE_PX]
     if not len(small):
-        return np.zeros_like(is_found)
+        return np.zeros(len(flow), bool)
     agree = np.linalg.norm(small[:, None] - small, axis=2) < tolerance_px
     shift = np.median(small[agree[agree.sum(axis=1).argmax()]], axis=0)
-    return np.asarray(is_found & (np.linalg.norm(flow - shift, axis=1) < tolerance_px))
+    return np.asarray(np.linalg.norm(flow - shift, axis=1) < tolerance_px)

@@ -15,7 +15,7 @@ from semraft.geometry.types import CameraMotion, Scene
 from semraft.video.drive.camera.agreement import adopt_travel
 from semraft.video.drive.camera.depth import _carry_forward, use_known_depth
 from semraft.video.drive.camera.fixed_parts import KEPT_SEARCHES, FixedParts, expose, find_fixed_parts
-from semraft.video.drive.camera.follower import CameraFollower, warm_up
+from semraft.video.drive.camera.follower import CameraFollower
 from semraft.video.drive.camera.road import road_homography
 from semraft.video.drive.camera.travel import Travel, metric_depth
 from semraft.video.drive.objects.marks import confirm_moving
@@ -40,6 +40,12 @@ def film(kind):
 
 def to_pairs(frames):
     return [FramePair("", *images, duration_s=0.05) for images in pairwise(frames)]
+
+
+def warm_up(frames):
+    follower = CameraFollower()
+    follower.warm_up(to_pairs(frames))
+    return follower
 
 
 def observe(frames, learner=None, rate=20):
@@ -129,7 +135,7 @@ def windshield(frame):
 @pytest.mark.extended
 def test_the_lane_below_a_reflection_and_a_watermark_is_not_fixed():
     frames = [windshield(frame) for frame in range(22)]
-    (step,) = observe(frames[:2], CameraFollower(state=warm_up(to_pairs(frames))))
+    (step,) = observe(frames[:2], warm_up(frames))
     assert step.hints.fixed is None or step.hints.fixed[135:, 100:240].mean() < 0.02
     assert step.hints.veiled[144:154, 140:200].all()
 
@@ -151,7 +157,7 @@ def test_an_outline_is_no_hood_if_a_solid_lane_mark_continues_below_it(width_px,
 
 @pytest.mark.extended
 def test_a_hood_outlasts_a_few_searches_that_miss_it():
-    state = warm_up(to_pairs(film("flat")[1]))
+    state = warm_up(film("flat")[1]).state
     blank, parts, found = replace(state.exposure, gray=0 * state.exposure.gray + 99), state.parts, []
     for _ in range(KEPT_SEARCHES):
         parts = find_fixed_parts(
@@ -164,7 +170,7 @@ def test_a_hood_outlasts_a_few_searches_that_miss_it():
 @pytest.mark.extended
 def test_a_warm_up_serves_the_first_pair():
     pairs, frames = film("flat")
-    (step,) = observe(frames[:2], CameraFollower(state=warm_up(to_pairs(frames))))
+    (step,) = observe(frames[:2], warm_up(frames))
     assert road_error(step, pairs[0]) < 0.15
     assert step.hints.fixed[pairs[0].fixed].mean() > 0.95
 

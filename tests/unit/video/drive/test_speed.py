@@ -12,7 +12,7 @@ from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.data.frames import FramePair
 from semraft.video.drive.camera import speed
-from semraft.video.drive.camera.follower import CameraFollower, warm_up
+from semraft.video.drive.camera.follower import CameraFollower
 from semraft.video.drive.camera.repeats import Repeats
 from semraft.video.drive.drive_numba import match_patches, trace_path
 from tests.helpers import REAL_DATA, needs_real_data
@@ -40,7 +40,8 @@ def film(kind):
 
 def follow(frames, rate, intrinsics=None, height_m=1.3):
     pairs = [FramePair("", *images, duration_s=rate and 1 / rate) for images in pairwise(frames)]
-    learner = CameraFollower(None, intrinsics, warm_up(pairs, None, intrinsics, height_m), height_m)
+    learner = CameraFollower(intrinsics=intrinsics, height_m=height_m)
+    learner.warm_up(pairs)
     return [learner.observe(pair.image1, pair.image2, True, pair.duration_s) for pair in pairs]
 
 

@@ -46,7 +46,7 @@ def test_a_known_speed_is_found_at_a_varying_frame_rate(tmp_path, monkeypatch, t
         travel = SimpleNamespace(speed_m_s=number_of(image1) / 3.6, speed_std_m_s=1.0)
         return SimpleNamespace(travel=travel)
 
-    monkeypatch.setattr(scale, "warm_up", lambda *arguments: None)
+    monkeypatch.setattr(scale.CameraFollower, "warm_up", lambda *arguments: None)
     monkeypatch.setattr(scale.CameraFollower, "observe", observe)
     times_ms = [*range(0, 8000, 500), *range(8000, 11000, 100)]
     video = write_clip(tmp_path / "a.mkv", list(map(frame, range(46))), times_ms=times_ms)

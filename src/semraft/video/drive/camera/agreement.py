@@ -7,6 +7,7 @@ import numpy as np
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.inference.scene.camera import to_parallax_model
 from semraft.inference.scene.matching import Map, Region
+from semraft.sample import required
 from semraft.video.drive.camera.travel import Travel
 
 UNKNOWN_SPEED_CONFIDENCE = 0.3
@@ -31,22 +32,13 @@ def adopt_travel(scene: Scene, travel: Travel, fixed: Region) -> Scene:
         inverse_depth = _convert_depth(scene, scene.inverse_depth, travel.camera)
         scene = replace(scene, camera=travel.camera, inverse_depth=inverse_depth)
     if travel.distance_m is None:
-        is_uncertain = _below_horizon(scene) & ~scene.moving & ~fixed
-        confidence = np.where(
-            is_uncertain, scene.confidence * np.float32(UNKNOWN_SPEED_CONFIDENCE), scene.confidence
-        )
+        height = len(scene.moving)
+        focus = required(scene.camera).focus_of_expansion
+        horizon = focus[1] if focus is not None and 0 < focus[1] < height else height / 2
+        is_uncertain = (np.arange(height)[:, None] > horizon) & ~scene.moving & ~fixed
+        confidence = np.where(is_uncertain, scene.confidence * UNKNOWN_SPEED_CONFIDENCE, scene.confidence)
         scene = replace(scene, confidence=confidence)
     return scene
-
-
-def _below_horizon(scene: Scene) -> Region:
-    """Return a column that marks the rows below the focus of expansion, or else the lower half."""
-    height = len(scene.moving)
-    horizon = height / 2
-    focus = None if scene.camera is None else scene.camera.focus_of_expansion
-    if focus is not None and 0 < focus[1] < height:
-        horizon = focus[1]
-    return np.arange(height)[:, None] > horizon
 
 
 def _convert_depth(scene: Scene, inverse_depth: Map, camera: CameraMotion) -> Map:

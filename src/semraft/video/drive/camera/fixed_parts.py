@@ -12,6 +12,7 @@ import cv2
 import numpy as np
 
 from semraft.geometry.types import CameraMotion, RoadMotion
+from semraft.inference.scene.corners import GrayPair
 from semraft.inference.scene.matching import Gray, Map, Region, dilate, sample
 from semraft.video.drive.camera.road import road_homography
 from semraft.video.drive.drive_numba import trace_path
@@ -129,18 +130,12 @@ class FixedParts(NamedTuple):
 
 
 def learn_fixed_parts(
-    before: Exposure | None,
-    parts: FixedParts,
-    grays: list[Gray],
-    camera: CameraMotion,
-    road: RoadMotion | None,
+    before: Exposure | None, parts: FixedParts, pair: GrayPair, camera: CameraMotion, road: RoadMotion | None
 ) -> tuple[Exposure, FixedParts]:
     """Add a pair with ego-motion to the running means, and periodically search them for fixed parts."""
-    if before is None:
-        before = expose(None, grays[0])
-    exposure = expose(before, grays[1])
+    exposure = expose(before or expose(None, pair.grays[0]), pair.grays[1])
     if road is not None:
-        exposure = replace(exposure, agreement=add_agreement(exposure, grays, road))
+        exposure = replace(exposure, agreement=add_agreement(exposure, pair.grays, road))
     if exposure.frames > 2 and (exposure.frames < 5 or exposure.frames % FIXED_EVERY == 0):
         parts = find_fixed_parts(exposure, camera, parts)
     return exposure, parts

@@ -59,9 +59,7 @@ class Heading:
         return replace(self, direction=-self.direction) if is_reversed else self
 
 
-def observe_heading(
-    before: Heading, pair: GrayPair, step_s: float, distance_m: float, is_stationary: bool
-) -> Heading:
+def observe_heading(before: Heading, pair: GrayPair, distance_m: float, is_stationary: bool) -> Heading:
     """Periodically measure the heading from the tracks, or from the lane if the tracks disagree.
 
     The lane shows in the mean difference of the frames, in which dashes join and reflections vanish.
@@ -70,7 +68,7 @@ def observe_heading(
     if before.streaks is not None:
         share = 1 / min(len(before.bearings) + 2, STREAK_PAIRS)
         streaks = cv2.addWeighted(before.streaks, 1 - share, streaks, share, 0)
-    heading = replace(before, streaks=streaks, age_s=before.age_s + step_s)
+    heading = replace(before, streaks=streaks, age_s=before.age_s + pair.step_s)
     if len(before.bearings) >= FIRST_BEARINGS and heading.age_s < BEARING_EVERY_S:
         return heading
     odometry = search_odometry(pair, distance_m)

@@ -137,7 +137,7 @@ def _vote_for_road(odometry: Odometry, level: float, size: tuple[int, ...]) -> V
 
 def _measure_misfit(odometry: Odometry, tracks: CornerTracks) -> float:
     camera = odometry.camera
-    first, second = (rays[tracks.moves] for rays in tracks.rays(camera.intrinsics))
+    first, second = tracks.select(tracks.moves).rays(camera.intrinsics)
     lines = np.cross(camera.translation, first @ camera.rotation.T)
     residuals = np.abs((lines * second).sum(axis=1)) / (np.hypot(lines[:, 0], lines[:, 1]) + 1e-9)
     return float(np.quantile(residuals, MISFIT_QUANTILE) * camera.intrinsics[0, 0])

@@ -9,16 +9,8 @@ import numpy as np
 from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion
-from semraft.inference.scene.corners import (
-    REGION_COLUMNS,
-    REGION_ROWS,
-    CornerTracks,
-    GrayPair,
-    Points,
-    Values,
-)
+from semraft.inference.scene.corners import REGION_COLUMNS, REGION_ROWS, GrayPair, Points, Values, to_regions
 from semraft.inference.scene.kernels.fitting_numba import fit_epipolar
-from semraft.inference.scene.robust import RobustLoss, fit_robustly
 
 CLEAR_PX = 0.4
 """The minimum parallax that can be distinguished from noise."""
@@ -81,12 +73,10 @@ class Prior(NamedTuple):
 
 def search_odometry(pair: GrayPair, distance_m: float) -> Odometry | None:
     """Fit the ego-motion of a pair without a prior on the heading."""
-    moves = pair.tracks.moves
-    focal_px = float(pair.intrinsics[0, 0])
-    if moves.sum() < MIN_TRACKS:
+    moving = pair.tracks.select(pair.tracks.moves)
+    if len(moving.starts) < MIN_TRACKS:
         return None
-    first, second = (rays[moves] for rays in pair.tracks.rays(pair.intrinsics))
-    best = _search_heading(first, second, focal_px)
+    best = _search_heading(*moving.rays(pair.intrinsics), float(pair.intrinsics[0, 0]))
     # A front camera in a sharp turn resembles a side camera.
     headings = [best] if best[2] > 0.98 else [np.array([0, 0, 1.0]), best]
     fits = [fit_odometry(pair, Prior(one, UNKNOWN_STD, distance_m, may_reverse=True)) for one in headings]
@@ -105,14 +95,11 @@ def fit_odometry(pair: GrayPair, prior: Prior) -> Odometry | None:
     In a single pair, rotation and heading are ambiguous, and large vehicles can dominate the fit. The prior
     resolves both problems.
     """
-    tracks = pair.tracks
-    intrinsics = pair.intrinsics
-    size = pair.ignored.shape
-    moves = tracks.moves
-    focal_px = float(intrinsics[0, 0])
-    if moves.sum() < MIN_TRACKS:
+    moving = pair.tracks.select(pair.tracks.moves)
+    if len(moving.starts) < MIN_TRACKS:
         return None
-    first, second = (rays[moves] for rays in tracks.rays(intrinsics))
+    focal_px = float(pair.intrinsics[0, 0])
+    first, second = moving.rays(pair.intrinsics)
     rotation, translation, residuals_px = _refine(first, second, focal_px, prior)
     # Parallax moves each point of the normalized image in the direction `along`.
     turned = first @ rotation.T
@@ -129,13 +116,10 @@ def fit_odometry(pair: GrayPair, prior: Prior) -> Odometry | None:
     shows = on_line & (sign * parallax_px > CLEAR_PX)
     if shows.sum() < MIN_TRACKS:
         return None
-    return Odometry(
-        CameraMotion(intrinsics, rotation, sign * translation),
-        _is_ego_motion(tracks, size, shows, first[shows], sign * translation),
-        tracks.starts[moves][shows],
-        tracks.ends[moves][shows],
-        sign * inverse_depth[shows],
-    )
+    starts, ends, _ = moving.select(shows)
+    camera = CameraMotion(pair.intrinsics, rotation, sign * translation)
+    is_driving = _is_ego_motion(pair, starts, first[shows], camera.translation)
+    return Odometry(camera, is_driving, starts, ends, sign * inverse_depth[shows])
 
 
 def mounted_heading(odometry: Odometry, distance_m: float) -> Values:
@@ -151,28 +135,15 @@ def _swing(rotation: Matrix, heading: Values, distance_m: float) -> Matrix:
     return np.asarray(cv2.Rodrigues(angles * (0.5, 0.5 - lever, 0.5))[0])
 
 
-def fit_rotation(tracks: CornerTracks, intrinsics: Matrix) -> tuple[Matrix, Values]:
-    """Fit a camera that only rotates, and return each track's distance from that motion in pixels."""
-    first, second = tracks.rays(intrinsics)
-    x, y = first[:, :2].T
-    slopes = intrinsics[0, 0] * np.stack([np.c_[-x * y, 1 + x * x, -y], np.c_[-1 - y * y, x * y, x]], axis=1)
-    flow = intrinsics[0, 0] * (second - first)[:, :2]
-    scales_px = (4, 2, 1, 0.5, 0.2, 0.1, 0.1)
-    angles, squares = fit_robustly(slopes, flow, np.zeros(3), scales_px, RobustLoss.GEMAN_MCCLURE)
-    return cv2.Rodrigues(angles)[0], np.sqrt(squares)
-
-
-def _is_ego_motion(
-    tracks: CornerTracks, size: tuple[int, ...], shows: np.ndarray, rays: np.ndarray, translation: Values
-) -> bool:
+def _is_ego_motion(pair: GrayPair, starts: Points, rays: np.ndarray, translation: Values) -> bool:
     """Distinguish ego-motion from traffic in front of a stationary camera, which also fits a translation.
 
-    `shows` selects the moving tracks with clear parallax, and `rays` holds the rays of these tracks.
+    `starts` and `rays` belong to the tracks with clear parallax.
     """
-    regions = tracks.regions(size)
     count = REGION_ROWS * REGION_COLUMNS
-    still = regions[~tracks.moves]
-    votes = np.bincount(regions[tracks.moves][shows], minlength=count) - np.bincount(still, minlength=count)
+    driving = to_regions(starts, pair.ignored.shape)
+    still = to_regions(pair.tracks.starts[~pair.tracks.moves], pair.ignored.shape)
+    votes = np.bincount(driving, minlength=count) - np.bincount(still, minlength=count)
     if (votes > 0).sum() >= MIN_DRIVING_FRAC * (votes != 0).sum():
         return True
     if translation[2] > -0.8:

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 import cv2
 import numpy as np
 
-from semraft.inference.scene.corners import CornerTracks
+from semraft.inference.scene.corners import GrayPair
 from semraft.inference.scene.matching import Gray
 
 ASSUMED_STEP_S = 1 / 15
@@ -60,14 +60,12 @@ def measure_change(gray1: Gray, gray2: Gray) -> float:
     return float(np.partition(differences, rank)[rank])
 
 
-def is_repeat(
-    repeats: Repeats, grays: list[Gray], change: float, tracks: CornerTracks, is_stationary: bool
-) -> bool:
+def is_repeat(repeats: Repeats, pair: GrayPair, change: float, is_stationary: bool) -> bool:
     """Return whether image 2 is a copy of image 1. Equal images of a stationary camera are not copies."""
-    if not is_stationary and cv2.norm(grays[0], grays[1], cv2.NORM_INF) <= SAME_LEVELS:
+    if not is_stationary and cv2.norm(pair.grays[0], pair.grays[1], cv2.NORM_INF) <= SAME_LEVELS:
         return True
     strictness = 4 if is_stationary else 1  # Traffic that leaves the image also ends the change.
     was_changing = repeats.change > strictness * MIN_CHANGE
     is_frozen = strictness * change < REPEAT_FRAC * repeats.change
-    moves = np.linalg.norm(tracks.ends - tracks.starts, axis=1) > NOISE_PX
+    moves = np.linalg.norm(pair.tracks.ends - pair.tracks.starts, axis=1) > NOISE_PX
     return bool(was_changing and is_frozen and 4 * moves.sum() <= len(moves))

@@ -17,8 +17,8 @@ from jaxtyping import Float
 from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion, RoadMotion
-from semraft.inference.scene.corners import Values
-from semraft.inference.scene.matching import Map, Region, dilate, sample
+from semraft.inference.scene.corners import GrayPair, Values
+from semraft.inference.scene.matching import Map, dilate, sample
 from semraft.inference.scene.robust import cauchy_weight
 from semraft.video.drive.drive_numba import match_patches, smooth_rows
 
@@ -100,16 +100,6 @@ class Tilt:
         return Tilt((self.angles + covariance @ gradient).clip(-3 * USUAL_TILT, 3 * USUAL_TILT), covariance)
 
 
-def _patch_errors(places: Float[np.ndarray, "P 2"]) -> Values:
-    """Return the relative error of each patch's distance. The verges are seldom in the road's plane."""
-    return np.asarray(np.sqrt((0.004 * places[:, 0]) ** 2 + (0.025 * places[:, 1] ** 2) ** 2 + 0.015**2))
-
-
-def road_motion(camera: CameraMotion, tilt: Tilt, level: float) -> RoadMotion:
-    """Return the road for a camera that drives a distance of `level` camera heights."""
-    return RoadMotion(camera, level * ground_axes(camera, tilt)[:, 2])
-
-
 def road_homography(road: RoadMotion) -> Matrix:
     """Return the map of the road's pixels from image 1 to image 2."""
     camera = road.camera
@@ -126,9 +116,7 @@ def ground_axes(camera: CameraMotion, tilt: Tilt) -> Matrix:
     return np.stack([ahead, side, down / np.linalg.norm(down)], axis=1)
 
 
-def match_road(
-    images: Sequence[Map], ignored: Region, camera: CameraMotion, tilt: Tilt, height_m: float
-) -> RoadMatches:
+def match_road(images: Sequence[Map], pair: GrayPair, camera: CameraMotion, tilt: Tilt) -> RoadMatches:
     """Match the patches of the road of two smoothed gray images at all `LEVELS`."""
     near, far = images
     axes = ground_axes(camera, tilt)
@@ -141,7 +129,7 @@ def match_road(
     to_ground = axes.T @ np.linalg.inv(camera.intrinsics)
     epipole = camera.intrinsics @ translation
     focus = camera.intrinsics @ axes[:, 0]
-    centers, priors = _choose_patches(near, far, ignored, to_ground, focus[:2] / focus[2], LANE_M / height_m)
+    centers, priors = _choose_patches(near, far, pair, to_ground, focus[:2] / focus[2])
     if not len(centers):
         return RoadMatches(np.zeros((0, len(LEVELS))), np.zeros((0, 2)))
     along = (centers - focus[:2] / focus[2]).T[..., None, None]
@@ -159,7 +147,9 @@ def match_road(
     *ground, dip = to_ground @ to_homogeneous(centers).T
     places = np.transpose(ground / dip)
     odds = _odds_of_road(costs, patches, unmoved, dip, priors)
-    smooth_rows(odds, _patch_errors(places) / LEVEL_STEP)
+    # This is the relative error of each patch's distance. The verges are seldom in the road's plane.
+    errors = np.sqrt((0.004 * places[:, 0]) ** 2 + (0.025 * places[:, 1] ** 2) ** 2 + 0.015**2)
+    smooth_rows(odds, errors / LEVEL_STEP)
     return RoadMatches(odds, places)
 
 
@@ -185,7 +175,7 @@ def _odds_of_road(
 
 
 def _choose_patches(
-    near: Map, far: Map, ignored: Region, to_ground: Matrix, focus: Values, lane: float
+    near: Map, far: Map, pair: GrayPair, to_ground: Matrix, focus: Values
 ) -> tuple[Float[np.ndarray, "P 2"], Values]:
     """Return the positions of the most informative road patches, and the prior odds that each is road."""
     height, width = near.shape
@@ -201,12 +191,13 @@ def _choose_patches(
     # A line that runs almost along the flow matches wherever the car's sway puts it.
     along = cv2.blur(along - 0.1 * (x * x + y * y), (3, 3))
     slopes = np.minimum(along, 4 * cv2.blur((near[grid] - far[grid]) ** 2, (3, 3)))
+    lane = LANE_M / pair.height_m
     priors = 1 / (1 + np.square(np.square(np.square(aside / (lane * np.maximum(dip, MIN_DIP))))))
     # Perspective flattens what lies on the road, so upright edges belong to fences, poles and vehicles.
     upright = cv2.blur(x * x, (5, 3)) / (cv2.blur(x * x + y * y, (5, 3)) + 1e-3)
     lane_line = np.maximum(dip * dip / (dip * dip + aside * aside + 1e-9), 0.3)
     priors *= np.clip(1 - 4 * (upright - lane_line - 0.1), 0, 1)
-    is_candidate = ~dilate(ignored[grid], 7) & (dip > MIN_DIP) & (priors > 0.02)
+    is_candidate = ~dilate(pair.ignored[grid], 7) & (dip > MIN_DIP) & (priors > 0.02)
     scores = np.log(np.maximum(slopes / MIN_SLOPE**2, 1)) * priors * is_candidate
     side = CELL_PX // 2 + 1
     row, column = np.nonzero((scores > 0) & (scores == cv2.dilate(scores, np.ones((side, side), np.uint8))))

@@ -5,7 +5,7 @@ the last pair.
 
 `predict` blurs the distribution with the process noise, and shifts it by the change of speed that the depths
 of corners in two consecutive pairs show. `update` multiplies it by the likelihood of the distance d that the
-camera would drive at each speed v. `measurements.weigh_distances` sums three terms for its logarithm.
+camera would drive at each speed v. `measurements.measure_pair` sums three terms for its logarithm.
 
 Corners: almost every static point is at least one camera height away from the camera's path. The observed
 parallax therefore needs at least a distance d0, and much shorter distances are penalized:
@@ -36,6 +36,8 @@ from semraft.inference.scene.corners import Values
 # The state.
 SPEEDS = np.expm1(np.linspace(0, np.log(101), 280))  # m/s. The range allows for a wrong lens, height or rate.
 SPANS = np.array([1.0, 2.0, 3.0])  # The duration of the pair, in timestamp intervals.
+SLOW_M_S = 2.0  # m/s: a camera below this speed can reverse.
+CERTAIN = 0.9  # The minimum probability for reporting a stop or a speed.
 
 # The initial probabilities.
 STATIONARY_PRIOR = 0.3
@@ -50,7 +52,7 @@ RESET_PROBABILITY = 1e-15  # 1/pair: the probability that all earlier evidence w
 # The measurement of the change of the speed, which `predict` takes: `odometry.distance_ratio`.
 WRONG_RATIO = 0.003  # The likelihood of a ratio that fits no duration, relative to a ratio that fits.
 
-# The measurements of the distance, which `update` takes from `measurements.weigh_distances`.
+# The measurements of the distance, which `update` takes from `measurements.measure_pair`.
 MAX_EVIDENCE = 5.0  # nats/pair: the limit for the road and for the corners, whose errors are shared.
 ROAD_CHANCE = 1.0  # nats: the part of the road's evidence that chance explains.
 DRAG_M_S = 8.0  # m/s: running raindrops and compression artifacts imitate a road up to this speed.

@@ -1,4 +1,4 @@
-"""Stop detection from landmarks, which are large structures beside and above the road.
+"""The evidence that a camera rests. Most of it comes from landmarks: large structures beside and above the road.
 
 Motionless corners are not sufficient evidence, because many things stay fixed while driving too. Raindrops,
 text and frozen compression blocks are excluded by their small size, and reflections and the hood by their low
@@ -10,8 +10,11 @@ import numpy as np
 
 from semraft.geometry.sizes import Matrix
 from semraft.inference.scene.camera import is_across
-from semraft.inference.scene.corners import REGION_COLUMNS, REGION_ROWS, STILL_PX, GrayPair, Values
-from semraft.video.drive.camera.odometry import MIN_TRACKS, UNKNOWN_STD, Prior, fit_odometry, fit_rotation
+from semraft.inference.scene.corners import STILL_PX, UPPER_REGIONS, GrayPair, Values, to_regions
+from semraft.inference.scene.resting import rate_resting
+from semraft.inference.scene.robust import RobustLoss, fit_robustly
+from semraft.video.drive.camera.fixed_parts import MIN_FRAMES, Exposure
+from semraft.video.drive.camera.odometry import MIN_TRACKS, UNKNOWN_STD, Prior, fit_odometry
 
 SHRINK = 4
 """Landmarks must survive a 5 x 5 median filter in an image that is reduced by this factor."""
@@ -23,7 +26,26 @@ MIN_OFF_AXIS = 0.15
 """Within this angle of the heading, in radians, there is little flow at any speed."""
 SUDDEN_PX = 1.5
 """A vehicle that starts has less flow than this at first."""
-_UPPER_REGIONS = REGION_COLUMNS * REGION_ROWS // 2
+MAX_CREEPING_REST = 0.5
+"""The highest `rate_resting` of a vehicle that creeps."""
+
+
+def fit_rotation(pair: GrayPair) -> tuple[Matrix, Values]:
+    """Fit a camera that only rotates, and return each track's distance from that motion in pixels."""
+    focal_px = pair.intrinsics[0, 0]
+    first, second = pair.tracks.rays(pair.intrinsics)
+    x, y = first[:, :2].T
+    slopes = focal_px * np.stack([np.c_[-x * y, 1 + x * x, -y], np.c_[-1 - y * y, x * y, x]], axis=1)
+    flow = focal_px * (second - first)[:, :2]
+    scales_px = (4, 2, 1, 0.5, 0.2, 0.1, 0.1)
+    angles, squares = fit_robustly(slopes, flow, np.zeros(3), scales_px, RobustLoss.GEMAN_MCCLURE)
+    return cv2.Rodrigues(angles)[0], np.sqrt(squares)
+
+
+def may_be_fixed(pair: GrayPair, exposure: Exposure | None) -> bool:
+    """Return whether a camera that has never driven has a resting background. Walkers imitate a road."""
+    has_driven = exposure is not None and exposure.frames >= MIN_FRAMES
+    return not has_driven and rate_resting(pair.tracks, pair.ignored.shape) > MAX_CREEPING_REST
 
 
 def drop_crossing_traffic(pair: GrayPair, heading: Values, distance_m: float) -> GrayPair:
@@ -35,20 +57,16 @@ def drop_crossing_traffic(pair: GrayPair, heading: Values, distance_m: float) ->
     is_slow = np.linalg.norm(tracks.ends - tracks.starts, axis=1) < SUDDEN_PX
     if min(is_slow.sum(), (~is_slow).sum()) < MIN_TRACKS:
         return pair
-    slow = tracks._replace(starts=tracks.starts[is_slow], ends=tracks.ends[is_slow])
-    rests = fit_rotation(slow, pair.intrinsics)[1] < STILL_PX
-    regions = np.unique(slow.regions(pair.ignored.shape)[rests])
-    if rests.mean() < 0.5 or np.count_nonzero(regions < _UPPER_REGIONS) < 2:
+    blocked = pair._replace(tracks=tracks.select(is_slow), is_blocked=True)
+    rests = fit_rotation(blocked)[1] < STILL_PX
+    regions = np.unique(to_regions(blocked.tracks.starts[rests], pair.ignored.shape))
+    if rests.mean() < 0.5 or np.count_nonzero(regions < UPPER_REGIONS) < 2:
         return pair
     sideways = np.array([heading[2], heading[1], -heading[0]])
     odometry = fit_odometry(pair, Prior(sideways, UNKNOWN_STD, distance_m, may_reverse=True))
-    if (
-        odometry is None
-        or 2 * len(odometry.starts) < tracks.moves.sum()
-        or not is_across(odometry.heading, heading)
-    ):
+    if odometry is None or 2 * len(odometry.starts) < tracks.moves.sum():
         return pair
-    return pair._replace(tracks=slow, is_blocked=True)
+    return blocked if is_across(odometry.heading, heading) else pair
 
 
 def count_still_landmarks(
@@ -80,6 +98,6 @@ def count_still_landmarks(
     # A track may stick to a raindrop in front of a moving background.
     counts = slopes > MIN_GRADIENT
     is_still = (residuals_px < STILL_PX) & (changes < 1 + MAX_SHIFT * slopes)
-    regions = tracks.regions(gray.shape)
-    votes = np.bincount(regions[counts], np.where(is_still, 1, -1)[counts], _UPPER_REGIONS)[:_UPPER_REGIONS]
+    regions = to_regions(tracks.starts, gray.shape)
+    votes = np.bincount(regions[counts], np.where(is_still, 1, -1)[counts], UPPER_REGIONS)[:UPPER_REGIONS]
     return int((votes > 0).sum()), int((votes < 0).sum())

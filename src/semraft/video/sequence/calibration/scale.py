@@ -10,9 +10,8 @@ from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import CameraMotion, Hints
 from semraft.inference.objects import ObjectSource
 from semraft.sample import Mask
-from semraft.video.drive.camera.follower import WARM_UP_PAIRS, CameraFollower, warm_up
+from semraft.video.drive.camera.follower import WARM_UP_PAIRS, CameraFollower
 from semraft.video.drive.camera.road import ground_axes
-from semraft.video.drive.camera.state import DriveState
 from semraft.video.drive.camera_parameters.height import SPEEDOMETER_STD, measure_heights, with_known_scale
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.pairs.pinhole import Pinhole
@@ -26,9 +25,10 @@ READING_S = 0.5
 MAX_ROUNDS = 3
 
 
-def _warm_up(pinhole: Pinhole, footage: Footage, start: int) -> DriveState | None:
-    pairs = map(pinhole.rectify_pair, footage.read_pairs(start, WARM_UP_PAIRS))
-    return warm_up(pairs, pinhole.hints.fixed, pinhole.hints.intrinsics, pinhole.camera.height_m)
+def _warm_up(pinhole: Pinhole, footage: Footage, start: int) -> CameraFollower:
+    follower = CameraFollower(pinhole.hints.fixed, pinhole.hints.intrinsics, height_m=pinhole.camera.height_m)
+    follower.warm_up(map(pinhole.rectify_pair, footage.read_pairs(start, WARM_UP_PAIRS)))
+    return follower
 
 
 def measure_cars(
@@ -38,7 +38,8 @@ def measure_cars(
     pinhole = Pinhole(camera, fixed)
     chosen = footage.chosen
     # The vehicle may be stationary at first.
-    states = (_warm_up(pinhole, footage, start) for start in chosen[:: max(len(chosen) // 3, WARM_UP_PAIRS)])
+    starts = chosen[:: max(len(chosen) // 3, WARM_UP_PAIRS)]
+    states = (_warm_up(pinhole, footage, start).state for start in starts)
     state = next((one for one in states if one is not None and one.heading.std < MAX_HEADING_STD), None)
     if state is None or state.mounting.fault is not None:
         return []
@@ -79,10 +80,7 @@ def measure_speed(
         return None
     started = int(np.searchsorted(times_s[:-1], time_s - LEAD_S, side="right"))
     start = footage.available.start + max(started - 1, 0)
-    hints = pinhole.hints
-    follower = CameraFollower(
-        hints.fixed, hints.intrinsics, _warm_up(pinhole, footage, start), camera.height_m
-    )
+    follower = _warm_up(pinhole, footage, start)
     speeds = []
     next_name = None
     for pair in map(pinhole.rectify_pair, footage.read_pairs(start, len(footage.available))):

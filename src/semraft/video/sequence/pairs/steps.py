@@ -33,7 +33,7 @@ from semraft.ops.kernels.side_tasks import SideTask, count_spare_threads, joinin
 from semraft.sample import Estimate, Image, Mask, required
 from semraft.video.drive.camera.agreement import adopt_travel
 from semraft.video.drive.camera.depth import use_known_depth
-from semraft.video.drive.camera.follower import CameraFollower, warm_up
+from semraft.video.drive.camera.follower import CameraFollower
 from semraft.video.drive.camera.mounting import REMEDIES
 from semraft.video.drive.camera.state import Step
 from semraft.video.drive.camera_parameters.frames import FrameShape, scale_camera
@@ -82,7 +82,7 @@ class Steps:
         self.state = state
         """The state after the last pair that was concluded."""
         self.uses_sequence = settings.finish == "rigid" and not options.independent
-        self._drive_state = state.drive
+        self._follower = CameraFollower(state=state.drive)
         self._next_name = state.next_name
         self._was_cut = state.was_cut
         self._labeled, self._discovered = map(Tracker.from_state, (state.labeled, state.discovered))
@@ -106,6 +106,10 @@ class Steps:
         """Take the following frames to come from this camera, which has their size."""
         assert camera.size is not None
         self._pinhole = Pinhole(camera, self.options.mask_for(camera.size))
+        hints = self._pinhole.hints
+        self._follower = CameraFollower(
+            hints.fixed, hints.intrinsics, self._follower.state, camera.height_m, self.options.max_side
+        )
         height, width = camera.size
         if height * width > LARGE_PIXELS and self.options.max_side is None:
             warn(
@@ -124,20 +128,13 @@ class Steps:
     def warm_up(self, pairs: Iterable[FramePair], first: Image) -> None:
         """Start a new sequence with what its first pairs show, which `prepare` then gets again."""
         pinhole = self.pinhole_for(first)
-        hints = pinhole.hints
         alike = takewhile(lambda pair: pair.image1.shape == first.shape, pairs)
-        self._drive_state = warm_up(
-            map(pinhole.rectify_pair, alike),
-            hints.fixed,
-            hints.intrinsics,
-            pinhole.camera.height_m,
-            self.options.max_side,
-        )
+        self._follower.warm_up(map(pinhole.rectify_pair, alike))
         self._is_warm = True
 
     def forget_camera(self) -> None:
         """Forget what the pairs so far have shown about the camera."""
-        self._drive_state = None
+        self._follower.state = None
 
     @contextmanager
     def precomputing(self, pair: FramePair, expects_road: bool) -> Iterator[None]:
@@ -207,7 +204,7 @@ class Steps:
         state = StepsState(
             pair.name2,
             step.is_cut,
-            self._drive_state,
+            self._follower.state,
             self._labeled.state(),
             labeled_tracks=self._tracks,
             camera=pinhole.camera,
@@ -232,18 +229,14 @@ class Steps:
     def _observe(
         self, pair: FramePair, pinhole: Pinhole, follows: bool, is_alone: bool, is_stamped: bool
     ) -> Step:
-        hints = pinhole.hints
-        if self._is_warm:
-            follows = True
+        follows |= self._is_warm
         self._is_warm = False
         if is_alone or not self.uses_sequence:
-            return Step(hints, is_scene_change(pair.image1, pair.image2, hints.fixed))
-        drive = CameraFollower(
-            hints.fixed, hints.intrinsics, self._drive_state, pinhole.camera.height_m, self.options.max_side
-        )
-        step = drive.observe(pair.image1, pair.image2, follows, pair.duration_s)
-        if is_stamped or not step.is_repeated:
-            self._drive_state = drive.state
+            return Step(pinhole.hints, is_scene_change(pair.image1, pair.image2, pinhole.hints.fixed))
+        before = self._follower.state
+        step = self._follower.observe(pair.image1, pair.image2, follows, pair.duration_s)
+        if step.is_repeated and not is_stamped:
+            self._follower.state = before
         if step.fault is not None and not self._has_reported_fault:
             self._has_reported_fault = True
             warn(f"pair {pair.name} and those like it have no speed, because {REMEDIES[step.fault]}")
