@@ -244,7 +244,7 @@ def test_a_track_keeps_its_car_while_it_leaves_the_image(monkeypatch):
         return outliers(results[-1].flow, frames[-2])
 
     with_track = score_last_pair()
-    monkeypatch.setattr("semraft.video.sequence.pairs.memory.TaskMemory.recall_cars", lambda self: {})
+    monkeypatch.setattr("semraft.video.sequence.pairs.tasks.TaskMemory.recall_cars", lambda self: {})
     assert with_track < 0.85 * score_last_pair()
 
 

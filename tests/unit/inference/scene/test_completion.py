@@ -48,5 +48,5 @@ def test_only_a_carried_mask_counts_as_incomplete():
     steps = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)._steps
     given = steps.prepare(FramePair("0", scene.image1, scene.image2, "1"), semraft.Instances(scene.objects))
     carried = steps.prepare(FramePair("1", scene.image2, scene.image1, "2"))
-    assert given.incomplete == set()
-    assert carried.incomplete == {1, 2}
+    assert given.rectified.step.hints.incomplete == set()
+    assert carried.rectified.step.hints.incomplete == {1, 2}

@@ -13,8 +13,7 @@ from semraft.inference.objects import Instances
 from semraft.video.drive.camera.travel import Travel
 from semraft.video.drive.objects.facts import CameraFacts
 from semraft.video.drive.objects.kinds import KINDS
-from semraft.video.drive.objects.labels import useful_labels
-from semraft.video.drive.objects.marks import mark_moving
+from semraft.video.drive.objects.marks import mark_moving, useful_labels
 from semraft.video.drive.objects.motion_verdict import decide_motion
 from semraft.video.drive.objects.motions import describe_objects
 from semraft.video.drive.objects.reading import read_track
@@ -136,7 +135,10 @@ def test_a_car_that_cannot_be_matched_keeps_its_state_and_proposes_its_motion():
     last, objects = follow(frames, 8)[0][-1], frames[-2][1]
     assert last.moves is True
     assert last.body.shift == pytest.approx([0, 0, -1.6 / 10.4], abs=0.035)
-    assert mark_moving(scene_of(objects), objects, [last]).moving.sum() == objects.ids.sum()
+    assert (
+        mark_moving(scene_of(objects), objects, [last], (HEIGHT, WIDTH), None).moving.sum()
+        == objects.ids.sum()
+    )
     np.testing.assert_array_equal(useful_labels(objects, [last]), objects.ids)
 
 
@@ -144,7 +146,7 @@ def test_a_small_parked_car_is_static_scene_whatever_the_pair_says():
     frames = [frame(33 - at, 3) for at in range(6)]
     last, objects = follow(frames, 10)[0][-1], frames[-2][1]
     assert useful_labels(objects, [last]) is None
-    assert not mark_moving(scene_of(objects, True), objects, [last]).moving.any()
+    assert not mark_moving(scene_of(objects, True), objects, [last], (HEIGHT, WIDTH), None).moving.any()
 
 
 def test_an_object_that_was_never_measured_is_undecided_and_not_standing():

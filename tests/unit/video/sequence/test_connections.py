@@ -83,7 +83,9 @@ def test_the_memory_outlasts_a_repeated_frame_but_no_gap_or_cut(event):
     assert counts[0] > 0
     assert counts[1] == (counts[0] if event == "repeat" else 0)
     resumed = steps.Steps(sequence.network, sequence.options, sequence.settings, state=sequence.state)
-    assert len(resumed.prepare(FramePair("6", third, first, "7")).incoming.objects.result()) == counts[1]
+    assert (
+        len(resumed.prepare(FramePair("6", third, first, "7")).memory.incoming.objects.result()) == counts[1]
+    )
 
 
 def test_a_discovered_object_does_not_get_the_id_of_a_label():

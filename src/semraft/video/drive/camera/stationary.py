@@ -1,4 +1,4 @@
-"""The evidence that a camera rests. Most of it comes from landmarks: large structures beside and above the road.
+"""The evidence that a camera rests. Its landmarks are large structures beside and above the road.
 
 Motionless corners are not sufficient evidence, because many things stay fixed while driving too. Raindrops,
 text and frozen compression blocks are excluded by their small size, and reflections and the hood by their low

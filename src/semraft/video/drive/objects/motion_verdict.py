@@ -114,23 +114,20 @@ def decide_motion(
                 _following(Weight.IN_LANE / len(beside), (one.approach - 1) * static_m_s) for one in beside
             ]
 
+    lane = lane if kind.is_vehicle else None
     log_odds = _log_odds(own_m_s, error, components + followed)
     evidence = np.logaddexp.reduce(log_odds)
     if evidence > np.log(MOVING_ODDS[track.moves]):
         # Only an object that is classified without the lane prior marks a lane, so errors do not spread.
         is_sure = np.logaddexp.reduce(log_odds[: len(components)]) > np.log(MOVING_ODDS[None])
-        marks_lane = (
-            is_sure and kind.is_vehicle and lane is not None and abs(lane.approach - 1) > MIN_LANE_FRAC
-        )
+        marks_lane = is_sure and lane is not None and abs(lane.approach - 1) > MIN_LANE_FRAC
         return Verdict(True, float(np.hypot(own_m_s[0], own_m_s[2])), lane=lane if marks_lane else None)
     is_precise = np.trace(error) < (MAX_STATIONARY_FRAC * usual_m_s) ** 2
     if kind.is_vehicle:
         is_precise &= error[2, 2] < (MAX_PASSING_FRAC * max(camera_m_s, SLOW_M_S)) ** 2
     is_slow = own_m_s[2] ** 2 < MAX_STATIONARY_STDS**2 * error[2, 2] or track.moves is False
     if evidence < -np.log(STATIONARY_ODDS) and is_precise and is_slow:
-        return Verdict(
-            False, 0.0, lane=lane._replace(approach=1.0) if lane is not None and kind.is_vehicle else None
-        )
+        return Verdict(False, 0.0, lane=lane and lane._replace(approach=1.0))
     return Verdict(seems_static=bool(evidence < 0 and kind.is_vehicle))
 
 

@@ -9,6 +9,7 @@ from semraft.geometry.types import Scene
 from semraft.inference.objects import Instances
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.video.drive.objects.facts import CameraFacts
+from semraft.video.drive.objects.marks import decide_reported_motion
 from semraft.video.drive.objects.reading import Reading
 
 MAX_SAMPLED_SIDE = 32
@@ -64,11 +65,7 @@ def describe_objects(
         if not inside.any():
             continue
         flow = scene.flow[grid]
-        moves = reading.moves
-        if not is_labeled:
-            moves = None if moves is False else True
-        elif facts.translation_m is None and not facts.is_repeated:
-            moves = _moves_in_pair(scene, scene.moving[grid][inside])
+        moves = decide_reported_motion(reading, scene, scene.moving[grid][inside], facts, is_labeled)
         relative_flow = None if scene.is_rejected else _median((flow - scene.static_flow[grid])[inside])
         time_s = reading.time_to_collision_s
         frame_s = facts.frame_s or facts.duration_s
@@ -92,13 +89,6 @@ def describe_objects(
             )
         )
     return motions
-
-
-def _moves_in_pair(scene: Scene, moving: np.ndarray) -> bool | None:
-    """Classify by the flow only. Without a road, traffic along the camera's path looks static."""
-    if moving.mean() > 0.5:
-        return True
-    return False if scene.status == "standing" or scene.has_road else None
 
 
 def _interior(mask: np.ndarray) -> np.ndarray:

@@ -53,7 +53,7 @@ class ProcessStd:
 
 
 class MeasurementStd:
-    """The standard deviations of the measurements in the functions `measure_...` below."""
+    """The standard deviations of the measurements."""
 
     # The outline: its height is f exp(HEIGHT - DEPTH), and its foot is h exp(SCALE - DEPTH) + TILT below the
     # horizon, for the focal length f and the camera's height h.
@@ -144,11 +144,20 @@ class Track:
         covariance = self.covariance - gain @ jacobian @ self.covariance
         return replace(self, mean=self.mean + gain @ innovation, covariance=(covariance + covariance.T) / 2)
 
-    def with_noise(self, parts: list[int], std: float) -> "Track":
+    def with_noise(self, parts: list[int] | slice, std: float | Vector) -> "Track":
         """Add fully correlated noise of this standard deviation to some parts of the state."""
         jump = np.zeros(State.SIZE)
         jump[parts] = std
         return replace(self, covariance=self.covariance + np.outer(jump, jump))
+
+    def with_systematic_errors(self, height_px: float, sight: Vector, static_m_s: Vector) -> "Track":
+        """Add the errors that all measurements along a line of sight share, which must not average out."""
+        sight = sight / np.linalg.norm(sight)
+        passing_m_s = np.linalg.norm(static_m_s - sight * (sight @ static_m_s))
+        limit_m_s = np.linalg.norm(static_m_s) * np.sin(MeasurementStd.OBLIQUE_RAD)
+        error = sight * MeasurementStd.OBLIQUE * min(passing_m_s, limit_m_s) / np.exp(self.mean[State.DEPTH])
+        track = self.with_noise([State.DEPTH], MeasurementStd.SYSTEMATIC_OUTLINE_PX / height_px)
+        return track.with_noise(State.RATE, error)
 
     def advanced(self, duration_s: float) -> "Track":
         """Predict the state after a time, at a constant velocity."""
@@ -179,7 +188,22 @@ class Track:
         )
 
 
-def start_track(kind: Kind, height_px: int, facts: CameraFacts, others: Iterable[Track]) -> Track:
+def continue_track(
+    tracks: dict[int, Track], number: int, kind: Kind, height_px: int, facts: CameraFacts
+) -> Track:
+    """Return the track of an id. If its depth was only a guess, start again with roughly its rate."""
+    earlier = tracks.get(number)
+    if earlier is not None and (earlier.was_whole or facts.is_repeated):
+        return earlier if earlier.usual_height_m == kind.height_m else _change_kind(earlier, kind)
+    track = _start_track(kind, height_px, facts, tracks.values())
+    if earlier is None:
+        return track
+    rate = earlier.mean[State.RATE]  # The new track's rate is 0, so this is also the innovation.
+    noise = earlier.covariance[State.RATE, State.RATE] + MeasurementStd.EARLIER_RATE**2 * np.outer(rate, rate)
+    return replace(track.updated(Measurement(rate, np.eye(3, State.SIZE), noise)), moves=earlier.moves)
+
+
+def _start_track(kind: Kind, height_px: int, facts: CameraFacts, others: Iterable[Track]) -> Track:
     """Initialize a track from its class, its height in the image and the scale of the other tracks."""
     depth_m = max(facts.intrinsics[1, 1] * kind.height_m / height_px, MIN_DEPTH_M)
     mean = np.zeros(State.SIZE)
@@ -199,7 +223,7 @@ def start_track(kind: Kind, height_px: int, facts: CameraFacts, others: Iterable
     return Track(mean, np.diag(std**2), usual_height_m=kind.height_m)
 
 
-def change_kind(track: Track, kind: Kind) -> Track:
+def _change_kind(track: Track, kind: Kind) -> Track:
     """Update a track with the height of another class, which also changes its depth."""
     track = track.with_noise([State.DEPTH, State.HEIGHT], InitialStd.OTHER_CLASS)
     jacobian = np.eye(State.SIZE)[[State.HEIGHT]]
@@ -245,39 +269,19 @@ def measure_outline(track: Track, box: np.ndarray, facts: CameraFacts, is_labele
     return Measurement(np.r_[height_innovation, foot_innovation], jacobian, noise)
 
 
-def measure_texture(track: Track, shift: Shift, facts: CameraFacts) -> Measurement:
-    """Measure the rate by the shift of the object's texture in a pair."""
+def add_texture(track: Track, shift: Shift, facts: CameraFacts) -> Track:
+    """Update the rate of a track with the shift of the object's texture in a pair."""
     turn_rad = MeasurementStd.ROTATION_RAD
     if facts.travel.camera is None:
         turn_rad = MeasurementStd.UNKNOWN_ROTATION_RAD_S * facts.duration_s
     noise = shift.covariance + np.diag([turn_rad**2, turn_rad**2, 0])
     noise += MeasurementStd.SHIFT**2 * np.outer(shift.mean, shift.mean)
     jacobian = facts.duration_s * np.eye(3, State.SIZE)
-    return Measurement(shift.mean - jacobian @ track.mean, jacobian, noise)
-
-
-def measure_earlier_rate(earlier: Track) -> Measurement:
-    """Measure the rate of a new track, whose mean is 0, with an earlier track that had no depth."""
-    rate = earlier.mean[State.RATE]
-    noise = earlier.covariance[State.RATE, State.RATE] + MeasurementStd.EARLIER_RATE**2 * np.outer(rate, rate)
-    return Measurement(rate, np.eye(3, State.SIZE), noise)
-
-
-def add_systematic_errors(track: Track, box: np.ndarray, static_m_s: Vector, facts: CameraFacts) -> Track:
-    """Add the errors that all measurements of an object share, which the filter would wrongly average out."""
-    track = track.with_noise([State.DEPTH], MeasurementStd.SYSTEMATIC_OUTLINE_PX / (box[3] - box[1]))
-    sight = line_of_sight(box, facts)
-    sight /= np.linalg.norm(sight)
-    passing_m_s = np.linalg.norm(static_m_s - sight * (sight @ static_m_s))
-    limit_m_s = np.linalg.norm(static_m_s) * np.sin(MeasurementStd.OBLIQUE_RAD)
-    error = sight * MeasurementStd.OBLIQUE * min(passing_m_s, limit_m_s) / np.exp(track.mean[State.DEPTH])
-    covariance = track.covariance.copy()
-    covariance[State.RATE, State.RATE] += np.outer(error, error)
-    return replace(track, covariance=covariance)
+    return track.updated(Measurement(shift.mean - jacobian @ track.mean, jacobian, noise))
 
 
 def measure_zero_velocity(track: Track, static_m_s: Vector, facts: CameraFacts) -> Measurement:
-    """Return a zero-velocity measurement of the object, given the result of `static_velocity`."""
+    """Return a zero-velocity measurement of the object, given the static scene's velocity in its scale."""
     jacobian = np.exp(track.mean[State.DEPTH]) * np.eye(3, State.SIZE)
     own_m_s = jacobian @ track.mean - static_m_s
     # The Jacobian is evaluated midway between zero and the measured velocity.
@@ -289,15 +293,3 @@ def measure_zero_velocity(track: Track, static_m_s: Vector, facts: CameraFacts) 
     noise = ((facts.travel.distance_std_m or 0) / facts.duration_s) ** 2 * np.outer(ahead, ahead)
     noise += (MeasurementStd.STILL_M_S**2 + (MeasurementStd.HEADING_RAD * camera_m_s) ** 2) * np.eye(3)
     return Measurement(-own_m_s, jacobian, noise)
-
-
-def line_of_sight(box: np.ndarray, facts: CameraFacts) -> Vector:
-    """Return the ray through the center of a box, at a depth of 1."""
-    return np.asarray(np.linalg.solve(facts.intrinsics, np.r_[(box[:2] + box[2:]) / 2, 1]))
-
-
-def static_velocity(track: Track, facts: CameraFacts) -> Vector | None:
-    """Return the velocity of the static scene relative to the camera, in the scale of a track."""
-    if facts.translation_m is None:
-        return None
-    return np.asarray(np.exp(track.mean[State.SCALE]) * facts.translation_m / facts.duration_s)

@@ -13,15 +13,7 @@ from semraft.video.drive.objects.facts import CameraFacts
 from semraft.video.drive.objects.kinds import Kind, kind_of
 from semraft.video.drive.objects.reading import Reading, read_track
 from semraft.video.drive.objects.shift import measure_shift, shift_of_flow
-from semraft.video.drive.objects.track_filter import (
-    State,
-    Track,
-    add_outline,
-    change_kind,
-    measure_earlier_rate,
-    measure_texture,
-    start_track,
-)
+from semraft.video.drive.objects.track_filter import State, Track, add_outline, add_texture, continue_track
 
 LOST_S = 1.0
 """A track ends if its object is missing for this time."""
@@ -59,7 +51,7 @@ def follow_objects(
         # A region without a label may be any part of an object, so its shape tells nothing.
         is_slender = is_labeled and height_px > 2 * width_px
         kind = kind_of(objects.classes[at] if objects.classes else "", is_slender)
-        track = _continue_track(earlier, number, kind, height_px, facts)
+        track = continue_track(earlier, number, kind, height_px, facts)
 
         # The outline measures the depth.
         is_new_outline = not (facts.is_repeated or number in facts.carried)
@@ -73,7 +65,7 @@ def follow_objects(
         if not facts.is_repeated and height_px >= MIN_HEIGHT_PX:
             shift = measure_shift(pyramids, box, mask, body, _guess_shifts(box, mask, body, facts, flow))
             if shift is not None:
-                track = track.updated(measure_texture(track, shift, facts))
+                track = add_texture(track, shift, facts)
                 matched = body._replace(shift=shift.mean)
 
         lanes = [one.lane for key, one in earlier.items() if key != number and one.lane is not None]
@@ -93,19 +85,6 @@ def _halve_repeatedly(image: Image) -> list[np.ndarray]:
     while min(levels[-1].shape) > 100:
         levels.append(once_per_frame(cv2.pyrDown)(levels[-1]))
     return levels
-
-
-def _continue_track(
-    tracks: ObjectTracks, number: int, kind: Kind, height_px: int, facts: CameraFacts
-) -> Track:
-    """Return the track of an id. If its depth was only a guess, start again with roughly its rate."""
-    earlier = tracks.get(number)
-    if earlier is not None and (earlier.was_whole or facts.is_repeated):
-        return earlier if earlier.usual_height_m == kind.height_m else change_kind(earlier, kind)
-    track = start_track(kind, height_px, facts, tracks.values())
-    if earlier is None:
-        return track
-    return replace(track.updated(measure_earlier_rate(earlier)), moves=earlier.moves)
 
 
 def is_whole(ids: np.ndarray, box: np.ndarray, mask: np.ndarray, fixed: Mask | None) -> bool:

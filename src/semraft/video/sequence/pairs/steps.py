@@ -39,17 +39,15 @@ from semraft.video.drive.camera.state import Step
 from semraft.video.drive.camera_parameters.frames import FrameShape, scale_camera
 from semraft.video.drive.depth_map import DepthSources, keep_measured_depth
 from semraft.video.drive.objects.facts import CameraFacts
-from semraft.video.drive.objects.labels import useful_labels
-from semraft.video.drive.objects.marks import confirm_moving, mark_moving
+from semraft.video.drive.objects.marks import confirm_moving, mark_moving, useful_labels
 from semraft.video.drive.objects.motions import ObjectMotion, describe_objects
 from semraft.video.drive.objects.reading import Reading
 from semraft.video.drive.objects.tracks import ObjectTracks, follow_objects
 from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.options import StreamOptions
 from semraft.video.sequence.pairs.classes import ClassFollower, ClassTask
-from semraft.video.sequence.pairs.memory import TaskMemory
 from semraft.video.sequence.pairs.pinhole import Pinhole
-from semraft.video.sequence.pairs.tasks import Handover, Link, Rectified, StepsState, Task
+from semraft.video.sequence.pairs.tasks import Handover, Link, Rectified, StepsState, Task, TaskMemory
 
 LARGE_PIXELS = 4_000_000
 """Frames with more pixels get a notice that names the option for the working size."""
@@ -172,15 +170,15 @@ class Steps:
         flat = pinhole.rectify_pair(pair)
         step = self._observe(flat, pinhole, is_consecutive, is_alone, is_stamped)
         restored = pinhole.restore_step(step)
-        facts = _camera_facts(Rectified(pinhole, flat, step, None))
+        facts = _camera_facts(pinhole, flat, step)
         in_frames = facts._replace(
             travel=restored.travel, intrinsics=pinhole.camera.intrinsics, fixed=restored.hints.fixed
         )
         classes = None if self._classes is None else self._classes.prepare(pair, is_consecutive, step.is_cut)
-        objects = self._label(pair, objects, is_consecutive, in_frames.outlook, classes)
-        rectified = Rectified(
-            pinhole, flat, step, None if objects is None else pinhole.rectify_objects(objects)
-        )
+        if not is_consecutive:
+            self._labeled.reset()
+        objects = self._label(pair, objects, in_frames.outlook, classes)
+        flat_objects = None if objects is None else pinhole.rectify_objects(objects)
         if step.is_cut:
             self._labeled.reset()
         settings = self.settings
@@ -188,17 +186,19 @@ class Steps:
             settings = replace(settings, start=self.state.start)
 
         follows = is_consecutive and not (step.is_cut or self._was_cut)
-        is_drive = self.uses_sequence and not (is_alone or step.is_cut)
         if not follows:
             self._tracks = {}
+        memory = TaskMemory(self._last if follows and self.uses_sequence else Link().close(), flat_objects)
+        _, hints = split_objects(flat_objects, step.hints)
         readings: list[Reading] = []
-        incomplete = frozenset[int]()
-        if rectified.objects is not None and is_drive:
-            readings = self._follow_labels(rectified, facts)
-            incomplete = self._find_incomplete(rectified.objects)
+        if self.uses_sequence and not (is_alone or step.is_cut):
+            hints = replace(hints, memory=None if step.is_repeated else memory)
+            if flat_objects is not None:
+                readings = self._follow_labels(flat, flat_objects, facts)
+                bodies = tuple(one.body for one in readings)
+                hints = replace(hints, bodies=bodies, incomplete=self._find_incomplete(flat_objects))
 
-        incoming = self._last if follows and self.uses_sequence else Link().close()
-        self._last = Link()
+        self._last = memory.outgoing
         self._next_name = pair.name2
         self._was_cut = step.is_cut
         state = StepsState(
@@ -210,21 +210,8 @@ class Steps:
             camera=pinhole.camera,
             key_frames=self._key_frames,
         )
-        return Task(
-            pair,
-            restored,
-            follows,
-            is_drive,
-            settings,
-            objects,
-            readings,
-            incoming,
-            self._last,
-            state,
-            rectified,
-            incomplete,
-            classes,
-        )
+        rectified = Rectified(pinhole, flat, step._replace(hints=hints), flat_objects)
+        return Task(pair, restored, follows, settings, objects, readings, memory, state, rectified, classes)
 
     def _observe(
         self, pair: FramePair, pinhole: Pinhole, follows: bool, is_alone: bool, is_stamped: bool
@@ -243,15 +230,8 @@ class Steps:
         return step._replace(travel=replace(step.travel, scale_std=pinhole.camera.scale_std))
 
     def _label(
-        self,
-        pair: FramePair,
-        given: Instances | None,
-        follows: bool,
-        outlook: Outlook,
-        classes: ClassTask | None,
+        self, pair: FramePair, given: Instances | None, outlook: Outlook, classes: ClassTask | None
     ) -> Instances | None:
-        if not follows:
-            self._labeled.reset()
         if given is not None or (self.source is None and self._labeled.tracks):
             return self._labeled.update(pair.image1, given)
         if self.source is None:
@@ -270,16 +250,14 @@ class Steps:
             return objects
         return self._labeled.follow(self.source, pair.source, pair.image1)
 
-    def _follow_labels(self, rectified: Rectified, facts: CameraFacts) -> list[Reading]:
+    def _follow_labels(self, pair: FramePair, objects: Instances, facts: CameraFacts) -> list[Reading]:
         """Update the tracks of the labeled objects, whose motions then carry the labels to the next frame."""
-        pair = rectified.pair
-        objects = required(rectified.objects)
         facts = facts._replace(carried=frozenset(objects.numbers) - self._labeled.outlined)
         readings, self._tracks = follow_objects(self._tracks, objects, (pair.image1, pair.image2), facts)
         if not facts.is_repeated:
             numbered = zip(objects.numbers, readings, strict=True)
             bodies = {number: one.matched or one.body for number, one in numbered if one.body is not None}
-            self._labeled.expect(bodies, rectified.pinhole.camera)
+            self._labeled.expect(bodies, required(self._pinhole).camera)
         return readings
 
     def _find_incomplete(self, objects: Instances) -> frozenset[int]:
@@ -303,11 +281,7 @@ class Steps:
         size = images[0].shape
         working = working_size(images[0].shape, task.settings)
         ids = useful_labels(objects, task.readings)
-        bodies = tuple(one.body for one in task.readings)
-        memory = TaskMemory(task) if task.is_drive and not step.is_repeated else None
-        _, hints = split_objects(objects, step.hints)
-        dropped = None if objects is None or ids is None else objects.ids != ids
-        hints = replace(hints, bodies=bodies, incomplete=task.incomplete, dropped=dropped, memory=memory)
+        hints = replace(step.hints, dropped=None if objects is None or ids is None else objects.ids != ids)
         keep: Keep = "all" if keeps_all else "last"
         found = estimate_pair(
             self.network,
@@ -321,20 +295,21 @@ class Steps:
             outputs=self._pair_outputs,
             objects2=self._read_second_objects(task) if backward else None,
         )
-        before = task.incoming.handover.result()
+        memory = task.memory
+        before = memory.incoming.handover.result()
         if step.is_repeated:
-            task.outgoing.close(task.incoming.objects.result(), before)
+            memory.outgoing.close(memory.incoming.objects.result(), before)
         if found.scene is None:
             return to_full_size(found, size, hints)
-        scene = _mark_tracks(found.scene, task, working)
-        if memory is not None:
+        scene = mark_moving(found.scene, objects, task.readings, working, hints.fixed)
+        if hints.memory is not None:
             first, second = (shrink(image, working) for image in images)
             fixed, on_object = _find_foreground(first, second, hints.fixed, required(memory.on_object))
             fixed = resize_mask(fixed, scene.moving.shape)
             scene, depth = use_known_depth(before.depth, scene, first, second, fixed, on_object)
             # The caller may change the arrays of the result.
             copy = replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy())
-            task.outgoing.close(handover=Handover(copy, depth, memory.cars_by_track))
+            memory.outgoing.close(handover=Handover(copy, depth, memory.cars_by_track))
             scene = confirm_moving(before.scene, scene, ids)
             scene = adopt_travel(scene, step.travel.resized(size, scene.moving.shape), fixed)
             sources = DepthSources(first, fixed, hints.road, step.travel.distance_m, objects, task.readings)
@@ -351,68 +326,59 @@ class Steps:
 
     def conclude(self, task: Task, found: Estimate, regions: Instances | None) -> list[ObjectMotion]:
         """Advance `state`. Given the result of `discover`, return the motions of all objects."""
-        pinhole = task.rectified.pinhole
         motions: list[ObjectMotion] = []
         tracks = self.state.discovered_tracks if task.follows and self.uses_sequence else {}
         if not task.follows:
             self._discovered.reset()
         if regions is not None and found.scene is not None and not task.step.is_cut:
-            facts = _camera_facts(task.rectified)
-            if facts.travel.camera is None and found.scene.camera is not None:
-                camera = pinhole.rectify_motion(found.scene.camera)
-                facts = facts._replace(travel=replace(facts.travel, camera=camera))
-            motions += _describe_labeled(task, found.scene, facts)
-            if not task.step.is_repeated:
-                discovered, tracks = self._describe_discovered(task, found.scene, facts, regions, tracks)
-                motions += discovered
+            motions, tracks = self._describe(task, found.scene, regions, tracks)
         start = None
         if self.options.start == "previous" and not task.step.is_cut:
-            start = carried_forward(pinhole.rectify_flow(found.flows[-1]))
+            start = carried_forward(task.rectified.pinhole.rectify_flow(found.flows[-1]))
         self.state = replace(
             task.state,
             discovered=self._discovered.state(),
             discovered_tracks=tracks,
-            handover=task.outgoing.handover.result(),
-            objects=task.outgoing.objects.result(),
+            handover=task.memory.outgoing.handover.result(),
+            objects=task.memory.outgoing.objects.result(),
             start=start,
             classes=None if task.classes is None else task.classes.second.result(),
         )
         return motions
 
     @joining_side_tasks()
-    def _describe_discovered(
-        self, task: Task, scene: Scene, facts: CameraFacts, regions: Instances, tracks: ObjectTracks
+    def _describe(
+        self, task: Task, scene: Scene, regions: Instances, tracks: ObjectTracks
     ) -> tuple[list[ObjectMotion], ObjectTracks]:
-        pinhole, pair, _, _ = task.rectified
+        """Return the motions of the labeled objects and of the regions, and the regions' next tracks."""
+        pinhole, pair, step, objects = task.rectified
+        images = pair.image1, pair.image2
+        facts = _camera_facts(pinhole, pair, step)
+        if facts.travel.camera is None and scene.camera is not None:
+            facts = facts._replace(travel=replace(facts.travel, camera=pinhole.rectify_motion(scene.camera)))
+        readings = task.readings
+        if objects is not None and objects.count and not readings:
+            readings, _ = follow_objects({}, objects, images, facts, pinhole.rectify_flow(scene.flow))
+        labeled = [] if task.objects is None else describe_objects(task.objects, readings, scene, facts)
+        if step.is_repeated:
+            return labeled, tracks
+
         resizing = SideTask(getattr, scene, "static_flow") if regions.count else None  # It is deferred.
-        earlier = self.state.handover.scene
+        earlier = self.state.handover.scene if self._discovered.tracks else None
         earlier_flow = None if earlier is None else pinhole.restore_flow(earlier.flow, scene.flow.shape)
         if task.objects is not None:  # Labels from an earlier job's table have the ids of discovered objects.
             self._discovered.next_id = max(self._discovered.next_id, max(task.objects.numbers, default=0) + 1)
         regions = self._discovered.update(task.pair.image1, regions, earlier_flow)
         flow = pinhole.rectify_flow(scene.flow) if regions.count else None
-        images = pair.image1, pair.image2
         readings, tracks = follow_objects(
             tracks, pinhole.rectify_objects(regions), images, facts, flow, is_labeled=False
         )
         if resizing is not None:
             resizing.result()
-        return describe_objects(regions, readings, scene, facts, is_labeled=False), tracks
+        return labeled + describe_objects(regions, readings, scene, facts, is_labeled=False), tracks
 
 
-def _describe_labeled(task: Task, scene: Scene, facts: CameraFacts) -> list[ObjectMotion]:
-    pinhole, pair, _, objects = task.rectified
-    if task.objects is None or objects is None:
-        return []
-    readings = task.readings
-    if not readings:
-        images = pair.image1, pair.image2
-        readings, _ = follow_objects({}, objects, images, facts, pinhole.rectify_flow(scene.flow))
-    return describe_objects(task.objects, readings, scene, facts)
-
-
-def _camera_facts(rectified: Rectified) -> CameraFacts:
-    pinhole, pair, step, _ = rectified
+def _camera_facts(pinhole: Pinhole, pair: FramePair, step: Step) -> CameraFacts:
     road = step.hints.road
     return CameraFacts(
         travel=replace(step.travel, duration_s=step.travel.duration_s or pair.duration_s),
@@ -441,13 +407,3 @@ def _find_foreground(
     on_object = np.zeros_like(fixed)
     on_object[picture] = resize_mask(objects, fixed[picture].shape)
     return fixed, on_object
-
-
-def _mark_tracks(scene: Scene, task: Task, working: tuple[int, ...]) -> Scene:
-    _, _, step, objects = task.rectified
-    if objects is None or not task.readings or scene.is_rejected:
-        return scene
-    if scene.moving.shape != working:  # The labels have exact outlines.
-        scene = scene.resized(working, step.hints.resized(objects.ids.shape, working).fixed)
-    reduced = Instances(resize_mask(objects.ids, working))
-    return mark_moving(scene, reduced, task.readings[: reduced.count])

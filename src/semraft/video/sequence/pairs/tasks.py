@@ -49,6 +49,31 @@ class Link:
         return self
 
 
+class TaskMemory:
+    """The `Memory` of one task. It translates between the numbers of its labels and their tracks."""
+
+    def __init__(self, incoming: Link, objects: Instances | None) -> None:
+        self.incoming = incoming
+        self.outgoing = Link()
+        self._tracks = dict(enumerate([] if objects is None else objects.numbers, start=1))
+        self.on_object: np.ndarray | None = None
+        self.cars_by_track: dict[int, KnownCar] = {}
+
+    def recall_objects(self) -> tuple[KnownObject, ...]:
+        return self.incoming.objects.result()
+
+    def remember_objects(self, objects: tuple[KnownObject, ...]) -> None:
+        self.outgoing.objects.set_result(objects)
+
+    def recall_cars(self) -> dict[int, KnownCar]:
+        cars = self.incoming.handover.result().cars
+        return {number: cars[track] for number, track in self._tracks.items() if track in cars}
+
+    def remember_cars(self, cars: dict[int, KnownCar]) -> None:
+        # A car that was split from a region has no track.
+        self.cars_by_track = {track: cars[number] for number, track in self._tracks.items() if number in cars}
+
+
 @dataclass(frozen=True)
 class StepsState:
     """What the pairs up to one pair leave for the next. No part of it is changed in place."""
@@ -75,6 +100,7 @@ class Rectified(NamedTuple):
     pinhole: Pinhole
     pair: FramePair
     step: Step
+    """Its hints also hold the tracks' predictions, and the memory unless the pair is alone or repeated."""
     objects: Instances | None
 
 
@@ -86,20 +112,15 @@ class Task:
     step: Step
     follows: bool
     """Whether the pair continues the preceding pair, without a gap or a cut."""
-    is_drive: bool
-    """Whether the pair is part of a drive, and is neither a cut nor solved alone."""
     settings: Settings
     objects: Instances | None
     readings: list[Reading]
     """The tracks' estimates for `objects`. It is empty for a pair that is solved independently."""
-    incoming: Link
-    outgoing: Link
+    memory: TaskMemory
     state: StepsState
     """The state after `prepare`, which `conclude` completes."""
     rectified: Rectified
     """What the geometry works on. The other fields are in the pixels of the frames."""
-    incomplete: frozenset[int]
-    """The numbers in `objects` of those whose masks may lack parts."""
     classes: ClassTask | None = None
 
     @property
@@ -109,6 +130,6 @@ class Task:
 
     def release(self) -> None:
         """Let the next task continue, also if this task has failed. It would otherwise wait forever."""
-        self.outgoing.close()
+        self.memory.outgoing.close()
         if self.classes is not None and not self.classes.second.done():
             self.classes.second.set_result(None)
