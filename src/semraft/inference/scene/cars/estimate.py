@@ -1,13 +1,12 @@
 """The flow of one car: its corners are matched and its shape is fitted in turn."""
 
-from typing import NamedTuple
-
 import numpy as np
 
 from semraft.geometry.car_state import State
 from semraft.inference.scene.cars import fit
+from semraft.inference.scene.cars.fit import Effort, fit_hypotheses
 from semraft.inference.scene.cars.hypotheses import Hypothesis
-from semraft.inference.scene.cars.outline import Label, trace_outline
+from semraft.inference.scene.cars.outline import Label
 from semraft.inference.scene.cars.patch import Patch, PointMatches, cut_patch, match_corners, sample_flow
 from semraft.inference.scene.cars.speed import search_speed, start_motions
 from semraft.inference.scene.cars.summary import CarFlow, summarize_fit
@@ -15,24 +14,11 @@ from semraft.inference.scene.cars.view import RoadView
 from semraft.inference.scene.matching import ImagePair, Positions
 
 MAX_MISFIT = 2.5
-"""The limit on `fit.measure_misfit` for an object that is labeled as a car."""
+"""The limit on the outline's misfit for an object that is labeled as a car."""
 MAX_UNNAMED_MISFIT = 1.3
 """The limit for an object without a class."""
 WELL_MATCHED = 60.0
 """With less total weight of its matches, a car's flow may be far off, so its speed is searched."""
-
-
-class Effort(NamedTuple):
-    """The iterations of one step, and the hypotheses that remain after it."""
-
-    iterations: int
-    max_count: int
-    max_excess: float
-    """The limit on a hypothesis's cost above the lowest cost."""
-
-
-ROUGH_OUTLINE = Effort(4, 8, 12.0)
-OUTLINE = Effort(3, 6, 10.0)
 FIRST_MATCHES = Effort(3, 4, 25.0)
 MATCHES = Effort(4, 3, 10.0)
 
@@ -46,49 +32,34 @@ def estimate_car(
         poses: The hypotheses to start from.
         is_named: Whether the label's class is a car, as opposed to unknown.
     """
-    outline = fit.weigh_outline(view, label, trace_outline(pair, label))
-    poses = fit_outline(view, poses, outline)
-    if not fit.measure_misfit(view, poses[0], outline) < (MAX_MISFIT if is_named else MAX_UNNAMED_MISFIT):
+    misfit, poses, outline = fit.fit_outline(pair, view, label, poses)
+    if not misfit < (MAX_MISFIT if is_named else MAX_UNNAMED_MISFIT):
         return None
     patch = cut_patch(pair, label)
     if not len(patch.corners):
         return None
 
-    corners, dense = _match_first(view, patch, label, flow[:, *patch.box], poses)
+    corners, dense = _match_first(view, patch, flow[:, *patch.box], poses)
     both = _join(corners, dense)
     cars = [car for pose in poses for car in start_motions(view, pose, both)]
     matches = fit.weigh_matches(view, both, cars[0])
-    cars = _improve(view, cars, outline, matches, FIRST_MATCHES)
-    cars = _improve(view, cars, outline, matches, MATCHES)
+    cars = fit_hypotheses(view, cars, outline, matches, FIRST_MATCHES)
+    cars = fit_hypotheses(view, cars, outline, matches, MATCHES)
     corners = _match_along(view, patch, cars[0].state)
     matches = fit.weigh_matches(view, _join(corners, dense), cars[0])
-    cars = _improve(view, cars, outline, matches, MATCHES)
+    cars = fit_hypotheses(view, cars, outline, matches, MATCHES)
     if cars[0].cost == np.inf:
         return None
     of_corners = fit.MatchTerm(*(array[..., : len(corners.weights)] for array in matches))
-    return summarize_fit(view, patch, label, cars, of_corners)
-
-
-def fit_outline(view: RoadView, poses: list[Hypothesis], outline: fit.OutlineTerm) -> list[Hypothesis]:
-    """Fit hypotheses to an outline, and return the probable ones with the best first."""
-    wide = outline._replace(precisions=outline.precisions / 4)  # A wider cost has fewer local minima.
-    poses = _improve(view, poses, wide, fit.NO_MATCHES, ROUGH_OUTLINE)
-    return _improve(view, poses, outline, fit.NO_MATCHES, OUTLINE)
-
-
-def _improve(
-    view: RoadView, cars: list[Hypothesis], outline: fit.OutlineTerm, matches: fit.MatchTerm, effort: Effort
-) -> list[Hypothesis]:
-    cars = fit.fit_hypotheses(view, cars, outline, matches, effort.iterations)
-    return [car for car in cars[: effort.max_count] if car.cost <= cars[0].cost + effort.max_excess]
+    return summarize_fit(view, patch, cars, of_corners)
 
 
 def _match_first(
-    view: RoadView, patch: Patch, label: Label, flow: Positions, poses: list[Hypothesis]
+    view: RoadView, patch: Patch, flow: Positions, poses: list[Hypothesis]
 ) -> tuple[PointMatches, PointMatches]:
     """Return the matches of the corners and samples of the dense flow, which a better start devalues."""
     corners = match_corners(patch, flow)
-    dense = sample_flow(patch, label, flow)
+    dense = sample_flow(patch, flow)
     for pose in poses[:2]:
         weights = fit.weigh_matches(view, corners, pose).weights
         if weights.sum() < WELL_MATCHED:

@@ -13,11 +13,12 @@ from jaxtyping import Float32
 
 from semraft.geometry import car_state as at
 from semraft.inference.scene.cars.hypotheses import Hypothesis, guess_distance, rate_state
-from semraft.inference.scene.cars.outline import Label, Outline
+from semraft.inference.scene.cars.outline import Label, trace_outline
 from semraft.inference.scene.cars.patch import PointMatches
 from semraft.inference.scene.cars.shape import build_faces
 from semraft.inference.scene.cars.view import Rays, RoadView
 from semraft.inference.scene.kernels.car_fit_numba import fit_state
+from semraft.inference.scene.matching import ImagePair
 
 OUTLINE_STD_M = 0.03
 """How far a car's outline differs from the shape's. A pixel is added for the label's error."""
@@ -30,6 +31,19 @@ MASK_WEIGHT, BOX_WEIGHT = 28.0, 12.0
 RELIEF_STD_M = 0.03
 """How far a car's surface differs from the shape's."""
 GLASS_WEIGHT = 0.3
+
+
+class Effort(NamedTuple):
+    """The iterations of one step, and the hypotheses that remain after it."""
+
+    iterations: int
+    max_count: int
+    max_excess: float
+    """The limit on a hypothesis's cost above the lowest cost."""
+
+
+ROUGH_OUTLINE = Effort(4, 8, 12.0)
+OUTLINE = Effort(3, 6, 10.0)
 
 
 class OutlineTerm(NamedTuple):
@@ -54,14 +68,15 @@ class MatchTerm(NamedTuple):
 NO_MATCHES = MatchTerm(*(np.zeros(shape, np.float32) for shape in ((3, 0), (2, 0), (2, 2, 0), (0,))))
 
 
-def weigh_outline(view: RoadView, label: Label, outline: Outline) -> OutlineTerm:
+def _weigh_outline(pair: ImagePair, view: RoadView, label: Label) -> OutlineTerm:
     """Give an outline its errors. The shape may extend beyond the cut parts at no cost."""
-    count = len(outline.is_cut)
+    pixels, is_cut = trace_outline(pair, label)
+    count = len(is_cut)
     std_m = OUTLINE_STD_M + guess_distance(view, label) / view.focal_px
     outside = np.full(count, LOOSE_FRAC if label.is_box else 1)
-    precisions = np.array([INSIDE_FRAC * ~outline.is_cut, outside]) / std_m
+    precisions = np.array([INSIDE_FRAC * ~is_cut, outside]) / std_m
     weights = np.full(count, (BOX_WEIGHT if label.is_box else MASK_WEIGHT) / count, np.float32)
-    return OutlineTerm(view.rays(outline.pixels.reshape(2, -1)), precisions.astype(np.float32), weights)
+    return OutlineTerm(view.rays(pixels.reshape(2, -1)), precisions.astype(np.float32), weights)
 
 
 def weigh_matches(view: RoadView, matches: PointMatches, best: Hypothesis) -> MatchTerm:
@@ -79,18 +94,19 @@ def weigh_matches(view: RoadView, matches: PointMatches, best: Hypothesis) -> Ma
 
 
 def fit_hypotheses(
-    view: RoadView, hypotheses: list[Hypothesis], outline: OutlineTerm, matches: MatchTerm, iterations: int
+    view: RoadView, hypotheses: list[Hypothesis], outline: OutlineTerm, matches: MatchTerm, effort: Effort
 ) -> list[Hypothesis]:
-    """Improve the state of each hypothesis, and sort them from the most to the least probable."""
+    """Improve the state of each hypothesis, and return the probable ones with the best first."""
     terms = tuple(build_faces()), view.projection, tuple(outline), tuple(matches)
     fitted = []
     for one in hypotheses:
         state = one.state.copy()
         lower = np.eye(at.SIZE)
-        cost = fit_state(state, one.mean, one.std, *terms, iterations, lower)
+        cost = fit_state(state, one.mean, one.std, terms, effort.iterations, lower)
         cost += np.log(lower.diagonal()).sum() + one.penalty + rate_state(state)
         fitted.append(one._replace(state=state, cost=float(cost) if cost < np.inf else np.inf, lower=lower))
-    return sorted(fitted, key=attrgetter("cost"))
+    fitted.sort(key=attrgetter("cost"))
+    return [one for one in fitted[: effort.max_count] if one.cost <= fitted[0].cost + effort.max_excess]
 
 
 def compile_fit() -> None:
@@ -98,14 +114,25 @@ def compile_fit() -> None:
     state = np.zeros(at.SIZE)
     matrix = np.eye(3)
     outline = NO_MATCHES.rays, NO_MATCHES.targets, NO_MATCHES.weights
-    arguments = state, state, state, tuple(build_faces()), matrix, outline, tuple(NO_MATCHES), 1, matrix
+    arguments = state, state, state, (tuple(build_faces()), matrix, outline, tuple(NO_MATCHES)), 1, matrix
     fit_state.compile(tuple(map(fit_state.typeof_pyval, arguments)))
 
 
-def measure_misfit(view: RoadView, best: Hypothesis, outline: OutlineTerm) -> float:
-    """Return the cost of a pose per measurement of its visible outline. It is about 0.4 for a car's mask."""
+def fit_outline(
+    pair: ImagePair, view: RoadView, label: Label, poses: list[Hypothesis]
+) -> tuple[float, list[Hypothesis], OutlineTerm]:
+    """Fit poses to a label's outline, and return the misfit, the probable poses and the outline.
+
+    The misfit is the best pose's cost per visible measurement. It is about 0.4 for a car's mask.
+    """
+    outline = _weigh_outline(pair, view, label)
+    wide = outline._replace(precisions=outline.precisions / 4)  # A wider cost has fewer local minima.
+    poses = fit_hypotheses(view, poses, wide, NO_MATCHES, ROUGH_OUTLINE)
+    poses = fit_hypotheses(view, poses, outline, NO_MATCHES, OUTLINE)
+    best = poses[0]
     inside, outside = outline.precisions
     gaps_m = view.surface(best.state, outline.rays).gaps_m.reshape(len(inside), -1).min(axis=1)
     costs = np.log1p((gaps_m * np.where(gaps_m > 0, outside, inside)) ** 2)
     prior = (((best.state - best.mean) / best.std) ** 2).sum() + rate_state(best.state)
-    return float(costs.sum() / max(np.count_nonzero(inside), 1) + prior / outline.weights.sum())
+    misfit = costs.sum() / max(np.count_nonzero(inside), 1) + prior / outline.weights.sum()
+    return float(misfit), poses, outline

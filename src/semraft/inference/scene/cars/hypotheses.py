@@ -123,11 +123,6 @@ def _continue_track(fresh: Hypothesis, known: KnownCar, is_leaving: bool) -> Hyp
     return Hypothesis(mean, mean, std, 0.0)
 
 
-def let_move(parked: Hypothesis) -> Hypothesis:
-    """Return the same car with a motion of its own."""
-    return parked._replace(std=with_entry(parked.std, at.MOTION, MOVING_STD))
-
-
 def rate_state(state: State) -> float:
     """Return the penalties of a car that drives backward, and of one that touches the camera's vehicle."""
     x, _, z, _, heading_rad = state[: at.HEADING + 1].tolist()

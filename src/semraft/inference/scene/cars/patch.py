@@ -45,6 +45,7 @@ class Patch(NamedTuple):
     """A box of the half grid, sampled finely for matching and coarsely for the shape's flow."""
 
     pair: ImagePair
+    label: Label
     box: Box
     pixels: Positions
     grid: Positions
@@ -69,7 +70,7 @@ def cut_patch(pair: ImagePair, label: Label) -> Patch:
     corners, best = strongest_in_cells(strength, max(4, round((cv2.countNonZero(mask) / CORNERS) ** 0.5)))
     grid = _spread_points(box, GRID_POINTS)
     texture = sample_patch(pair.grays[0], cv2.merge(list(pixels)))
-    return Patch(pair, box, pixels, grid, texture, corners[best > 0])
+    return Patch(pair, label, box, pixels, grid, texture, corners[best > 0])
 
 
 def match_corners(patch: Patch, flow: Positions) -> PointMatches:
@@ -87,9 +88,9 @@ def match_corners(patch: Patch, flow: Positions) -> PointMatches:
     return PointMatches(pixels[:, keep], targets[:, keep], std_px[keep], weights)
 
 
-def sample_flow(patch: Patch, label: Label, flow: Positions) -> PointMatches:
+def sample_flow(patch: Patch, flow: Positions) -> PointMatches:
     """Return weak matches from the dense flow of the patch's box, which also covers the blank parts."""
-    inside = np.flatnonzero(label.core[patch.box])
+    inside = np.flatnonzero(patch.label.core[patch.box])
     golden = np.arange(1, FLOW_POINTS + 1) * 0.618034 % 1  # Equal steps could all fall into one column.
     y, x = np.divmod(inside[(golden * len(inside)).astype(int)], flow.shape[2])
     pixels = patch.pair.pixels[:, *patch.box][:, y, x]

@@ -4,7 +4,7 @@ import numpy as np
 
 from semraft.geometry import car_state as at
 from semraft.geometry.car_state import State
-from semraft.inference.scene.cars.hypotheses import Hypothesis, let_move, with_entry
+from semraft.inference.scene.cars.hypotheses import MOVING_STD, Hypothesis, with_entry
 from semraft.inference.scene.cars.patch import Patch, PointMatches
 from semraft.inference.scene.cars.view import RoadView
 from semraft.inference.scene.matching import sample
@@ -38,7 +38,8 @@ def start_motions(view: RoadView, pose: Hypothesis, matches: PointMatches) -> li
         started.append(pose._replace(state=with_entry(pose.state, at.TRAVEL, travel)))
     if not deviation < PARKED_STDS:
         speed_m = min(max(solve(at.SPEED)[0], -MAX_SPEED_M), MAX_SPEED_M)
-        started.append(let_move(pose)._replace(state=with_entry(pose.state, at.SPEED, speed_m)))
+        std = with_entry(pose.std, at.MOTION, MOVING_STD)
+        started.append(pose._replace(std=std, state=with_entry(pose.state, at.SPEED, speed_m)))
     return started
 
 

@@ -15,13 +15,13 @@ from jaxtyping import Bool
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Hints
 from semraft.inference.scene.cars import fit
-from semraft.inference.scene.cars.estimate import MAX_MISFIT, MAX_UNNAMED_MISFIT, fit_outline
+from semraft.inference.scene.cars.estimate import MAX_MISFIT, MAX_UNNAMED_MISFIT
 from semraft.inference.scene.cars.hypotheses import Hypothesis, propose_poses
-from semraft.inference.scene.cars.outline import Label, trace_outline
+from semraft.inference.scene.cars.outline import Label
 from semraft.inference.scene.cars.stage import MAX_CARS, MIN_PIXELS, is_named_car, may_be_car
 from semraft.inference.scene.cars.view import RoadView, find_view
 from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.matching import HALF, Box, ImagePair, Positions, Region
+from semraft.inference.scene.matching import HALF, Box, ImagePair, Positions, Region, fill_hull
 from semraft.inference.scene.objects import object_masks
 from semraft.inference.scene.proposals import Proposals
 from semraft.inference.scene.segments import segment_flow
@@ -143,7 +143,7 @@ def _find_cars(row: _Row, max_misfit: float) -> Iterator[Region]:
 
 def _list_candidates(row: _Row, seed: Chosen) -> list[Chosen]:
     """Return a seed with the segments that it encloses, and with those that its best shapes cover."""
-    start = _fill_hull(row, seed)
+    start = _add_enclosed(row, seed)
     hidden = row.nearer.copy()
     hidden[row.box] |= (row.segments > 0) & ~start[row.segments]  # The car may continue in any other segment.
     candidates = [start]
@@ -155,11 +155,11 @@ def _list_candidates(row: _Row, seed: Chosen) -> list[Chosen]:
             row.view.surface(pose.state, rays).gaps_m.reshape(coarse.segments.shape) < fit.OUTLINE_STD_M
         )
         is_inside = 2 * coarse.count_points(is_covered) > coarse.count_points()
-        candidates.append(_fill_hull(row, start | np.pad(is_inside, (0, len(start) - len(is_inside)))))
+        candidates.append(_add_enclosed(row, start | np.pad(is_inside, (0, len(start) - len(is_inside)))))
     return candidates
 
 
-def _fill_hull(row: _Row, chosen: Chosen) -> Chosen:
+def _add_enclosed(row: _Row, chosen: Chosen) -> Chosen:
     """Add the segments that lie mostly inside the convex hull of the chosen ones, as a car's windows do."""
     hull = _draw_hull(chosen[row.segments])
     return np.asarray(chosen | (2 * row.count_points(hull) > row.count_points()))
@@ -167,8 +167,7 @@ def _fill_hull(row: _Row, chosen: Chosen) -> Chosen:
 
 def _draw_hull(mask: Region) -> Region:
     contours, _ = cv2.findContours(mask.view(np.uint8), cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
-    hull = cv2.fillConvexPoly(np.zeros(mask.shape, np.uint8), cv2.convexHull(np.vstack(contours)), 1)
-    return np.asarray(hull > 0)
+    return fill_hull(np.vstack(contours), mask.shape)
 
 
 def _fit_candidate(row: _Row, chosen: Chosen) -> tuple[float, list[Hypothesis]]:
@@ -177,6 +176,4 @@ def _fit_candidate(row: _Row, chosen: Chosen) -> tuple[float, list[Hypothesis]]:
     mask[row.box] = chosen[row.segments]
     left, top, width, height = cv2.boundingRect(mask.view(np.uint8))
     label = Label(0, np.s_[top : top + height, left : left + width], mask, row.nearer, is_box=False)
-    outline = fit.weigh_outline(row.view, label, trace_outline(row.pair, label))
-    poses = fit_outline(row.view, propose_poses(row.view, label, None, []), outline)
-    return fit.measure_misfit(row.view, poses[0], outline), poses
+    return fit.fit_outline(row.pair, row.view, label, propose_poses(row.view, label, None, []))[:2]

@@ -49,9 +49,7 @@ class CarFlow(NamedTuple):
         return bool(abs(self.state[SPEED]) >= MIN_SPEED_M)
 
 
-def summarize_fit(
-    view: RoadView, patch: Patch, label: Label, cars: list[Hypothesis], corners: MatchTerm
-) -> CarFlow:
+def summarize_fit(view: RoadView, patch: Patch, cars: list[Hypothesis], corners: MatchTerm) -> CarFlow:
     """Average the flows of the hypotheses, which are sorted by their cost."""
     pixels = patch.grid.reshape(2, -1)
     rays = np.hstack([view.rays(pixels), corners.rays])
@@ -85,22 +83,12 @@ def summarize_fit(
     inflation = 1 + (CHANCE_SUPPORT / (support + 0.1)) ** 2
     std_px = np.sqrt((of_state + of_choice + of_relief) * inflation)
 
-    mask = label.mask[patch.box]
+    mask = patch.label.mask[patch.box]
     gaps_m = best.gaps_m[on_grid]
     is_car = (cv2.resize(mask.view(np.uint8), patch.grid.shape[:0:-1]).ravel() > 0) & (gaps_m < 0)
     uncertainty = np.median((std_px / outlier_limit(flow))[is_car]) if is_car.any() else np.inf
     reliability = np.where(best.is_cabin[on_grid], np.float32(GLASS_WEIGHT), 1)
-    planes = resize_planes(
-        np.vstack([flow, gaps_m, std_px, reliability]).reshape(5, *patch.grid.shape[1:]), mask.shape
-    )
-    return CarFlow(
-        label,
-        patch.box,
-        planes[:2],
-        planes[2],
-        planes[3],
-        planes[4],
-        cars[0].state,
-        support,
-        float(uncertainty),
-    )
+    coarse = np.vstack([flow, gaps_m, std_px, reliability]).reshape(5, *patch.grid.shape[1:])
+    planes = resize_planes(coarse, mask.shape)
+    maps = planes[:2], planes[2], planes[3], planes[4]
+    return CarFlow(patch.label, patch.box, *maps, cars[0].state, support, float(uncertainty))

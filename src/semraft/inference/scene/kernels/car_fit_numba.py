@@ -9,6 +9,8 @@ from semraft.inference.scene.kernels.car_view_numba import Faces, measure_gaps, 
 from semraft.ops.kernels.compiled import kernel
 
 Arrays = tuple[np.ndarray, ...]
+Terms = tuple[Faces, np.ndarray, Arrays, Arrays]
+"""The faces, the projection, the outline and the matches."""
 
 MAX_STEP_STDS = 2.0
 """No entry changes by more than this multiple of its prior's standard deviation in one step."""
@@ -21,10 +23,9 @@ MIN_GAIN = 0.02
 
 
 @kernel
-def _linearize(
-    state: np.ndarray, faces: Faces, projection: np.ndarray, outline: Arrays, matches: Arrays
-) -> tuple[float, np.ndarray]:
+def _linearize(state: np.ndarray, terms: Terms) -> tuple[float, np.ndarray]:
     """Return the Cauchy cost, and the reweighted derivatives with the residuals as their last row."""
+    faces, projection, outline, matches = terms
     placed = place_car(state, faces, projection)
     outline_rays, precisions, outline_weights = outline
     rays, wanted, whitening, weights = matches
@@ -96,15 +97,7 @@ def _solve_step(rows: np.ndarray, offsets: np.ndarray, std: np.ndarray, lower: n
 
 @kernel
 def fit_state(
-    state: np.ndarray,
-    mean: np.ndarray,
-    std: np.ndarray,
-    faces: Faces,
-    projection: np.ndarray,
-    outline: Arrays,
-    matches: Arrays,
-    iterations: int,
-    lower: np.ndarray,
+    state: np.ndarray, mean: np.ndarray, std: np.ndarray, terms: Terms, iterations: int, lower: np.ndarray
 ) -> float:
     """Improve a state in place, under a Gaussian prior, and return its cost.
 
@@ -124,7 +117,7 @@ def fit_state(
             trial[entry] = state[entry] - stride * MAX_STEP_STDS / longest * step[entry] * std[entry]
             offsets[entry] = (trial[entry] - mean[entry]) / std[entry]
             prior += offsets[entry] ** 2 / 2
-        cost, rows = _linearize(trial, faces, projection, outline, matches)
+        cost, rows = _linearize(trial, terms)
         gain = least - cost - prior
         if not gain > 0:
             stride /= 3

@@ -167,9 +167,8 @@ def move_surface(placed: Placed, faces: Faces, rays: np.ndarray) -> tuple[np.nda
 
     derivatives = np.empty((2, at.SIZE, count), np.float32)
     change = np.zeros((3, count), np.float32)
-    for entry in range(
-        at.SIZE - 1, -1, -1
-    ):  # The dimensions come first, because they leave `change` at zero.
+    # The dimensions come first, because they leave `change` at zero.
+    for entry in range(at.SIZE - 1, -1, -1):
         if entry < _VALUE:
             _apply(maps[entry, 3:], rays, depths, change)
         for axis in range(2):
