@@ -3,14 +3,15 @@
 import weakref
 from collections.abc import Callable, Hashable
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec
+from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 import cv2
 import numpy as np
 
 Arguments = ParamSpec("Arguments")
 Derivation = Callable[Concatenate[np.ndarray, Arguments], np.ndarray]
-PairDerivation = Callable[[np.ndarray, np.ndarray], np.ndarray]
+Result = TypeVar("Result")
+PairDerivation = Callable[[np.ndarray, np.ndarray], Result]
 
 _derived: dict[int, dict[Hashable, np.ndarray]] = {}
 """The cached results for each shared image, by the image's `id`."""
@@ -46,11 +47,11 @@ def once_per_frame(function: Derivation[Arguments]) -> Derivation[Arguments]:
     return derive
 
 
-def once_per_pair(function: PairDerivation) -> PairDerivation:
+def once_per_pair(function: PairDerivation[Result]) -> PairDerivation[Result]:
     """Cache a function's result for a shared image and its latest partner. It must not be modified."""
 
     @wraps(function)
-    def derive(image1: np.ndarray, image2: np.ndarray) -> np.ndarray:
+    def derive(image1: np.ndarray, image2: np.ndarray) -> Result:
         known = cache_of(image1)
         if known is None or cache_of(image2) is None:
             return function(image1, image2)
@@ -58,7 +59,7 @@ def once_per_pair(function: PairDerivation) -> PairDerivation:
         if partner is None or partner() is not image2:
             result = function(image1, image2)
             known[function] = weakref.ref(image2), result
-        return np.asarray(result)
+        return cast(Result, result)
 
     return derive
 

@@ -14,20 +14,15 @@ MIN_BAR_PX = 4
 MIN_PICTURE_PX = 64
 
 
+@once_per_pair
 def find_picture(image1: Image, image2: Image) -> Box:
     """Return the rows and columns of two images that lie between their black bars.
 
     Flow into a bar leaves the image, but without cropping it would look like a bad match.
     """
-    top, bottom, left, right = _find_edges(image1, image2).tolist()
-    return slice(top, bottom), slice(left, right)
-
-
-@once_per_pair
-def _find_edges(image1: Image, image2: Image) -> np.ndarray:
     rows = _between_bars(_brightest(image1[:, ::16], image2[:, ::16]))
     columns = _between_bars(_brightest(image1[rows][::16], image2[rows][::16]).T)
-    return np.array([rows.start, rows.stop, columns.start, columns.stop])
+    return rows, columns
 
 
 @once_per_frame

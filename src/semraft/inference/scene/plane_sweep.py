@@ -89,19 +89,15 @@ def sweep(
 
     bands = map_side_by_side(rate_band, split_rows(len(known)))
     costs = bands[0] if len(bands) == 1 else np.concatenate(bands)
-    best = np.empty_like(parallax)
-    unoccluded = np.empty_like(parallax)
-    row_jumps, column_jumps = (
-        ((STEP_COST + (JUMP_COST - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities
-    )
-    row_steps, column_steps = _step_costs(pair, camera.epipole)
-    sweep_numba.semi_global_levels(costs, row_jumps, column_jumps, row_steps, column_steps, best)
+    jumps = (((STEP_COST + (JUMP_COST - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities)
+    best = sweep_numba.semi_global_levels(costs, (*jumps, *_step_costs(pair, camera.epipole)))
 
     found = levels[0] + spacing * best
     targets = camera.targets(found)
     cost = pair.local_cost(targets)
     height, width = pair.size
     reliable = in_frame(targets[0] - 4, targets[1] - 4, (height - 8, width - 8)) & (cost < MAX_MATCH_COST)
+    unoccluded = np.empty_like(parallax)
     sweep_numba.best_at_same_target(found, targets, cost, reliable, unoccluded)
     reliable &= np.abs(unoccluded - found) * px_per_unit < SURFACE_PX
     patches = np.where(reliable, best + 1.5, 0).astype(np.int16)

@@ -35,9 +35,8 @@ def fit_rigid_body(
     matches = _match_along(pair, box, motion)
     use = mask & pair.contains(matches) & (pair.local_cost(matches, box=box) < NEUTRAL_COST)
     use &= length(matches - model) < 4 + 0.15 * length(model - pixels)
-    if (
-        motion.base and not is_stationary
-    ):  # For points that leave the image, a track is more reliable than an extrapolation.
+    # For points that leave the image, a track is more reliable than an extrapolation.
+    if motion.base and not is_stationary:
         leaves = mask & ~pair.contains(model)
         matches = np.where(leaves, model, matches)
         use |= leaves

@@ -7,7 +7,7 @@ from jaxtyping import Bool, Float
 
 from semraft.geometry.camera import to_homogeneous
 from semraft.inference.scene.camera import ParallaxModel
-from semraft.inference.scene.matching import ImagePair, Map, Positions, Region, length, transform
+from semraft.inference.scene.matching import Box, ImagePair, Map, Positions, Region, length, transform
 from semraft.inference.scene.robust import RobustLoss, fit_robustly
 
 LOWER_FRAC = 0.4
@@ -62,21 +62,24 @@ def find_road(
     """
     top = round((1 - LOWER_FRAC) * len(voters))
     step = max(1, round((voters[top:].sum() / _MAX_POINTS) ** 0.5))
-    grid = np.s_[top::step, ::step]
-    pixels = pair.pixels[:, *grid]
-    parallax, px_per_unit, on_line = static_matches(pixels, camera.at(*grid), matches[:, *grid])
-    x, y, values, scale = (array[voters[grid] & on_line] for array in (*pixels, parallax, px_per_unit))
-    if len(values) < _MIN_POINTS:
-        return None
-    samples = _Samples(to_homogeneous(np.c_[x, y]), values, scale)
-    plane = _propose_plane(samples, camera, pair.size)
+    samples = _sample(pair, camera, matches, voters, np.s_[top::step, ::step])
+    plane = _propose_plane(samples, camera, pair.size) if len(samples.points) >= _MIN_POINTS else None
     if plane is None:
         return None
     plane = _refine_plane(samples, plane)
     if not _is_acceptable(samples, plane, pair.size[1]):
         return None
     road: Map = transform(plane[None], pair.pixels)[0]
-    return road if _below_frac(pair, camera, matches, voters, road) < max_below_frac else None
+    points, parallax, px_per_unit = _sample(pair, camera, matches, voters & (road > 0), np.s_[::3, ::3])
+    is_below = parallax < 0.9 * (points @ plane) - 1 / px_per_unit
+    return road if is_below.sum() < max_below_frac * max(len(points), 1) else None
+
+
+def _sample(pair: ImagePair, camera: ParallaxModel, matches: Positions, use: Region, grid: Box) -> _Samples:
+    pixels = pair.pixels[:, *grid]
+    parallax, px_per_unit, on_line = static_matches(pixels, camera.at(*grid), matches[:, *grid])
+    x, y, values, scale = (array[use[grid] & on_line] for array in (*pixels, parallax, px_per_unit))
+    return _Samples(to_homogeneous(np.c_[x, y]), values, scale)
 
 
 def _propose_plane(samples: _Samples, camera: ParallaxModel, size: tuple[int, int]) -> Plane | None:
@@ -111,17 +114,6 @@ def _is_acceptable(samples: _Samples, plane: Plane, width: int) -> bool:
     if on_plane.mean() < MIN_ROAD_FRAC:
         return False
     return bool(np.median((parallax * px_per_unit)[on_plane]) > MIN_ROAD_PX)
-
-
-def _below_frac(
-    pair: ImagePair, camera: ParallaxModel, matches: Positions, voters: Region, road: Map
-) -> float:
-    grid = np.s_[::3, ::3]
-    pixels = pair.pixels[:, *grid]
-    targets = matches[:, *grid]
-    parallax, px_per_unit, on_line = static_matches(pixels, camera.at(*grid), targets)
-    use = voters[grid] & on_line & (road[grid] > 0)
-    return float((use & (parallax < 0.9 * road[grid] - 1 / px_per_unit)).sum() / max(use.sum(), 1))
 
 
 def _could_be_road(planes: Float[np.ndarray, "N 3"], width: int) -> Bool[np.ndarray, " N"]:

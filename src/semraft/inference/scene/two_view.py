@@ -61,31 +61,50 @@ class TwoView(NamedTuple):
     """The parallax of the road's plane, which is negative above the horizon."""
     is_close_call: bool = False
     """Whether a stationary camera only narrowly beats a moving one."""
+    fit_frac: float = 0.0
+    """The fraction of the fitted matches that the motion explains."""
+
+
+class _Matched(NamedTuple):
+    """What each rival motion is fitted to."""
+
+    pair: ImagePair
+    matches: Positions
+    intrinsics: Matrix
+
+    def sample(self, use: Region, count: int = MAX_POINTS) -> list[np.ndarray]:
+        """Return at most about `count` of the points in `use` and their matches, as arrays (N, 2)."""
+        step = max(1, round((np.count_nonzero(use) / count) ** 0.5))
+        grid = np.s_[step // 2 :: step, step // 2 :: step]
+        return [points[:, *grid][:, use[grid]].T.copy() for points in (self.pair.pixels, self.matches)]
 
 
 def estimate_two_view(
     pair: ImagePair, matches: Positions, voters: Region, hints: Hints, options: SceneOptions
 ) -> TwoView:
     """Estimate the camera's motion and the road from the matches of the points in `voters`."""
-    intrinsics = _intrinsics(pair.size, hints, options)
+    assumed = centered_intrinsics(pair.size, options.field_of_view_deg)
+    intrinsics = hints.intrinsics
+    if intrinsics is None:
+        intrinsics = assumed if hints.road is None else hints.road.camera.intrinsics
+    matched = _Matched(pair, matches, intrinsics)
     known = hints.road if options.road and hints.road and hints.road.camera.translation.any() else None
     flow_px = length(matches - pair.pixels)
     # Traffic may outvote the background, which a stationary camera moves by very little.
     resting = voters & (flow_px < ROCKING_PX)
     if hints.is_stationary:
-        stationary, _ = _fit_stationary(pair, matches, resting, intrinsics)
+        stationary = _fit_stationary(matched, resting)
         return stationary._replace(reason="the sequence shows that the camera is stationary")
     flowing = voters & (flow_px > STILL_PX)
     if known:
         hinted = SideTask(_from_known_road, pair, known)
-        drive, inlier_frac = _fit_drive(pair, matches, flowing, intrinsics, known)
-        return _with_known_road(pair, drive if inlier_frac > MIN_DRIVE_FRAC else None, hinted.result())
-    found = _fit_majority(pair, matches, voters, flowing, intrinsics, options)
+        return _with_known_road(pair, _fit_drive(matched, flowing, known.camera), hinted.result())
+    found = _fit_majority(matched, voters, flowing, options)
     is_open = found.status in ("driving", "not rigid") or found.is_close_call
     may_rest = is_open and resting.sum() > MIN_RESTING_VOTES * voters.sum()
     direction = required(found.motion).translation if found.status == "driving" else None
     if may_rest and is_background_at_rest(pair, direction, _find_street(pair, found, matches, flowing)):
-        stationary, _ = _fit_stationary(pair, matches, resting, intrinsics)
+        stationary = _fit_stationary(matched, resting)
         return stationary._replace(reason="the texture beside the moving things is motionless")
     return found
 
@@ -98,91 +117,61 @@ def _find_street(pair: ImagePair, found: TwoView, matches: Positions, flowing: R
     return np.asarray(flowing & on_line & (parallax > 0))
 
 
-def _fit_majority(
-    pair: ImagePair,
-    matches: Positions,
-    voters: Region,
-    flowing: Region,
-    intrinsics: Matrix,
-    options: SceneOptions,
-) -> TwoView:
+def _fit_majority(matched: _Matched, voters: Region, flowing: Region, options: SceneOptions) -> TwoView:
     """Fit a drive on a road, or else the simplest motion that explains most of the matches."""
     # A hood, text and reflections have no flow and can outvote the scene, so a drive is tried without them.
     if options.road and flowing.sum() > MIN_FLOWING_FRAC * voters.sum():
-        drive, inlier_frac = _fit_drive(pair, matches, flowing, intrinsics, None)
-        if drive and inlier_frac > MIN_DRIVE_FRAC:
-            road = find_road(pair, drive.camera, matches, flowing)
+        drive = _fit_drive(matched, flowing)
+        if drive and drive.fit_frac > MIN_DRIVE_FRAC:
+            road = find_road(matched.pair, drive.camera, matched.matches, flowing)
             if road is not None:
                 return drive._replace(road=road)
 
-    still = to_parallax_model(intrinsics, np.eye(3), np.zeros(3), pair.pixels)
-    drive, inlier_frac = _fit_drive(pair, matches, voters, intrinsics, None)
+    still = to_parallax_model(matched.intrinsics, np.eye(3), np.zeros(3), matched.pair.pixels)
+    drive = _fit_drive(matched, voters)
     if drive is None:
         return TwoView("no texture", "too few textured pixels match between the images", still)
-    if inlier_frac < options.min_rigid_frac:
-        return TwoView("not rigid", f"only {inlier_frac:.0%} of the matches fit one camera motion", still)
-    stationary, plane_frac = _fit_stationary(pair, matches, voters, intrinsics, PLANE_PX)
-    if plane_frac < STATIONARY_FRAC * inlier_frac:
+    if drive.fit_frac < options.min_rigid_frac:
+        return TwoView("not rigid", f"only {drive.fit_frac:.0%} of the matches fit one camera motion", still)
+    stationary = _fit_stationary(matched, voters, PLANE_PX)
+    if stationary.fit_frac < STATIONARY_FRAC * drive.fit_frac:
         return drive
-    return stationary._replace(is_close_call=plane_frac <= CLEAR_FRAC)
+    return stationary._replace(is_close_call=stationary.fit_frac <= CLEAR_FRAC)
 
 
-def _fit_stationary(
-    pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix, tolerance_px: float = RESTING_PX
-) -> tuple[TwoView, float]:
-    """Fit a camera that only rotates, and return it with the fraction of the matches that fit it."""
-    points = _sample_matches(pair, matches, use)
+def _fit_stationary(matched: _Matched, use: Region, tolerance_px: float = RESTING_PX) -> TwoView:
+    """Fit a camera that only rotates."""
+    pair, _, intrinsics = matched
+    first, second = matched.sample(use)
     plane_frac = 0.0
     homography: Matrix = np.eye(3)
-    if len(points[0]) >= MIN_POINTS:
-        found, on_plane = cv2.findHomography(*points, cv2.RANSAC, tolerance_px, maxIters=HYPOTHESES)
+    if len(first) >= MIN_POINTS:
+        found, on_plane = cv2.findHomography(first, second, cv2.RANSAC, tolerance_px, maxIters=HYPOTHESES)
         if found is not None:
             plane_frac = float(on_plane.mean())
             # A fit to the gaps in the traffic is wrong far from them, so it must explain more than no motion.
-            still_frac = np.mean(length((points[1] - points[0]).T) < tolerance_px)
+            still_frac = np.mean(length((second - first).T) < tolerance_px)
             if tolerance_px > RESTING_PX or still_frac < STATIONARY_FRAC * plane_frac:
                 homography = found
     rotation = nearest_rotation(np.linalg.solve(intrinsics, homography @ intrinsics))
     camera = ParallaxModel(transform(homography, pair.pixels), np.zeros(3, np.float32))
     reason = f"{plane_frac:.0%} of the matches fit one homography"
-    return TwoView("standing", reason, camera, CameraMotion(intrinsics, rotation, np.zeros(3))), plane_frac
+    motion = CameraMotion(intrinsics, rotation, np.zeros(3))
+    return TwoView("standing", reason, camera, motion, fit_frac=plane_frac)
 
 
-def _intrinsics(size: tuple[int, int], hints: Hints, options: SceneOptions) -> Matrix:
-    if hints.intrinsics is not None:
-        return hints.intrinsics
-    if hints.road is not None:
-        return hints.road.camera.intrinsics
-    return centered_intrinsics(size, options.field_of_view_deg)
-
-
-def _sample_matches(
-    pair: ImagePair, matches: Positions, use: Region, count: int = MAX_POINTS
-) -> tuple[np.ndarray, np.ndarray]:
-    """Return at most about `count` of the points in `use` and their matches, as arrays (N, 2)."""
-    step = max(1, round((np.count_nonzero(use) / count) ** 0.5))
-    grid = np.s_[step // 2 :: step, step // 2 :: step]
-    first, second = (points[:, *grid][:, use[grid]].T.copy() for points in (pair.pixels, matches))
-    return first, second
-
-
-def _fit_drive(
-    pair: ImagePair, matches: Positions, use: Region, intrinsics: Matrix, known: RoadMotion | None
-) -> tuple[TwoView | None, float]:
-    """Fit a translating camera, and return it with the fraction of the matches that fit it."""
-    points = _sample_matches(pair, matches, use, MAX_POINTS // 2 if known else MAX_POINTS)
+def _fit_drive(matched: _Matched, use: Region, start: CameraMotion | None = None) -> TwoView | None:
+    """Fit a translating camera. Return None if there are too few matches."""
+    pair, _, intrinsics = matched
+    points = matched.sample(use, MAX_POINTS // 2 if start else MAX_POINTS)
     if len(points[0]) < MIN_POINTS:
-        return None, 0.0
+        return None
     first, second = (np.linalg.solve(intrinsics, to_homogeneous(xy).T) for xy in points)
-    start = known.camera if known else None
-    homography, translation, inlier_frac = fit_motion(first, second, intrinsics, start)
-    found = TwoView(
-        "driving",
-        f"{inlier_frac:.0%} of the matches fit the camera's motion",
-        to_parallax_model(intrinsics, homography, translation, pair.pixels),
-        CameraMotion(intrinsics, nearest_rotation(homography), translation),
-    )
-    return found, inlier_frac
+    homography, translation, fit_frac = fit_motion(first, second, intrinsics, start)
+    camera = to_parallax_model(intrinsics, homography, translation, pair.pixels)
+    motion = CameraMotion(intrinsics, nearest_rotation(homography), translation)
+    reason = f"{fit_frac:.0%} of the matches fit the camera's motion"
+    return TwoView("driving", reason, camera, motion, fit_frac=fit_frac)
 
 
 def _from_known_road(pair: ImagePair, known: RoadMotion) -> TwoView:
@@ -196,7 +185,7 @@ def _with_known_road(pair: ImagePair, drive: TwoView | None, hinted: TwoView) ->
     """Add a road from the hints to the pair's own camera if the two agree, or else take the hint's camera."""
     plane = required(hinted.road)
     some = np.s_[::4, ::4]
-    if drive is not None and (is_road := plane[some] > 0).any():
+    if drive and drive.fit_frac > MIN_DRIVE_FRAC and (is_road := plane[some] > 0).any():
         targets = hinted.camera.targets(plane)
         parallax, _ = drive.camera.parallax(targets)
         targets = targets[:, *some]

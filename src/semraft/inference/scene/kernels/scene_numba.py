@@ -38,10 +38,8 @@ def targets_of_parallax(far, epipole, parallax, least, out):
     x, y, z = epipole[0], epipole[1], epipole[2]
     for at in range(len(parallax)):
         depth = max(far[2, at] + parallax[at] * z, least)
-        out[0, at], out[1, at] = (
-            (far[0, at] + parallax[at] * x) / depth,
-            (far[1, at] + parallax[at] * y) / depth,
-        )
+        out[0, at] = (far[0, at] + parallax[at] * x) / depth
+        out[1, at] = (far[1, at] + parallax[at] * y) / depth
 
 
 @kernel
@@ -114,11 +112,9 @@ def blend_proposals(given, xs, ys, weights, columns, rows, scale, objects, grid_
             w = _interpolate(weights, at, LANES * width, corners)
             u = (_interpolate(xs, at, LANES * width, corners) - two * (np.float32(left) + b + d)) * scale[0]
             v = (_interpolate(ys, at, LANES * width, corners) - two * (np.float32(top) + c + d)) * scale[1]
-            w, u, v = (
-                where(w >= 0.04, w, 0),
-                where(lanes >= 1, u, given[y, x, 0]),
-                where(lanes >= 1, v, given[y, x, 1]),
-            )
+            w = where(w >= 0.04, w, 0)
+            u = where(lanes >= 1, u, given[y, x, 0])
+            v = where(lanes >= 1, v, given[y, x, 1])
             heaviest = zero
             for i in range(LANES):
                 if w[i] > 0:

@@ -61,11 +61,8 @@ def average_and_add_priors(costs, slope, expected, pull, lowest, below_cost):
     for y in range(height):
         for at in range(0, size, LANES):
             here = load(costs, y * size + at, LANES)
-            store(
-                columns,
-                at,
-                load(above, at, LANES) + here + load(costs, min(y + 1, height - 1) * size + at, LANES),
-            )
+            below = load(costs, min(y + 1, height - 1) * size + at, LANES)
+            store(columns, at, load(above, at, LANES) + here + below)
             store(above, at, here)
         for x in range(width):
             left, right = max(x - 1, 0) * count, min(x + 1, width - 1) * count
@@ -84,19 +81,12 @@ def average_and_add_priors(costs, slope, expected, pull, lowest, below_cost):
                 store(costs, y * size + x * count + k, convert(cost, np.uint8))
 
 
-def semi_global_levels(
-    costs: np.ndarray,
-    row_jumps: np.ndarray,
-    column_jumps: np.ndarray,
-    row_steps: np.ndarray,
-    column_steps: np.ndarray,
-    best: np.ndarray,
-) -> None:
-    """Write the best level under semi-global matching (Hirschmueller, TPAMI 2008) in four directions.
+def semi_global_levels(costs: np.ndarray, penalties: tuple[np.ndarray, ...]) -> np.ndarray:
+    """Return the best level under semi-global matching (Hirschmueller, TPAMI 2008) in four directions.
 
-    From a pixel to the next one in its row, a rise and a fall by one level cost `row_steps` (`2 w`). To the
-    next one in its column, they cost `column_steps` (`2 h`). Any change costs at most `row_jumps` or
-    `column_jumps` of that pixel, which are below 256. A parabola refines the level.
+    `penalties` holds the jumps along rows and along columns, and then the steps along both (`2 w`, `2 h`).
+    From a pixel to the next, a rise and a fall by one level cost the steps. Any change costs at most the jump
+    of that pixel, which is below 256. A parabola refines the level.
     """
     height, width, count = costs.shape
     # The forward and the backward pass meet at this row. Beyond it, each finds the sums of the other.
@@ -105,34 +95,22 @@ def semi_global_levels(
     # Each column and the current row hold the last two pixels of their path, between large values.
     paths = np.full((2, (2 * width + 3) * (count + LANES)), _LARGE, np.int16)
     least = np.zeros((2, width), np.int16)
-    penalties = row_jumps, column_jumps, row_steps, column_steps
+    best = np.empty((height, width), np.float32)
 
     def follow(part: tuple[int, int, int]) -> None:
         back, start, stop = part
-        _follow_paths(back, start, stop, costs, *penalties, paths[back], least[back], *sums, best)
+        _follow_paths(back, start, stop, costs, penalties, paths[back], least[back], *sums, best)
 
     map_side_by_side(follow, [(0, 0, middle), (1, 0, height - middle)])
     map_side_by_side(follow, [(0, middle, height), (1, height - middle, height)])
+    return best
 
 
 @kernel
-def _follow_paths(
-    back,
-    start,
-    stop,
-    costs,
-    row_jumps,
-    column_jumps,
-    row_steps,
-    column_steps,
-    paths,
-    least,
-    forward,
-    backward,
-    best,
-):
+def _follow_paths(back, start, stop, costs, penalties, paths, least, forward, backward, best):
     """Continue the paths down and to the right over some rows, or with `back` from the opposite corner."""
     height, width, count = costs.shape
+    row_jumps, column_jumps, row_steps, column_steps = penalties
     pitch = count + LANES
     totals = np.empty(count, np.int16)
     levels = np.arange(count).astype(np.int16)

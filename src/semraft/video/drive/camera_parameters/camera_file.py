@@ -103,11 +103,12 @@ def _parse_camera(text: str, path: Path) -> Camera:
     check_principal_point(camera, str(path), "correct the file's size to the one that its matrix is for")
     cropped = _apply_roi(camera, entries, path)
     binning = _read_binning(entries)
-    if (projection := _read_projection(entries, camera)) is not None:
-        offset = cropped.intrinsics - camera.intrinsics
-        _warn_of_rectified_frames(
-            _apply_binning(replace(cropped, intrinsics=projection + offset), binning), path
-        )
+    if "projection_matrix" in entries and "semraft" not in entries:
+        projection = read_numbers(entries, "projection_matrix").reshape(3, -1)[:, :3]
+        is_set = projection[0, 0] >= 2
+        if is_set and not np.allclose(projection, camera.intrinsics, atol=0.5):
+            rectified = replace(cropped, intrinsics=projection + (cropped.intrinsics - camera.intrinsics))
+            _warn_of_rectified_frames(_apply_binning(rectified, binning), path)
     # Equal binning keeps the aspect ratio, so scaling the camera to the frames accounts for it.
     return cropped if binning[0] == binning[1] else _apply_binning(cropped, binning)
 
@@ -146,15 +147,6 @@ def _apply_binning(camera: Camera, binning: list[float]) -> Camera:
         return camera
     size = tuple(max(round(side / factor), 1) for side, factor in zip(camera.size, binning, strict=True))
     return camera.warped(scaling(camera.size, size), size)
-
-
-def _read_projection(entries: Mapping[str, Any], raw: Camera) -> np.ndarray | None:
-    """Return the camera matrix of rectified frames, if the file has one that differs from K."""
-    if "projection_matrix" not in entries or "semraft" in entries:
-        return None
-    matrix = read_numbers(entries, "projection_matrix").reshape(3, -1)[:, :3]
-    is_unset = matrix[0, 0] < 2
-    return None if is_unset or np.allclose(matrix, raw.intrinsics, atol=0.5) else matrix
 
 
 def _warn_of_rectified_frames(rectified: Camera, path: Path) -> None:

@@ -41,11 +41,11 @@ def test_semi_global_costs_and_their_minimum(rng, monkeypatch, spare_threads):
     monkeypatch.setattr(sweep_numba, "count_spare_threads", lambda: spare_threads)
     costs = rng.integers(0, 100, (HEIGHT, WIDTH, LEVELS), np.uint8)
     jumps = [rng.integers(20, 200, shape, np.int16) for shape in ((HEIGHT, WIDTH - 1), (HEIGHT - 1, WIDTH))]
-    best, reference = np.empty((HEIGHT, WIDTH), np.float32), np.zeros(costs.shape, int)
+    reference = np.zeros(costs.shape, int)
     # The kernel halves a sum of two paths, which is exact for even numbers.
     costs, jumps = costs & 254, [jump & 254 for jump in jumps]
     steps = [2 * rng.integers(1, 20, (2, side), np.int16) for side in (WIDTH, HEIGHT)]
-    sweep_numba.semi_global_levels(costs, *jumps, *steps, best)
+    best = sweep_numba.semi_global_levels(costs, (*jumps, *steps))
     change = np.arange(LEVELS)[:, None] - np.arange(LEVELS)
     for axis, step in ((1, 1), (1, -1), (0, 1), (0, -1)):
         values, jump, sums = (
