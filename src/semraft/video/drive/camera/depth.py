@@ -121,11 +121,11 @@ def _paste(scene: Scene, fixed: Region, region: Region, flow: Positions, inverse
     values = cv2.merge([*(flow * weight), inverse_depth * weight, weight])
     around = cv2.blur(values, (3, 3))
     around = np.asarray(around / cv2.merge([np.maximum(around[..., 3], 1e-3)] * 4), np.float32)
-    values = cv2.copyTo(values, region.view(np.uint8), around)
+    x, y, coarse, _ = cv2.split(cv2.copyTo(values, region.view(np.uint8), around))
     use = ((interpolate(weight, full) > 0.5) & ~scene.moving & ~fixed).view(np.uint8)
-    large = resize_flow(np.ascontiguousarray(values[..., :2]), full)
+    large = resize_flow(cv2.merge([x, y]), full)
     flow, static_flow = (cv2.copyTo(large, use, old.copy()) for old in (scene.flow, scene.static_flow))
-    depth = cv2.copyTo(interpolate(values[..., 2].copy(), full), use, required(scene.inverse_depth).copy())
+    depth = cv2.copyTo(interpolate(coarse, full), use, required(scene.inverse_depth).copy())
     return replace(scene, flow=flow, static_flow=static_flow, inverse_depth=depth)
 
 
@@ -140,16 +140,18 @@ def _carry_forward(depth: Map, trust: Map, targets: Positions) -> KnownDepth:
     x, y = np.rint(targets).astype(np.int32)
     inside = (x >= 0) & (x < depth.shape[1]) & (y >= 0) & (y < depth.shape[0]) & (trust > MIN_TRUST)
     # Each key holds a point's nearness above its index, so the largest key names the point in front.
-    keys = np.rint(1e5 * (depth[inside].clip(-1, 9).astype(float) + 2)) * depth.size + np.flatnonzero(inside)
+    indices = np.flatnonzero(inside)
+    base = 1 << depth.size.bit_length()
+    keys = np.rint(1e5 * (depth.take(indices).clip(-1, 9).astype(float) + 2)) * base + indices
     nearest = np.zeros(depth.shape)
     square = np.ones((3, 3), np.uint8)
-    np.maximum.at(nearest.reshape(-1), y[inside] * depth.shape[1] + x[inside], keys)
+    np.maximum.at(nearest.reshape(-1), (y * depth.shape[1] + x).take(indices), keys)
     # A near surface grows, and what lies behind it must not show through the gaps between its points.
     landed = cv2.morphologyEx(nearest, cv2.MORPH_CLOSE, square)
     landed = np.where(landed > 0, landed, cv2.dilate(landed, square))
-    sources = landed.astype(np.int64) % depth.size
-    depth = depth.ravel()[sources]
-    trust = trust.ravel()[sources] * (landed > 0)
+    sources = landed.astype(np.int64) & (base - 1)
+    depth = depth.take(sources)
+    trust = trust.take(sources) * (landed > 0)
     return KnownDepth(cv2.medianBlur(depth, 5), cv2.medianBlur(trust, 5))
 
 

@@ -13,7 +13,7 @@ import numpy as np
 
 from semraft.geometry.types import CameraMotion, RoadMotion
 from semraft.inference.scene.corners import GrayPair
-from semraft.inference.scene.matching import Gray, Map, Region, dilate, sample
+from semraft.inference.scene.matching import Gray, Map, Region, dilate, local_mean, sample
 from semraft.video.drive.camera.road import road_homography
 from semraft.video.drive.drive_numba import trace_path
 
@@ -98,7 +98,7 @@ def expose(before: Exposure | None, gray: Gray) -> Exposure:
 def add_agreement(exposure: Exposure, grays: list[Gray], road: RoadMotion) -> Map:
     """Update the mean agreement with the road's motion by a new pair."""
     changes = (gray - exposure.gray for gray in grays)
-    near, far = (np.clip((cv2.blur(image, (3, 3)) - cv2.blur(image, (9, 9))) / 4, -1, 1) for image in changes)
+    near, far = (np.clip((local_mean(image, 3) - local_mean(image, 9)) / 4, -1, 1) for image in changes)
     homography = road_homography(road)
     # Compare in the image in which the road is nearer, and all of it is seen.
     if road.camera.translation[2] < 0:

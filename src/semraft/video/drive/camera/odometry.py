@@ -160,12 +160,12 @@ def distance_ratio(before: Odometry, now: Odometry) -> tuple[float, float] | Non
     Returns:
         The logarithm of the later distance over the earlier one, and its standard deviation.
     """
-    apart_px = np.hypot(now.starts[:, :1] - before.ends[:, 0], now.starts[:, 1:] - before.ends[:, 1])
-    is_shared = apart_px.min(axis=1) < 3
+    squares = (now.starts[:, :1] - before.ends[:, 0]) ** 2 + (now.starts[:, 1:] - before.ends[:, 1]) ** 2
+    is_shared = squares.min(axis=1) < 3**2
     if is_shared.sum() < MIN_TRACKS // 2:
         return None
     camera = before.camera
-    partners = apart_px.argmin(axis=1)[is_shared]
+    partners = squares.argmin(axis=1)[is_shared]
     rays = to_homogeneous(before.starts[partners]) @ np.linalg.inv(camera.intrinsics).T
     depths = rays @ camera.rotation[2] / before.inverse_depth[partners] + camera.translation[2]
     ratios = np.log(now.inverse_depth[is_shared] * np.maximum(depths, 0.1))

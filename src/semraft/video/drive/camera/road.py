@@ -110,7 +110,7 @@ def road_homography(road: RoadMotion) -> Matrix:
 def ground_axes(camera: CameraMotion, tilt: Tilt) -> Matrix:
     """Return the directions ahead, sideways and down as the columns of a matrix."""
     ahead = -camera.rotation.T @ camera.translation
-    side = np.cross((0, 1, 0), ahead)
+    side = np.array([ahead[2], 0.0, -ahead[0]])
     side /= np.linalg.norm(side) + 1e-9
     down = np.cross(ahead, side) + tilt.angles @ (ahead, side)
     return np.stack([ahead, side, down / np.linalg.norm(down)], axis=1)

@@ -19,7 +19,6 @@ from semraft.geometry.types import Region, Scene
 from semraft.inference.objects.instances import Instances, Size, number_parts
 from semraft.inference.scene.carried_labels import draw_points
 from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.objects import object_masks
 from semraft.video.drive.objects.facts import CameraFacts
 from semraft.video.drive.objects.reading import Reading
 
@@ -52,14 +51,15 @@ def mark_moving(
         return scene
     if scene.moving.shape != size:  # The labels have exact outlines.
         scene = scene.resized(size, None if fixed is None else resize_mask(fixed, size))
-    ids = resize_mask(objects.ids, size)
+    reduced = Instances(resize_mask(objects.ids, size))
     moving = scene.moving.copy()
-    for box, mask in object_masks(ids):
-        one = readings[ids[box][mask][0] - 1]
+    for number, ((left, top, right, bottom), one) in enumerate(zip(reduced.boxes, readings, strict=False), 1):
+        window = moving[top:bottom, left:right]
+        mask = reduced.ids[top:bottom, left:right] == number
         if one.is_stationary:
-            moving[box][mask] = False
-        elif one.moves and not moving[box][mask].any():
-            moving[box][mask] = True
+            window[mask] = False
+        elif one.moves and not window[mask].any():
+            window[mask] = True
     return replace(scene, moving=moving)
 
 
