@@ -3,6 +3,7 @@
 import numpy as np
 
 from semraft.ops.kernels.compiled import expanded, finite_kernel
+from semraft.ops.kernels.cpu.vectors import load
 
 
 @finite_kernel
@@ -14,35 +15,57 @@ def match_patches(image, patches, far, dips, epipole, levels, step_px, costs):
     preferred. Levels that are less than `step_px` apart in the image are interpolated.
     """
     lines, samples = patches.shape[1:]
-    right, bottom = np.float32(image.shape[1] - 1.001), np.float32(image.shape[0] - 1.001)
+    tried = np.empty_like(levels)
     for patch in range(len(patches)):
-        last, last_x, last_y = 0, np.float32(-1e9), np.float32(-1e9)
+        count = 0
+        last_x = last_y = np.float32(-1e9)
+        for level in levels:
+            x, y = _project(far, dips, epipole, patch, lines // 2, samples // 2, level)
+            if (x - last_x) ** 2 + (y - last_y) ** 2 >= step_px**2 or level == levels[-1]:
+                tried[count] = level
+                count += 1
+                last_x, last_y = x, y
+        found = _compare_patch(image, patches, far, dips, epipole, patch, tried[:count])
+        below = 0
+        for at, level in enumerate(levels):
+            below += level > tried[below + 1]
+            share = (level - tried[below]) / (tried[below + 1] - tried[below])
+            costs[patch, at] = found[below] + share * (found[below + 1] - found[below])
+
+
+@finite_kernel
+def _compare_patch(image, patches, far, dips, epipole, patch, levels):
+    """Return the costs of one patch. The inner loops run over the levels, so that they are vectorized."""
+    lines, samples = patches.shape[1:]
+    height, width = image.shape
+    places = np.empty(len(levels), np.int32)
+    parts = np.empty((2, len(levels)), np.float32)
+    seen = np.empty_like(levels)
+    sums, products, squares = np.zeros_like(levels), np.zeros_like(levels), np.zeros_like(levels)
+    own = np.float32(0)
+    for line in range(lines):
+        mean = np.float32(patches[patch, line].mean())
+        for sample in range(samples):
+            here = patches[patch, line, sample] - mean
+            own += here * here
+            for at in range(len(levels)):
+                x, y = _project(far, dips, epipole, patch, line, sample, levels[at])
+                x = min(max(x, np.float32(0)), np.float32(width - 1.001))
+                y = min(max(y, np.float32(0)), np.float32(height - 1.001))
+                places[at] = np.int32(y) * width + np.int32(x)
+                parts[0, at], parts[1, at] = x - np.floor(x), y - np.floor(y)
+            for at in range(len(levels)):
+                both = load(image, places[at], 2)
+                both += (load(image, places[at] + width, 2) - both) * parts[1, at]
+                seen[at] = both[0] + (both[1] - both[0]) * parts[0, at] - mean
+            for at in range(len(levels)):
+                sums[at] += seen[at]
+                products[at] += seen[at] * here
+                squares[at] += seen[at] * seen[at]
         for at in range(len(levels)):
-            center_x, center_y = _project(far, dips, epipole, patch, lines // 2, samples // 2, levels[at])
-            if (center_x - last_x) ** 2 + (center_y - last_y) ** 2 < step_px**2 and at < len(levels) - 1:
-                continue
-            total, energy, own = np.float32(0), np.float32(0), np.float32(0)
-            for line in range(lines):
-                a, b, aa, ab, bb = np.float32(0), np.float32(0), np.float32(0), np.float32(0), np.float32(0)
-                for sample in range(samples):
-                    x, y = _project(far, dips, epipole, patch, line, sample, levels[at])
-                    x, y = min(max(x, np.float32(0)), right), min(max(y, np.float32(0)), bottom)
-                    column, row, one = np.uint32(x), np.uint32(y), np.uint32(1)
-                    x, y = x - np.float32(column), y - np.float32(row)
-                    upper = image[row, column] + x * (image[row, column + one] - image[row, column])
-                    lower = image[row + one, column] + x * (
-                        image[row + one, column + one] - image[row + one, column]
-                    )
-                    here, there = patches[patch, line, sample], upper + y * (lower - upper)
-                    a, b = a + here, b + there
-                    aa, ab, bb = aa + here * here, ab + here * there, bb + there * there
-                aa, ab, bb = aa - a * a / samples, ab - a * b / samples, bb - b * b / samples
-                total, energy, own = total + aa - 2 * ab + bb, energy + aa + bb, own + aa
-            costs[patch, at] = 2 * own * total / (energy + 1e-3) / (lines * samples)
-            for between in range(last + 1, at):
-                share = (levels[between] - levels[last]) / (levels[at] - levels[last])
-                costs[patch, between] = costs[patch, last] + share * (costs[patch, at] - costs[patch, last])
-            last, last_x, last_y = at, center_x, center_y
+            squares[at] -= sums[at] ** 2 / samples
+            sums[at] = 0
+    return 2 * own * (own + squares - 2 * products) / (own + squares + 1e-3) / (lines * samples)
 
 
 @expanded
