@@ -41,12 +41,6 @@ def cut_outlines(affinities: Affinities, objects: Integer[np.ndarray, "h w"]) ->
         affinity[objects[one] != objects[other]] *= OUTLINE_AFFINITY
 
 
-def join_outlines(affinities: Affinities, objects: Integer[np.ndarray, "h w"]) -> None:
-    """Undo `cut_outlines`."""
-    for affinity, (one, other) in zip(affinities, _NEIGHBORS, strict=True):
-        affinity[objects[one] != objects[other]] /= OUTLINE_AFFINITY
-
-
 def tie_objects(affinities: Affinities, objects: Integer[np.ndarray, "h w"], least: float) -> Affinities:
     """Raise the affinities within each object to at least `least`."""
     if not objects.any():

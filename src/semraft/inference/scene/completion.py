@@ -7,8 +7,8 @@ in dark paint. The selector trusts the labels, so these parts would get the flow
 import cv2
 import numpy as np
 
-from semraft.inference.scene.affinities import Affinities, spread
-from semraft.inference.scene.matches import Matches, can_distinguish
+from semraft.inference.scene.affinities import find_affinities, spread
+from semraft.inference.scene.matches import Matches, can_distinguish, smooth_colors
 from semraft.inference.scene.matching import (
     NEUTRAL_COST,
     Box,
@@ -53,7 +53,8 @@ def complete_mask(
     # Flat road matches at the flow of a car that keeps its distance, of which nothing new comes into view.
     if np.median(length(moved - pair.pixels[:, *around])[mask]) > MIN_FLOW_PX:
         gain = np.where(mask, np.float32(MASK_GAIN), _matching_gain(pair, matches, around, moved, static))
-        follows = spread(gain[None], np.ones_like(mask), _crop(matches.affinities, around))[0] > MIN_GAIN
+        affinities = find_affinities(smooth_colors(pair.image1)[around])
+        follows = spread(gain[None], np.ones_like(mask), affinities)[0] > MIN_GAIN
         whole |= dilate(~dilate(~(mask | follows), 3), 3) & free
         count, parts = cv2.connectedComponents(dilate(whole, 5).view(np.uint8))
         whole &= (np.bincount(parts[mask], minlength=count) > 0)[parts]
@@ -84,11 +85,3 @@ def _matching_gain(pair: ImagePair, matches: Matches, box: Box, moved: Positions
 def _widen(part: slice, side: int) -> slice:
     reach = round(REACH_FRAC * (part.stop - part.start))
     return slice(max(part.start - reach, 0), min(part.stop + reach, side))
-
-
-def _crop(affinities: Affinities, box: Box) -> Affinities:
-    rows, columns = box
-    return Affinities(
-        affinities.rows[rows, columns.start : columns.stop - 1].copy(),
-        affinities.columns[rows.start : rows.stop - 1, columns].copy(),
-    )

@@ -1,4 +1,4 @@
-"""The test of whether a static scene can have a given flow."""
+"""The tests of whether a static scene can have a given flow, or imitate it."""
 
 import numpy as np
 
@@ -12,7 +12,7 @@ MOVING_FRAC = 0.03
 FOOT_FRAC = 0.2
 """Maximum relative difference between the parallax of a static object and of the road below it."""
 LAG_PX, LAG_FRAC = 4.0, 0.3
-"""A flow lags if it is within this distance, plus this fraction of the road's flow, of that fraction."""
+"""Lagging flows lie in a circle through zero around this fraction of the road's flow, with this margin."""
 
 
 def is_not_static(pair: ImagePair, geometry: TwoView, targets: Positions, box: Box = EVERYWHERE) -> Region:

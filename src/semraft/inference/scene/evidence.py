@@ -40,7 +40,7 @@ def collect_evidence(ratings: list[Rating], shared: list[Map]) -> Float32[np.nda
     # A point is occluded if another point matches its target better, under any proposal.
     best_arrivals = np.min([one.best_arrivals for one in found.values()], axis=0)
     occlusion = {
-        key: 5 * np.maximum(one.cost - sample(best_arrivals, one.target_cells), 0) * one.inside
+        key: 5 * np.maximum(one.cost - sample(best_arrivals, one.target_cells), 0) * one.match.inside
         for key, one in found.items()
     }
     apart = {

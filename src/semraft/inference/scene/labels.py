@@ -5,7 +5,6 @@ else keeps the flow without labels, so that a label cannot change a distant wall
 """
 
 from dataclasses import replace
-from functools import partial
 
 import cv2
 import numpy as np
@@ -84,13 +83,7 @@ def _find_accepted(proposals: Proposals, claimed: Positions, earlier: Positions,
         # A track has followed the object's motion over many pairs, so only a clear majority overrules it.
         is_tracked = is_instance and number <= len(hints.bodies) and hints.bodies[number - 1] is not None
         credit = np.inf if is_tracked else rate_label(mask, is_box)
-        judge = partial(
-            find_contradicted,
-            proposals.pair,
-            box,
-            claimed=claimed[:, *box],
-            earlier=earlier[:, *box],
-            credit=credit,
-        )
-        is_contradicted[box] |= judge(own, weights=weights) | judge(ids[box] == 0)
+        flows = claimed[:, *box], earlier[:, *box]
+        is_contradicted[box] |= find_contradicted(proposals.pair, box, own, *flows, credit, weights)
+        is_contradicted[box] |= find_contradicted(proposals.pair, box, ids[box] == 0, *flows, credit)
     return np.asarray(is_near & ~is_contradicted & ~proposals.on_object)

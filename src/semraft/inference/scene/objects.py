@@ -70,8 +70,7 @@ def move_objects(
 ) -> MovedObjects:
     """Propose two motions for each object. Only `core` is fitted.
 
-    In a sequence, `bodies` holds the motions of the tracks. The masks of the objects `incomplete` may grow,
-    so the affinities of `matches` must not be cut at their outlines.
+    In a sequence, `bodies` holds the motions of the tracks. The masks of the objects `incomplete` may grow.
     """
     first, second = ([contrast_features(gray, *scale) for scale in _SCALES] for gray in pair.grays)
     scales = list(zip(first, second, strict=True))

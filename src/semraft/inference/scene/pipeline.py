@@ -35,7 +35,7 @@ from semraft.system.memory import raise_trim_threshold
 MIN_THREADED_PIXELS = 60_000
 """On smaller images, waking a thread takes longer than the stage that it would run."""
 BARE_FRAC = 0.2
-"""Motionless road with a smaller fraction of texture has matched dirt or compression blocks."""
+"""Road whose flow lags and that has a smaller fraction of texture is bare."""
 OFF_ROAD_SMOOTHNESS = 15.0
 """The smoothness of the subpixel refinement without a road. A street's value flattens small moving things."""
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.geometry.types import Hints, SceneOptions
-from semraft.inference.scene.affinities import Affinities, add_local_offset, cut_outlines, join_outlines
+from semraft.inference.scene.affinities import Affinities, add_local_offset, cut_outlines
 from semraft.inference.scene.boxes import find_background, rate_boxes
 from semraft.inference.scene.consistency import is_not_static
 from semraft.inference.scene.dense import dense_inverse_search, opencv_flow
@@ -22,7 +22,7 @@ from semraft.inference.scene.objects import move_objects
 from semraft.inference.scene.ratings import Rating, find_cells, rate_proposal
 from semraft.inference.scene.static_scene import refill_static_scene, solve_static_scene
 from semraft.inference.scene.two_view import MIN_POINTS, TwoView, estimate_two_view
-from semraft.inference.scene.unlabeled import Discovery, draw_discoveries, find_unlabeled_objects
+from semraft.inference.scene.unlabeled import Discovery, find_unlabeled_objects
 from semraft.ops.kernels.side_tasks import SideTask
 from semraft.sample import Flow, Image
 
@@ -226,20 +226,11 @@ def _add_labeled_objects(
     boxed = found.boxed
     behind = found.behind
     incomplete = hints.incomplete - set(np.unique(found.objects[boxed]).tolist())
-    if incomplete:
-        join_outlines(found.affinities, found.objects * ~boxed)
     affine, near, has_motion, ids = move_objects(
-        pair,
-        matches,
-        found.geometry,
-        static,
-        options.near_objects,
-        hints.bodies,
-        prior > 0,
-        incomplete,
+        pair, matches, found.geometry, static, options.near_objects, hints.bodies, prior > 0, incomplete
     )
     if incomplete:
-        cut_outlines(found.affinities, ids * ~boxed)
+        found = found._replace(affinities=separate_objects(found.matches, ids * ~boxed).affinities)
     if boxed.any():
         behind = find_background(pair, found.affinities, boxed, prior, static, near)
         affine = np.where(behind, static, affine)
@@ -258,19 +249,23 @@ def _add_labeled_objects(
 
 
 def add_discoveries(found: Proposals, discoveries: tuple[Discovery, ...]) -> Proposals:
-    """Propose the motions of discovered objects where no labeled object has a motion."""
-    before = found.candidates
+    """Give each point around the discovered objects the best of their motions, unless a label has one."""
     labeled = found.has_object_motion
-    moved, around, hulls = draw_discoveries(discoveries, before.static, ~labeled & ~found.fixed)
-    affine = np.where(around, moved, before.affine)
-    near = np.where(around, moved, before.near) if labeled.any() else affine
-    candidates = before._replace(affine=affine, near=near)
-    on_object = np.zeros_like(hulls)
-    for one in discoveries:
-        if one.is_confirmed:
-            on_object[one.box] |= one.hull & ~labeled[one.box]
+    affine = found.candidates.affine.copy()
+    cost = np.full(labeled.shape, np.inf, np.float32)
+    hulls = np.zeros_like(labeled)
+    on_object = np.zeros_like(labeled)
+    for box, hull, targets, own_cost, is_confirmed in discoveries:
+        taken = (own_cost < cost[box]) & ~labeled[box] & ~found.fixed[box]
+        np.copyto(affine[:, *box], targets, where=taken)
+        np.copyto(cost[box], own_cost, where=taken)
+        np.copyto(hulls[box], hull, where=taken)
+        if is_confirmed:
+            on_object[box] |= hull & ~labeled[box]
+    around = np.isfinite(cost)
+    near = np.where(around, affine, found.candidates.near) if labeled.any() else affine
     return found._replace(
-        candidates=candidates,
+        candidates=found.candidates._replace(affine=affine, near=near),
         on_object=on_object,
         has_object_motion=labeled | around,
         hulls=hulls,

@@ -49,7 +49,6 @@ class Rating(NamedTuple):
     flow: Positions
     match: Match
     cost: Map
-    inside: Map
     target_cells: Positions
     best_arrivals: Map
     """The lowest cost with which each cell of image 2 is reached."""
@@ -94,7 +93,7 @@ def rate_proposal(pair: ImagePair, cells: Cells, dense: Positions) -> Rating:
         compress(length(flow)) / 2 - 1,
         np.copysign(np.log(np.abs(above) + np.sqrt(above * above + 1)), above) / 2,  # A faster arcsinh.
     ]
-    return Rating(channels, flow, match, smooth, inside, at, best_arrivals)
+    return Rating(channels, flow, match, smooth, at, best_arrivals)
 
 
 def compare_images(pair: ImagePair, targets: Positions, box: Box = EVERYWHERE) -> Match:

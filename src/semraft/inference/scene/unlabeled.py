@@ -5,7 +5,7 @@ static scene in both images. Patches are matched between these regions, and matc
 motion.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import NamedTuple
 
 import cv2
@@ -107,26 +107,6 @@ def find_unlabeled_objects(
         is_new &= (np.abs(own[1]) < np.abs(own[0]) / 4) & (length(own) > _PATCH)
     groups = _propose_motions(starts[:, is_new], ends[:, is_new])
     return tuple(filter(None, map_side_by_side(lambda group: _fit_object(pair, dense, *group), groups)))
-
-
-def draw_discoveries(
-    discoveries: Sequence[Discovery], static: Positions, free: Region
-) -> tuple[Positions, Region, Region]:
-    """Give each free point around the discovered objects the motion that matches best.
-
-    Returns:
-        The targets, the surroundings of the objects in which these are set, and the convex hulls of the
-        objects' matches.
-    """
-    targets = static.copy()
-    cost = np.full(free.shape, np.inf, np.float32)
-    hulls = np.zeros_like(free)
-    for box, hull, proposed, own_cost, _ in discoveries:
-        taken = (own_cost < cost[box]) & free[box]
-        np.copyto(targets[:, *box], proposed, where=taken)
-        np.copyto(cost[box], own_cost, where=taken)
-        np.copyto(hulls[box], hull, where=taken)
-    return targets, np.isfinite(cost), hulls
 
 
 def _fit_object(pair: ImagePair, dense: Positions, affine: Affine, points: Points) -> Discovery | None:

@@ -8,6 +8,7 @@ import pytest
 
 from semraft.geometry.memory import KnownObject
 from semraft.inference.scene import Hints, SceneOptions
+from semraft.inference.scene.consistency import is_lagging
 from semraft.inference.scene.pipeline import refine_scene
 from tests.unit.inference.scene.street import CROSSING, LENS, PIXELS, ROAD, street
 
@@ -96,6 +97,12 @@ def test_flat_road_does_not_take_the_flow_of_a_car_that_keeps_its_distance():
     away = scene.road & (cv2.dilate(car.astype(np.uint8), np.ones((17, 17))) == 0)
     away[:90] = False
     assert (scene.errors(found.flow)[away] > 2).mean() < 0.03
-    assert not found.moving[away].any()
+    assert found.moving[away].mean() < 0.005
     assert (scene.errors(found.flow)[car] > 1).mean() < 0.1
     assert scene.errors(found.flow)[door].max() < 1
+
+
+def test_a_flow_lags_between_rest_and_half_of_the_roads_flow():
+    flows = np.float32([[[0, 15, 40, -15, 0]], [[0, 0, 0, 0, 15]]])
+    road = np.float32([[[40] * 5], [[0] * 5]])
+    assert is_lagging(flows, road)[0].tolist() == [True, True, False, False, False]

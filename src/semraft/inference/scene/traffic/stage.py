@@ -34,8 +34,8 @@ def add_traffic(found: Proposals, memory: Memory) -> Proposals:
     """Add the moving objects to the proposals. Only their confirmation waits for the preceding pair."""
     cells = find_cells(found.pair, found.geometry)
     static, road = map(found.get_rating, (found.candidates.static, found.candidates.road))
-    # Where the static scene leaves the image, any false match would beat it.
-    is_textured = ((found.pair.texture > MIN_TEXTURE) & ~found.fixed)[cells.corners] & (static.inside == 1)
+    is_textured = ((found.pair.texture > MIN_TEXTURE) & ~found.fixed)[cells.corners]
+    is_textured &= static.match.inside == 1  # Any false match beats a static scene that leaves the image.
     x, y = compute_gradient(found.pair)
     structure = np.stack([to_cells(product) for product in (x * x, x * y, y * y)])
     background = Background(cells, static, road, is_textured, structure, road.match.cost.clip(max=MAX_COST))

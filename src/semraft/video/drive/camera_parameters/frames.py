@@ -86,14 +86,20 @@ def scale_camera(camera: Camera, shape: FrameShape) -> Camera | None:
 
 def check_principal_point(camera: Camera, name: str, remedy: str) -> None:
     """Warn if a camera's matrix seems to be for another size. `name` is the option or file that states it."""
-    if camera.size is None:
-        return
-    across, down = (camera.intrinsics[:2, 2] + 0.5) / camera.size[::-1]
-    is_central = abs(across - 0.5) <= MAX_OFF_CENTER_FRAC and 0 < down < 1
-    if not is_central or abs(np.log(across / down)) <= np.log(MIN_SIZE_RATIO) <= abs(np.log(2 * across)):
+    if camera.size is not None and not _suits_size(camera):
         x, y = camera.intrinsics[:2, 2]
         warn(
             f"{name} has its principal point at ({x:g}, {y:g}), far from the center of frames of "
             f"{camera.size[1]}x{camera.size[0]} pixels (width x height). Unless they were cropped on one "
             f"side, speeds and distances will be wrong: {remedy}"
         )
+
+
+def _suits_size(camera: Camera) -> bool:
+    """Return whether the principal point is plausible for the camera's frame size."""
+    assert camera.size is not None
+    x, y = (camera.intrinsics[:2, 2] + 0.5) / camera.size[::-1]
+    if abs(x - 0.5) > MAX_OFF_CENTER_FRAC or not 0 < y < 1:
+        return False
+    limit = np.log(MIN_SIZE_RATIO)
+    return bool(abs(np.log(2 * x)) < limit or abs(np.log(x / y)) > limit)
