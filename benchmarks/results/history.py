@@ -1,19 +1,22 @@
 """Score a sequence against its own last pair, on all pixels and on the objects, for docs/drives.md.
 
-    python -m benchmarks.results.history --data FOLDER [--modes default fast detect] [--store]
+    python -m benchmarks.results.history --data FOLDER [--modes default fast] [--store]
 
 A `Stream` gets all frames of a clip, and only its last pair is scored. `semraft.predict` gets only that pair.
 The objects of KITTI 2015 are the people and vehicles of its masks, including parked ones. The objects of a
-synthetic drive are its moving pixels. The drives of `--seed 1` guided the settings.
+synthetic drive are its moving pixels. The drives of the seeds 1 and 2 guided the settings. The mode
+`forgetful` is a control, in which each pair must find its moving objects anew.
 """
 
 import argparse
 import warnings
 from collections.abc import Iterator
+from contextlib import nullcontext
 from dataclasses import replace
 from itertools import count, islice
 from pathlib import Path
 from typing import NamedTuple
+from unittest.mock import patch
 
 import cv2
 import numpy as np
@@ -31,6 +34,7 @@ from benchmarks.tools.footage import draw_footage, drive
 import semraft
 from semraft.inference.objects import open_objects
 from semraft.sample import Flow, Image, Mask
+from semraft.video.sequence.pairs.tasks import TaskMemory
 
 FRAMES_PER_S = 10.0
 FIRST_OBJECT_CLASS = 24
@@ -38,7 +42,7 @@ FIRST_OBJECT_CLASS = 24
 SIZE = 256, 768
 FRAMES = 6
 MIN_MOVING_FRAC = 0.005
-MODES = ["default", "fast", "detect"]
+MODES = ["default", "forgetful", "fast", "detect"]
 SCORES = ["all pixels, pair", "all pixels, sequence", "objects, pair", "objects, sequence"]
 
 
@@ -83,7 +87,8 @@ def score_clip(model: torch.nn.Module, clip: Clip, mode: str) -> list[float | No
     stream = semraft.Stream(
         model, "detect" if mode == "detect" else None, fast=mode == "fast", frames_per_s=FRAMES_PER_S
     )
-    *_, last = map(stream.push, clip.frames)
+    with patch.object(TaskMemory, "recall_objects", lambda _: ()) if mode == "forgetful" else nullcontext():
+        *_, last = map(stream.push, clip.frames)
     image1, image2 = clip.frames[-2:]
     objects = open_objects("detect", None).instances(0, image1) if mode == "detect" else None
     of_pair = semraft.predict(model, image1, image2, objects=objects, fast=mode == "fast")
@@ -108,8 +113,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--data", type=Path, required=True)
     parser.add_argument("--modes", nargs="+", choices=MODES, default=MODES)
-    parser.add_argument("--drives", type=int, default=26, help="number of synthetic drives")
-    parser.add_argument("--seed", type=int, default=2, help="seed of the synthetic drives")
+    parser.add_argument("--drives", type=int, default=40, help="number of synthetic drives")
+    parser.add_argument("--seed", type=int, default=3, help="seed of the synthetic drives")
     add_store_option(parser)
     options = parser.parse_args()
     warnings.simplefilter("ignore", semraft.SemraftWarning)
@@ -122,7 +127,7 @@ def main() -> None:
         [f"{name}, {len(clips)} clips, {mode}", *score_clips(model, clips, mode)]
         for name, clips in groups.items()
         for mode in options.modes
-        if clips and (mode != "detect" or name == "KITTI 2015")
+        if clips and (mode != "detect" or name == "KITTI 2015") and (mode != "forgetful" or name != "KITTI 2012")
     ]
     report_table("history", Table(dict.fromkeys(["Fl, %", *SCORES], ".1f"), rows), options.store)
 
