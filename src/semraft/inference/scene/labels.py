@@ -16,7 +16,7 @@ from semraft.inference.scene.cars.splitting import split_regions
 from semraft.inference.scene.cars.stage import may_be_car, shapes_cars
 from semraft.inference.scene.contradiction import find_contradicted, rate_label
 from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.matching import HALF, Positions, Region, from_half_grid
+from semraft.inference.scene.matching import HALF, Positions, Region, dilate, from_half_grid
 from semraft.inference.scene.objects import object_masks
 from semraft.inference.scene.proposals import Proposals, add_labels
 from semraft.inference.scene.selection import Selection, select
@@ -82,8 +82,10 @@ def _find_accepted(proposals: Proposals, claimed: Positions, earlier: Positions,
             weights[: tight[0].start - rows.start + round(CABIN_FRAC * len(mask))] = GLASS_WEIGHT
         # A track has followed the object's motion over many pairs, so only a clear majority overrules it.
         is_tracked = is_instance and number <= len(hints.bodies) and hints.bodies[number - 1] is not None
-        credit = np.inf if is_tracked else rate_label(mask, is_box)
+        is_misplaced = proposals.on_object[tight].any()  # A confirmed object extends beyond the label.
+        credit = np.inf if is_tracked and not is_misplaced else rate_label(mask, is_box)
         flows = claimed[:, *box], earlier[:, *box]
         is_contradicted[box] |= find_contradicted(proposals.pair, box, own, *flows, credit, weights)
         is_contradicted[box] |= find_contradicted(proposals.pair, box, ids[box] == 0, *flows, credit)
-    return np.asarray(is_near & ~is_contradicted & ~proposals.on_object)
+    # Without the dilation, a seam of background would follow the edge of a label across its object.
+    return np.asarray(is_near & ~is_contradicted & ~dilate(proposals.on_object, 3))

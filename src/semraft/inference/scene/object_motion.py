@@ -9,7 +9,7 @@ from jaxtyping import Float, Float32
 
 from semraft.geometry.body import Body
 from semraft.inference.scene.kernels.fitting_numba import align_motion
-from semraft.inference.scene.matching import SLOPE_GAIN, Box, Features, ImagePair, Region, sample
+from semraft.inference.scene.matching import SLOPE_GAIN, Box, Features, Gray, Region, sample
 
 Affine = Float[np.ndarray, "2 3"]
 """A matrix that maps (x, y, 1) in image 1 to (x, y) in image 2."""
@@ -42,13 +42,13 @@ def thin_out(points: Points, count: int = 2000) -> Float32[np.ndarray, "2 M"]:
     return np.ascontiguousarray(points[:, :: -(-points.shape[1] // count)])
 
 
-def search_affine(pair: ImagePair, box: Box, mask: Region) -> Affine | None:
+def search_affine(grays: Sequence[Gray], box: Box, mask: Region) -> Affine | None:
     """Find the shift and scale at which a masked box correlates best with image 2, or return None."""
     rows, columns = box
     scale = min(1.0, _PATCH_PX / mask.size**0.5)
     reach = int(min(SEARCH_SIZES * mask.sum() ** 0.5, MAX_SEARCH_PX))
     left, top = max(0, columns.start - reach), max(0, rows.start - reach // 4)
-    area = pair.grays[1][top : rows.stop + reach // 4, left : columns.stop + reach]
+    area = grays[1][top : rows.stop + reach // 4, left : columns.stop + reach]
     area = cv2.resize(area.astype(np.float32), _scaled_size(area, scale), interpolation=cv2.INTER_AREA)
     best = MIN_CORRELATION
     motion = None
@@ -56,7 +56,7 @@ def search_affine(pair: ImagePair, box: Box, mask: Region) -> Affine | None:
         width, height = size = _scaled_size(mask, scale * zoom)
         patch, coverage = (
             cv2.resize(array.astype(np.float32), size, interpolation=cv2.INTER_AREA)
-            for array in (pair.grays[0][box], mask)
+            for array in (grays[0][box], mask)
         )
         covered = coverage > 0.9
         # Up to half of the object may have left the image.

@@ -146,7 +146,7 @@ def _fit_motion(
     targets = matches.targets[:, *box]
     parts = (part for part in (matches.trusted[box] & mask, mask) if part.sum() >= _MIN_MATCHES)
     methods = [partial(fit_affine, pixels[:, part], targets[:, part], _FIT_PX) for part in parts]
-    for find_start in (*methods, partial(search_affine, pair, *_to_full_grid(box, mask))):
+    for find_start in (*methods, partial(search_affine, pair.grays, *_to_full_grid(box, mask))):
         if (start := find_start()) is not None:
             motion = align(to_motion(start, some), some, scales)
             rated.append((mean_cost(pair, some, motion), motion))

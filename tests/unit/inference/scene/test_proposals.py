@@ -71,7 +71,7 @@ def test_a_small_object_does_not_jump_to_a_distant_copy_of_itself():
     image1, image2 = street().image1, np.full_like(street().image1, 128)
     box = np.s_[60:76, 60:76]
     image2[60:76, 200:216] = image1[box]
-    assert search_affine(prepare_pair(image1, image2), box, np.ones((16, 16), bool)) is None
+    assert search_affine(prepare_pair(image1, image2).grays, box, np.ones((16, 16), bool)) is None
 
 
 @pytest.mark.parametrize("motion", ["forward", "standing"])

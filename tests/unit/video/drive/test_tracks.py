@@ -263,3 +263,8 @@ def test_a_near_car_that_shows_its_side_collides_only_within_the_corridor(gap_m,
     body = Body(LENS, np.eye(3), np.zeros(3), depth_m, length_m, inner)
     reading = read_track(track, KINDS["car"], np.array([left, 50, right, HEIGHT]), body, facts_of(8), [])
     assert reading.is_on_collision_course is collides
+
+
+def test_a_fast_crossing_car_is_matched_in_its_first_pair():
+    (reading,), _ = follow([frame(10, right_m=-2.0), frame(9.8, right_m=-0.5)], 2)
+    assert reading.matched.shift[0] == pytest.approx(1.5 / 10, rel=0.05)

@@ -4,6 +4,7 @@ A label's outline jitters, and dense flow is smoothed toward the background, so 
 change of scale. Corners on the object do, once the expected motion is compensated.
 """
 
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 import cv2
@@ -13,6 +14,7 @@ from semraft.geometry.body import Body, Vector
 from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.sizes import Matrix
 from semraft.inference.scene.corners import Points
+from semraft.inference.scene.object_motion import search_affine
 from semraft.inference.scene.patch_tracking import NOTHING, sample_patch, track_corners
 from semraft.inference.scene.robust import RobustLoss, fit_robustly, geman_mcclure_weight
 from semraft.sample import Flow, Mask
@@ -42,7 +44,7 @@ class Shift(NamedTuple):
 
 
 def measure_shift(
-    pyramids: list[list[np.ndarray]], box: np.ndarray, mask: Mask, body: Body, guesses: list[Vector]
+    pyramids: list[list[np.ndarray]], box: np.ndarray, mask: Mask, body: Body, guesses: Iterable[Vector]
 ) -> Shift | None:
     """Match an object's corners near each guess, and return the shift that most of them agree with.
 
@@ -92,6 +94,13 @@ def shift_of_flow(flow: Flow, box: np.ndarray, mask: np.ndarray, body: Body) -> 
     places = np.flatnonzero(mask)
     pixels = np.transpose(np.divmod(places[:: 1 + len(places) // MAX_POINTS], mask.shape[1])[::-1]) + box[:2]
     return _fit_shift(body, pixels.astype(float), pixels + flow[pixels[:, 1], pixels[:, 0]], 1.0).mean
+
+
+def search_shift(grays: list[np.ndarray], box: np.ndarray, mask: Mask, body: Body) -> Iterator[Vector]:
+    """Yield the shift at which an object correlates best, if there is one. It finds crossing traffic."""
+    if (motion := search_affine(grays, np.s_[box[1] : box[3], box[0] : box[2]], mask)) is not None:
+        corners = box[[[0, 1], [2, 1], [2, 3], [0, 3]]].astype(float)
+        yield _fit_shift(body, corners, to_homogeneous(corners) @ motion.T, 3.0).mean
 
 
 def _fit_shift(body: Body, starts: Points, targets: Points, noise_px: float) -> Shift:

@@ -1,6 +1,7 @@
 """The tracks of all objects in a drive, which are updated, evaluated and predicted for each pair."""
 
 from dataclasses import replace
+from itertools import chain
 
 import cv2
 import numpy as np
@@ -12,7 +13,7 @@ from semraft.sample import Flow, Image, Mask
 from semraft.video.drive.objects.facts import CameraFacts
 from semraft.video.drive.objects.kinds import Kind, kind_of
 from semraft.video.drive.objects.reading import Reading, read_track
-from semraft.video.drive.objects.shift import measure_shift, shift_of_flow
+from semraft.video.drive.objects.shift import measure_shift, search_shift, shift_of_flow
 from semraft.video.drive.objects.track_filter import State, Track, add_outline, add_texture, continue_track
 
 LOST_S = 1.0
@@ -63,7 +64,10 @@ def follow_objects(
         body = _body_of(track, kind, box, facts)
         matched = None
         if not facts.is_repeated and height_px >= MIN_HEIGHT_PX:
-            shift = measure_shift(pyramids, box, mask, body, _guess_shifts(box, mask, body, facts, flow))
+            guesses = iter(_guess_shifts(box, mask, body, facts, flow))
+            if flow is None and is_new_outline and track.moves is None:
+                guesses = chain(guesses, search_shift([levels[0] for levels in pyramids], box, mask, body))
+            shift = measure_shift(pyramids, box, mask, body, guesses)
             if shift is not None:
                 track = add_texture(track, shift, facts)
                 matched = body._replace(shift=shift.mean)
