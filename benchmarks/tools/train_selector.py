@@ -32,10 +32,9 @@ from semraft.inference.scene.evidence import (
     PER_PROPOSAL,
     collect_evidence,
     describe_pair,
-    rate_candidates,
 )
 from semraft.inference.scene.matching import HALF, length
-from semraft.inference.scene.proposals import add_labels, propose
+from semraft.inference.scene.proposals import add_labels, propose, rate_candidates
 from semraft.inference.scene.ratings import to_cells
 from semraft.inference.scene.selector import CONFIDENCE, MOVING, WEIGHTS, Selector
 

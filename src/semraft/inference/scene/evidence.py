@@ -12,8 +12,7 @@ from jaxtyping import Float32
 
 from semraft.inference.scene.matching import Map, length, sample
 from semraft.inference.scene.proposals import Candidates, Proposals
-from semraft.inference.scene.ratings import Rating, compress, find_cells, rate_proposal, to_cells
-from semraft.ops.kernels.side_tasks import map_side_by_side
+from semraft.inference.scene.ratings import Rating, compress, find_cells, to_cells
 
 PER_PROPOSAL = 9
 """The number of channels that describe one proposal."""
@@ -21,16 +20,6 @@ _SHARED = 13
 """The number of channels that describe the pair."""
 COUNT = len(Candidates._fields)
 CHANNELS = COUNT * PER_PROPOSAL + COUNT * (COUNT - 1) // 2 + _SHARED
-
-
-def rate_candidates(proposals: Proposals) -> list[Rating]:
-    """Return the rating of each candidate. Candidates that are the same array share one rating."""
-    cells = find_cells(proposals.pair, proposals.geometry)
-    found = {id(dense): rating for dense, rating in proposals.rated}
-    missing = {id(dense): dense for dense in proposals.candidates if id(dense) not in found}
-    ratings = map_side_by_side(lambda dense: rate_proposal(proposals.pair, cells, dense), missing.values())
-    found.update(zip(missing, ratings, strict=True))
-    return [found[id(dense)] for dense in proposals.candidates]
 
 
 def collect_evidence(ratings: list[Rating], shared: list[Map]) -> Float32[np.ndarray, "C h w"]:

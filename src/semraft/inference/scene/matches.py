@@ -77,9 +77,8 @@ def find_matches(
 
 def separate_objects(matches: Matches, objects: ObjectIds) -> Matches:
     """Return matches that know the outlines of objects."""
-    is_inner = (
-        cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8)) == 0
-    )
+    outlines = cv2.morphologyEx(objects.astype(np.float32), cv2.MORPH_GRADIENT, np.ones((3, 3), np.uint8))
+    is_inner = outlines == 0
     affinities = Affinities(*map(np.copy, matches.affinities))
     cut_outlines(affinities, objects)
     return matches._replace(

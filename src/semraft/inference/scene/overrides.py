@@ -70,9 +70,8 @@ def favor_hood(weights: Weights, proposals: Proposals) -> None:
     is_slow = 3 * np.maximum(length(proposals.candidates.dis[:, *box] - pixels), 1) < length(road - pixels)
     is_slow = local_mean(is_slow.astype(np.float32), 5) > 0.5
     strip = np.logical_and.accumulate(is_slow[::-1])[::-1]
-    rests = (
-        strip & (pair.local_cost(pixels, 5, box) < MATCHED_COST) & can_distinguish(pair, pixels, road, box)
-    )
+    is_matched = pair.local_cost(pixels, 5, box) < MATCHED_COST
+    rests = strip & is_matched & can_distinguish(pair, pixels, road, box)
     if rests.any(axis=0).mean() > MIN_HOOD_WIDTH_FRAC:
         # DIS is also slow on the flat asphalt above the hood's outline.
         outline = dilate(local_mean(rests.astype(np.float32), 3) > 0.5, 1, 9)
@@ -90,9 +89,8 @@ def favor_better_matches(weights: Weights, proposals: Proposals, costs: list[Map
     agree = length((still if given is dis else given) - dis) < AGREE_PX
     is_confirmed = dense < np.where(agree, MAX_COST, MAX_LONE_COST)
     # If the selector prefers the given flow or an object's motion, their outlines are sharper than DIS's.
-    sharper = (
-        weights[..., _GIVEN] + (weights[..., _AFFINE] + weights[..., _NEAR]) * proposals.has_object_motion
-    )
+    of_objects = (weights[..., _AFFINE] + weights[..., _NEAR]) * proposals.has_object_motion
+    sharper = weights[..., _GIVEN] + of_objects
     decides = is_confirmed & (pair.texture > MIN_TEXTURE) & (sharper < 0.5)
     weights[..., _DIS] += np.float32(DIS_WEIGHT) * decides
     for index, (targets, cost) in enumerate(zip(proposals.candidates, costs, strict=True)):

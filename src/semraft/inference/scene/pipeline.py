@@ -62,9 +62,8 @@ def refine_scene(
     if first.shape[:2] != size:
         scene = _with_bars(scene.resized(first.shape[:2]), box, size)
     size = scene.moving.shape if stays_reduced else size
-    return scene.resized(
-        size, None if hints.fixed is None else resize_mask(hints.fixed, size), on_demand=True
-    )
+    fixed = None if hints.fixed is None else resize_mask(hints.fixed, size)
+    return scene.resized(size, fixed, on_demand=True)
 
 
 def precompute(image1: Image, image2: Image, with_rough_flow: bool) -> None:

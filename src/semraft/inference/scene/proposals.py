@@ -23,7 +23,7 @@ from semraft.inference.scene.ratings import Rating, find_cells, rate_proposal
 from semraft.inference.scene.static_scene import refill_static_scene, solve_static_scene
 from semraft.inference.scene.two_view import MIN_POINTS, TwoView, estimate_two_view
 from semraft.inference.scene.unlabeled import Discovery, find_unlabeled_objects
-from semraft.ops.kernels.side_tasks import SideTask
+from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side
 from semraft.sample import Flow, Image
 
 MAX_UNEXPLAINED_FRAC = 0.2
@@ -71,15 +71,11 @@ class Proposals(NamedTuple):
     """The points that are fixed to the camera, or that show mainly reflections."""
     on_object: Region
     """The unlabeled points of a sequence's moving objects. The known road and depth apply only elsewhere."""
-    rated: tuple[tuple[Positions, Rating], ...] = ()
-    """The candidates of the background with their ratings, which are computed beside the objects."""
+    rated: tuple[Rating, ...] = ()
+    """The ratings of the candidates before any object was added."""
     discoveries: tuple[Discovery, ...] = ()
     regions: frozenset[int] = frozenset()
     """The objects that are regions of a class map or a plain mask, or that were split from one."""
-
-    def get_rating(self, candidate: Positions) -> Rating:
-        """Return the rating of a candidate of the background."""
-        return next(rating for dense, rating in self.rated if dense is candidate)
 
 
 def propose(
@@ -131,13 +127,13 @@ def propose(
         fixed=fixed,
         on_object=nowhere,
     )
-    rated = SideTask(_rate_background, found)
+    rated = SideTask(rate_candidates, found)
     if options.object_motion and options.unlabeled_objects and geometry.motion is not None:
         discoveries = find_unlabeled_objects(
             pair, geometry, static, matches.targets, ~fixed, found.is_road_known
         )
         found = add_discoveries(found, discoveries)
-    return found._replace(rated=rated.result()), flow
+    return found._replace(rated=tuple(rated.result())), flow
 
 
 def _fit_camera(
@@ -183,21 +179,25 @@ def add_labels(plain: Proposals, objects: ObjectIds, hints: Hints, options: Scen
     if options.object_motion and ids.any():
         found = _add_labeled_objects(found, matches._replace(objects=ids), prior, hints, options)
     # The discovered motion of a labeled object would spread it to the road around it.
-    others = tuple(one for one in plain.discoveries if not _is_labeled(one, found.has_object_motion))
+    others = tuple(one for one in plain.discoveries if not _is_labeled(one, found.has_object_motion, hints))
     return add_discoveries(found, others)
 
 
-def _is_labeled(one: Discovery, labeled: Region) -> bool:
+def _is_labeled(one: Discovery, labeled: Region, hints: Hints) -> bool:
     """Return whether labels cover a discovery. A confirmed object also supplies what a label misses."""
-    if one.is_confirmed:  # Its outline is coarse, so a rim around the label does not count.
-        return bool(dilate(labeled[one.box], 9)[one.hull].mean() > 0.97)
+    if one.is_confirmed:  # Its outline is coarse, so a rim around exact labels does not count.
+        return bool(dilate(labeled[one.box], 1 if hints.incomplete else 9)[one.hull].mean() > 0.97)
     return bool(labeled[one.box][one.hull].mean() >= 0.5)
 
 
-def _rate_background(found: Proposals) -> tuple[tuple[Positions, Rating], ...]:
-    cells = find_cells(found.pair, found.geometry)
-    distinct = {id(dense): dense for dense in found.candidates}
-    return tuple((dense, rate_proposal(found.pair, cells, dense)) for dense in distinct.values())
+def rate_candidates(proposals: Proposals) -> list[Rating]:
+    """Return the rating of each candidate. Candidates that are the same array share one rating."""
+    cells = find_cells(proposals.pair, proposals.geometry)
+    found = {id(rating.targets): rating for rating in proposals.rated}
+    missing = {id(dense): dense for dense in proposals.candidates if id(dense) not in found}
+    ratings = map_side_by_side(lambda dense: rate_proposal(proposals.pair, cells, dense), missing.values())
+    found.update(zip(missing, ratings, strict=True))
+    return [found[id(dense)] for dense in proposals.candidates]
 
 
 def _propose_background(

@@ -45,6 +45,7 @@ class Match(NamedTuple):
 class Rating(NamedTuple):
     """The evidence for one proposal, per cell."""
 
+    targets: Positions
     channels: list[Map]
     flow: Positions
     match: Match
@@ -93,7 +94,7 @@ def rate_proposal(pair: ImagePair, cells: Cells, dense: Positions) -> Rating:
         compress(length(flow)) / 2 - 1,
         np.copysign(np.log(np.abs(above) + np.sqrt(above * above + 1)), above) / 2,  # A faster arcsinh.
     ]
-    return Rating(channels, flow, match, smooth, at, best_arrivals)
+    return Rating(dense, channels, flow, match, smooth, at, best_arrivals)
 
 
 def compare_images(pair: ImagePair, targets: Positions, box: Box = EVERYWHERE) -> Match:

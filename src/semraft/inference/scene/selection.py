@@ -18,12 +18,12 @@ from jaxtyping import Float32
 
 from semraft.geometry.sizes import scaling
 from semraft.inference.scene.affinities import tie_objects
-from semraft.inference.scene.evidence import COUNT, collect_evidence, describe_pair, rate_candidates
+from semraft.inference.scene.evidence import COUNT, collect_evidence, describe_pair
 from semraft.inference.scene.kernels import scene_numba
 from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.scene.matching import Map, length, local_mean
 from semraft.inference.scene.overrides import Weights, favor_agreement, favor_better_matches, favor_hood
-from semraft.inference.scene.proposals import Candidates, Proposals
+from semraft.inference.scene.proposals import Candidates, Proposals, rate_candidates
 from semraft.inference.scene.ratings import to_cells
 from semraft.inference.scene.selector import CONFIDENCE, MOVING, load_selector
 from semraft.ops.kernels.backends import isolated_inference
@@ -38,7 +38,7 @@ The geometry fails more often on the synthetic scenes than on real streets, so t
 KNOWN_ROAD_PRIOR = 2.5
 """Added to the logit of a road from a sequence, which is more reliable than one pair's matches."""
 OBJECT_PRIOR = 2.0
-"""Subtracted from the logits of the background on a moving object of a sequence."""
+"""Subtracted from the road's logit on a moving object of a sequence."""
 LEAVING_PRIOR = 5.0
 """Added to the logit of that object's motion where it leaves the image, and no match can decide."""
 RAISED_PRIOR = 4.0
@@ -146,10 +146,9 @@ def _add_priors(logits: Float32[np.ndarray, "proposals h w"], proposals: Proposa
     """Add to the selector's logits what synthetic scenes do not show, in place."""
     geometry = proposals.geometry
     on_object = to_cells(proposals.on_object)
+    given, _, _, road, affine, _ = logits
     if on_object.any():
         leaves = to_cells(~proposals.pair.contains(proposals.candidates.affine))
-        _, _, static, road, affine, _ = logits
-        static -= OBJECT_PRIOR * on_object
         road -= OBJECT_PRIOR * on_object
         affine += LEAVING_PRIOR * on_object * leaves
     if geometry.road is None:
@@ -158,11 +157,10 @@ def _add_priors(logits: Float32[np.ndarray, "proposals h w"], proposals: Proposa
     for_road = -RAISED_PRIOR * _rate_raised_ground(proposals, geometry.road)
     if proposals.is_road_known:  # Above the horizon, this proposal is only a guess of infinite depth.
         for_road += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0) * (1 - on_object)
-    logits[Candidates._fields.index("road")] += for_road
-    given = Candidates._fields.index("given")
-    rating = _rate_given_flow(proposals, _softmax(logits)[given])
+    road += for_road
+    rating = _rate_given_flow(proposals, _softmax(logits)[0])
     # A flow that beats the static scene may still miss a labeled object, so it gains nothing there.
-    logits[given] += GIVEN_PRIOR * np.minimum(rating, to_cells(proposals.objects == 0))
+    given += GIVEN_PRIOR * np.minimum(rating, to_cells(proposals.objects == 0))
 
 
 def _rate_raised_ground(proposals: Proposals, road: Map) -> Map:

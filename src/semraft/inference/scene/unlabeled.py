@@ -165,16 +165,9 @@ def _match_patches(images: list[Map], region1: Region, region2: Region, top: int
 
     def match_some(some: slice) -> np.ndarray:
         rivals = np.zeros(second.shape[1], np.float32)
-        matching_numba.best_correlations(
-            patches1[some],
-            patches2,
-            first[:, some].copy(),
-            second,
-            *reach,
-            best[some],
-            best_scores[some],
-            rivals,
-        )
+        outputs = best[some], best_scores[some], rivals
+        starts = first[:, some].copy()
+        matching_numba.best_correlations(patches1[some], patches2, starts, second, *reach, *outputs)
         return rivals
 
     rivals = np.max(map_side_by_side(match_some, split_rows(len(best))), axis=0)

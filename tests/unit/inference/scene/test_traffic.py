@@ -106,3 +106,18 @@ def test_a_flow_lags_between_rest_and_half_of_the_roads_flow():
     flows = np.float32([[[0, 15, 40, -15, 0]], [[0, 0, 0, 0, 15]]])
     road = np.float32([[[40] * 5], [[0] * 5]])
     assert is_lagging(flows, road)[0].tolist() == [True, True, False, False, False]
+
+
+def test_a_fence_that_also_matches_one_slat_further_is_forgotten():
+    scene = street()
+    right, down = (PIXELS - LENS[:2, 2, None, None]) / LENS[0, 0]
+    depth_m = 3 / right.clip(0.01)
+    fence = (depth_m < 10) & (abs(down * depth_m - 0.9) < 0.7)
+    images = []
+    for image, driven_m in zip(scene[:2], (0, 0.8), strict=True):
+        slats = 128 + 60 * np.sin(2 * np.pi * (depth_m + driven_m) / 0.6) + 40 * np.sin(20 * down * depth_m)
+        images.append(np.where(fence[..., None], np.uint8(slats)[..., None], image))
+    aliased = np.float32(LENS[0, 0] * np.dstack([right, down]) * (0.2 / (depth_m - 0.2))[..., None])
+    memory = remember(fence, aliased)
+    refine(images, np.where(fence[..., None], aliased, scene.flow), memory)
+    assert not memory.on_object[fence[::2, ::2]].any()

@@ -10,7 +10,7 @@ import cv2
 import numpy as np
 
 from semraft.inference.scene.affinities import find_affinities, spread
-from semraft.inference.scene.camera import is_across
+from semraft.inference.scene.camera import is_across, to_pixels
 from semraft.inference.scene.consistency import is_lagging, is_not_static
 from semraft.inference.scene.matches import MIN_SINE, smooth_colors
 from semraft.inference.scene.matching import (
@@ -59,6 +59,10 @@ ONCOMING_RATIOS = 1.4, 5.0
 """Oncoming traffic stays on its epipolar lines, but has this multiple of the parallax of its ground."""
 MAX_ONCOMING_HEIGHT = 2.5
 """A higher region that seems to float is the crown of a tree."""
+WALLS = np.geomspace(0.75, 1.3, 28, dtype=np.float32)[:, None]
+"""The parallax of the static walls that are tried, relative to a wall that stands on the lowest witness."""
+FENCE_COST_FRAC = 0.62
+"""On a fence, the best of these walls has less than this fraction of their median cost."""
 
 
 class Background(NamedTuple):
@@ -171,4 +175,17 @@ def _is_traffic(found: Proposals, outline: Outline) -> bool:
     height = 1 - geometry.road[corners][outline.witnesses].min() / ground
     ratio = np.median(geometry.camera.at(*corners).parallax(targets)[0][outline.witnesses]) / ground
     is_oncoming = ONCOMING_RATIOS[0] < ratio < ONCOMING_RATIOS[1] and height < MAX_ONCOMING_HEIGHT
-    return bool(height > MIN_HEIGHT and (moves or is_oncoming))
+    return bool(height > MIN_HEIGHT and (moves or is_oncoming) and not _is_fence(found, outline))
+
+
+def _is_fence(found: Proposals, outline: Outline) -> bool:
+    """Return whether a static wall along the road matches too, so that the motion only skips some slats."""
+    y, x = 2 * (np.argwhere(outline.witnesses) + [part.start for part in outline.box]).T
+    y, x = (axis[None, :: 1 + len(axis) // 100].repeat(len(WALLS), 0) for axis in (y, x))
+    far = found.geometry.camera.at_infinity[:, y, x]
+    epipole = found.geometry.camera.epipole[:, None, None]
+    # The parallax of such a wall grows with the distance from the epipole's column.
+    aside = abs(far[0] * epipole[2] - far[2] * epipole[0]) + 1
+    parallax = WALLS * aside * (required(found.geometry.road)[y, x] / aside).max()
+    costs = found.pair.cost_of_points(found.pair.pixels[:, y, x], to_pixels(far + parallax * epipole)).mean(1)
+    return bool(costs.min() < FENCE_COST_FRAC * np.median(costs))

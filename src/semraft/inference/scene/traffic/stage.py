@@ -33,7 +33,7 @@ _FITTED_POINTS = 600
 def add_traffic(found: Proposals, memory: Memory) -> Proposals:
     """Add the moving objects to the proposals. Only their confirmation waits for the preceding pair."""
     cells = find_cells(found.pair, found.geometry)
-    static, road = map(found.get_rating, (found.candidates.static, found.candidates.road))
+    _, _, static, road, _, _ = found.rated
     is_textured = ((found.pair.texture > MIN_TEXTURE) & ~found.fixed)[cells.corners]
     is_textured &= static.match.inside == 1  # Any false match beats a static scene that leaves the image.
     x, y = compute_gradient(found.pair)
