@@ -127,7 +127,7 @@ def main() -> None:
         [f"{name}, {len(clips)} clips, {mode}", *score_clips(model, clips, mode)]
         for name, clips in groups.items()
         for mode in options.modes
-        if clips and (mode != "detect" or name == "KITTI 2015") and (mode != "forgetful" or name != "KITTI 2012")
+        if clips and (mode != "detect" or name == "KITTI 2015")
     ]
     report_table("history", Table(dict.fromkeys(["Fl, %", *SCORES], ".1f"), rows), options.store)
 

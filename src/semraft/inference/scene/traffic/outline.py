@@ -46,7 +46,7 @@ SEED_GAIN = 0.1
 """The gain of the cells between the witnesses, and of the seed's cells that leave the image."""
 MIN_MEAN_GAIN = 0.01
 """The gain that a cell of an object needs, as a mean over its neighbors of similar color."""
-MIN_SLOPE, LAGGING_SLOPE = 0.4, 1.0
+MIN_SLOPE, LAGGING_SLOPE = 0.4, 1.2
 """The gray levels per pixel that tell a flow from the road's. A flow that lags behind it needs more."""
 MIN_WITNESSES = 10
 WITNESS_FRAC, STILL_WITNESS_FRAC = 0.05, 0.25
