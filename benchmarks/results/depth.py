@@ -6,12 +6,12 @@ FOLDER holds `dashcams`, `jam` and `kitti_raw`. Each part runs `semraft predict`
 drives get their intrinsics and height, and the dashcam clips get no camera. The part `vehicles` runs no
 prediction, and checks the ground truth of the dataset `kitti-raw-moving`.
 
-On three synthetic drives, 87 to 96 % of the points within 50 m get a depth, with a median error of 3.5 to 3.6
+On three synthetic drives, 91 to 96 % of the points within 50 m get a depth, with a median error of 3.5 to 3.7
 %. The difficult cases give these results with `--fast`:
 
-- In drive 0009, 2.4 % of the sky wrongly gets a depth below 50 m.
+- In drive 0009, 2.3 % of the sky wrongly gets a depth below 50 m.
 - In a traffic jam, the depth of the car ahead is NaN, as intended.
-- In the clip `freeway`, a region outside the vehicles is marked as moving in 39 of 119 frames.
+- In the clip `freeway`, no region outside the vehicles is marked as moving.
 - In the clip `reflections`, starting at frame 398, the flow of the near lane has an error of 2.8 %.
 - In the dataset `kitti-raw-moving`, the ground-truth flow of moving vehicles differs from the motion of
   tracked corners by a median of 0.24 px.
