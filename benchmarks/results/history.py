@@ -5,7 +5,7 @@
 A `Stream` gets all frames of a clip, and only its last pair is scored. `semraft.predict` gets only that pair.
 The objects of KITTI 2015 are the people and vehicles of its masks, including parked ones. The objects of a
 synthetic drive are its moving pixels. The drives of the seeds 1 and 2 guided the settings. The mode
-`forgetful` is a control, in which each pair must find its moving objects anew.
+`forgetful` is a control, in which each pair must find its moving objects again.
 """
 
 import argparse

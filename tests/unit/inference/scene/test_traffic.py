@@ -6,10 +6,14 @@ import cv2
 import numpy as np
 import pytest
 
+from semraft.geometry.body import Body
 from semraft.geometry.memory import KnownObject
 from semraft.inference.scene import Hints, SceneOptions
 from semraft.inference.scene.consistency import is_lagging
+from semraft.inference.scene.labels import _find_accepted
+from semraft.inference.scene.overrides import favor_agreement
 from semraft.inference.scene.pipeline import refine_scene
+from semraft.inference.scene.proposals import propose
 from tests.unit.inference.scene.street import CROSSING, LENS, PIXELS, ROAD, street
 
 pytestmark = pytest.mark.extended
@@ -121,3 +125,30 @@ def test_a_fence_that_also_matches_one_slat_further_is_forgotten():
     memory = remember(fence, aliased)
     refine(images, np.where(fence[..., None], aliased, scene.flow), memory)
     assert not memory.on_object[fence[::2, ::2]].any()
+
+
+@pytest.mark.parametrize("is_confirmed", [False, True])
+def test_a_tracked_label_loses_the_part_of_a_confirmed_object_that_it_covers(is_confirmed):
+    scene = street(car_m=CROSSING)
+    found, _ = propose(*scene[:2], scene.flow, None, Hints(road=ROAD), NO_SEARCH)
+    car = scene.objects[::2, ::2] == 1
+    x, y = found.pair.pixels
+    label = np.hypot(x - 95, y - 92) < 35
+    found = found._replace(objects=np.int32(label), on_object=car & ~label & is_confirmed)
+    # Only the car's points match, and they are too few to outvote a track.
+    earlier = np.where(car, scene.targets - found.pair.pixels, np.float32(20))
+    hints = Hints(bodies=(Body(LENS, np.eye(3), np.zeros(3), 10.0, 4.0, 0.0),))
+    accepted = _find_accepted(found, np.full_like(earlier, -20), earlier, hints)
+    assert accepted[car & label].mean() == (0 if is_confirmed else 1)
+
+
+def test_unchanged_points_rest_around_an_outline_and_stay_undecided_inside_it():
+    blank = np.full((128, 128, 3), 90, np.uint8)
+    flow = np.full((128, 128, 2), 5, np.float32)
+    found, _ = propose(blank, blank, flow, None, Hints(is_stationary=True), NO_SEARCH)
+    found = found._replace(on_object=np.pad(np.ones((20, 20), bool), 22))
+    weights = np.full((64, 64, 6), 1 / 6, np.float32)
+    favor_agreement(weights, found, [np.zeros((64, 64), np.float32)] * 6)
+    names = found.candidates._fields
+    assert [names[weights[32, x].argmax()] for x in (5, 18)] == ["dis", "road"]
+    np.testing.assert_allclose(weights[32, 32], 1 / 6, rtol=1e-5)

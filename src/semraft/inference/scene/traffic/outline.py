@@ -51,7 +51,8 @@ MIN_SLOPE, LAGGING_SLOPE = 0.4, 1.2
 MIN_WITNESSES = 10
 WITNESS_FRAC, STILL_WITNESS_FRAC = 0.05, 0.25
 """The further witnesses per cell. Reflections in the windshield have no flow, so such cells need more."""
-MIN_COLUMN_HEIGHT, MIN_HEIGHT = 0.2, 0.4
+MIN_COLUMN_HEIGHT = 0.2
+MIN_HEIGHT = 0.4
 """The heights of each column and of the highest witness, in camera heights. They exclude shadows."""
 MIN_MOVING_FRAC = 0.2
 """The fraction of the witnesses whose flow no static point could have."""
