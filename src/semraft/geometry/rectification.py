@@ -10,7 +10,7 @@ from jaxtyping import Float32
 from semraft.geometry.camera import Camera
 from semraft.geometry.derived import once_per_frame
 from semraft.geometry.sizes import Matrix
-from semraft.geometry.types import CameraMotion, Region, Scene
+from semraft.geometry.types import CameraMotion, Hints, Region, Scene
 
 Field = Float32[np.ndarray, "_ _ 2"]
 """A position or a flow for each pixel."""
@@ -58,6 +58,11 @@ class Rectifier:
         table_size = round(scale * whole[0]), round(scale * whole[1])
         self._table = _project_grid(camera, self._to_table @ self.intrinsics, table_size)
         self._starts = self._project(self._from_pinhole)
+
+    def to_hints(self, fixed: Region | None) -> Hints:
+        """Return the pinhole's matrix K and its pixels that show no scene, given the frame's fixed pixels."""
+        hidden = self.unseen if fixed is None else self.unseen | self.labels_to_pinhole(fixed)
+        return Hints(intrinsics=self.intrinsics, fixed=hidden if hidden.any() else None)
 
     def image_to_pinhole(self, image: np.ndarray) -> np.ndarray:
         """Rectify a frame. The result must not be changed."""

@@ -10,6 +10,7 @@ from jaxtyping import Bool, Float, Float32
 from semraft.geometry.body import Body
 from semraft.geometry.deferred import Deferring
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG
+from semraft.geometry.levels import Levels
 from semraft.geometry.memory import Memory
 from semraft.geometry.sizes import Matrix, interpolate, resize_flow, resize_mask, scaling
 from semraft.storage.pickles import accepts_old_pickles
@@ -146,6 +147,8 @@ class Hints:
     """The labeled objects that a duplicate detection or an earlier frame has called a car."""
     is_trial: bool = False
     """Whether a better flow is computed if the pair is rejected. An uncertain stop is then rejected."""
+    levels: Levels | None = None
+    """The contrast, noise and compression of the images. By default they are measured."""
 
     def cropped(self, rows: slice, columns: slice) -> "Hints":
         """Return the hints for a part of the images."""
@@ -163,6 +166,7 @@ class Hints:
             fixed=None if self.fixed is None else warp(self.fixed),
             veiled=None if self.veiled is None else warp(self.veiled),
             dropped=None if self.dropped is None else warp(self.dropped),
+            levels=self.levels and self.levels.scaled(float(pixel_map[0, 0])),
             road=self.road and replace(self.road, camera=self.road.camera.warped(pixel_map)),
             bodies=tuple(one and one._replace(intrinsics=pixel_map @ one.intrinsics) for one in self.bodies),
         )

@@ -6,7 +6,10 @@ from typing import Any, Literal
 
 import numpy as np
 
+from semraft.geometry.camera import ASSUMED_FOCAL_LENGTH, Camera
 from semraft.geometry.derived import to_gray
+from semraft.geometry.lens import centered_intrinsics
+from semraft.geometry.rectification import Rectifier
 from semraft.geometry.sizes import interpolate, reduced_size, resize, resize_flow, resize_mask, shrink
 from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.inference.classical import fuse_with_classical
@@ -19,7 +22,9 @@ from semraft.inference.network import (
     to_estimate,
 )
 from semraft.inference.objects.instances import Instances
-from semraft.inference.scene.bars import find_picture
+from semraft.inference.optics.bending import examine_pair, with_bending
+from semraft.inference.optics.restoring import restore_estimate
+from semraft.inference.scene.bars import find_picture, mark_bars, measure_picture
 from semraft.inference.scene.carried_labels import carry_labels
 from semraft.inference.scene.dense import dense_inverse_search
 from semraft.inference.scene.matches import ObjectIds
@@ -39,7 +44,7 @@ from semraft.inference.settings import (
     working_size,
 )
 from semraft.models.network import FlowNetwork, get_class_list
-from semraft.sample import Estimate, Flow, Image, Labels
+from semraft.sample import Estimate, Flow, Image, Labels, required
 
 Keep = Literal["all", "last"]
 """Whether to return the flows of all iterations or only the last one."""
@@ -72,20 +77,74 @@ def estimate_pair(
     backward: bool = False,
     top_padding: TopPadding = "half",
     labels: tuple[Labels | None, Labels | None] = (None, None),
-    stays_reduced: bool = False,
     outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
-    objects2: Instances | None = None,
 ) -> Estimate:
     """Predict one pair without checking the arguments and without warnings. See `estimate` for both.
 
-    `labels` are the classes of both images, for a network that is conditioned on them. With
-    `stays_reduced`, the result has at most the working size, and the caller passes it to `to_full_size`.
-    The heads whose `outputs` are not needed may be skipped. `objects2` are the objects of image 2, for the
-    backward flow.
+    `labels` are the classes of both images, for a network that is conditioned on them. The heads whose
+    `outputs` are not needed may be skipped. The finish "rigid" corrects a lens that the pair clearly shows.
     """
-    segments_apart = "labels" in outputs and _needs_own_pass(network, image1, image2, settings)
+    rectifier = None
+    if settings.finish == "rigid":
+        hints = replace(hints, levels=measure_picture(image1, image2))
+        rectifier = _find_rectifier(image1, image2, hints)
+    segments_apart = "labels" in outputs and has_decoder(network)
+    segments_apart = segments_apart and (rectifier is not None or _needs_own_pass(network, image1, image2, settings))
     if segments_apart:
         outputs = [name for name in outputs if name != "labels"]
+
+    first, second = image1, image2
+    if rectifier is not None:
+        fixed = mark_bars(image1, image2, hints.fixed)
+        first, second = map(rectifier.image_to_pinhole, (image1, image2))
+        hints = replace(hints, intrinsics=rectifier.intrinsics, fixed=rectifier.to_hints(fixed).fixed)
+        objects = None if objects is None else rectifier.labels_to_pinhole(objects) * ~rectifier.unseen
+        given1, given2 = (None if one is None else rectifier.labels_to_pinhole(one) for one in labels)
+        labels = given1, given2
+        if isinstance(settings.start, np.ndarray):
+            start = resize(np.ascontiguousarray(settings.start, np.float32), image1.shape)
+            settings = replace(settings, start=rectifier.flow_to_pinhole(start))
+    found = estimate_rectified(
+        network, first, second, settings, objects, hints, keep, backward, top_padding, labels, outputs
+    )
+    found = to_full_size(found, first.shape, hints)
+    if rectifier is not None:
+        found = restore_estimate(rectifier, found, image1, image2, fixed)
+    if segments_apart:
+        labels1, labels2 = (segment_frame(network, image, settings) for image in (image1, image2))
+        found = replace(found, labels1=labels1, labels2=labels2, classes=get_class_list(network))
+    return found
+
+
+def _find_rectifier(image1: Image, image2: Image, hints: Hints) -> Rectifier | None:
+    """Return the rectifier of the lens that a pair shows, or None for a straight or a stated lens."""
+    if hints.intrinsics is not None:
+        return None
+    size = image1.shape[:2]
+    camera = Camera(size=size, intrinsics=centered_intrinsics(size), focal_certainty=ASSUMED_FOCAL_LENGTH)
+    candidate = examine_pair(camera, image1, image2, required(hints.levels), hints.fixed).choose()
+    return Rectifier(with_bending(camera, candidate)) if candidate else None
+
+
+def estimate_rectified(
+    network: FlowNetwork,
+    image1: Image,
+    image2: Image,
+    settings: Settings,
+    objects: ObjectIds | None = None,
+    hints: Hints = Hints(),
+    keep: Keep = "last",
+    backward: bool = False,
+    top_padding: TopPadding = "half",
+    labels: tuple[Labels | None, Labels | None] = (None, None),
+    outputs: Collection[HeadOutput] = HEAD_OUTPUTS,
+    objects2: Instances | None = None,
+) -> Estimate:
+    """Predict a pair of a pinhole camera, with the arguments of `estimate_pair`.
+
+    The result has at most the working size, and the caller passes it to `to_full_size`. `objects2` are the
+    objects of image 2, for the backward flow.
+    """
     size, working = image1.shape[:2], working_size(image1.shape, settings)
     first, second = shrink(image1, working), shrink(image2, working)
     if isinstance(settings.start, np.ndarray) and working != size:
@@ -124,16 +183,11 @@ def estimate_pair(
             network, first, second, settings, "last", False, top_padding, small_labels, outputs
         )
         found = replace(found, occluded1=of_network.occluded1)
-    if segments_apart:
-        labels1, labels2 = (segment_frame(network, image, settings) for image in (image1, image2))
-        found = replace(found, labels1=labels1, labels2=labels2, classes=get_class_list(network))
-    return found if stays_reduced else to_full_size(found, size, hints)
+    return found
 
 
 def _needs_own_pass(network: FlowNetwork, image1: Image, image2: Image, settings: Settings) -> bool:
-    """Return whether the network has a decoder that needs other images than the flow is predicted from."""
-    if not has_decoder(network):
-        return False
+    """Return whether the network's decoder needs other images than the flow is predicted from."""
     if settings.fast or settings.network_pixels is not None:
         return True
     return not all(is_segmented_unchanged(network, image, settings) for image in (image1, image2))

@@ -4,12 +4,15 @@ from functools import reduce
 
 import numpy as np
 
-from semraft.geometry.derived import once_per_frame, once_per_pair
+from semraft.geometry.derived import once_per_frame, once_per_pair, to_gray
+from semraft.geometry.levels import Levels, measure_levels
 from semraft.inference.scene.matching import Box
-from semraft.sample import Image
+from semraft.sample import Image, Mask
 
 BLACK_LEVEL = 24
 """The brightest value of a bar. Video black is 16, and compression adds some noise."""
+MAX_BAR_STD = 1.5
+"""The largest standard deviation of the levels along a bar, without its noise."""
 MIN_BAR_PX = 4
 MIN_PICTURE_PX = 64
 
@@ -23,6 +26,24 @@ def find_picture(image1: Image, image2: Image) -> Box:
     rows = _between_bars(_brightest(image1[:, ::16], image2[:, ::16]))
     columns = _between_bars(_brightest(image1[rows][::16], image2[rows][::16]).T)
     return rows, columns
+
+
+def mark_bars(image1: Image, image2: Image, fixed: Mask | None = None) -> Mask | None:
+    """Add the black bars of two images to a mask of fixed pixels, in which None stands for no pixel."""
+    picture = find_picture(image1, image2)
+    if image1[picture].shape == image1.shape:
+        return fixed
+    marked = np.ones(image1.shape[:2], bool)
+    marked[picture] = False if fixed is None else fixed[picture]
+    return marked
+
+
+@once_per_pair
+def measure_picture(image1: Image, image2: Image) -> Levels:
+    """Measure the levels of two images between their black bars."""
+    picture = find_picture(image1, image2)
+    first, second = (measure_levels(to_gray(image)[picture]) for image in (image1, image2))
+    return first.moved_toward(second, 0.5).covering(first).covering(second)
 
 
 @once_per_frame
@@ -45,6 +66,11 @@ def _between_bars(lines: np.ndarray) -> slice:
         return slice(0, len(lines))
     # A bar ends at an edge along much of its length, which a night sky does not.
     first, last = (np.mean(lines[line] > BLACK_LEVEL) > 0.3 for line in (lit[0] + 3, lit[-1] - 3))
-    start = int(lit[0]) if first and lit[0] >= MIN_BAR_PX else 0
-    stop = int(lit[-1]) + 1 if last and len(lines) - lit[-1] > MIN_BAR_PX else len(lines)
+    start = int(lit[0]) if first and _is_bar(lines[: lit[0]]) else 0
+    stop = int(lit[-1]) + 1 if last and _is_bar(lines[lit[-1] + 1 :]) else len(lines)
     return slice(start, stop)
+
+
+def _is_bar(lines: np.ndarray) -> bool:
+    """Return whether dark lines are blank, unlike the shade in an underexposed frame."""
+    return len(lines) >= MIN_BAR_PX and bool(np.median(lines, axis=0).std() < MAX_BAR_STD)

@@ -1,4 +1,4 @@
-"""The flow of a static scene under a camera motion, and the estimation of that motion from matches."""
+"""The flow of a static scene under a camera motion, and the fundamental matrix of that motion."""
 
 from typing import NamedTuple
 
@@ -8,16 +8,10 @@ from numpy.typing import ArrayLike
 
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion
+from semraft.inference.scene.epipolar import Rays
 from semraft.inference.scene.kernels import scene_numba
 from semraft.inference.scene.matching import Map, Positions, transform
-from semraft.inference.scene.robust import geman_mcclure_weight
 
-Rays = Float[np.ndarray, "3 N"]
-
-LINE_PX = 0.5
-"""Maximum Sampson distance of an inlier of the fundamental matrix."""
-HYPOTHESES = 200
-"""RANSAC has a fixed budget, because OpenCV's MAGSAC can take almost a minute for a stationary camera."""
 _MIN_DEPTH_RATIO = np.float32(0.3)
 """Minimum ratio of a point's depth in image 2 to its depth in image 1. It keeps all targets finite."""
 
@@ -81,23 +75,22 @@ def nearest_rotation(matrix: Matrix) -> Matrix:
     return np.asarray(left @ right * np.sign(np.linalg.det(left @ right)))
 
 
-def fit_motion(
-    first: Rays, second: Rays, intrinsics: Matrix, start: CameraMotion | None
-) -> tuple[Matrix, Float[np.ndarray, " 3"], float]:
-    """Fit the motion of a translating camera to matched rays.
+def to_fundamental(motion: CameraMotion, intrinsics: Matrix) -> Matrix:
+    """Return the fundamental matrix of a motion, for the rays of these intrinsics."""
+    change = np.linalg.solve(motion.intrinsics, intrinsics)
+    return np.asarray(change.T @ np.cross(motion.translation, motion.rotation.T).T @ change)
 
-    All seven parameters of the fundamental matrix are fitted, so wrong intrinsics do not change the epipolar
+
+def decompose(fundamental: Matrix, first: Rays, second: Rays) -> tuple[Matrix, Float[np.ndarray, " 3"]]:
+    """Convert the fundamental matrix of matched rays to the motion of a translating camera.
+
+    All seven parameters of the fundamental matrix are kept, so wrong intrinsics do not change the epipolar
     lines. The intrinsics only select, among the homographies that fit those lines, one that is near a
     rotation, so that parallax is near 0 at the horizon.
 
     Returns:
-        That homography of the rays, the unit translation, and the fraction of the matches that fit them.
+        That homography of the rays, and the unit translation.
     """
-    guesses = np.zeros((0, 3, 3))
-    if start is not None:
-        change = np.linalg.solve(start.intrinsics, intrinsics)
-        guesses = (change.T @ np.cross(start.translation, start.rotation.T).T @ change)[None]
-    fundamental, inlier_frac = _fit_fundamental(first, second, LINE_PX / intrinsics[0, 0], guesses)
     heading = np.linalg.svd(fundamental)[0][:, 2]
     # For F = [t]x R this is (I - t t') R up to a factor. The nearest rotation supplies the part along t.
     across = np.cross(heading, fundamental.T).T
@@ -106,45 +99,4 @@ def fit_motion(
     homography = across + np.outer(heading, along * np.sign(along @ heading))
     turned = homography @ first
     parallax = (np.cross(second.T, heading) * np.cross(turned.T, second.T)).sum(axis=1)
-    return homography, heading if np.median(parallax) > 0 else -heading, inlier_frac
-
-
-def _fit_fundamental(
-    first: Rays, second: Rays, tolerance: float, guesses: Float[np.ndarray, "_ 3 3"]
-) -> tuple[Matrix, float]:
-    """Return the fundamental matrix (RANSAC, then reweighted least squares) and its inlier fraction."""
-    equations = (second[:, None] * first[None]).reshape(9, -1).T
-    step = max(1, len(equations) // 300)
-    matrices = guesses
-    some = first[:, ::step], second[:, ::step]
-    # A good initial guess needs no other hypotheses, and fewer iterations.
-    if not len(guesses) or np.median(_sampson_distances(guesses, *some)[0]) > 2 * tolerance:
-        samples = equations[np.random.default_rng(0).integers(len(equations), size=(HYPOTHESES, 8))]
-        matrices = _with_rank_two(np.linalg.qr(samples.transpose(0, 2, 1), "complete")[0][..., -1])
-        distances, _ = _sampson_distances(matrices, *some)
-        # Several are refined, because the best fit to eight noisy points may lead to a local minimum.
-        best = np.argsort(np.minimum(distances, 2 * tolerance).sum(axis=1), kind="stable")[: 4 - len(guesses)]
-        matrices = np.concatenate([guesses, matrices[best]])
-    for _ in range(10 if len(matrices) > 1 else 5):
-        distances, norms = _sampson_distances(matrices, first, second)
-        weights = geman_mcclure_weight((distances / tolerance) ** 2) / norms**2
-        matrices = _with_rank_two(np.linalg.eigh((equations.T * weights[:, None]) @ equations)[1][..., 0])
-    distances, _ = _sampson_distances(matrices, first, second)
-    winner = np.minimum(distances, 2 * tolerance).sum(axis=1).argmin()
-    return matrices[winner], float((distances[winner] < tolerance).mean())
-
-
-def _with_rank_two(entries: Float[np.ndarray, "M 9"]) -> Float[np.ndarray, "M 3 3"]:
-    left, values, right = np.linalg.svd(entries.reshape(-1, 3, 3))
-    values[:, 2] = 0
-    return np.asarray((left * values[:, None]) @ right)
-
-
-def _sampson_distances(
-    matrices: Float[np.ndarray, "M 3 3"], first: Rays, second: Rays
-) -> tuple[Float[np.ndarray, "M N"], Float[np.ndarray, "M N"]]:
-    """Compute the Sampson distance of each match for each fundamental matrix, and its normalizing factor."""
-    lines2 = (matrices.reshape(-1, 3) @ first).reshape(len(matrices), 3, -1)
-    lines1 = (matrices[..., :2].transpose(0, 2, 1).reshape(-1, 3) @ second).reshape(len(matrices), 2, -1)
-    norms = np.sqrt(lines2[:, 0] ** 2 + lines2[:, 1] ** 2 + lines1[:, 0] ** 2 + lines1[:, 1] ** 2 + 1e-30)
-    return np.abs(np.einsum("mkn,kn->mn", lines2, second)) / norms, norms
+    return homography, heading if np.median(parallax) > 0 else -heading

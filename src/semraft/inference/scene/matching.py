@@ -7,6 +7,7 @@ import numpy as np
 from jaxtyping import Float, Float32, UInt8
 
 from semraft.geometry.derived import once_per_frame, to_gray
+from semraft.geometry.levels import Levels
 from semraft.geometry.sizes import scaling
 from semraft.geometry.types import Region as Region
 from semraft.inference.scene.kernels import matching_numba
@@ -58,6 +59,8 @@ class ImagePair(NamedTuple):
     """The standard deviation of the gray levels around each point of the half grid."""
     is_open: UInt8[np.ndarray, "_ _"] | None = None
     """0 on the pixels that are fixed to the camera. They hide a match just as the image's border does."""
+    levels: Levels = Levels()
+    """The levels that the images had before they were standardized."""
 
     @property
     def size(self) -> tuple[int, int]:
@@ -109,7 +112,7 @@ class ImagePair(NamedTuple):
         return np.ascontiguousarray(self.pixels + flow[HALF].transpose(2, 0, 1))
 
 
-def prepare_pair(image1: Image, image2: Image, fixed: Region | None = None) -> ImagePair:
+def prepare_pair(image1: Image, image2: Image, fixed: Region | None = None, levels: Levels = Levels()) -> ImagePair:
     """Compute the features of two RGB images, of which `fixed` marks the opaque parts of the vehicle."""
     grays = to_gray(image1), to_gray(image2)
     features = sharp_features(grays[0]), sharp_features(grays[1])
@@ -118,7 +121,7 @@ def prepare_pair(image1: Image, image2: Image, fixed: Region | None = None) -> I
     texture = np.sqrt(np.abs(local_mean(gray * gray, 5) - local_mean(gray, 5) ** 2))
     pixels = 2 * np.indices(gray.shape, np.float32)[::-1]
     is_open = None if fixed is None else np.ascontiguousarray(~fixed).view(np.uint8)
-    return ImagePair(image1, grays, features, sources, np.ascontiguousarray(pixels), texture, is_open)
+    return ImagePair(image1, grays, features, sources, np.ascontiguousarray(pixels), texture, is_open, levels)
 
 
 def to_half_grid(image: np.ndarray) -> np.ndarray:

@@ -6,9 +6,10 @@ import cv2
 import numpy as np
 
 from semraft.geometry.derived import to_gray
+from semraft.geometry.levels import Levels, standardize
 from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask, scaling
 from semraft.geometry.types import Hints, Scene, SceneOptions
-from semraft.inference.scene.bars import crop, find_picture
+from semraft.inference.scene.bars import crop, find_picture, measure_picture
 from semraft.inference.scene.cars.stage import shape_cars, shapes_cars
 from semraft.inference.scene.consistency import is_lagging, is_not_static
 from semraft.inference.scene.dense import refine_variationally, search_roughly
@@ -56,6 +57,7 @@ def refine_scene(
     raise_trim_threshold()
     size = image1.shape[:2]
     box, first, second = _without_bars(image1, image2)
+    hints = replace(hints, levels=hints.levels or measure_picture(image1, image2))
     flow, objects = (None if array is None else np.ascontiguousarray(array[box]) for array in (flow, objects))
     with joining_side_tasks() if size[0] * size[1] >= MIN_THREADED_PIXELS else without_spare_threads():
         scene = _refine(first, second, flow, objects, options, hints.cropped(*box))
@@ -66,12 +68,14 @@ def refine_scene(
     return scene.resized(size, fixed, on_demand=True)
 
 
-def precompute(image1: Image, image2: Image, with_rough_flow: bool) -> None:
-    """Cache what `refine_scene` derives from two shared frames regardless of the hints."""
+def precompute(image1: Image, image2: Image, levels: Levels, with_rough_flow: bool) -> None:
+    """Cache what `refine_scene` derives from two shared frames and their levels."""
     _, first, second = _without_bars(image1, image2)
     small = reduced_size(first.shape, SceneOptions().max_pixels)
-    gray1, gray2 = (to_gray(resize(image, small)) for image in (first, second))
-    smooth_colors(resize(first, small))
+    levels = levels.scaled(small[1] / first.shape[1])
+    first, second = (standardize(resize(image, small), levels) for image in (first, second))
+    gray1, gray2 = to_gray(first), to_gray(second)
+    smooth_colors(first)
     halve_brightness(sharp_features(gray2))
     if with_rough_flow:
         search_roughly(gray1, gray2)
@@ -96,9 +100,10 @@ def _refine(
     if flow is not None:  # No match lies farther away than this, and the limit keeps all products finite.
         flow = np.ascontiguousarray(flow.clip(-4 * max(size), 4 * max(size)), np.float32)
     small_hints = hints.resized(size, small)
+    first, second = (standardize(resize(image, small), required(small_hints.levels)) for image in (image1, image2))
     proposals, start = propose(
-        resize(image1, small),
-        resize(image2, small),
+        first,
+        second,
         None if flow is None else resize_flow(flow, small),
         None if objects is None else resize_mask(objects, small) > 0,
         small_hints,
@@ -119,7 +124,9 @@ def _refine(
             )
         refined = selection.flow
         if options.subpixel:
-            refined = _add_subpixel_detail(image1, image2, selection, proposals, keeps_given=flow is not None)
+            if small != size:
+                first, second = (standardize(image, required(hints.levels)) for image in (image1, image2))
+            refined = _add_subpixel_detail(first, second, selection, proposals, keeps_given=flow is not None)
     if hints.memory:
         hints.memory.on_object = proposals.on_object
     if proposals.is_road_known:

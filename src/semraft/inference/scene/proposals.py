@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from semraft.geometry.levels import Levels
 from semraft.geometry.types import Hints, SceneOptions
 from semraft.inference.scene.affinities import Affinities, add_local_offset, cut_outlines
 from semraft.inference.scene.boxes import find_background, rate_boxes
@@ -90,7 +91,7 @@ def propose(
 
     The pixels `labeled` matter only if they mislead the estimate of the camera's motion.
     """
-    pair = prepare_pair(image1, image2, hints.fixed)
+    pair = prepare_pair(image1, image2, hints.fixed, hints.levels or Levels())
     if flow is None:
         # Where a sequence has given the road, the other proposals correct most of what DIS gets wrong.
         flow = dense_inverse_search(*pair.grays, is_rough=hints.road is not None)

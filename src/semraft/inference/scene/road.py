@@ -14,6 +14,8 @@ LOWER_FRAC = 0.4
 """The lower fraction of the image in which the road plane is estimated."""
 MIN_ROAD_FRAC = 0.3
 """Minimum fraction of the static matches in the search region that must lie on the road."""
+ERASED_ROAD_FRAC = 0.5
+"""Compression lowers that minimum by up to this fraction, because it erases the texture of asphalt first."""
 MAX_BELOW_FRAC = 0.4
 """Maximum fraction of the static matches that lie below the road. More show a slope or a wall."""
 MAX_CLIMB = 0.1
@@ -67,7 +69,7 @@ def find_road(
     if plane is None:
         return None
     plane = _refine_plane(samples, plane)
-    if not _is_acceptable(samples, plane, pair.size[1]):
+    if not _is_acceptable(samples, plane, pair):
         return None
     road: Map = transform(plane[None], pair.pixels)[0]
     points, parallax, px_per_unit = _sample(pair, camera, matches, voters & (road > 0), np.s_[::3, ::3])
@@ -105,13 +107,13 @@ def _refine_plane(samples: _Samples, plane: Plane) -> Plane:
     return fit_robustly(rows, wanted, plane, _SCALES_PX, RobustLoss.GEMAN_MCCLURE, ridge=0.0)[0]
 
 
-def _is_acceptable(samples: _Samples, plane: Plane, width: int) -> bool:
+def _is_acceptable(samples: _Samples, plane: Plane, pair: ImagePair) -> bool:
     """Return whether a plane is level, holds enough of the matches, and moves by more than noise."""
-    if not np.isfinite(plane).all() or not _could_be_road(plane[None], width)[0]:
+    if not np.isfinite(plane).all() or not _could_be_road(plane[None], pair.size[1])[0]:
         return False
     points, parallax, px_per_unit = samples
     on_plane = np.abs(points @ plane - parallax) < 1 / px_per_unit + CAMBER_FRAC * parallax
-    if on_plane.mean() < MIN_ROAD_FRAC:
+    if on_plane.mean() < MIN_ROAD_FRAC * (1 - ERASED_ROAD_FRAC * pair.levels.compression):
         return False
     return bool(np.median((parallax * px_per_unit)[on_plane]) > MIN_ROAD_PX)
 

@@ -24,6 +24,11 @@ def cauchy_weight(squared: Float[np.ndarray, "*shape"]) -> Float[np.ndarray, "*s
     return 1 / (1 + squared)
 
 
+def geman_mcclure_loss(squared: Float[np.ndarray, "*shape"]) -> Float[np.ndarray, "*shape"]:
+    """Return the Geman-McClure loss, which approaches 1 for an outlier."""
+    return np.asarray(squared / (1 + squared))
+
+
 def geman_mcclure_weight(squared: Float[np.ndarray, "*shape"]) -> Float[np.ndarray, "*shape"]:
     """Return the weight of the Geman-McClure loss s / (1 + s), which ignores gross outliers."""
     return 1 / (1 + squared) ** 2

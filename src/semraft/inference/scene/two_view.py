@@ -15,16 +15,18 @@ from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion, Hints, RoadMotion, SceneOptions, Status
 from semraft.inference.scene.camera import (
-    HYPOTHESES,
     ParallaxModel,
-    fit_motion,
+    decompose,
     is_across,
     nearest_rotation,
+    to_fundamental,
     to_parallax_model,
 )
+from semraft.inference.scene.epipolar import HYPOTHESES, LINE_PX, fit_fundamental
 from semraft.inference.scene.matching import ImagePair, Map, Positions, Region, length, transform
 from semraft.inference.scene.resting import is_background_at_rest
 from semraft.inference.scene.road import find_road, static_matches
+from semraft.inference.scene.shutter import fit_row_shift, row_terms
 from semraft.ops.kernels.side_tasks import SideTask
 from semraft.sample import required
 
@@ -167,11 +169,19 @@ def _fit_drive(matched: _Matched, use: Region, start: CameraMotion | None = None
     if len(points[0]) < MIN_POINTS:
         return None
     first, second = (np.linalg.solve(intrinsics, to_homogeneous(xy).T) for xy in points)
-    homography, translation, fit_frac = fit_motion(first, second, intrinsics, start)
-    camera = to_parallax_model(intrinsics, homography, translation, pair.pixels)
+    focal_px = float(intrinsics[0, 0])
+    guess = None if start is None else to_fundamental(start, intrinsics)
+    fit = fit_fundamental(first, second, LINE_PX / focal_px, guess)
+    height = pair.size[0]
+    fit, shift = fit_row_shift(first, second, row_terms(points[0][:, 1], height), focal_px, fit)
+    pixels = pair.pixels
+    if shift is not None:
+        pixels = pixels + (shift @ row_terms(pixels[1, :, 0], height)).astype(np.float32)[..., None]
+    homography, translation = decompose(fit.matrix, first, second)
+    camera = to_parallax_model(intrinsics, homography, translation, pixels)
     motion = CameraMotion(intrinsics, nearest_rotation(homography), translation)
-    reason = f"{fit_frac:.0%} of the matches fit the camera's motion"
-    return TwoView("driving", reason, camera, motion, fit_frac=fit_frac)
+    reason = f"{fit.inlier_frac:.0%} of the matches fit the camera's motion"
+    return TwoView("driving", reason, camera, motion, fit_frac=fit.inlier_frac)
 
 
 def _from_known_road(pair: ImagePair, known: RoadMotion) -> TwoView:

@@ -1,26 +1,19 @@
 """A pair as a pinhole would have seen it, which all geometry assumes, and the way back to the frames."""
 
 from dataclasses import replace
-from typing import Any
 
-import cv2
 import numpy as np
 
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.geometry.derived import share
 from semraft.geometry.rectification import Field, Rectifier
-from semraft.geometry.sizes import reduced_size, resize_flow, resize_mask, shrink
+from semraft.geometry.sizes import resize_flow
 from semraft.geometry.types import CameraMotion, Hints
 from semraft.inference.objects import Instances
-from semraft.inference.scene.dense import opencv_flow
-from semraft.sample import Estimate, Image, Mask
+from semraft.inference.optics.restoring import restore_estimate
+from semraft.sample import Estimate, Mask
 from semraft.video.drive.camera.state import Step
-
-BORDER_PIXELS = 60_000
-"""The frame's border beyond the pinhole gets the flow of DIS at this size."""
-MIN_BORDER_FRAC = 0.002
-"""A smaller border gets the flow of its nearest pixels."""
 
 
 class Pinhole:
@@ -38,11 +31,8 @@ class Pinhole:
         self._fixed = fixed
         self._rectifier = None if camera.is_pinhole else Rectifier(camera)
         self.hints = Hints(intrinsics=camera.intrinsics, fixed=fixed)
-        if (rectifier := self._rectifier) is not None:
-            hidden = (
-                rectifier.unseen if fixed is None else rectifier.unseen | rectifier.labels_to_pinhole(fixed)
-            )
-            self.hints = Hints(intrinsics=rectifier.intrinsics, fixed=hidden if hidden.any() else None)
+        if self._rectifier is not None:
+            self.hints = self._rectifier.to_hints(fixed)
 
     def rectify_pair(self, pair: FramePair) -> FramePair:
         """Return the pair with the pinhole's images."""
@@ -94,31 +84,6 @@ class Pinhole:
 
     def restore_estimate(self, found: Estimate, pair: FramePair) -> Estimate:
         """Convert the estimate of the pinhole's images to the frames of a pair."""
-        if (rectifier := self._rectifier) is None:
+        if self._rectifier is None:
             return found
-        flows = [rectifier.flow_to_frame(flow) for flow in found.flows]
-        self._fill_border(flows[-1], pair.image1, pair.image2)
-        others: dict[str, Any] = {
-            name: rectifier.labels_to_frame(values)
-            for name in ("occluded1", "labels1", "labels2", "uncertainty")
-            if (values := getattr(found, name)) is not None
-        }
-        if found.backward_flow is not None:
-            others["backward_flow"] = rectifier.flow_to_frame(found.backward_flow)
-            self._fill_border(others["backward_flow"], pair.image2, pair.image1)
-        if found.scene is not None:
-            others["scene"] = rectifier.scene_to_frame(found.scene, flows[-1])
-            others["moving1"] = None if found.moving1 is None else others["scene"].moving
-        return replace(found, flows=flows, **others)
-
-    def _fill_border(self, flow: Field, image1: Image, image2: Image) -> None:
-        """Write the flow of the pixels beyond the pinhole, with DIS started from their neighbors' flow."""
-        assert self._rectifier is not None
-        beyond = self._rectifier.beyond
-        size = reduced_size(flow.shape, BORDER_PIXELS)
-        if resize_mask(beyond, size).mean() > MIN_BORDER_FRAC and np.isfinite(flow).all():
-            first, second = (shrink(image, size) for image in (image1, image2))
-            border = opencv_flow(first, second, start=resize_flow(flow, size))
-            cv2.copyTo(resize_flow(border, flow.shape), beyond.view(np.uint8), flow)
-        if self._fixed is not None:
-            flow[self._fixed] = 0
+        return restore_estimate(self._rectifier, found, pair.image1, pair.image2, self._fixed)

@@ -17,7 +17,7 @@ from semraft.geometry.camera import Camera
 from semraft.geometry.sizes import resize_mask, shrink
 from semraft.geometry.types import Region, Scene
 from semraft.inference.decoder_objects import DecoderSource
-from semraft.inference.finishing import Keep, estimate_pair, split_objects, to_full_size, with_scene
+from semraft.inference.finishing import Keep, estimate_rectified, split_objects, to_full_size, with_scene
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
 from semraft.inference.objects import Instances, ObjectSource, Tracker, moving_regions
 from semraft.inference.objects.readers.file_source import FileSource
@@ -283,7 +283,7 @@ class Steps:
         ids = useful_labels(objects, task.readings)
         hints = replace(step.hints, dropped=None if objects is None or ids is None else objects.ids != ids)
         keep: Keep = "all" if keeps_all else "last"
-        found = estimate_pair(
+        found = estimate_rectified(
             self.network,
             *images,
             task.settings,
@@ -291,7 +291,6 @@ class Steps:
             hints,
             keep,
             backward,
-            stays_reduced=True,
             outputs=self._pair_outputs,
             objects2=self._read_second_objects(task) if backward else None,
         )

@@ -1,0 +1,145 @@
+"""The contrast, the noise and the compression of a frame, and its conversion to standard gray levels.
+
+All thresholds of the matching are in standard levels, which are those of a well-lit street.
+"""
+
+from dataclasses import astuple, dataclass, replace
+
+import cv2
+import numpy as np
+
+from semraft.geometry.derived import once_per_frame
+
+BLACK, WHITE = 8.0, 248.0
+"""The standard levels of a frame's black and white."""
+MIN_GAIN, MAX_GAIN = 1.25, 8.0
+"""A frame that needs less gain stays as it is."""
+SKY_GAIN = 0.4
+"""The levels above a dark ground keep at least this fraction of their contrast."""
+BLUR_PER_NOISE = 0.16
+"""The blur in pixels for each standard level of noise. It leaves about the noise of a well-lit frame."""
+MIN_BLUR_PX, MAX_BLUR_PX = 0.55, 2.0
+ERASED_GRAIN = 0.22
+"""Rounding alone gives a grain of 0.29 levels, so a block with less has been smoothed by an encoder."""
+MIN_BLOCK_STD = 0.6
+"""A flatter block has no grain from rounding either."""
+ERASED_FRACS = 0.025, 0.08
+"""The fractions of such blocks at which the compression is rated 0 and 1."""
+FOLLOWING_RATE = 0.1
+"""The weight of each new frame in the mean levels of a sequence."""
+_BLOCK_PX = 8
+_MAX_STRIPS = 20
+_MIN_BLOCKS = 20
+
+
+@dataclass(frozen=True, slots=True)
+class Levels:
+    """What a frame's gray levels look like. The default describes a standard frame."""
+
+    black: float = BLACK
+    white: float = WHITE
+    ground_white: float = WHITE
+    """The white of the frame's lower half."""
+    noise: float = 0.0
+    """The standard deviation of the noise."""
+    compression: float = 0.0
+    """The degree, from 0 to 1, to which an encoder has replaced the faint texture."""
+
+    @property
+    def gain(self) -> float:
+        """The factor on the contrast of the ground."""
+        room = WHITE - BLACK - SKY_GAIN * (self.white - self.ground_white)
+        gain = min(room / max(self.ground_white - self.black, 1), MAX_GAIN)
+        return gain if gain > MIN_GAIN else 1.0
+
+    @property
+    def blur_px(self) -> float:
+        """The standard deviation of the blur that the noise needs."""
+        blur_px = min(BLUR_PER_NOISE * self.gain * self.noise, MAX_BLUR_PX)
+        return blur_px if blur_px > MIN_BLUR_PX else 0.0
+
+    def scaled(self, factor: float) -> "Levels":
+        """Return the levels of a frame whose sides are reduced by a factor, which averages its noise."""
+        return replace(self, noise=self.noise * factor)
+
+    def covering(self, other: "Levels") -> "Levels":
+        """Widen the range, so that no gain clips the other frame."""
+        return replace(
+            self,
+            black=min(self.black, other.black),
+            white=max(self.white, other.white),
+            ground_white=max(self.ground_white, other.ground_white),
+        )
+
+    def moved_toward(self, other: "Levels", rate: float) -> "Levels":
+        """Interpolate all values, from these at a rate of 0 to the others at 1."""
+        both = zip(astuple(self), astuple(other), strict=True)
+        return Levels(*(old + rate * (new - old) for old, new in both))
+
+    def followed_by(self, other: "Levels") -> "Levels":
+        """Add a pair to the running mean of a sequence. Only a wider range is followed at once."""
+        return self.moved_toward(other, FOLLOWING_RATE).covering(other)
+
+    def without_amplified_artifacts(self) -> "Levels":
+        """Give up the gain to the degree of the compression, for tests that rely on the faintest texture."""
+        return self.moved_toward(Levels(), self.compression)
+
+
+def measure_levels(gray: np.ndarray) -> Levels:
+    """Measure a uint8 gray image that has no black bars, and that has not been resampled."""
+    step = max(round((gray.size / 20_000) ** 0.5), 1)
+    some = gray[::step, ::step]
+    black, white = np.percentile(some, [1, 99.9]).tolist()
+    ground_white = float(np.clip(np.percentile(some[len(some) // 2 :], 99), black, white))
+    if min(gray.shape) < 2 * _BLOCK_PX or white == black:
+        return Levels()
+    mean, std, grain = _describe_blocks(gray[len(gray) // 2 :])
+    grain = grain[(std > MIN_BLOCK_STD) & (mean < ground_white - 2)]  # Clipping removes the grain too.
+    if len(grain) < _MIN_BLOCKS:
+        return Levels(black, white, ground_white)
+    compression = np.interp(np.mean(grain < ERASED_GRAIN), ERASED_FRACS, (0, 1))
+    # Texture adds to the grain, so the quietest blocks show the noise. They lie 14 % below its mean.
+    noise = np.percentile(grain, 10) / 0.86
+    return Levels(black, white, ground_white, float(noise), float(compression))
+
+
+def _describe_blocks(gray: np.ndarray) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
+    """Return the mean, the standard deviation and the grain (Immerkaer, 1996) of some strips of blocks."""
+    rows, columns = (side // _BLOCK_PX for side in gray.shape)
+    tops = _BLOCK_PX * np.arange(0, rows, -(-rows // _MAX_STRIPS))
+    with_margins = (tops[:, None] + np.arange(-1, _BLOCK_PX + 1)).clip(0, len(gray) - 1)
+    values = gray[with_margins.ravel(), : columns * _BLOCK_PX].astype(np.float32)
+    curvature = np.array([1, -2, 1], np.float32)
+    detail = cv2.sepFilter2D(values, -1, curvature / 6, curvature)
+
+    def average(strips: np.ndarray) -> np.ndarray:
+        lines = strips.reshape(*with_margins.shape, -1)[:, 1:-1].mean(axis=1)
+        return np.asarray(lines.reshape(-1, _BLOCK_PX).mean(axis=1))
+
+    mean = average(values)
+    return mean, np.sqrt(np.abs(average(values * values) - mean * mean)), np.sqrt(average(detail * detail))
+
+
+def standardize(image: np.ndarray, levels: Levels) -> np.ndarray:
+    """Convert a uint8 image to standard levels. A well-lit image is returned as it is."""
+    # The values are rounded, so that the two pairs of a frame can mostly share its conversion.
+    if levels.gain > 1:
+        black, ground_white = (4 * round(level / 4) for level in (levels.black - 1, levels.ground_white))
+        gain = 1.05 ** int(np.log(levels.gain) / np.log(1.05))
+        image = _stretch(image, black, ground_white, 8 * round(levels.white / 8 + 0.5), gain)
+    return _blur(image, round(levels.blur_px, 1)) if levels.blur_px else image
+
+
+@once_per_frame
+def _stretch(image: np.ndarray, black: int, ground_white: int, white: int, gain: float) -> np.ndarray:
+    """Apply the gain to the ground's levels, and fit the brighter ones into the remaining range."""
+    knee = min(BLACK + gain * (ground_white - black), WHITE)
+    sky_gain = min((255 - knee) / max(white - ground_white, 1), gain)
+    given = np.arange(256)
+    curve = np.minimum(BLACK + gain * (given - black), knee + sky_gain * (given - ground_white))
+    return cv2.LUT(image, curve.round().clip(0, 255).astype(np.uint8))
+
+
+@once_per_frame
+def _blur(image: np.ndarray, blur_px: float) -> np.ndarray:
+    return cv2.GaussianBlur(image, (0, 0), blur_px)
