@@ -19,6 +19,7 @@ WRITERS = {
     "edits": "write_edits.py",
     "scales": "write_scales.py",
     "references": "write_references.py",
+    "streams": "write_streams.py",
 }
 """The script that writes each kind of files."""
 

@@ -29,8 +29,9 @@ RELEASES = (
     "15d8aa31",
     "f8811813",
     "68f83cd0",
+    "8d1aeec1",
 )
-"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.14.0."""
+"""The published commits. The first two call themselves 0.1.0, and the others 0.2.0 to 0.15.0."""
 SOURCES = ROOT / "build" / "releases"
 """Where their source code is unpacked. The path is fixed so that Numba finds its compiled kernels again."""
 

@@ -25,6 +25,7 @@ OPENED_IN_CI = {
     "15d8aa31": "edits",
     "f8811813": "scales",
     "68f83cd0": "references",
+    "8d1aeec1": "streams",
 }
 """The kind of files that CI opens from each release. `make test-all` opens all kinds from all releases.
 

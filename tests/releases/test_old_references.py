@@ -13,7 +13,7 @@ from semraft.compat.stored_runs import with_begun_variants
 from semraft.studies.experiments.catalog import STUDIES
 from tests.releases.history import RELEASES
 from tests.releases.stored import assert_same_losses, files_of, last_checkpoint, read_json
-from tests.releases.test_old_files import assert_pickled_fields_are_restored, assert_same_protocols
+from tests.releases.test_old_files import assert_pickled_fields_are_restored
 from tests.releases.write_files import run
 from tests.releases.write_references import DIAGNOSE, SUBMIT, UNSCALED
 from tests.releases.write_scales import JOB
@@ -70,6 +70,5 @@ def test_the_references_of_a_pickled_study_stay_optional():
 
 
 @pytest.mark.filterwarnings("ignore:.*holds an earlier version of the study")
-def test_the_built_in_studies_have_the_same_protocols_and_references(monkeypatch):
+def test_the_built_in_studies_have_the_same_references():
     assert with_begun_variants(STUDIES["viper-next"], Path("built-in/viper-next"), "").against == REFERENCES
-    assert_same_protocols(monkeypatch)

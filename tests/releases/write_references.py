@@ -41,10 +41,14 @@ def write_runs() -> None:
     run("convert finished unscaled.safetensors")
 
 
-def write_example_weights() -> None:
-    """Train one step with the release's examples/train_v1.py, and diagnose its weights."""
+def write_datasets() -> None:
+    """Write one pair each into `viper/` and `kitti/`."""
     for layout in ("viper", "kitti"):
         run(f"data synthesize {layout} --layout {layout} --train 1 --val 0 --size 64 72")
+
+
+def write_example_weights() -> None:
+    """Train one step with the release's examples/train_v1.py, and diagnose its weights."""
     script = str(Path(semraft.__file__).parents[2] / "examples/train_v1.py")
     with patch("sys.argv", [script, *EXAMPLE.split(), "--device", "cpu"]):
         runpy.run_path(script, run_name="__main__")
@@ -78,6 +82,7 @@ def write_references() -> None:
     """Write all files for `test_old_references.py`."""
     write_files.write_frames()
     write_runs()
+    write_datasets()
     write_example_weights()
     write_predictions()
     write_pickles()
