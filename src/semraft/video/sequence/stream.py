@@ -20,7 +20,7 @@ from semraft.inference.objects import AnyObjects, Instances, KnownTable, ObjectO
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
 from semraft.notices import warn
-from semraft.sample import Image
+from semraft.sample import Estimate, Image
 from semraft.storage.paths import PathName
 from semraft.storage.pickles import accepts_old_pickles
 from semraft.video.drive.camera.travel import metric_depth
@@ -218,6 +218,7 @@ class Stream:
         """Add a frame, and return the result for the preceding frame and this one.
 
         A pair that shows no rigid scene issues a `SemraftWarning`, unless the pair before it did.
+        After an exception, the stream continues with the next frame. Its objects may then get new ids.
 
         Args:
             frame: An RGB image as for `predict`, or a gray or RGBA array. The stream keeps a copy.
@@ -243,8 +244,8 @@ class Stream:
             raise ValueError(f"objects requires finish 'rigid', but got {self._steps.settings.finish!r}")
         instances = None if objects is None else deepcopy(to_instances(objects, image.shape, self._table))
         if self._latest is not None and self._latest.image.shape != image.shape:
-            warn(f"frame {self._frames} has another size than the frame before it: the stream starts again")
             self._forget_frames()
+            warn(f"frame {self._frames} has another size than the frame before it: the stream starts again")
         self._steps.pinhole_for(image)
         before = self._latest
         self._latest = _Frame(image, instances, time_s)
@@ -252,24 +253,29 @@ class Stream:
         self._frames = self._frames + 1
         if before is None:
             return None
-        return self._predict(self._prepare(number, before, self._latest), number)
+        return self._predict(number, before, self._latest)
 
-    def _prepare(self, number: int, first: _Frame, second: _Frame) -> Task:
+    def _predict(self, number: int, first: _Frame, second: _Frame) -> StreamResult:
         duration_s, is_stamped = self._clock.measure(first.time_s, second.time_s)
         name, name2 = str(number), str(number + 1)
         pair = FramePair(name, first.image, second.image, name2, number, first.time_s, duration_s)
-        with self._steps.precomputing(pair, expects_road=self._had_road):
-            task = self._steps.prepare(pair, first.objects, is_stamped=is_stamped)
+        try:
+            with self._steps.precomputing(pair, expects_road=self._had_road):
+                task = self._steps.prepare(pair, first.objects, is_stamped=is_stamped)
+            found = self._steps.solve(task)
+            motions = self._steps.conclude(task, found, discover(task, found))
+        except BaseException:
+            self._steps.abandon_pair()
+            raise
         self._had_road = task.step.hints.road is not None
+        # The warnings come last, because a caller may have turned them into errors.
         if not (is_stamped or task.step.is_repeated) and self._steps.settings.finish == "rigid":
             self._clock.explain(first.time_s, second.time_s, duration_s)
-        return task
+        return self._report(number, task, found, motions)
 
-    def _predict(self, task: Task, number: int) -> StreamResult:
-        found = self._steps.solve(task)
+    def _report(self, number: int, task: Task, found: Estimate, motions: list[ObjectMotion]) -> StreamResult:
         step = task.step
         travel = measured_travel(task.step)
-        motions = self._steps.conclude(task, found, discover(task, found))
         scene = found.scene
         was_rejected = self._was_rejected
         self._was_rejected = scene is not None and scene.is_rejected

@@ -2,12 +2,15 @@
 
 import gc
 import weakref
+from concurrent.futures import Future
+from unittest.mock import patch
 
 import numpy as np
 import pytest
 
 import semraft
 from semraft.notices import SemraftWarning
+from semraft.video.sequence.pairs.steps import Steps
 from tests.unit.data.frames.clips import frame
 from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs
 
@@ -96,3 +99,36 @@ def test_the_flow_of_a_cut_is_not_the_start_of_the_next_pair():
     _, cut, after = map(stream.push, frames)
     assert cut.is_cut
     np.testing.assert_allclose(after.flow, semraft.predict(model, *frames[1:], num_updates=1), atol=1e-4)
+
+
+@pytest.fixture
+def impatient_stream(monkeypatch):
+    """A stream after its first pair, which raises a TimeoutError where it would wait for an earlier pair."""
+    result = Future.result
+    monkeypatch.setattr("semraft.ops.kernels.side_tasks.count_spare_threads", lambda: 0)
+    monkeypatch.setattr(Future, "result", lambda self: result(self, timeout=0))
+    stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0)
+    for number in range(2):
+        stream.push(drive_frames()[number], time_s=number / 10)
+    return stream
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("step", ["_label", "solve", "conclude"])
+def test_a_stream_continues_after_an_interrupted_step(impatient_stream, step):
+    with patch.object(Steps, step, side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):
+        impatient_stream.push(drive_frames()[2])
+    result = impatient_stream.push(drive_frames()[3])
+    assert (result.frame, result.scene.status) == (2, "driving")
+
+
+@pytest.mark.extended
+@pytest.mark.filterwarnings("error::semraft.SemraftWarning")
+def test_a_stream_continues_after_warnings_that_are_errors(impatient_stream):
+    frames = drive_frames()
+    with pytest.raises(SemraftWarning, match="time_s"):
+        impatient_stream.push(frames[2], time_s=0.1)
+    assert impatient_stream.push(frames[3], time_s=0.2).frame == 2
+    with pytest.raises(SemraftWarning, match="another size"):
+        impatient_stream.push(frames[4][:80])
+    assert impatient_stream.push(frames[5][:80]) is None

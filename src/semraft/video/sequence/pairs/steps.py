@@ -134,6 +134,10 @@ class Steps:
         """Forget what the pairs so far have shown about the camera."""
         self._follower.state = None
 
+    def abandon_pair(self) -> None:
+        """Treat a failed pair as a gap, so that the next pair neither waits for it nor builds on it."""
+        self._next_name = None
+
     @contextmanager
     def precomputing(self, pair: FramePair, expects_road: bool) -> Iterator[None]:
         """Let a spare core begin the work of `solve` that does not depend on `prepare`."""
