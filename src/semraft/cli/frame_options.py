@@ -18,7 +18,7 @@ MAX_LINES = 10
 
 FrameRange = Annotated[
     tuple[int, int] | None,
-    arg(help="For a video: the numbers of the first and last frame, counted from 0.", metavar="FIRST LAST"),
+    arg(help="For a video or a folder: the first and last frame, counted from 0.", metavar="FIRST LAST"),
 ]
 Every = Annotated[int, arg(help="For a video or a folder: use only every Nth frame.", metavar="N")]
 Objects = Annotated[

@@ -10,12 +10,14 @@ from pathlib import Path
 import numpy as np
 
 from semraft.config.formats import IMAGES
+from semraft.data.file_names import in_order
 from semraft.data.files.orientation import UPRIGHT
 from semraft.data.files.pictures import narrow_range, read_upright, to_8_bits, used_bits
 from semraft.data.frames.folders import find_frames
 from semraft.data.frames.sequences import MIN_TIME_STAMP, NumberedFrame, find_reversed_pair, numbered_pairs
 from semraft.data.frames.times import time_files
 from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames, describe_sizes, start_and_duration
+from semraft.data.frames.video import WHOLE, Cut
 from semraft.notices import option
 from semraft.sample import DamagedFile, Image
 
@@ -50,8 +52,8 @@ def name_frames(folder: Path, notices: list[str]) -> dict[Path, str]:
     return {path: stem if counts[stem] == 1 else f"{stem}_{path.suffix[1:]}" for path, stem in stems.items()}
 
 
-def folder_pairs(folder: Path, frames_per_s: float | None, every: int = 1) -> FramePairs:
-    """Pair every `every`-th frame of each sequence in a folder, and report gaps and unpaired frames."""
+def folder_pairs(folder: Path, frames_per_s: float | None, cut: Cut = WHOLE) -> FramePairs:
+    """Pair the selected frames of each sequence in a folder, and report gaps and unpaired frames."""
     found = FramePairs(frames=0, count=0)
     names = name_frames(folder, found.notices)
     images = list(names)
@@ -69,11 +71,17 @@ def folder_pairs(folder: Path, frames_per_s: float | None, every: int = 1) -> Fr
         )
     found.times_s, found.origins_s, found.timing = time_files(numbered, frames_per_s)
     paired = {path for sequence in sequences for pair in sequence for path in pair}
-    selected = list(filter(None, (_select_pairs(sequence, every) for sequence in sequences)))
-    if sequences and not selected:
-        raise ValueError(f"{folder} has too few consecutive frames for {option('cut')} to select two")
+    found.frame_numbers = _number_files(images, sequences)
+    in_range = files_in_range(found.frame_numbers, cut)
+    sequences = [list(filter(in_range.issuperset, sequence)) for sequence in sequences]
+    selected = list(filter(None, (_select_pairs(sequence, cut.every) for sequence in sequences)))
+    if paired and not selected:
+        raise ValueError(
+            f"{folder} has too few consecutive frames for {option('cut')} to select two: its files count "
+            f"from 0 to {len(images) - 1}"
+        )
     pairs = [pair for sequence in selected for pair in sequence]
-    found.frames = len(images) - len(paired.difference(*pairs))
+    found.frames = len(in_range - paired.difference(*pairs))
     found.count = len(pairs)
     found.sequences = len(selected)
     found.names = names
@@ -83,7 +91,7 @@ def folder_pairs(folder: Path, frames_per_s: float | None, every: int = 1) -> Fr
     found.left_out += [
         f"{path.relative_to(folder)}: not in any pair, because {reasons[path in unnumbered]}"
         for path in images
-        if path not in paired
+        if path in in_range and path not in paired
     ]
     gaps = [(one, other) for some in sequences for (_, one), (other, _) in pairwise(some) if one != other]
     if gaps:
@@ -93,6 +101,25 @@ def folder_pairs(folder: Path, frames_per_s: float | None, every: int = 1) -> Fr
     found.notices += _describe_reversed_pair(numbered, folder) or _describe_uneven_numbers(numbered, folder)
     found.pairs = read_pairs([(names[one], one, names[other], other) for one, other in pairs], found)
     return found
+
+
+def _number_files(
+    images: Sequence[Path], sequences: Sequence[Sequence[tuple[Path, Path]]]
+) -> dict[Path, int]:
+    """Count the sorted files of a folder from 0, so that the numbers rise along each sequence."""
+    if any(other < one for pairs in sequences for one, other in pairs):  # The alphabet puts 10 before 9.
+        images = sorted(images, key=in_order)
+    numbers = {path: number for number, path in enumerate(images)}
+    for pairs in sequences:  # Neither order suits names such as 9.75, 9.8 and 10.0.
+        frames = list(dict.fromkeys(path for pair in pairs for path in pair))
+        numbers.update(zip(frames, sorted(numbers[path] for path in frames), strict=True))
+    return numbers
+
+
+def files_in_range(numbers: dict[Path, int], cut: Cut) -> set[Path]:
+    """Return the numbered files from the first frame of a cut to its last."""
+    last = len(numbers) if cut.last is None else cut.last
+    return {path for path, number in numbers.items() if cut.first <= number <= last}
 
 
 def _select_pairs(pairs: Sequence[tuple[Path, Path]], every: int) -> list[tuple[Path, Path]]:

@@ -11,7 +11,14 @@ import numpy as np
 
 from semraft.config.formats import IMAGES
 from semraft.data.frames.decoding import read_frames
-from semraft.data.frames.image_files import ImageReader, folder_pairs, name_files, name_frames, read_pairs
+from semraft.data.frames.image_files import (
+    ImageReader,
+    files_in_range,
+    folder_pairs,
+    name_files,
+    name_frames,
+    read_pairs,
+)
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.times import MAX_PAIR_S, Timing
 from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames, describe_sizes, start_and_duration
@@ -26,8 +33,8 @@ def frame_pairs(inputs: Sequence[PathName], cut: Cut = WHOLE) -> FramePairs:
     """Return the frame pairs of two images, a folder, or a video.
 
     In a folder, the numbers in the file names define the sequences and the order of their frames. Each
-    subfolder holds one or more sequences. In a video, the pairs are the consecutive frames in `cut`. A folder
-    takes only its `every`.
+    subfolder holds one or more sequences. The pairs are the consecutive frames in `cut`, which counts the
+    frames of a video or the files of a folder.
 
     Raises:
         ValueError: If the inputs are of another kind or hold no frames, or if `cut` does not suit them.
@@ -65,13 +72,14 @@ def open_pairs(
         files = list(dict.fromkeys(inputs))  # The same file may be given twice.
         found = FramePairs(frames=2, count=1, files=[(inputs[0], inputs[1])])
         found.names = dict(zip(files, name_files(files), strict=True))
+        found.frame_numbers = {file: number for number, file in enumerate(files)}
         if frames_per_s:
             found.times_s = {file: number / frames_per_s for number, file in enumerate(files)}
             found.timing = Timing(frames_per_s, option("frames_per_s"))
         found.pairs = read_pairs([_with_names(found, *inputs)], found)
         return found
     if len(inputs) == 1 and inputs[0].is_dir():
-        return folder_pairs(inputs[0], frames_per_s, cut.every)
+        return folder_pairs(inputs[0], frames_per_s, cut)
     raise _unknown_inputs("two images", inputs)
 
 
@@ -102,8 +110,8 @@ def _open_frames(inputs: Sequence[Path], cut: Cut) -> Frames:
         return found
     if len(inputs) == 1 and inputs[0].is_dir():
         named = list(name_frames(inputs[0], found.notices).items())
-        if cut.every > 1:
-            selected = set[Path]().union(*folder_pairs(inputs[0], None, cut.every).files)
+        if cut != WHOLE:
+            selected = _select_files(inputs[0], cut)
             named = [(path, name) for path, name in named if path in selected]
     elif inputs and all(path.is_file() and not is_video(path) for path in inputs):
         named = list(zip(inputs, name_files(inputs), strict=True))
@@ -114,6 +122,18 @@ def _open_frames(inputs: Sequence[Path], cut: Cut) -> Frames:
     reader = ImageReader(found)
     found.frames = (Frame(name, image) for path, name in named for image in reader.read(path) or ())
     return found
+
+
+def _select_files(folder: Path, cut: Cut) -> set[Path]:
+    """Return the frames of a folder in `cut`. Every Nth frame is counted as it is for the pairs."""
+    if cut.every > 1:
+        return set[Path]().union(*folder_pairs(folder, None, cut).files)
+    numbers = folder_pairs(folder, None).frame_numbers
+    if not (selected := files_in_range(numbers, cut)):
+        raise ValueError(
+            f"{folder} has {len(numbers)} frames, counted from 0: {option('cut')} would select none"
+        )
+    return selected
 
 
 def spread_pairs(path: Path, cut: Cut, most: int) -> Iterator[FramePair]:
@@ -158,11 +178,8 @@ def _is_video(inputs: Sequence[Path], cut: Cut, chapters: bool = False) -> bool:
     is_folder = len(inputs) == 1 and inputs[0].is_dir()
     if chapters and not is_one_video:
         raise ValueError(f"{option('chapters')} can be used only with a video")
-    if not is_one_video and cut != (Cut(every=cut.every) if is_folder else WHOLE):
-        raise ValueError(
-            f"{option('cut')}: a range of frames can be used only with a video, and every Nth frame only "
-            "with a video or a folder"
-        )
+    if not (is_one_video or is_folder) and cut != WHOLE:
+        raise ValueError(f"{option('cut')} can be used only with a video or a folder")
     if cut.first < 0:
         raise ValueError(f"{option('cut')}: the first frame is {cut.first}, but frames are counted from 0")
     return is_one_video

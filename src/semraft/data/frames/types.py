@@ -92,6 +92,8 @@ class FramePairs:
     timing: Timing = field(default_factory=Timing)
     origins_s: dict[Path, float] = field(default_factory=dict)
     """For each file in `times_s`, the time on the input's own clock from which that counts."""
+    frame_numbers: dict[Path, int] = field(default_factory=dict)
+    """The number of every image file, by which a `Cut` selects it."""
 
 
 def start_and_duration(time1_s: float | None, time2_s: float | None) -> tuple[float | None, float | None]:

@@ -40,7 +40,7 @@ MAX_HEADER_BYTES = 64
 
 
 class Cut(NamedTuple):
-    """The frames of a video to use: every `every`-th frame from `first` to `last`, inclusive, from 0."""
+    """The frames to use: every `every`-th frame from `first` to `last`, inclusive, from 0."""
 
     first: int = 0
     last: int | None = None

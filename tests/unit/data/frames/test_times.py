@@ -212,6 +212,6 @@ def test_every_third_frame_of_a_folder_is_counted_from_each_gap(tmp_path):
     assert (clip.found.count, clip.found.frames, clip.found.left_out, clip.frames_per_s) == (3, 5, [], 10)
     names = [name for name, _ in single_frames([folder], Cut(every=3)).frames]
     assert names == ["f00", "f03", "f06", "f20", "f23"]
-    for cut, reason in ((Cut(every=8), "too few"), (Cut(0, 5), "only with a video")):
+    for cut, reason in ((Cut(every=8), "too few"), (Cut(20, 23), "0 to 11")):
         with pytest.raises(ValueError, match=reason):
             frame_pairs([folder], cut)

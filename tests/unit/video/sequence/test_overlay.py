@@ -4,18 +4,23 @@ import base64
 import shutil
 from pathlib import Path
 
+import av
 import cv2
 import numpy as np
 import pytest
 import torch
 
+import semraft
 from semraft.cli.main import run
 from semraft.config import ModelConfig
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_mask
 from semraft.data.frames import Cut, frame_pairs, spread_pairs
 from semraft.models.weights import build_model
-from semraft.video.sequence.writers.overlay import Overlay
+from semraft.video.sequence.writers.overlay import Overlay, stamp_frames
+from tests.releases.write_files import stopped_after
+from tests.unit.data.frames import clips
+from tests.unit.video.sequence.test_job import Shift
 
 FRAMES, RATE = 9, 12.0
 
@@ -172,3 +177,36 @@ def test_the_overlay_plays_in_chromium(tmp_path: Path) -> None:
             width, height, duration_s, color = page.evaluate(PLAY_TO_THE_END)
             assert (width, height, duration_s) == (*size, pytest.approx(6 / RATE, abs=0.01))
             assert color[:3] == pytest.approx(overlay.picture(frame, flow)[30, 40].tolist(), abs=8)
+
+
+@pytest.mark.filterwarnings("ignore:.*frames are missing")
+@pytest.mark.parametrize(("kind", "tolerance_s"), [("mp4", 0.001), ("webm", 0.001), ("avi", 0.05)])
+def test_a_resumed_overlay_keeps_the_times_of_its_frames(tmp_path, monkeypatch, kind, tolerance_s):
+    monkeypatch.setattr("semraft.video.sequence.writers.overlay.PART_FRAMES", 3)
+    times_ms = [0, 100, 200, 400, 500, 700, 800, 935, 1200, 1300]
+    video = clips.write_clip(tmp_path / "in.mp4", list(map(clips.frame, range(10))), times_ms=times_ms)
+    options = {"overlay": tmp_path / f"out.{kind}", "overlay_scale": 3, "cut": Cut(1)}
+    network = Shift()
+    with stopped_after(5), pytest.raises(KeyboardInterrupt):
+        semraft.predict_files(network, video, **options)
+    network.calls.clear()
+    semraft.predict_files(network, video, **options)
+    assert len(network.calls) == 3
+    with av.open(str(options["overlay"])) as overlay:
+        shown_s = [frame.time for frame in overlay.decode()]
+    assert shown_s == pytest.approx(np.array(times_ms[1:-1]) / 1000 - 0.1, abs=tolerance_s)
+
+
+def test_other_sequences_and_frames_without_times_follow_at_the_usual_rate():
+    stamps, tick_s = stamp_frames(Overlay(Path("a.mp4"), 10, 1), [5.0, 5.3, 0.0, 0.05, None, None])
+    assert [1000 * tick_s * stamp for stamp in stamps] == [0, 300, 400, 450, 550, 650, 750]
+
+
+@pytest.mark.parametrize(
+    ("times_s", "drift"),
+    [([0.0, 0.1, 900.1, 900.2], "900 s shorter"), ([0.0, 0.03, 0.06, 0.1], "0.20 s late")],
+)
+def test_an_overlay_reports_the_times_that_it_cannot_keep(times_s, drift):
+    with pytest.warns(semraft.SemraftWarning, match=drift):
+        stamps, _ = stamp_frames(Overlay(Path("a.avi"), 10, 1), times_s)
+    assert stamps == [0, 1, 2, 3, 4]

@@ -38,7 +38,8 @@ class ObjectMotion:
     is_moving: bool | None
     """Whether the object is known to move in the scene. It is None if that is unknown in a rejected pair."""
     time_to_collision_frames: float | None
-    """The time until the object reaches the camera's plane at the present speed, if it approaches."""
+    """The time until the object reaches the camera's plane at the present speed, if it approaches. Its unit
+    is the duration of this pair, so frames that were skipped do not count."""
     time_to_collision_s: float | None
     """The same time in seconds, if the frame rate is known."""
     distance_m: float | None = None

@@ -63,7 +63,6 @@ class Clip:
         rate = found.timing.frames_per_s
         self.frames_per_s = rate / self.cut.every if rate else None
         """The usual rate of the selected frames, if it is known."""
-        self._numbers = {file: number for number, file in enumerate(self.files)}
         self._pairs = {file: at for at, (file, _) in enumerate(found.files)}
         self._names = {found.names[file] for file in self._pairs}
         ends = pairwise(accumulate(found.lengths or [found.count], initial=0))
@@ -121,7 +120,7 @@ class Clip:
 
     def position(self, pair: FramePair) -> tuple[int, float | None]:
         """Return the number of a pair's first frame in the input, and its time in seconds if it is known."""
-        number = self._numbers[pair.source] if isinstance(pair.source, Path) else pair.source
+        number = self.found.frame_numbers[pair.source] if isinstance(pair.source, Path) else pair.source
         return number, pair.time_s
 
     def has_pair(self, name: str) -> bool:

@@ -136,7 +136,7 @@ class Publisher:
             if task.step.is_repeated and self.parts.state.latest is not None:
                 # A repeated frame has neither flow nor speed, so its own image would flicker.
                 picture, captions = self.parts.state.latest
-            self.parts.append(picture, captions)
+            self.parts.append(picture, captions, task.pair.time_s)
         counts = dict(progress.counts)
         examples = dict(progress.examples)
         for outcome in dict.fromkeys(outcomes):
@@ -171,6 +171,7 @@ class Publisher:
             source.finish()
         sizes = dict(progress.table_bytes)
         if self._page is not None and self._folder is not None and progress.logbook is not None:
+            self._keep_other_ranges(self._folder)  # Another job may have written a page in the meantime.
             page = self._folder.claim_for(self._page, 0, is_table=True)
             objects = source.description if source else ""
             write_page(page, self.clip.name, self.workspace.path / LOG, progress.logbook, found, objects)
@@ -218,6 +219,7 @@ class Publisher:
         done = self.progress.done
         sizes = dict(self.progress.table_bytes)
         if not done:  # Earlier results stay in place until one pair has succeeded.
+            self._keep_other_ranges(folder)
             folder.set_aside(self.clip.is_result)
         for file, name in self._tables.items():
             header = TABLES[name].header() if name in TABLES and not done else b""
@@ -228,6 +230,11 @@ class Publisher:
         if not done and self.clip.found.count > 1:
             write_description(folder.claim_for(f"{self.clip.name}_settings.json", None), self._description)
         return sizes
+
+    def _keep_other_ranges(self, folder: JobFolder) -> None:
+        tables = {f"{self.clip.name}{kind.ending}": name for name, kind in FORMATS.items() if kind.is_table}
+        replaced = [file for file, name in tables.items() if name in self.options.formats]
+        folder.keep_other_ranges(tables, replaced, self.options.cut)
 
     def _format_rows(self, facts: PairFacts) -> tuple[Waypoint, dict[str, bytes], list[str]]:
         """Return the end of the path, a pair's lines for each format, and what the path had to guess."""

@@ -4,7 +4,7 @@ import json
 import os
 import shutil
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -13,8 +13,9 @@ from typing import Any, BinaryIO
 import msgspec
 import numpy as np
 
+from semraft.data.frames import Cut
 from semraft.inference.identity.digests import from_array
-from semraft.notices import inform, option
+from semraft.notices import inform, option, warn
 from semraft.results.report.drive_log import ROW
 from semraft.storage.atomic import append_to, open_shared, write_bytes, write_text
 from semraft.storage.hashes import digest_files
@@ -27,7 +28,7 @@ from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.pairs.tasks import StepsState
 from semraft.video.sequence.writers.class_comparison import ClassCounts
 from semraft.video.sequence.writers.logbook import LOG, Logbook
-from semraft.video.sequence.writers.overlay import OverlayState, part_path
+from semraft.video.sequence.writers.overlay import OverlayState, part_path, times_path
 from semraft.video.sequence.writers.trajectory import Waypoint
 
 JOBS = ".semraft-jobs"
@@ -231,6 +232,50 @@ class JobFolder(OutputFolder):
                     f"input: choose another {option('out')}"
                 )
 
+    def keep_other_ranges(self, tables: Iterable[str], replaced: Collection[str], cut: Cut) -> None:
+        """Move the tables that have frames outside `cut` to a new folder in `EARLIER`, where they stay.
+
+        Their rows cannot be merged with this job's, because each job starts its own track ids and path.
+
+        Args:
+            tables: The names of the input's tables in all formats.
+            replaced: The tables that this job writes. The others stay in place if they have its settings.
+        """
+        if not (present := [file for file in tables if (self.path / file).is_file()]):
+            return
+        by_range: dict[str, list[str]] = {}
+        notices = []
+        with open_shared(self.path / RECORD) as record:
+            self._catch_up(record)
+            for file in present:
+                job = self._jobs.get(file)
+                if job is None or (file not in replaced and self._has_same_settings(job)):
+                    continue
+                if name := self._name_other_range(job, cut):
+                    self._require_ended(job, file)
+                    by_range.setdefault(name, []).append(file)
+            for name, files in by_range.items():
+                folder = _move_to_free_folder(self.path, files, self.path / EARLIER / name)
+                notices.append(
+                    f"a table holds only the latest range of frames: moved the earlier {', '.join(files)} "
+                    f"to {folder}"
+                )
+        for notice in notices:
+            warn(notice)
+
+    def _name_other_range(self, job: str, cut: Cut) -> str:
+        """Return a name for the frames of a job, or "" if `cut` is known to cover them."""
+        if job.endswith(self.key.outputs) or (cut.first == 0 and cut.last is None):
+            return ""
+        try:
+            first, last = json.loads((self.path / JOBS / job / SETTINGS).read_bytes())["outputs"]["frames"]
+        except (OSError, ValueError, KeyError):  # The job of a single pair keeps no settings.
+            return "frames"
+        covers_end = cut.last is None or (last is not None and last <= cut.last)
+        if cut.first <= first and covers_end:
+            return ""
+        return f"frames-{first}-{'end' if last is None else last}"
+
     def set_aside(self, belongs_to_input: Callable[[str], bool]) -> None:
         """Move this input's files to `EARLIER` if they were written with other settings or other content."""
         with open_shared(self.path / RECORD) as record:
@@ -325,7 +370,7 @@ def find_lost(
         lost.append(overlay if digest_files([overlay]) != progress.overlay_digest else None)
     elif overlay is not None and progress.overlay is not None:
         parts = (part_path(workspace.path, number, overlay) for number in range(progress.overlay.parts))
-        lost += [path for path in parts if not path.exists()]
+        lost += [path for part in parts for path in (part, times_path(part)) if not path.exists()]
     log = workspace.path / LOG
     if progress.logbook is not None and not (
         log.exists() and log.stat().st_size >= progress.logbook.rows * ROW.itemsize
@@ -337,6 +382,19 @@ def find_lost(
 def write_description(path: Path, description: Description) -> None:
     """Write a job's description as JSON."""
     write_text(path, json.dumps(description, indent=2) + "\n")
+
+
+def _move_to_free_folder(source: Path, files: Collection[str], wanted: Path) -> Path:
+    """Move files to a folder, whose name gets a number if it holds any of them. Return that folder."""
+    folder = wanted
+    number = 1
+    while any((folder / file).exists() for file in files):
+        number += 1
+        folder = wanted.with_name(f"{wanted.name}_{number}")
+    for file in files:
+        (folder / file).parent.mkdir(parents=True, exist_ok=True)
+        move_file(source / file, folder / file)
+    return folder
 
 
 def _to_array(kind: type, stored: Any) -> np.ndarray:

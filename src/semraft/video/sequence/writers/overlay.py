@@ -1,10 +1,12 @@
 """Write a video that shows the flow over its frames, with one color scale for all frames."""
 
-from collections.abc import Iterable, Iterator
+import json
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from fractions import Fraction
 from functools import lru_cache
+from itertools import pairwise
 from pathlib import Path
 from types import TracebackType
 from typing import NamedTuple
@@ -16,9 +18,10 @@ from av.container import OutputContainer
 
 from semraft.data.files.pictures import decode
 from semraft.inference.objects import moving_regions
+from semraft.notices import warn
 from semraft.ops.color import color_wheel_legend
 from semraft.sample import Flow, Image, Mask
-from semraft.storage.atomic import atomic_path
+from semraft.storage.atomic import atomic_path, write_text
 from semraft.video.sequence.writers.captions import LEGEND_PARTS, Caption, Captions, Rectangle, draw_captions
 
 _H264 = [name for name in ("libx264", "libopenh264") if name in av.codecs_available]
@@ -39,6 +42,8 @@ COMMENT = "semraft overlay"
 """The comment in the file's metadata, which keeps an overlay from being taken for an input."""
 PART_FRAMES = 30
 """The number of frames in each part of an `OverlayParts`."""
+MAX_PAUSE_S = 60.0
+"""The overlay skips a longer pause between two frames, such as a jump of the camera's clock."""
 SCALE_QUANTILE = 0.7
 """The quantile of the sampled pairs that sets the scale. It is below the top, where cuts and jumps are."""
 WHEEL_RADIUS = 256
@@ -170,6 +175,8 @@ class OverlayState:
     pictures: tuple[tuple[Drawing, Captions], ...] = ()
     """The images of the incomplete part, with their captions."""
     latest: tuple[Drawing, Captions] | None = None
+    times_s: tuple[float | None, ...] = ()
+    """The time of each of `pictures` in its input, if it is known."""
 
 
 class OverlayParts(ExitStack):
@@ -181,11 +188,13 @@ class OverlayParts(ExitStack):
 
     def __init__(self, overlay: Overlay, folder: Path, state: OverlayState) -> None:
         super().__init__()
-        self.overlay, self.folder, self.state = overlay, folder, replace(state, pictures=())
-        for picture, captions in state.pictures:
-            self.append(picture, captions)
+        self.overlay = overlay
+        self.folder = folder
+        self.state = replace(state, pictures=(), times_s=())
+        for (picture, captions), time_s in zip(state.pictures, state.times_s, strict=True):
+            self.append(picture, captions, time_s)
 
-    def append(self, picture: Drawing, captions: Captions = ()) -> None:
+    def append(self, picture: Drawing, captions: Captions = (), time_s: float | None = None) -> None:
         """Append an image, with the captions that are known only once the pairs are in order."""
         state, whole = self.state, self.overlay
         if not state.pictures:
@@ -197,30 +206,43 @@ class OverlayParts(ExitStack):
         draw_captions(image[top:bottom, left:right], captions)
         self._part.append(image)
         latest = picture, captions
-        self.state = replace(state, size=self._part.size, pictures=(*state.pictures, latest), latest=latest)
+        self.state = replace(
+            state,
+            size=self._part.size,
+            pictures=(*state.pictures, latest),
+            latest=latest,
+            times_s=(*state.times_s, time_s),
+        )
         if len(self.state.pictures) == PART_FRAMES:
             self._end_part()
 
     def _end_part(self) -> None:
         self.close()
-        self.state = replace(self.state, parts=self.state.parts + 1, pictures=())
+        write_text(times_path(self._part.path), json.dumps(self.state.times_s))
+        self.state = replace(self.state, parts=self.state.parts + 1, pictures=(), times_s=())
 
     def join(self) -> None:
-        """Copy all parts into the overlay's file, without encoding them again."""
+        """Copy all parts into the overlay's file at their frames' times, without encoding them again."""
         if self.state.pictures:
             self._end_part()
         if not self.state.parts:
             return
+        paths = [part_path(self.folder, number, self.overlay.path) for number in range(self.state.parts)]
+        times_s = [time_s for path in paths for time_s in json.loads(times_path(path).read_bytes())]
+        stamps, tick_s = stamp_frames(self.overlay, times_s)
+        spans = pairwise(stamps)
         with _create_video(self.overlay.path) as container:
-            stream, frames = None, 0
-            for number in range(self.state.parts):
-                with av.open(str(part_path(self.folder, number, self.overlay.path).absolute())) as part:
+            stream = None
+            for path in paths:
+                with av.open(str(path.absolute())) as part:
                     stream = stream or self._add_stream(container, part.streams.video[0])
                     for packet in (packet for packet in part.demux() if packet.size):
-                        packet.stream, packet.time_base = stream, 1 / self.overlay.rate
-                        packet.pts, packet.dts, packet.duration = frames, frames, 1
+                        start, end = next(spans)
+                        packet.stream = stream
+                        packet.time_base = tick_s
+                        packet.pts = packet.dts = start
+                        packet.duration = end - start
                         container.mux(packet)
-                        frames += 1
 
     def _add_stream(self, container: OutputContainer, template: av.VideoStream) -> av.stream.Stream:
         if self.overlay.path.suffix.lower() != ".webm":
@@ -228,6 +250,42 @@ class OverlayParts(ExitStack):
         # A copied stream would lose the frame rate, which WebM stores apart from the time stamps.
         width, height = template.width, template.height
         return container.add_mux_stream("vp9", self.overlay.rate, width=width, height=height)
+
+
+def stamp_frames(overlay: Overlay, times_s: Sequence[float | None]) -> tuple[list[int], Fraction]:
+    """Return the time stamps of the frames from 0, followed by the end of the last frame, and their unit.
+
+    A frame follows after the usual step if it has no time, or if it starts another sequence.
+    """
+    usual_s = 1 / float(overlay.rate)
+    steps_s = np.diff(np.array(times_s, float))
+    is_pause = steps_s > usual_s + MAX_PAUSE_S
+    if is_pause.any():
+        warn(
+            f"the overlay {overlay.path} skips pauses of more than {MAX_PAUSE_S:g} s, so it is "
+            f"{steps_s[is_pause].sum():.0f} s shorter than its input"
+        )
+    steps_s = np.where((steps_s > 0) & ~is_pause, steps_s, usual_s)
+    # AVI has one slot per frame at its rate, and WebM counts milliseconds.
+    is_avi = overlay.path.suffix.lower() == ".avi"
+    ticks_per_frame = 1 if is_avi else max(1000 // overlay.rate, 1)
+    stamps = [0]
+    late_ticks = 0
+    for time_s in np.cumsum(steps_s).tolist():
+        wanted = round(time_s / usual_s * ticks_per_frame)
+        stamps.append(max(wanted, stamps[-1] + 1))
+        late_ticks = max(late_ticks, stamps[-1] - wanted)
+    if is_avi and late_ticks > 1:
+        warn(
+            f"the overlay {overlay.path} shows frames up to {late_ticks * usual_s:.2f} s late, because AVI "
+            "has a fixed frame rate: write an .mp4 or .webm file"
+        )
+    return [*stamps, stamps[-1] + ticks_per_frame], 1 / (overlay.rate * ticks_per_frame)
+
+
+def times_path(part: Path) -> Path:
+    """Return the file that lists the times of a part's frames."""
+    return part.with_suffix(".json")
 
 
 def part_path(folder: Path, number: int, overlay: Path) -> Path:
