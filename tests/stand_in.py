@@ -20,7 +20,7 @@ import sys
 import traceback
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, redirect_stdout
+from contextlib import contextmanager, nullcontext, redirect_stdout
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any
@@ -131,14 +131,17 @@ class There(Tensor):
 
     @staticmethod
     def __new__(cls, here: Tensor) -> "There":
-        made: There = Tensor._make_wrapper_subclass(
-            cls,
-            here.shape,
-            strides=here.stride(),
-            storage_offset=here.storage_offset(),
-            dtype=here.dtype,
-            device=torch.device(NAME, 0),
-        )
+        # A view of a parameter is not an inference tensor, even in inference mode.
+        differs = here.is_inference() != torch.is_inference_mode_enabled()
+        with torch.inference_mode(here.is_inference()) if differs else nullcontext():
+            made: There = Tensor._make_wrapper_subclass(
+                cls,
+                here.shape,
+                strides=here.stride(),
+                storage_offset=here.storage_offset(),
+                dtype=here.dtype,
+                device=torch.device(NAME, 0),
+            )
         made.here = here
         return made
 
@@ -159,6 +162,9 @@ def perform(operation: Any, args: Any, kwargs: dict[str, Any]) -> Any:
     Raises:
         RuntimeError: The operation mixes tensors of both devices, which a GPU also rejects.
     """
+    if operation.overloadpacket is torch.ops.aten.to:  # Only inference mode does not turn it into a copy.
+        with MadeThere():
+            return operation._op_dk(torch._C.DispatchKey.CompositeImplicitAutograd, *args, **kwargs)
     leaves = leaves_of(args, kwargs)
     is_there = any(isinstance(leaf, There) for leaf in leaves)
     asked = kwargs.get("device")
@@ -169,6 +175,8 @@ def perform(operation: Any, args: Any, kwargs: dict[str, Any]) -> Any:
         refuse_strangers(operation, leaves)
         refuse_unequal_strides(operation, args)
     if is_there or goes_there:
+        if kwargs.get("generator") is not None:
+            raise RuntimeError(f"{operation}: a generator of the CPU for a tensor of the stand-in")
         for tally in TALLIES:
             tally.count(operation, args, kwargs)
     if asked is not None:

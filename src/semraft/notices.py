@@ -5,6 +5,7 @@ silences all of them. Progress goes to the logger "semraft" at level INFO, which
 by default.
 """
 
+import contextlib
 import inspect
 import logging
 import re
@@ -35,8 +36,9 @@ def warn(text: str) -> None:
     topic = _NUMBER_OR_FILE.sub("", text)
     if topic in issued:
         return
-    package, frame, level = str(Path(__file__).parent), inspect.currentframe(), 1
-    while frame is not None and frame.f_code.co_filename.startswith(package):
+    internal = str(Path(__file__).parent), contextlib.__file__  # A context may decorate a public function.
+    frame, level = inspect.currentframe(), 1
+    while frame is not None and frame.f_code.co_filename.startswith(internal):
         frame, level = frame.f_back, level + 1
     warnings.warn(text, SemraftWarning, stacklevel=level)
     issued.add(topic)

@@ -27,6 +27,7 @@ from semraft.engine.tasks import SlotFailed
 from semraft.models.kernel_choice import describe_error
 from semraft.models.weights import build_model
 from semraft.notices import inform, option, warn
+from semraft.ops.kernels.backends import cpu_by_default
 from semraft.ops.kernels.conv2d import exact_float32
 from semraft.ops.kernels.gpu.hardware import advise_other_build, unusable_gpu
 from semraft.storage.versions import FORMAT_VERSIONS
@@ -176,6 +177,7 @@ def deterministic_algorithms(enabled: bool) -> Iterator[None]:
         torch.use_deterministic_algorithms(False)
 
 
+@cpu_by_default()
 def misfit(device: torch.device) -> str:
     """Test a device against the CPU, and return a description of any failure, or "" if it passes.
 

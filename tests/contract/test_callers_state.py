@@ -22,6 +22,7 @@ from threadpoolctl import ThreadpoolController
 import semraft
 from semraft.inference.network import network_turn
 from semraft.models.custom import as_network
+from semraft.runtime import misfit
 from tests.patience import PATIENCE_S
 from tests.preloaded import wait_for_exit
 from tests.systems import needs_linux
@@ -148,7 +149,7 @@ def test_a_call_neither_obeys_nor_changes_the_callers_state(name):
     model.train().update_block.eval()
     expected = call(with_first_step(model, lambda: None))
 
-    with torch.autocast("cpu", torch.bfloat16), default_type(torch.float64):
+    with torch.autocast("cpu", torch.bfloat16), default_type(torch.float64), torch.device("meta"):
         before = read_state(model)
         assert_close(call(with_first_step(model, lambda: None)), expected)
         assert read_state(model) == before
@@ -174,6 +175,14 @@ def test_loaded_weights_and_new_heads_have_float32_under_any_default_type(dtype)
         model = semraft.load(original.state_dict()).add_heads(["occlusion"], 0)
         torch.testing.assert_close(model(*images, 1).flow, expected)
         torch.testing.assert_close(model(*(image.double() for image in images), 1).flow, expected)
+
+
+def test_a_default_device_does_not_reach_the_trial_the_batches_or_a_named_device():
+    with torch.device("meta"):
+        assert not misfit(torch.device("cpu"))
+        assert semraft.collate([dataset()[0]]).image1.is_cpu
+        assert all(weight.is_cpu for weight in semraft.load(device="cpu").parameters())
+        assert torch.empty(0).is_meta
 
 
 def test_weights_in_half_precision_keep_the_autocast_that_they_need():

@@ -24,6 +24,7 @@ from tests.e2e.needs import needs_stand_in
 from tests.e2e.test_training import ONE_THREAD, lines, semraft, weights
 from tests.preloaded import start_python, wait_for_exit
 from tests.releases.write_files import small_adaptation
+from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models
 from tests.unit.video.sequence.drives import drive_frames, write_folder
 
 pytestmark = [pytest.mark.extended, needs_stand_in]
@@ -81,7 +82,9 @@ def test_terms_and_heads_give_the_same_values_on_another_device(told: Told, tmp_
     options += ("--precision", "float32", "--optim.ema", "0.9", "--loss.occluded", "leave-out")
     semraft("train", "world-base", *options, "--device", "cpu", "--output", str(tmp_path / "here"))
     there = ("--device", "standin", "--output", str(tmp_path / "there"))
-    semraft_there(told, ("train", "world-base", *options, *there))
+    command = ("train", "world-base", *options, *there)
+    # A default device must change nothing.
+    assert told(f"with torch.device('standin'): code = run({command})\nprint()\nprint(code)") == 0
     here, there = lines(tmp_path / "here"), lines(tmp_path / "there")
     assert [line["step"] for line in there] == [1, 2, 2]
     for one, other in zip(here, there, strict=True):
@@ -122,7 +125,6 @@ def test_the_recipe_with_both_heads_trains_and_predicts_in_half_precision(told, 
     assert shapes[0] == shapes[1]
 
 
-@pytest.mark.slow
 def test_float16_scales_its_gradients_and_resumes_exactly(told: Told, tmp_path: Path) -> None:
     run, resumed = tmp_path / "run", tmp_path / "resumed"
     options = (*SMALL, "--optim.steps", "3", "--health-every", "3", "--precision", "float16")
@@ -152,6 +154,55 @@ def test_float16_scales_its_gradients_and_resumes_exactly(told: Told, tmp_path: 
     assert there == pytest.approx(here, rel=0.01)
     assert there != here
     assert list((tmp_path / "flow").iterdir())
+
+
+def test_the_default_prediction_and_a_stream_equal_those_of_a_cpu(told: Told) -> None:
+    differences_px = told(
+        """
+        import numpy as np
+        import semraft
+        from tests.unit.video.sequence.drives import drive_frames
+
+        def predict(model):
+            frames = drive_frames(frames=3)
+            stream = semraft.Stream(model, frames_per_s=10)
+            *_, result = map(stream.push, frames)
+            return np.stack([semraft.predict(model, *frames[:2]), result.flow])
+
+        expected = predict(semraft.load())
+        with torch.device("standin"), stand_in.tallied() as tally:
+            found = predict(semraft.load(device="standin"))
+        assert tally.operations["look_up"]
+        print(json.dumps(np.median(abs(found - expected), axis=(1, 2, 3)).tolist()))
+        """
+    )
+    assert max(differences_px) < 0.1  # Rounding can change the choices of the refinement.
+
+
+def test_detection_finds_the_boxes_of_a_cpu_and_serves_a_stream(told: Told, tmp_path: Path) -> None:
+    save_tiny_models(tmp_path)
+    here, there = told(
+        f"""
+        import semraft
+        from semraft.inference.objects.labeling.labeler import Labeler
+        from tests.unit.video.sequence.drives import drive_frames
+
+        models = dict(model="{tmp_path}/detector", mask_model="{tmp_path}/sam")
+        frames = drive_frames(frames=3)
+        labelers = [Labeler(**models, device=device) for device in ("cpu", "standin")]
+        with torch.device("standin"):
+            boxes = [[one.box for one in labeler.detect(frames[0])] for labeler in labelers]
+            assert labelers[1](frames[0]).instances.any()
+        options = dict(fast=True, frames_per_s=10, object_options=semraft.ObjectOptions(**models))
+        stream = semraft.Stream(semraft.load(device="standin"), "detect", **options)
+        with stand_in.tallied() as tally:
+            *_, result = map(stream.push, frames)
+        assert tally.reads and result.frame == 1
+        print(json.dumps(boxes))
+        """
+    )
+    assert here
+    np.testing.assert_allclose(there, here, atol=0.01)
 
 
 def test_limited_gradients_suit_the_fused_optimizer(told: Told, tmp_path: Path) -> None:
@@ -336,11 +387,18 @@ def test_a_step_waits_for_its_device_once(told: Told) -> None:
     "archs", [("tiny", "small"), pytest.param(("large", "sea-raft-s", "sea-raft-m"), marks=pytest.mark.slow)]
 )
 def test_the_estimate_of_activation_memory_is_right(told: Told, archs: tuple[str, ...]) -> None:
-    """The weights are not counted, because they do not grow with the image."""
+    """The weights are not counted, because they do not grow with the image. Neither is the lookup."""
     kept = told(
         f"""
+        from unittest.mock import patch
+        from semraft.models.fast import correlation
         from semraft.models.layouts import build_empty_model
 
+        def uncounted(*arguments, read=correlation._read_once):
+            with torch.autograd.graph.saved_tensors_hooks(torch.detach, torch.detach):
+                return read(*arguments)
+
+        @patch.object(correlation, "_read_once", uncounted)
         def kept(arch, again, size, updates, half):
             model = build_empty_model(arch).to("standin")
             model.correlation = "on-demand"
@@ -396,6 +454,7 @@ def test_tensors_of_the_cpu_are_refused_where_cuda_refuses_them(told: Told) -> N
             "two numbers": lambda: torch.addcmul(there, number, number),
             "written": lambda: number.add_(there[0]),
             "foreach": lambda: torch._foreach_add_([there], [number]),
+            "generator": lambda: torch.rand(3, device="standin", generator=torch.Generator()),
             "matrix": lambda: there @ torch.ones(3),
             "put": lambda: there.index_put_((torch.tensor([0, 2]),), torch.ones(2)),
         }

@@ -21,6 +21,7 @@ from semraft.config.run import flat
 from semraft.config.superseded import announce_successor
 from semraft.config.values import plain_value
 from semraft.models.weights import resolve_arch
+from semraft.ops.kernels.backends import cpu_by_default
 from semraft.plugins.loading import Plugins
 from semraft.plugins.own_weights import select_own_weights
 from semraft.plugins.records import recorded_plugins, require_parts
@@ -40,6 +41,7 @@ from semraft.training.records.release import rules_of_run
 from semraft.training.records.resuming import Resumption, check_initial_weights, extend_run, plan_resumption
 
 
+@cpu_by_default()
 def train(
     recipe_or_config: PathName | RunConfig,
     output: PathName | None = None,

@@ -89,7 +89,7 @@ def block_of(samples: Sequence[FlowSample], optional: Collection[str] = _ALL_OPT
             dtype = torch.from_numpy(np.empty(0, arrays[0].dtype)).dtype
             places[name] = Place(first_byte, (len(arrays), *arrays[0].shape), dtype)
             end = first_byte + sum(array.nbytes for array in arrays)
-    content = torch.empty(end, dtype=torch.uint8)
+    content = torch.empty(end, dtype=torch.uint8, device="cpu")
     for name, place in places.items():
         np.stack([getattr(sample, name) for sample in samples], out=place.of(content).numpy())
     return Block(tuple(sample.id for sample in samples), content, places)

@@ -120,7 +120,7 @@ class Augment:
         return self._augment_all_fields(_with_fitting_ids(sample))
 
     def _augment_all_fields(self, sample: FlowSample, mirrored: tuple[int, ...] | None = ()) -> FlowSample:
-        rng = np.random.default_rng(int(torch.randint(2**62, ())))
+        rng = np.random.default_rng(int(torch.randint(2**62, (), device="cpu")))
         frame, crop = sample.valid.shape, (self.crop[0], self.crop[1])
         window = draw_window(frame, crop, self.config, rng)
         return augment(sample.part(window), frame, window, self.config, crop, rng, resize, mirrored)

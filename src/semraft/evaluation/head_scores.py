@@ -128,9 +128,11 @@ def _occlusion_from_flow(sample: FlowSample) -> Mask | None:
     if sample.sparse or not sample.valid.any():
         return None
     arrays = sample.image1, sample.image2, sample.flow
-    image1, image2, flow = (torch.tensor(array).permute(2, 0, 1)[None].float() for array in arrays)
+    image1, image2, flow = (
+        torch.tensor(array, device="cpu").permute(2, 0, 1)[None].float() for array in arrays
+    )
     try:
-        masks = occlusion_from_flow(image1, image2, flow, torch.tensor(sample.valid)[None])
+        masks = occlusion_from_flow(image1, image2, flow, torch.tensor(sample.valid, device="cpu")[None])
     except ValueError:  # The flow is sparse, although the dataset does not declare it.
         return None
     occluded: Mask = masks[0].numpy()

@@ -1,6 +1,7 @@
 """Choose a network and load it onto a device."""
 
 import os
+from contextlib import nullcontext
 from typing import Any
 
 import torch
@@ -16,6 +17,7 @@ from semraft.models.network import FlowNetwork, get_architecture, reference_tens
 from semraft.models.plugin_facts import inspect_network
 from semraft.models.weights import load_model
 from semraft.notices import option, warn
+from semraft.ops.kernels.backends import cpu_by_default
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import active_plugins, use_plugins
 from semraft.runs.find import spell_weights
@@ -63,7 +65,7 @@ def load(
     source = "" if path_or_state_dict is None else path_or_state_dict
     if isinstance(source, str | os.PathLike):
         source = spell_weights(source)
-    with use_plugins(plugins):
+    with use_plugins(plugins), nullcontext() if where is None else cpu_by_default():
         if isinstance(source, str) and names_plugin_network(source):
             model = _load_pretrained(source)
         elif source == "" and arch is not None and arch in CUSTOM_ARCHITECTURES:

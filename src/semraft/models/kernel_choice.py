@@ -6,6 +6,7 @@ compared with the plain lookup before they are used on a device.
 """
 
 import os
+import re
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
@@ -18,6 +19,7 @@ from torch import Tensor
 from semraft.config import KernelChoice
 from semraft.notices import option, warn
 from semraft.ops.kernels.switch import choose_for_process, needs_plain
+from semraft.system.shared_state import process_lock
 
 TOLERANCE = 1e-4
 """Largest error of a kernel relative to the largest reference value. Rounding causes less than 1e-5."""
@@ -30,6 +32,9 @@ Reference = Callable[[list[Tensor], Tensor, int], Tensor]
 _passed: set[tuple[torch.device, int, int, int]] = set()
 """The configurations in which the kernels were verified. Triton compiles each configuration separately."""
 _rejected: set[torch.device] = set()
+_REDIRECTION_TURN = process_lock()
+_COMPILER_LINE = re.compile(rb"(In file included from )?\S+\.[ch]:| +\d* \||compilation terminated")
+"""Matches a diagnostic of the C compiler, and the source code that it quotes."""
 
 
 @contextmanager
@@ -76,7 +81,7 @@ def kernels_work(
     if trial not in _passed and device not in _rejected:
         with tempfile.TemporaryFile() as log:
             try:
-                with _standard_error_to(log):
+                with _REDIRECTION_TURN, _standard_error_to(log):
                     reason = _first_mismatch(kernels, reference, *trial)
             except Exception as error:  # Triton's build step and its compiler raise errors of many types.
                 log.seek(0)
@@ -97,7 +102,10 @@ def describe_error(error: Exception, compiler_output: str = "") -> str:
 
 @contextmanager
 def _standard_error_to(file: IO[bytes]) -> Iterator[None]:
-    """Redirect the stderr file descriptor, to capture the output of the C compiler that Triton runs."""
+    """Redirect the stderr file descriptor, to capture the output of the C compiler that Triton runs.
+
+    The messages of all threads arrive there too, so every other line is passed on afterwards.
+    """
     sys.stderr.flush()
     saved = os.dup(2)
     os.dup2(file.fileno(), 2)
@@ -106,7 +114,9 @@ def _standard_error_to(file: IO[bytes]) -> Iterator[None]:
     finally:
         sys.stderr.flush()
         os.dup2(saved, 2)
-        os.close(saved)
+        file.seek(0)
+        with open(saved, "wb") as original:
+            original.writelines(line for line in file if not _COMPILER_LINE.match(line))
 
 
 def _first_mismatch(

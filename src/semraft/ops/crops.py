@@ -71,7 +71,7 @@ def view_labels(labels: Int64[Tensor, "B H W"], view: View) -> Int64[Tensor, "B 
 def _positions(frame: Tensor, view: View) -> tuple[Float64[Tensor, " h"], Float64[Tensor, " w"]]:
     """Return the frame coordinates of the view's rows and columns, in pixels."""
     rows, columns = (
-        (start + torch.arange(own, dtype=torch.float64) / view.scale).clamp(max=side - 1)
+        (start + torch.arange(own, dtype=torch.float64, device="cpu") / view.scale).clamp(max=side - 1)
         for start, own, side in zip((view.top_px, view.left_px), view.size, frame.shape[-2:], strict=True)
     )
     rows = rows.flip(0) if view.upside_down else rows

@@ -12,7 +12,7 @@ from semraft.config import RunConfig
 from semraft.data.loader import training_batches
 from semraft.distributed import joined_processes
 from semraft.models.kernel_choice import use_kernels
-from semraft.ops.kernels.backends import has_autocast, without_autocast
+from semraft.ops.kernels.backends import cpu_by_default, has_autocast, without_autocast
 from semraft.system.workers import is_spawned_worker
 from semraft.training.device import training_device
 from semraft.training.monitor.gradient_stats import separates_terms
@@ -24,6 +24,7 @@ from semraft.training.step import training_step
 from semraft.training.step_result import StepResult, copy_result
 
 
+@cpu_by_default()
 def train(
     config: RunConfig,
     run: Path | str,

@@ -1,15 +1,18 @@
 """The correlation volume and its lookup against reference loops, and the kernels against both."""
 
 import math
+import weakref
 
 import pytest
 import torch
 from torch import Tensor
 from torch.nn import functional as F
 
+import semraft
 from semraft.config import CorrelationKind
 from semraft.models import correlation
 from semraft.models.correlation import choose, make_lookup
+from semraft.ops.kernels.cpu import correlation_numba
 
 KINDS = pytest.mark.parametrize("kind", ["all-pairs", "on-demand"])
 LEVELS, RADIUS = 4, 3
@@ -205,3 +208,25 @@ def test_auto_weighs_the_volume_against_the_windows() -> None:
             features = torch.empty(1, 2, 1, cells, requires_grad=work == "training")
             assert choose("auto", features, num_updates=2) == expected
             assert choose("all-pairs", features, num_updates=2) == "all-pairs"
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("recompute", ["nothing", "ends", "everything"])
+@pytest.mark.parametrize(("kind", "name"), [("all-pairs", "look_up"), ("on-demand", "correlate")])
+def test_a_loss_does_not_keep_the_correlation_after_its_backward_pass(monkeypatch, kind, name, recompute):
+    kernel = getattr(correlation_numba, name)
+    storages = []
+
+    def watched(source, *arguments, **options):
+        storages.append(weakref.ref(source[0].untyped_storage()))
+        return kernel(source, *arguments, **options)
+
+    monkeypatch.setattr(correlation_numba, name, watched)
+    model = semraft.raft_tiny()
+    model.correlation = kind
+    model.recompute = recompute
+    loss = model(*255 * torch.rand(2, 1, 3, 64, 72), num_updates=2).flow.abs().mean()
+    is_needed = kind == "on-demand" or recompute == "everything"
+    assert (storages[0]() is not None) == is_needed
+    loss.backward()
+    assert all(storage() is None for storage in storages)

@@ -146,3 +146,18 @@ def test_deterministic_choices_do_not_depend_on_the_free_memory(monkeypatch: pyt
     features = torch.empty(6, 2, 46, 96, device=gpu, requires_grad=True)
     assert correlation.choose("auto", features, 12) == "all-pairs"  # The other kernel adds atomically.
     assert correlation.choose("auto", features.detach(), 12) == "on-demand"
+
+
+@pytest.mark.filterwarnings("ignore:the Triton kernels")
+@pytest.mark.parametrize("works", [True, False])
+def test_a_message_during_the_trial_is_passed_on(
+    kernels: ModuleType, works: bool, capfd: pytest.CaptureFixture[str]
+) -> None:
+    def look_up(*arguments: Any) -> Any:
+        os.write(2, b"! a notice of another thread\n")
+        assert works
+        return correlation_numba.look_up(*arguments)
+
+    kernels.look_up = look_up
+    assert kernel_choice.kernels_work(kernels, correlation.lookup, CPU, 3, 3, 24) == works
+    assert capfd.readouterr().err.splitlines() == ["! a notice of another thread"]

@@ -23,12 +23,14 @@ def kernel_lookup(
     """Create the lookup for the features of frame 1 and the pooled features of frame 2."""
     make_read = _products_on_demand if on_demand else _stored_volume
     read = make_read(kernels, features1, pooled2, radius)
-    token = _share(read, *read.tensors)
+    total = _TotalGradient(read.backward, [tensor.shape for tensor in read.tensors], read.sums)
+    token = _share(total, *read.tensors)
+    read.tensors = tuple(tensor.detach() for tensor in read.tensors)
     batch, _, height, width = features1.shape
     rows = (batch, height * width, 2) if on_demand else (batch * height * width, 2)
 
     def look_up(points: Tensor) -> Tensor:
-        windows = _read_once(token, read, points.permute(0, 2, 3, 1).reshape(rows).contiguous())
+        windows = _read_once(token, read, total, points.permute(0, 2, 3, 1).reshape(rows).contiguous())
         return in_fast_format(windows.view(batch, height, width, -1).permute(0, 3, 1, 2))
 
     return look_up
@@ -75,39 +77,50 @@ class Read:
     backward: Callable[[Tensor, Tensors, Tensor, Tensors], None]
     """The backward function of a lookup, which accumulates the gradients in its last argument."""
     sums: Tensors = ()
+    """The gradients to add to, if they do not start from zero."""
+    is_linear: bool = False
+    """Whether the gradient does not depend on the tensors, so that `backward` gets none."""
+
+
+@dataclass
+class _TotalGradient:
+    """What the graph keeps of a `Read`. It lives as long as the loss, so it must not refer to the volume."""
+
+    accumulate: Callable[[Tensor, Tensors, Tensor, Tensors], None]
+    shapes: list[torch.Size]
+    sums: Tensors
     """The gradients accumulated so far during the backward pass."""
 
 
 class _Share(torch.autograd.Function):
     @staticmethod
-    def forward(ctx: Any, read: Read, *tensors: Tensor) -> Tensor:
-        read.tensors = tuple(tensor.detach() for tensor in tensors)
-        ctx.read = read
+    def forward(ctx: Any, total: _TotalGradient, *tensors: Tensor) -> Tensor:
+        ctx.total = total
         return tensors[0].new_zeros(())
 
     @staticmethod
     @kernel_backward
     def backward(ctx: Any, _: Tensor) -> tuple[Tensor | None, ...]:
-        sums, ctx.read.sums = ctx.read.sums, ()
+        sums, ctx.total.sums = ctx.total.sums, ()
         return None, *sums
 
 
 class _ReadOnce(torch.autograd.Function):
     @staticmethod
-    def forward(ctx: Any, token: Tensor, read: Read, points: Tensor) -> Tensor:
-        ctx.save_for_backward(points)
-        ctx.read = read
+    def forward(ctx: Any, token: Tensor, read: Read, total: _TotalGradient, points: Tensor) -> Tensor:
+        ctx.save_for_backward(points, *(() if read.is_linear else read.tensors))
+        ctx.total = total
         return read.forward(read.tensors, points)
 
     @staticmethod
     @kernel_backward
     def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor | None, ...]:
-        (points,) = ctx.saved_tensors
-        read: Read = ctx.read
-        if not read.sums:
-            read.sums = tuple(torch.zeros_like(tensor) for tensor in read.tensors)
-        read.backward(gradient.contiguous(), read.tensors, points, read.sums)
-        return gradient.new_zeros(()), None, None
+        points, *tensors = ctx.saved_tensors
+        total: _TotalGradient = ctx.total
+        if not total.sums:
+            total.sums = tuple(gradient.new_zeros(shape) for shape in total.shapes)
+        total.accumulate(gradient.contiguous(), tuple(tensors), points, total.sums)
+        return gradient.new_zeros(()), None, None, None
 
 
 _share: Callable[..., Tensor] = _Share.apply
@@ -124,6 +137,7 @@ def _stored_volume(kernels: ModuleType, features1: Tensor, averaged2: list[Tenso
         tensors=tuple(volumes),
         forward=lambda read, points: kernels.look_up(read, points, radius),
         backward=lambda slope, read, points, sums: kernels.look_up_backward(slope, points, radius, sums),
+        is_linear=True,
     )
 
 

@@ -8,6 +8,10 @@ import torch
 
 from semraft.system.shared_state import shared_setting
 
+_CPU = torch.device("cpu")
+_HAS_INHERITANCE = hasattr(torch.backends, "fp32_precision")
+"""Since torch 2.9, an operation inherits its precision from its backend, and that from a main switch."""
+
 # MKL 2024 detects the processor in its first call of tanh, exp, sqrt or the like, without a lock. Another
 # thread may meanwhile get a kernel with half the precision, so that call must run on one thread.
 # See https://github.com/pytorch/pytorch/issues/188792.
@@ -29,13 +33,19 @@ def autocast(device: torch.device, precision: str) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def isolated_inference() -> Iterator[None]:
-    """Run an auxiliary model in inference mode, outside the caller's autocast on any device."""
-    cpu = torch.device("cpu")
-    with torch.inference_mode(), exact_float32(cpu), contextlib.ExitStack() as stack:
-        for device in (cpu, torch.accelerator.current_accelerator()):
-            if device is not None and has_autocast(device):
-                stack.enter_context(without_autocast(device))
+def isolated_inference(device: torch.device = _CPU) -> Iterator[None]:
+    """Run an auxiliary model on a device in inference mode and exact float32, outside any autocast."""
+    with torch.inference_mode(), exact_float32(device), cpu_by_default(), contextlib.ExitStack() as stack:
+        for place in (_CPU, torch.accelerator.current_accelerator()):
+            if place is not None and has_autocast(place):
+                stack.enter_context(without_autocast(place))
+        yield
+
+
+@contextlib.contextmanager
+def cpu_by_default() -> Iterator[None]:
+    """Undo the caller's default device. Without one, nothing is set, because that slows every operation."""
+    with contextlib.nullcontext() if torch.empty(0).is_cpu else _CPU:
         yield
 
 
@@ -63,7 +73,7 @@ def _exact_on_cpu() -> Iterator[None]:
         for operation in ("matmul", "conv"):
             backend = getattr(torch.backends.mkldnn, operation, None)
             if getattr(backend, "fp32_precision", "") in ("tf32", "bf16"):
-                stack.enter_context(_switch(backend, "fp32_precision", "ieee"))
+                stack.enter_context(_exact_precision("mkldnn", operation))
         yield
 
 
@@ -71,21 +81,57 @@ def _exact_on_cpu() -> Iterator[None]:
 def _exact_on_cuda() -> Iterator[None]:
     """Disable TF32, which has 10 bits and is cuDNN's default."""
     with contextlib.ExitStack() as stack:
-        # torch has two sets of switches, and reading an older one raises an error if the sets disagree.
-        # The older ones come first, so that they stay readable for a custom network.
+        # Nothing can restore the default of cuDNN's operations, so it is overruled from above.
+        if _HAS_INHERITANCE:
+            stack.enter_context(_exact_precision("cuda", "all"))
+        # What still uses TF32 was set explicitly. torch has two sets of switches, and reading an older one
+        # raises an error if the sets disagree. The older ones come first, so that they stay readable.
         with contextlib.suppress(RuntimeError):
-            stack.enter_context(_switch(torch.backends.cudnn, "allow_tf32", False))
+            if torch.backends.cudnn.allow_tf32:
+                stack.enter_context(_switch(torch.backends.cudnn, "allow_tf32", False))
         with contextlib.suppress(RuntimeError):
             if (before := torch.get_float32_matmul_precision()) != "highest":
-                on_cpu = getattr(torch.backends.mkldnn, "matmul", None)
-                if hasattr(on_cpu, "fp32_precision"):  # Restoring the older switch overwrites this one.
-                    stack.enter_context(_switch(on_cpu, "fp32_precision", "ieee"))
+                if _HAS_INHERITANCE:  # Restoring the older switch overwrites these two.
+                    stack.enter_context(_exact_precision("mkldnn", "matmul"))
+                    stack.enter_context(_exact_precision("cuda", "matmul"))
                 torch.set_float32_matmul_precision("highest")
                 stack.callback(torch.set_float32_matmul_precision, before)
-        for backend in (getattr(torch.backends.cudnn, "conv", None), torch.backends.cuda.matmul):
-            if getattr(backend, "fp32_precision", "") == "tf32":  # Since torch 2.9.
-                stack.enter_context(_switch(backend, "fp32_precision", "ieee"))
+        for operation in ("conv", "matmul"):
+            if _HAS_INHERITANCE and torch._C._get_fp32_precision_getter("cuda", operation) == "tf32":
+                stack.enter_context(_exact_precision("cuda", operation))
         yield
+
+
+@contextlib.contextmanager
+def _exact_precision(backend: str, operation: str) -> Iterator[None]:
+    """Set one precision to "ieee". Afterwards, a value that was inherited is inherited again."""
+    # The public attribute for all of oneDNN sets the main switch instead.
+    read = torch._C._get_fp32_precision_getter
+    write = torch._C._set_fp32_precision_setter
+    # torch reports only the effective value, which is a switch's own while those above it are unset.
+    with contextlib.ExitStack() as above:
+        for parent in ("generic",) if operation == "all" else ("generic", backend):
+            above.callback(write, parent, "all", read(parent, "all"))
+            write(parent, "all", "none")
+        own = read(backend, operation)
+    write(backend, operation, "ieee")
+    try:
+        yield
+    finally:
+        write(backend, operation, own)
+
+
+def allow_older_switch(network: torch.nn.Module, device: torch.device) -> None:
+    """Let a user's layers call `torch.backends.cudnn.flags` in later blocks of `exact_float32`.
+
+    That function reads `allow_tf32`, which raises an error while cuDNN's default is overruled from above.
+    The default is therefore made explicit, as that function itself would do.
+    """
+    homes = (type(layer).__module__.partition(".")[0] for layer in network.modules())
+    if device.type == "cuda" and not {"semraft", "torch"}.issuperset(homes):
+        with contextlib.suppress(RuntimeError):
+            if torch.backends.cudnn.allow_tf32:
+                torch.backends.cudnn.allow_tf32 = True
 
 
 @shared_setting

@@ -21,6 +21,7 @@ from semraft.inference.identity.requests import Request, require_same
 from semraft.inference.loading import load
 from semraft.models.network import FlowNetwork, get_architecture
 from semraft.notices import inform, option, warn
+from semraft.ops.kernels.backends import cpu_by_default
 from semraft.outputs.checks import require_output_folder
 from semraft.runs.find import resolve_checkpoint, spell_weights
 from semraft.runs.lock import LOCK, lock_run
@@ -69,6 +70,7 @@ class Adaptation(NamedTuple):
     """Why the result may be no better than the initial weights. It is empty if both scores are good."""
 
 
+@cpu_by_default()
 def adapt(
     drives: PathName | Sequence[PathName],
     out: PathName,

@@ -11,12 +11,17 @@ from tests.test_architecture import run_python
 CPU = torch.device("cpu")
 
 
+def convolves_in_tf32():
+    cudnn = torch.backends.cudnn
+    return cudnn.conv.fp32_precision == "tf32" if hasattr(cudnn, "conv") else cudnn.allow_tf32
+
+
 def test_tf32_stays_off_until_the_last_of_two_overlapping_passes_ends():
     with ExitStack() as first:
         first.enter_context(exact_float32(torch.device("cuda")))
         with exact_float32(torch.device("cuda")):
             first.close()
-            assert not torch.backends.cudnn.allow_tf32
+            assert not convolves_in_tf32()
     assert torch.backends.cudnn.allow_tf32
 
 
@@ -51,3 +56,51 @@ print(abs(values.tanh().numpy() - numpy.tanh(values.double().numpy())).max())
 def test_mkl_detects_the_processor_before_any_network_runs():
     """If the detection is still to come, the variable gives it the code that a racing thread would read."""
     assert float(run_python(TANH_AFTER_IMPORT)) < 4 * torch.finfo(torch.float32).eps
+
+
+INHERITED_PRECISIONS = """
+import torch
+from torch import backends
+from semraft.ops.kernels.backends import allow_older_switch, exact_float32
+
+cuda = torch.device("cuda")
+operations = backends.cudnn.conv, backends.cuda.matmul, backends.mkldnn.conv, backends.mkldnn.matmul
+
+def under_each_main_switch():
+    found = []
+    for backends.fp32_precision in ("ieee", "tf32", "none"):
+        found += [one.fp32_precision for one in (*operations, backends.cudnn.rnn)]
+    return found
+
+def check():
+    expected = under_each_main_switch()
+    for backends.fp32_precision in ("none", "tf32", "bf16", "ieee"):
+        with exact_float32(cuda):
+            assert {one.fp32_precision for one in operations} <= {"ieee", "none"}
+        assert under_each_main_switch() == expected
+
+class Custom(torch.nn.Module):
+    pass
+
+default = under_each_main_switch()
+allow_older_switch(torch.nn.ReLU(), cuda)
+assert under_each_main_switch() == default
+check()
+for switch in (backends.cudnn, backends.mkldnn.conv, backends.cuda.matmul):
+    switch.fp32_precision = "tf32"
+    check()
+    switch.fp32_precision = "none"
+backends.cuda.matmul.allow_tf32 = True
+check()
+allow_older_switch(Custom(), cuda)
+check()
+with exact_float32(cuda), backends.cudnn.flags(enabled=False):
+    print(backends.cudnn.enabled)
+"""
+
+
+@pytest.mark.extended
+@pytest.mark.skipif(not hasattr(torch.backends.mkldnn, "matmul"), reason="needs torch 2.9")
+def test_inherited_precisions_stay_inherited_and_explicit_ones_explicit():
+    """Only a new process has cuDNN's default."""
+    assert run_python(INHERITED_PRECISIONS).strip() == "False"

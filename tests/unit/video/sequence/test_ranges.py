@@ -57,4 +57,4 @@ def test_no_range_deletes_the_rows_of_another(tmp_path):
     predict(Cut(2, 5), 20)  # It covers the range before it.
     kept = {file.parent.name: [int(row["frame"]) for row in read_table(file)] for file in out.rglob("*.csv")}
     assert kept == {"frames-0-2": [0, 1], "frames": [4], "frames-0-2_2": [0, 1], "out": [2, 3, 4]}
-    assert {file.parent.name for file in out.rglob("*.html")} == {"frames-0-2", "out"}
+    assert {file.parent.name for file in out.rglob("*.html")} == {"frames-0-2_2", "out"}

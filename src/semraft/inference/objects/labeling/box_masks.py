@@ -10,7 +10,6 @@ from jaxtyping import Float
 from torch import Tensor, nn
 
 from semraft.inference.objects.labeling.pretrained import Pretrained
-from semraft.ops.kernels.backends import isolated_inference
 from semraft.ops.kernels.conv2d import autocast
 from semraft.sample import Image, Mask
 
@@ -77,7 +76,6 @@ def _masks_in_band(
         yield mask
 
 
-@isolated_inference()
 def masks_in_tiles(
     sam: Pretrained, image: Image, boxes: Float[np.ndarray, "N 4"], precision: str = "float32"
 ) -> list[Mask]:
@@ -110,7 +108,10 @@ def masks_in_tiles(
         mosaic[tile] = cv2.resize(image[part], mosaic[tile].shape[1::-1], interpolation=method)
 
     prompts = (boxes - np.tile(windows[:, :2], 2)) * np.tile(scales, 2) + np.tile(corners, 2)
-    found = _masks_in_band(sam, mosaic, prompts, max(mosaic.shape), slice(0, len(mosaic)), precision)
+    with sam.running():
+        found = list(
+            _masks_in_band(sam, mosaic, prompts, max(mosaic.shape), slice(0, len(mosaic)), precision)
+        )
     masks = []
     for tile, part, tiled in zip(tiles, parts, found, strict=True):
         # The coarse logits round off the roof and the wheels, whose distance is the object's height.
@@ -185,4 +186,5 @@ def _embed_without_padding(
             }
         tokens = torch.func.functional_call(layer, cropped, (tokens,))
     neck: nn.Module = encoder.neck
-    return torch.as_tensor(neck(tokens))
+    embedding: Tensor = neck(tokens)
+    return embedding

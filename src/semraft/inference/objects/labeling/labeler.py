@@ -17,7 +17,6 @@ from semraft.inference.objects.labeling.fovea import Fovea
 from semraft.inference.objects.labeling.pretrained import load_pretrained
 from semraft.notices import join_some, option
 from semraft.ops.classes import THINGS
-from semraft.ops.kernels.backends import isolated_inference
 from semraft.ops.kernels.conv2d import autocast
 from semraft.sample import IGNORE_LABEL, Image, Labels, Mask
 
@@ -118,7 +117,6 @@ class Labeler:
         objects, classes = self.run(image)
         return ImageLabels(classes, objects.ids)
 
-    @isolated_inference()
     def run(self, image: Image, max_side: int | None = None) -> tuple[Instances, Labels]:
         """Return the objects of an image, and the common class of each pixel.
 
@@ -130,23 +128,24 @@ class Labeler:
             common = [IGNORE_LABEL, *map(common_class, objects.classes or ())]
             return objects, np.array(common, np.uint8)[objects.ids]
         _, processor, task = self.pretrained
-        outputs = self._predict(image, max_side)
-        if task == "semantic":
-            (found,) = processor.post_process_semantic_segmentation(outputs, target_sizes=[size])
-            return self._segments(found.cpu().numpy(), {key: key for key in self.names})
-        (found,) = processor.post_process_panoptic_segmentation(
-            outputs, label_ids_to_fuse=set(self.names) - set(self.wanted), target_sizes=[size]
-        )
-        class_of = {segment["id"]: segment["label_id"] for segment in found["segments_info"]}
-        return self._segments(found["segmentation"].cpu().numpy().astype(np.int32), class_of)
+        with self.pretrained.running():
+            outputs = self._predict(image, max_side)
+            if task == "semantic":
+                (found,) = processor.post_process_semantic_segmentation(outputs, target_sizes=[size])
+                return self._segments(found.cpu().numpy(), {key: key for key in self.names})
+            (found,) = processor.post_process_panoptic_segmentation(
+                outputs, label_ids_to_fuse=set(self.names) - set(self.wanted), target_sizes=[size]
+            )
+            class_of = {segment["id"]: segment["label_id"] for segment in found["segments_info"]}
+            return self._segments(found["segmentation"].cpu().numpy().astype(np.int32), class_of)
 
-    @isolated_inference()
     def detect(self, image: Image, max_side: int | None = None) -> list[Detection]:
         """Return the boxes that a detector finds in an image."""
-        (found,) = self.pretrained.processor.post_process_object_detection(
-            self._predict(image, max_side), threshold=self.min_score, target_sizes=[image.shape[:2]]
-        )
-        rows = zip(*(found[key].tolist() for key in ("boxes", "labels", "scores")), strict=True)
+        with self.pretrained.running():
+            (found,) = self.pretrained.processor.post_process_object_detection(
+                self._predict(image, max_side), threshold=self.min_score, target_sizes=[image.shape[:2]]
+            )
+            rows = zip(*(found[key].tolist() for key in ("boxes", "labels", "scores")), strict=True)
         return [
             Detection(tuple(box), self.names[key], score) for box, key, score in rows if key in self.wanted
         ]
@@ -156,19 +155,21 @@ class Labeler:
         """Whether the model is DETR, whose time falls with the size of its input."""
         return self.is_detector and self.pretrained.model.config.model_type == "detr"
 
-    @isolated_inference()
     def detect_in_view(self, image: Image, fovea: Fovea, precision: str = "float32") -> list[Detection]:
         """Return the boxes that DETR finds in the view of a fovea, in the pixels of the image."""
         model, processor, _ = self.pretrained
         view = fovea.view(image)
-        inputs = processor(
-            images=view, do_resize=False, return_tensors="pt", input_data_format="channels_last"
-        )
-        with autocast(model.device, precision):
-            queries = model.model(**inputs.to(model.device)).last_hidden_state[0]
-        # The heads stay in float32, because bfloat16 would round a box to several pixels.
-        shares = model.class_labels_classifier(queries.float()).softmax(-1)[:, self.wanted].cpu().numpy()
-        centers, sizes = np.split(model.bbox_predictor(queries.float()).sigmoid().cpu().numpy(), 2, axis=1)
+        with self.pretrained.running():
+            inputs = processor(
+                images=view, do_resize=False, return_tensors="pt", input_data_format="channels_last"
+            )
+            with autocast(model.device, precision):
+                queries = model.model(**inputs.to(model.device)).last_hidden_state[0]
+            # The heads stay in float32, because bfloat16 would round a box to several pixels.
+            shares = model.class_labels_classifier(queries.float()).softmax(-1)[:, self.wanted].cpu().numpy()
+            centers, sizes = np.split(
+                model.bbox_predictor(queries.float()).sigmoid().cpu().numpy(), 2, axis=1
+            )
         boxes = np.c_[centers - sizes / 2, centers + sizes / 2] * (view.shape[1::-1] * 2) + VIEW_MARGINS_PX
         # A van that is half a car and half a truck is certainly an object.
         return [
@@ -177,13 +178,13 @@ class Labeler:
             if share.sum() > self.min_score
         ]
 
-    @isolated_inference()
     def outline(self, boxes: list[Detection], image: Image, max_side: int | None = None) -> Instances:
         """Return the objects in a detector's boxes, with their masks if there is a mask model."""
         if self.sam is None or not boxes:
             return paint(boxes, image.shape)
-        masks = masks_of_boxes(self.sam, image, np.array([one.box for one in boxes]), max_side)
-        return paint(without_duplicates(zip(mark_possible_cars(boxes), masks, strict=True)), image.shape)
+        with self.sam.running():
+            masks = masks_of_boxes(self.sam, image, np.array([one.box for one in boxes]), max_side)
+            return paint(without_duplicates(zip(mark_possible_cars(boxes), masks, strict=True)), image.shape)
 
     def _predict(self, image: Image, max_side: int | None) -> Any:
         model, processor, _ = self.pretrained

@@ -1,11 +1,15 @@
 """Loading of detectors and segmenters from the Hugging Face Hub or from a folder."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import Any, Literal, NamedTuple
 
 import torch
 
+from semraft.inference.network import device_turn
 from semraft.models import hub
+from semraft.ops.kernels.backends import cpu_by_default, isolated_inference
 from semraft.ops.kernels.conv2d import Convolution, in_fast_format
 
 Task = Literal["detection", "semantic", "panoptic", "masks"]
@@ -37,7 +41,14 @@ class Pretrained(NamedTuple):
     processor: Any
     task: Task
 
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Let this thread run the model and read its outputs, in turn with the flow network."""
+        with device_turn(self.model.device), isolated_inference(self.model.device):
+            yield
 
+
+@cpu_by_default()
 def load_pretrained(name: str, device: torch.device) -> Pretrained:
     """Load a model by its name on the Hugging Face Hub or from a folder.
 
@@ -88,7 +99,8 @@ def _load(name: str, device: torch.device, transformers: Any, place: str) -> Pre
         raise ValueError(f"the model {name} is not supported: its processor has no {_POST_PROCESSING[task]}")
     if keys:
         _fold_norms(model)
-    return Pretrained(model.to(device).eval(), processor, task)
+    with device_turn(device):
+        return Pretrained(model.to(device).eval(), processor, task)
 
 
 @torch.no_grad()

@@ -6,6 +6,7 @@ import socket
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -14,17 +15,20 @@ import torch
 import semraft
 from semraft.cli.main import run
 from semraft.data.files.pictures import read_ids, write_image
+from semraft.inference import network
 from semraft.inference.objects import InputFrames, ObjectOptions, open_objects, sources
 from semraft.inference.objects.detections import Detection
 from semraft.inference.objects.labeling import box_masks, pretrained
 from semraft.inference.objects.labeling.box_masks import _decode, _embed_with_sam2, _embed_without_padding
 from semraft.inference.objects.labeling.class_names import class_lookup
+from semraft.inference.objects.labeling.fovea import place_fovea
 from semraft.inference.objects.labeling.labeler import Labeler, without_duplicates
 from tests.contract.test_callers_state import default_type
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.patience import PATIENCE_S
 from tests.unit.inference.objects.labeling.tiny_models import save_published_families, save_tiny_models
 from tests.unit.inference.scene.street import street
+from tests.unit.ops.kernels.test_backends import convolves_in_tf32
 
 
 @pytest.fixture(scope="module")
@@ -325,3 +329,21 @@ def test_the_callers_autocast_and_default_type_do_not_reach_the_models(models):
     with torch.autocast("cpu", torch.bfloat16), default_type(torch.float64):
         assert [one.score for one in labeler.detect(image)] == [one.score for one in boxes]
         np.testing.assert_array_equal(labeler(image).instances, instances)
+
+
+@pytest.mark.extended
+def test_on_a_gpu_every_layer_runs_in_the_networks_turn_and_without_tf32(models, monkeypatch):
+    detector = Labeler(str(models / "detector"), str(models / "sam"))
+    segmenter = Labeler(str(models / "semantic"))
+    on_gpu = detector.pretrained._replace(model=SimpleNamespace(device=torch.device("cuda")))
+    monkeypatch.setattr(pretrained.Pretrained, "running", on_gpu.running)
+    image = street().image1
+    states = set()
+    with torch.nn.modules.module.register_module_forward_pre_hook(
+        lambda *_: states.add((network._NETWORK_TURN._is_owned(), convolves_in_tf32()))
+    ):
+        detector(image)
+        detector.detect_in_view(image, place_fovea(image.shape, (80.0, 40.0)))
+        box_masks.masks_in_tiles(detector.sam, image, np.array([[10.0, 10.0, 40.0, 30.0]]))
+        segmenter(image)
+    assert states == {(True, False)}
