@@ -53,7 +53,9 @@ def _pixel_grid(size: Sequence[int]) -> np.ndarray:
     return np.dstack(np.meshgrid(np.arange(size[1]), np.arange(size[0]))).astype(float)
 
 
-def _resample(clip: MatchedClip, sources: list[np.ndarray], starts: np.ndarray, ends: np.ndarray) -> MatchedClip:
+def _resample(
+    clip: MatchedClip, sources: list[np.ndarray], starts: np.ndarray, ends: np.ndarray
+) -> MatchedClip:
     """Sample each frame at its sources, and keep the moved matches that still start in the frame."""
     frames = [
         cv2.remap(frame, np.float32(source), None, cv2.INTER_CUBIC, None, cv2.BORDER_REFLECT)

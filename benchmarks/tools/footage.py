@@ -9,6 +9,7 @@ from typing import get_args
 
 import cv2
 import numpy as np
+from benchmarks.tools.conditions import compress_video
 from jaxtyping import Float32, Float64, Shaped
 
 from semraft.data.synthetic.world import geometry, layout, photograph, route
@@ -55,6 +56,7 @@ class Dashcam:
         bars: Whether the image has black bars along two edges.
         drops: The number of raindrops on the windshield.
         quality: The JPEG quality from 1 to 100, or None for no compression.
+        crf: The constant rate factor of H.264, or None for separate images.
     """
 
     hood: bool = False
@@ -64,6 +66,7 @@ class Dashcam:
     bars: bool = False
     drops: int = 0
     quality: int | None = None
+    crf: float | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -307,7 +310,13 @@ def drive(
         image = cockpit.record(filmed.expose(rng, frame, cockpit.cover(color * drops)))
         return view, compress_jpeg(image, footage.dashcam.quality)
 
-    for number, ((first, image1), (second, image2)) in enumerate(pairwise(map(film, range(frames)))):
+    recorded = map(film, range(frames))
+    if footage.dashcam.crf is not None:
+        views, images = zip(*recorded, strict=True)
+        recorded = zip(
+            views, compress_video(images, footage.dashcam.crf, round(footage.frames_per_s)), strict=True
+        )
+    for number, ((first, image1), (second, image2)) in enumerate(pairwise(recorded)):
         sample, depth_ratio = _annotate(first, second, patches, fixed, (image1, image2))
         before, after, focal_px = first.camera, second.camera, first.camera.focal_px
         yield DrivePair(

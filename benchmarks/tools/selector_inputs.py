@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
+from benchmarks.tools.conditions import compress_video
 from benchmarks.tools.footage import DrivePair, draw_footage, drive
 from scipy import ndimage
 from torch import nn
@@ -15,7 +16,7 @@ from semraft.config import ShapesConfig
 from semraft.data.synthetic.shapes import shapes_dataset
 from semraft.data.synthetic.world import driving_scene
 from semraft.data.synthetic.world.bodies import ROAD, SIDEWALK
-from semraft.geometry.sizes import resize, resize_flow, resize_mask
+from semraft.geometry.sizes import resize, resize_flow
 from semraft.geometry.types import CameraMotion, Hints, RoadMotion
 from semraft.ops.classes import THINGS
 from semraft.sample import FlowSample
@@ -59,8 +60,6 @@ def render(index: int, split: str) -> tuple[FlowSample, DrivePair | None]:
             )
         pair = next(drive(SEED, index, WIDE if kind == "town" else DASHCAM, split, footage=footage))
         sample = pair.sample
-        if footage.dashcam.quality and index % 2:
-            sample = replace(sample, image2=_skip_blocks(sample.image1, sample.image2, rng.uniform(1, 4)))
     if index % 4:
         sample = _with_shadows(sample, np.random.default_rng([SEED, index, 3]))
     if rng.random() < 0.5:  # A lens and a rolling shutter move real matches off their epipolar lines.
@@ -79,6 +78,9 @@ def render(index: int, split: str) -> tuple[FlowSample, DrivePair | None]:
             shift, grid + sample.flow, None, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE
         )
         sample = replace(sample, image2=image2, flow=sample.flow + at_targets)
+    if index % 2:  # An encoder repeats faint blocks, which then match best at a wrong flow.
+        image1, image2 = compress_video([sample.image1, sample.image2], round(rng.uniform(22, 34)))
+        sample = replace(sample, image1=image1, image2=image2)
     return sample, pair
 
 
@@ -97,13 +99,6 @@ def _with_shadows(sample: FlowSample, rng: np.random.Generator) -> FlowSample:
         shadow = cv2.GaussianBlur(shadow, (0, 0), 1.5) * np.isin(labels, (ROAD, SIDEWALK))
         images.append((image * (1 - (1 - left) * shadow[..., None])).astype(np.uint8))
     return replace(sample, image1=images[0], image2=images[1])
-
-
-def _skip_blocks(image1: np.ndarray, image2: np.ndarray, max_levels: float) -> np.ndarray:
-    """Repeat the blocks that hardly change, as a video encoder does. They then match best at zero flow."""
-    blocks = image1.shape[0] // 16, image1.shape[1] // 16
-    change = resize(cv2.absdiff(image1, image2).mean(axis=2), blocks)
-    return np.where(resize_mask(change < max_levels, image1.shape)[..., None], image1, image2)
 
 
 def smooth_noise(rng: np.random.Generator, size: tuple[int, ...], rows: int, channels: int = 1) -> np.ndarray:

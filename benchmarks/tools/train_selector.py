@@ -10,6 +10,7 @@ For that reason, the included weights come from release 0.8.0.
 
 import argparse
 import os
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,7 +26,9 @@ from tqdm import tqdm
 
 import semraft
 from semraft import runtime
+from semraft.geometry.levels import standardize
 from semraft.geometry.types import SceneOptions
+from semraft.inference.scene.bars import measure_picture
 from semraft.inference.scene.evidence import (
     CHANNELS,
     COUNT,
@@ -58,7 +61,9 @@ def make_example(given: selector_inputs.Input, rng: np.random.Generator) -> Exam
     # The selector must also work with a stage turned off.
     options = SceneOptions(**({str(rng.choice(STAGES)): False} if rng.random() < 0.08 else {}))
     labeled = None if given.objects is None else given.objects > 0
-    proposals, _ = propose(sample.image1, sample.image2, given.flow, labeled, given.hints, options)
+    levels = measure_picture(sample.image1, sample.image2)
+    images = [standardize(image, levels) for image in (sample.image1, sample.image2)]
+    proposals, _ = propose(*images, given.flow, labeled, replace(given.hints, levels=levels), options)
     if given.objects is not None:
         proposals = add_labels(proposals, given.objects, given.hints, options)
     if (road := proposals.geometry.road) is not None:  # Real ground has a camber, curbs and slopes.

@@ -106,10 +106,16 @@ class Camera:
         angles, radii = self.radial_curve()
         wanted = self._normalize(pixels)
         guess = wanted
-        for _ in range(4):  # The later rounds undo the tangential distortion.
+        is_radial = self.model == "rational_polynomial" and not any(
+            (*self.distortion[2:4], *self.distortion[8:])
+        )
+        for remaining in reversed(
+            range(1 if is_radial else 4)
+        ):  # The later rounds undo the tangential distortion.
             radius = np.hypot(*guess.T)[:, None]
             rays = guess * np.tan(np.interp(radius, radii, angles)) / np.maximum(radius, 1e-12)
-            guess = guess + (wanted - self._normalize(self.to_pixels(rays))) * (radius < radii[-1])
+            if remaining:
+                guess = guess + (wanted - self._normalize(self.to_pixels(rays))) * (radius < radii[-1])
         return np.asarray(rays)
 
     def radial_curve(self) -> tuple[np.ndarray, np.ndarray]:
@@ -141,6 +147,22 @@ class Camera:
             f"height: {self.height_m:.2f} m above the road ({_describe(self.height_certainty)})",
             f"speeds: {scale}",
         ]
+
+
+def has_only_bending(camera: Camera) -> bool:
+    """Return whether a camera's distortion was measured from edges, which give no focal length."""
+    return camera.distortion_certainty.source == "measured" and camera.focal_certainty.source == "assumed"
+
+
+def scale_focal_length(camera: Camera, factor: float) -> Camera:
+    """Multiply the focal length. A bending that was measured without it stays the same in the image."""
+    intrinsics = camera.intrinsics.copy()
+    intrinsics[[0, 1], [0, 1]] *= factor
+    distortion = camera.distortion
+    if has_only_bending(camera) and camera.model == "rational_polynomial":
+        powers = 2, 4, 1, 1, 6, 2, 4, 6
+        distortion = tuple(value * factor**power for value, power in zip(distortion, powers, strict=True))
+    return replace(camera, intrinsics=intrinsics, distortion=distortion)
 
 
 def describe_certainty(certainty: Certainty) -> str:

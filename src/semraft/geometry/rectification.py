@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 from jaxtyping import Float32
 
-from semraft.geometry.camera import Camera
+from semraft.geometry.camera import Camera, has_only_bending
 from semraft.geometry.derived import once_per_frame
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion, Hints, Region, Scene
@@ -19,6 +19,8 @@ MAX_TANGENTS = (1.8, 1.0)
 """The pinhole ends at 61 degrees along the frame's longer side and at 45 along its shorter side."""
 MAX_GROWTH = 1.6
 """The pinhole has at most this many times the pixels of the frame. Otherwise it keeps the center's detail."""
+MAX_UNCALIBRATED_GROWTH = 1.1
+"""The limit for a bending that was measured without a focal length, where more pixels gain no accuracy."""
 GRID_POINTS = 20_000
 """The rays of the frame's pixels are interpolated between this many points."""
 REACH_FRAC = 0.3
@@ -49,7 +51,8 @@ class Rectifier:
         self._from_frame = _project_grid(camera, self.intrinsics, self.size)
         self.beyond = ~_is_inside(self._from_pinhole, self.size, 1)
         rim = np.ones((2 * round(RIM_FRAC * max(self.size)) + 1,) * 2, np.uint8)
-        self.unseen = cv2.dilate(_is_inside(self._from_frame, camera.size, 0.5).view(np.uint8), rim) == 0
+        self._is_seen = _is_inside(self._from_frame, camera.size, 0.5)
+        self.unseen = cv2.dilate(self._is_seen.view(np.uint8), rim) == 0
 
         reach_px = REACH_FRAC * max(self.size)
         whole = self.size[0] + 2 * reach_px, self.size[1] + 2 * reach_px
@@ -59,10 +62,14 @@ class Rectifier:
         self._table = _project_grid(camera, self._to_table @ self.intrinsics, table_size)
         self._starts = self._project(self._from_pinhole)
 
-    def to_hints(self, fixed: Region | None) -> Hints:
-        """Return the pinhole's matrix K and its pixels that show no scene, given the frame's fixed pixels."""
+    def complete_hints(self, hints: Hints, fixed: Region | None) -> Hints:
+        """Add the pinhole's matrix K to its hints, and its pixels that are unseen or `fixed` in the frame."""
         hidden = self.unseen if fixed is None else self.unseen | self.labels_to_pinhole(fixed)
-        return Hints(intrinsics=self.intrinsics, fixed=hidden if hidden.any() else None)
+        if hints.fixed is not None:
+            hidden = hidden | hints.fixed
+        return replace(
+            hints, intrinsics=self.intrinsics, fixed=hidden if hidden.any() else None, unseen=~self._is_seen
+        )
 
     def image_to_pinhole(self, image: np.ndarray) -> np.ndarray:
         """Rectify a frame. The result must not be changed."""
@@ -102,15 +109,27 @@ class Rectifier:
         def convert(values: np.ndarray) -> np.ndarray:
             return np.asarray(_sample_nearest(values, self._from_pinhole) * is_known)
 
-        return replace(
+        of_border = flow[self.beyond]  # The caller may change the flow before it reads the static flow.
+
+        def convert_static_flow() -> Field:
+            static_flow = self.flow_to_frame(scene.static_flow)
+            static_flow[self.beyond] = of_border
+            return static_flow
+
+        converted = replace(
             scene,
             flow=flow,
-            confidence=convert(scene.confidence),
             moving=convert(scene.moving),
             camera=self.motion_to_frame(scene.camera),
-            inverse_depth=None if scene.inverse_depth is None else convert(scene.inverse_depth),
-            static_flow=cv2.copyTo(flow, self.beyond.view(np.uint8), self.flow_to_frame(scene.static_flow)),
+            inverse_depth=None,
+            static_flow=flow,
         )
+        converted._defer(
+            confidence=lambda: convert(scene.confidence),
+            inverse_depth=lambda: None if scene.inverse_depth is None else convert(scene.inverse_depth),
+            static_flow=convert_static_flow,
+        )
+        return converted
 
     def _project(self, positions: Field) -> Field:
         return _sample(self._table, cv2.transform(positions, self._to_table[:2]))
@@ -118,7 +137,7 @@ class Rectifier:
 
 @once_per_frame
 def _rectify(image: np.ndarray, rectifier: Rectifier) -> np.ndarray:
-    return _sample(image, rectifier._from_frame)
+    return _sample(image, rectifier._from_frame, cv2.INTER_CUBIC)
 
 
 def _sample(values: np.ndarray, positions: Field, method: int = cv2.INTER_LINEAR) -> np.ndarray:
@@ -159,7 +178,8 @@ def _choose_pinhole(camera: Camera, rays: Field) -> tuple[tuple[int, int], Matri
     border = np.concatenate([rays[0], rays[-1], rays[:, 0], rays[:, -1]])
     low = np.maximum(border.min(axis=0), -limits)
     high = np.minimum(border.max(axis=0), limits)
-    focal = focal * min((MAX_GROWTH * height * width / np.prod(focal * (high - low))) ** 0.5, 1)
+    growth = MAX_UNCALIBRATED_GROWTH if has_only_bending(camera) else MAX_GROWTH
+    focal = focal * min((growth * height * width / np.prod(focal * (high - low))) ** 0.5, 1)
     columns, rows = np.ceil(focal * (high - low)).astype(int) + 1
     center = -low * focal
     return (int(rows), int(columns)), np.array(
@@ -174,6 +194,9 @@ def _project_grid(camera: Camera, pinhole: Matrix, size: tuple[int, int]) -> Fie
     positions = cv2.merge(lens.initUndistortRectifyMap(*arguments))
     # A polynomial folds back beyond the angles that it was fitted to, so it is continued from there.
     angles, radii = camera.radial_curve()
+    corners = np.array([[0, 0], size[::-1]]) - pinhole[:2, 2]
+    if np.hypot(*np.abs(corners / pinhole.diagonal()[:2]).max(axis=0)) < np.tan(angles[-1]):
+        return np.asarray(positions)
     rows, columns = np.indices(size, np.float32)
     rays = cv2.transform(cv2.merge([columns, rows]), np.linalg.inv(pinhole)[:2])
     tangents = cv2.magnitude(*cv2.split(rays))

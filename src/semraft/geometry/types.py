@@ -149,6 +149,8 @@ class Hints:
     """Whether a better flow is computed if the pair is rejected. An uncertain stop is then rejected."""
     levels: Levels | None = None
     """The contrast, noise and compression of the images. By default they are measured."""
+    unseen: Region | None = None
+    """The pixels of rectified images that lie outside the frames. They are not matched, but get a flow."""
 
     def cropped(self, rows: slice, columns: slice) -> "Hints":
         """Return the hints for a part of the images."""
@@ -164,6 +166,7 @@ class Hints:
             self,
             intrinsics=None if self.intrinsics is None else pixel_map @ self.intrinsics,
             fixed=None if self.fixed is None else warp(self.fixed),
+            unseen=None if self.unseen is None else warp(self.unseen),
             veiled=None if self.veiled is None else warp(self.veiled),
             dropped=None if self.dropped is None else warp(self.dropped),
             levels=self.levels and self.levels.scaled(float(pixel_map[0, 0])),

@@ -44,7 +44,7 @@ from semraft.inference.settings import (
     working_size,
 )
 from semraft.models.network import FlowNetwork, get_class_list
-from semraft.sample import Estimate, Flow, Image, Labels, required
+from semraft.sample import Estimate, Flow, Image, Labels
 
 Keep = Literal["all", "last"]
 """Whether to return the flows of all iterations or only the last one."""
@@ -89,7 +89,9 @@ def estimate_pair(
         hints = replace(hints, levels=measure_picture(image1, image2))
         rectifier = _find_rectifier(image1, image2, hints)
     segments_apart = "labels" in outputs and has_decoder(network)
-    segments_apart = segments_apart and (rectifier is not None or _needs_own_pass(network, image1, image2, settings))
+    segments_apart = segments_apart and (
+        rectifier is not None or _needs_own_pass(network, image1, image2, settings)
+    )
     if segments_apart:
         outputs = [name for name in outputs if name != "labels"]
 
@@ -97,7 +99,7 @@ def estimate_pair(
     if rectifier is not None:
         fixed = mark_bars(image1, image2, hints.fixed)
         first, second = map(rectifier.image_to_pinhole, (image1, image2))
-        hints = replace(hints, intrinsics=rectifier.intrinsics, fixed=rectifier.to_hints(fixed).fixed)
+        hints = rectifier.complete_hints(replace(hints, fixed=None), fixed)
         objects = None if objects is None else rectifier.labels_to_pinhole(objects) * ~rectifier.unseen
         given1, given2 = (None if one is None else rectifier.labels_to_pinhole(one) for one in labels)
         labels = given1, given2
@@ -122,7 +124,7 @@ def _find_rectifier(image1: Image, image2: Image, hints: Hints) -> Rectifier | N
         return None
     size = image1.shape[:2]
     camera = Camera(size=size, intrinsics=centered_intrinsics(size), focal_certainty=ASSUMED_FOCAL_LENGTH)
-    candidate = examine_pair(camera, image1, image2, required(hints.levels), hints.fixed).choose()
+    candidate = examine_pair(camera, image1, image2, hints.fixed, hints.levels).choose()
     return Rectifier(with_bending(camera, candidate)) if candidate else None
 
 

@@ -13,6 +13,7 @@ from jaxtyping import Float
 from semraft.geometry.camera import Camera, Certainty
 from semraft.geometry.levels import Levels
 from semraft.inference.optics.edges import Edges, find_edges
+from semraft.inference.scene.bars import measure_picture
 from semraft.inference.scene.robust import geman_mcclure_weight
 from semraft.sample import Image, Mask, required
 
@@ -25,7 +26,7 @@ MIN_CHANGE = 3
 CLEAR_GAIN = 11.0
 """The log-likelihood that a lens must gain in one frame. It grows with the square root of the frames."""
 PROMISING_GAIN = 2.0
-"""A single pair's second image is examined only if the first has this gain."""
+"""A pair's other image is examined only if one has this gain."""
 BOW_STD = 0.6, 0.001
 """The bow of a straight edge, as fractions of its scatter and of its length."""
 LEAN_STD = 2.0, 0.005
@@ -56,10 +57,18 @@ class Evidence(NamedTuple):
         return best if best >= MIN_CANDIDATE else 0
 
 
+def is_bending_unknown(camera: Camera) -> bool:
+    """Return whether a camera is only assumed to have no distortion."""
+    return (
+        camera.is_pinhole and camera.distortion_certainty.source == camera.focal_certainty.source == "assumed"
+    )
+
+
 def examine_pair(
-    camera: Camera, image1: Image, image2: Image, levels: Levels, fixed: Mask | None = None
+    camera: Camera, image1: Image, image2: Image, fixed: Mask | None = None, levels: Levels | None = None
 ) -> Evidence:
     """Gather the evidence of two consecutive frames of a camera that is assumed to have no distortion."""
+    levels = levels or measure_picture(image1, image2)
     evidence = _rate_lenses(camera, find_edges(image2, image1, levels, fixed))
     if evidence.gains[MIN_CANDIDATE:].max() < PROMISING_GAIN:
         return evidence
@@ -82,8 +91,8 @@ def describe_bending(camera: Camera) -> str:
     """Describe the result of `with_bending` for a user."""
     corner = np.hypot(*camera.to_rays(np.zeros((1, 2)))[0])
     return (
-        f"the lens pulls the corners in by {1 - _corner_radius(camera) / corner:.0%}, which is corrected. "
-        "The focal length stays assumed, and all results are in the frames' own pixels"
+        f"from its upright edges: the lens pulls the corners in by {1 - _corner_radius(camera) / corner:.0%}; "
+        "the focal length stays assumed, and all results keep the frames' pixels"
     )
 
 
@@ -112,7 +121,9 @@ def _rate_lenses(camera: Camera, edges: Edges) -> Evidence:
     return Evidence(gains - gains[0], 1.0)
 
 
-def _remove_tilt(lean: Float[np.ndarray, "L N"], by_tilt: Float[np.ndarray, "L N 2"]) -> Float[np.ndarray, "L N"]:
+def _remove_tilt(
+    lean: Float[np.ndarray, "L N"], by_tilt: Float[np.ndarray, "L N 2"]
+) -> Float[np.ndarray, "L N"]:
     """Fit the camera's roll and pitch under each candidate, and return the lean that remains."""
     remaining = lean
     for scale in (16, 8, 4, 2, 1, 1):

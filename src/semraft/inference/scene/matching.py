@@ -112,7 +112,9 @@ class ImagePair(NamedTuple):
         return np.ascontiguousarray(self.pixels + flow[HALF].transpose(2, 0, 1))
 
 
-def prepare_pair(image1: Image, image2: Image, fixed: Region | None = None, levels: Levels = Levels()) -> ImagePair:
+def prepare_pair(
+    image1: Image, image2: Image, fixed: Region | None = None, levels: Levels = Levels()
+) -> ImagePair:
     """Compute the features of two RGB images, of which `fixed` marks the opaque parts of the vehicle."""
     grays = to_gray(image1), to_gray(image2)
     features = sharp_features(grays[0]), sharp_features(grays[1])

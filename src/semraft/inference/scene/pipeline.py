@@ -100,7 +100,9 @@ def _refine(
     if flow is not None:  # No match lies farther away than this, and the limit keeps all products finite.
         flow = np.ascontiguousarray(flow.clip(-4 * max(size), 4 * max(size)), np.float32)
     small_hints = hints.resized(size, small)
-    first, second = (standardize(resize(image, small), required(small_hints.levels)) for image in (image1, image2))
+    first, second = (
+        standardize(resize(image, small), required(small_hints.levels)) for image in (image1, image2)
+    )
     proposals, start = propose(
         first,
         second,

@@ -74,6 +74,8 @@ def sweep(
     spacing = levels[1] - levels[0]
     codes1 = _to_codes(pair.sources)
     codes2 = packing.result()
+    # The fourth byte of a code holds no feature, and marks the pixels that hide a match.
+    codes2.view(np.uint8)[:, 3::4] = 1 if pair.is_open is None else pair.is_open
     outside = int(OUTSIDE_COST * _UNIT)
     below = np.float32(BELOW_ROAD_COST * _UNIT)
 
@@ -100,6 +102,8 @@ def sweep(
     cost = pair.local_cost(targets)
     height, width = pair.size
     reliable = in_frame(targets[0] - 4, targets[1] - 4, (height - 8, width - 8)) & (cost < MAX_MATCH_COST)
+    if pair.is_open is not None:
+        reliable &= pair.contains(targets)
     unoccluded = np.empty_like(parallax)
     sweep_numba.best_at_same_target(found, targets, cost, reliable, unoccluded)
     reliable &= np.abs(unoccluded - found) * px_per_unit < SURFACE_PX

@@ -91,7 +91,10 @@ def propose(
 
     The pixels `labeled` matter only if they mislead the estimate of the camera's motion.
     """
-    pair = prepare_pair(image1, image2, hints.fixed, hints.levels or Levels())
+    closed = hints.fixed
+    if hints.unseen is not None:
+        closed = hints.unseen if closed is None else closed | hints.unseen
+    pair = prepare_pair(image1, image2, closed, hints.levels or Levels())
     if flow is None:
         # Where a sequence has given the road, the other proposals correct most of what DIS gets wrong.
         flow = dense_inverse_search(*pair.grays, is_rough=hints.road is not None)
@@ -102,7 +105,7 @@ def propose(
     nowhere = np.zeros(pair.texture.shape, bool)
     ids = np.zeros(nowhere.shape, np.int32)
     labeled = nowhere if labeled is None else labeled[HALF]
-    fixed = nowhere if hints.fixed is None else hints.fixed[HALF]
+    fixed = nowhere if closed is None else closed[HALF]
     if hints.veiled is not None and options.road:
         fixed = fixed | (hints.veiled[HALF] & ~labeled)  # A reflection is excluded from the fits too.
 

@@ -21,10 +21,20 @@ MAX_COST_FRAC = 0.85
 """The shift is used if it lowers the cost of the matches to this fraction."""
 MIN_GAIN = 0.02
 """It must also lower their mean cost by this much, so that exact matches keep a rigid camera."""
-_SCALES_PX = 2.0, 2.0, 1.0, 1.0, LINE_PX, LINE_PX
+MIN_SHIFT_PX = 0.15
+"""The fit ends without a result if no coefficient reaches this size."""
+_SCALES_PX = 2.0, 1.0, 1.0, LINE_PX, LINE_PX
 
 RowShift = Float[np.ndarray, "2 _"]
 """The coefficients of the shift in x and in y, in pixels."""
+
+
+class _Residuals(NamedTuple):
+    """The signed Sampson distances, and the shifted and scaled rays whose product with the matrix they are."""
+
+    distances_px: Float[np.ndarray, " N"]
+    first: Rays
+    second: Rays
 
 
 class _Problem(NamedTuple):
@@ -33,17 +43,12 @@ class _Problem(NamedTuple):
     terms: Float[np.ndarray, "K N"]
     focal_px: float
 
-    def measure(self, matrix: Matrix, shift: RowShift) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
-        """Return the signed Sampson distances in pixels, the shifted rays, and the scaled second rays."""
+    def measure(self, matrix: Matrix, shift: RowShift) -> _Residuals:
         first = self.first.copy()
         first[:2] += shift @ self.terms / self.focal_px
         normals = np.concatenate([matrix[:2] @ first, matrix.T[:2] @ self.second])
         second = self.second * (self.focal_px / np.sqrt((normals**2).sum(axis=0) + 1e-12))
-        return (second * (matrix @ first)).sum(axis=0), first, second
-
-    def cost(self, matrix: Matrix, shift: RowShift, scale_px: float) -> float:
-        distances_px, _, _ = self.measure(matrix, shift)
-        return float(geman_mcclure_loss((distances_px / scale_px) ** 2).sum() + STIFFNESS * (shift**2).sum())
+        return _Residuals((second * (matrix @ first)).sum(axis=0), first, second)
 
 
 def row_terms(rows: np.ndarray, height: int) -> Float[np.ndarray, "K N"]:
@@ -58,20 +63,30 @@ def fit_row_shift(
     problem = _Problem(first, second, terms, focal_px)
     matrix = rigid.matrix
     shift = np.zeros((2, len(terms)))
+    measured = problem.measure(matrix, shift)
     for scale_px in _SCALES_PX:
-        proposed = _take_step(problem, matrix, shift, scale_px)
-        if problem.cost(*proposed, scale_px) < problem.cost(matrix, shift, scale_px):
+        proposed = _take_step(problem, matrix, shift, measured, scale_px)
+        after = problem.measure(*proposed)
+        if _total_cost(after, proposed[1], scale_px) < _total_cost(measured, shift, scale_px):
             matrix, shift = proposed
-    distances_px, _, _ = problem.measure(matrix, shift)
-    fit = rate_distances(matrix, np.abs(distances_px) / LINE_PX)
-    LOG.append((rigid.cost, fit.cost, abs(shift).max()))
+            measured = after
+        if np.abs(shift).max() < MIN_SHIFT_PX:
+            return rigid, None
+    fit = rate_distances(matrix, np.abs(measured.distances_px) / LINE_PX)
     is_better = fit.cost < min(MAX_COST_FRAC * rigid.cost, rigid.cost - MIN_GAIN)
     return (fit, shift) if is_better else (rigid, None)
 
-LOG = []
-def _take_step(problem: _Problem, matrix: Matrix, shift: RowShift, scale_px: float) -> tuple[Matrix, RowShift]:
+
+def _total_cost(measured: _Residuals, shift: RowShift, scale_px: float) -> float:
+    losses = geman_mcclure_loss((measured.distances_px / scale_px) ** 2)
+    return float(losses.sum() + STIFFNESS * (shift**2).sum())
+
+
+def _take_step(
+    problem: _Problem, matrix: Matrix, shift: RowShift, measured: _Residuals, scale_px: float
+) -> tuple[Matrix, RowShift]:
     """Take a Gauss-Newton step in the shift and in the seven directions that keep the matrix's rank."""
-    distances_px, first, second = problem.measure(matrix, shift)
+    distances_px, first, second = measured
     left, values, right = np.linalg.svd(matrix)
     by_matrix = ((left.T @ second)[:, None] * (right @ first)).reshape(9, -1)[1:8]
     by_shift = ((matrix.T[:2] @ second)[:, None] * problem.terms).reshape(shift.size, -1) / problem.focal_px

@@ -23,6 +23,7 @@ from semraft.inference.scene.camera import (
     to_parallax_model,
 )
 from semraft.inference.scene.epipolar import HYPOTHESES, LINE_PX, fit_fundamental
+from semraft.inference.scene.known_road import Ground, choose_road
 from semraft.inference.scene.matching import ImagePair, Map, Positions, Region, length, transform
 from semraft.inference.scene.resting import is_background_at_rest
 from semraft.inference.scene.road import find_road, static_matches
@@ -99,8 +100,7 @@ def estimate_two_view(
         return stationary._replace(reason="the sequence shows that the camera is stationary")
     flowing = voters & (flow_px > STILL_PX)
     if known:
-        hinted = SideTask(_from_known_road, pair, known)
-        return _with_known_road(pair, _fit_drive(matched, flowing, known.camera), hinted.result())
+        return _fit_with_known_road(matched, flowing, known)
     found = _fit_majority(matched, voters, flowing, options)
     is_open = found.status in ("driving", "not rigid") or found.is_close_call
     may_rest = is_open and resting.sum() > MIN_RESTING_VOTES * voters.sum()
@@ -191,17 +191,13 @@ def _from_known_road(pair: ImagePair, known: RoadMotion) -> TwoView:
     return TwoView("driving", "the camera's motion is known from the sequence", camera, motion, plane)
 
 
-def _with_known_road(pair: ImagePair, drive: TwoView | None, hinted: TwoView) -> TwoView:
-    """Add a road from the hints to the pair's own camera if the two agree, or else take the hint's camera."""
-    plane = required(hinted.road)
-    some = np.s_[::4, ::4]
-    if drive and drive.fit_frac > MIN_DRIVE_FRAC and (is_road := plane[some] > 0).any():
-        targets = hinted.camera.targets(plane)
-        parallax, _ = drive.camera.parallax(targets)
-        targets = targets[:, *some]
-        pixels = pair.pixels[:, *some]
-        apart_px = length(drive.camera.at(*some).targets(parallax[some]) - targets)
-        apart = apart_px / (1 + 0.05 * length(targets - pixels))
-        if np.percentile(apart[is_road], 80) < 1 and np.median(parallax[some][is_road]) > 0:
-            return drive._replace(road=np.where(plane > 0, parallax, plane))
-    return hinted
+def _fit_with_known_road(matched: _Matched, flowing: Region, known: RoadMotion) -> TwoView:
+    """Fit the pair's own camera, and let the images choose between it and the sequence's."""
+    converting = SideTask(_from_known_road, matched.pair, known)
+    drive = _fit_drive(matched, flowing, known.camera)
+    hinted = converting.result()
+    if drive is None or drive.fit_frac <= MIN_DRIVE_FRAC:
+        return hinted
+    ground = Ground(hinted.camera, required(hinted.road))
+    road = choose_road(matched.pair, ground, drive.camera, matched.matches, flowing)
+    return hinted if road is None else drive._replace(road=road)

@@ -13,13 +13,15 @@ from semraft.config.data import IdTable
 from semraft.config.label_models import warn_of_unused
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
+from semraft.geometry.derived import share
 from semraft.geometry.types import Scene
 from semraft.inference.conversions import AnyImage, FlowArray, to_images
 from semraft.inference.decoder_objects import open_network_objects
 from semraft.inference.objects import AnyObjects, Instances, KnownTable, ObjectOptions, to_instances
+from semraft.inference.optics.bending import describe_bending
 from semraft.inference.settings import Finish, NamedStart
 from semraft.models.custom import as_network
-from semraft.notices import warn
+from semraft.notices import inform, warn
 from semraft.sample import Estimate, Image
 from semraft.storage.paths import PathName
 from semraft.storage.pickles import accepts_old_pickles
@@ -31,6 +33,7 @@ from semraft.video.sequence.options import (
     convert_camera,
 )
 from semraft.video.sequence.pairs.clock import Clock, to_stamp
+from semraft.video.sequence.pairs.live_lens import LiveLens
 from semraft.video.sequence.pairs.steps import Steps, discover
 from semraft.video.sequence.pairs.tasks import Task
 from semraft.video.sequence.writers.tables import REPEATED, measured_travel
@@ -112,7 +115,7 @@ class Stream:
         finish: The post-processing, as for `predict`. Default: "rigid", which the scene and objects need.
         object_options: The options of "detect" and "decoder".
         camera: A camera file or the result of `calibrate`, in place of the lens's other options. A stream
-            does not calibrate itself, so without a lens its speeds are uncertain by a third.
+            measures only how the lens bends lines, so without a lens its speeds are uncertain by a third.
         fisheye: `field_of_view` or `intrinsics` describes an equidistant fisheye lens.
         average_classes: Average the decoder's class probabilities along the flow, which reduces flicker.
             The average starts again at a cut, and `independent` turns it off.
@@ -198,13 +201,14 @@ class Stream:
         self._latest: _Frame | None = None
         self._was_rejected = False
         self._had_road = False
+        self._lens: LiveLens | None = None
 
     def __getstate__(self) -> dict[str, Any]:
         """Leave out the steps of a new stream, which hold locks and have not learned anything."""
         return vars(self) if self._frames else vars(self) | {"_steps": None}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        vars(self).update(state)
+        vars(self).update({"_lens": None} | state)
         self._steps = state["_steps"] or self._open_steps()
 
     @property
@@ -260,6 +264,7 @@ class Stream:
         name, name2 = str(number), str(number + 1)
         pair = FramePair(name, first.image, second.image, name2, number, first.time_s, duration_s)
         try:
+            self._follow_lens(pair)
             with self._steps.precomputing(pair, expects_road=self._had_road):
                 task = self._steps.prepare(pair, first.objects, is_stamped=is_stamped)
             found = self._steps.solve(task)
@@ -268,10 +273,24 @@ class Stream:
             self._steps.abandon_pair()
             raise
         self._had_road = task.step.hints.road is not None
+        if task.step.is_cut and self._lens is not None:
+            self._lens.restart()
         # The warnings come last, because a caller may have turned them into errors.
         if not (is_stamped or task.step.is_repeated) and self._steps.settings.finish == "rigid":
             self._clock.explain(first.time_s, second.time_s, duration_s)
         return self._report(number, task, found, motions)
+
+    def _follow_lens(self, pair: FramePair) -> None:
+        """Measure the bending of an unknown lens, and rectify the frames once it is clear."""
+        share(pair.image1, pair.image2)
+        steps = self._steps
+        pinhole = steps.pinhole_for(pair.image1)
+        if self._lens is None and steps.uses_sequence and steps.may_measure_bending(pinhole.camera):
+            self._lens = LiveLens(pinhole.camera, pinhole.hints.fixed)
+        if self._lens is not None and (camera := self._lens.observe(pair.image1, pair.image2)):
+            steps.change_lens(camera)
+            found = "without distortion" if camera.is_pinhole else describe_bending(camera)
+            inform(f"camera since frame {pair.name}, {found}")
 
     def _report(self, number: int, task: Task, found: Estimate, motions: list[ObjectMotion]) -> StreamResult:
         step = task.step
@@ -310,6 +329,9 @@ class Stream:
     def _forget_frames(self) -> None:
         self._latest = None
         self._steps.forget_camera()
+        lens, self._lens = self._lens, None
+        if lens is not None and lens.candidate:
+            self._steps.change_lens(lens.assumed)
 
 
 def _to_rgb(frame: AnyImage) -> AnyImage:

@@ -19,7 +19,8 @@ def sweep_costs(codes1, codes2, far, epipole, levels, outside_cost, max_cost, co
     """Write the matching cost of each pixel of `codes1` at each level of parallax.
 
     A code packs three features of 8 bits, and the cost is the sum of their absolute differences. A pixel is
-    compared with the pixel of `codes2` that is nearest to `far + level * epipole`.
+    compared with the pixel of `codes2` that is nearest to `far + level * epipole`. If the fourth byte of that
+    code is 0, it counts as outside the image.
     """
     height, width = codes2.shape
     flat, count = codes2.reshape(-1), len(levels)
@@ -43,6 +44,7 @@ def sweep_costs(codes1, codes2, far, epipole, levels, outside_cost, max_cost, co
                 one, other = view(match, np.uint8), view((match & 0) + code, np.uint8)
                 apart = view(max(one, other) - min(one, other), np.int32)
                 total = min((apart & 255) + (apart >> 8 & 255) + (apart >> 16 & 255), max_cost)
+                total = where(view(match, np.int32) >> 24 >= 1, total, outside_cost)
                 store(
                     costs, at + k, convert(where(load(places, k, LANES) >= 0, total, outside_cost), np.uint8)
                 )

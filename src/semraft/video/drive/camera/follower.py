@@ -11,6 +11,7 @@ from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_in_margin, is_scene_change
 from semraft.geometry.derived import to_gray
 from semraft.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
+from semraft.geometry.levels import Levels, standardize
 from semraft.geometry.sizes import Matrix, reduced_size, resize_mask, scaling, shrink
 from semraft.geometry.types import Hints, Region
 from semraft.inference.scene.corners import MIN_SIDE_PX, WORKING_PIXELS, GrayPair, track_corners
@@ -41,6 +42,7 @@ class CameraFollower:
         state: What the pairs so far have shown. Another follower can continue from it.
         height_m: The camera's height above the road, which is the scale of all distances.
         max_side: The longer side at which pairs are solved. It also limits the working size here.
+        levels: The levels of the next frames.
     """
 
     fixed: Region | None = None
@@ -48,6 +50,7 @@ class CameraFollower:
     state: DriveState | None = None
     height_m: float = CAMERA_HEIGHT_M
     max_side: int | None = None
+    levels: Levels = Levels()
 
     def observe(
         self, image1: Image, image2: Image, follows: bool = True, duration_s: float | None = None
@@ -113,7 +116,8 @@ class CameraFollower:
         if self.max_side is not None and self.max_side < max(full):
             pixels = (0.75 * self.max_side) ** 2 * min(full) / max(full)
         size = reduced_size(full, np.clip(pixels, WORKING_PIXELS / 2, WORKING_PIXELS), MIN_SIDE_PX)
-        grays = [shrink(to_gray(image), size) for image in (image1, image2)]
+        levels = self.levels.without_amplified_artifacts().scaled(size[1] / full[1])
+        grays = [standardize(shrink(to_gray(image), size), levels) for image in (image1, image2)]
 
         state = self.state
         if state is None or state.parts.fixed.shape != size:

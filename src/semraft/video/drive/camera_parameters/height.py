@@ -6,7 +6,7 @@ from dataclasses import replace
 import numpy as np
 
 from semraft.geometry.body import Vector
-from semraft.geometry.camera import Camera, Certainty
+from semraft.geometry.camera import Camera, Certainty, scale_focal_length
 from semraft.geometry.types import Hints
 from semraft.inference.objects import Instances
 from semraft.video.drive.objects.kinds import KINDS, kind_of
@@ -75,8 +75,5 @@ def with_known_scale(camera: Camera, factor: float, std: float) -> Camera:
     """
     variances = np.array([camera.focal_certainty.std, camera.height_certainty.std]) ** 2
     focal_factor, height_factor = factor ** (variances / variances.sum())
-    intrinsics = camera.intrinsics.copy()
-    intrinsics[[0, 1], [0, 1]] *= focal_factor
-    return replace(
-        camera, intrinsics=intrinsics, height_m=float(camera.height_m * height_factor), measured_scale_std=std
-    )
+    camera = scale_focal_length(camera, float(focal_factor))
+    return replace(camera, height_m=float(camera.height_m * height_factor), measured_scale_std=std)

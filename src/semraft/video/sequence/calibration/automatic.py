@@ -8,6 +8,7 @@ from semraft.inference.objects import ObjectSource
 from semraft.notices import inform
 from semraft.video.drive.camera_parameters.frames import FrameShape
 from semraft.video.drive.camera_parameters.height import with_measured_height
+from semraft.video.sequence.calibration.bending_search import measure_bending
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
 from semraft.video.sequence.calibration.scale import measure_cars
@@ -16,7 +17,7 @@ from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.options import StreamOptions
 
 MIN_PAIRS = 10
-"""A shorter sequence is not calibrated."""
+"""A shorter sequence is not searched for turns and cars."""
 MAX_EFFORT = Effort(scanned=3600, turns=6)
 SCANNED_PER_PAIR = 3
 """A scanned frame takes about a seventieth of the time of a pair."""
@@ -51,19 +52,22 @@ def find_camera(
     sequence = clip.sequence_of(first)
     if options.camera is not None and sequence == clip.sequences[0]:
         inform(f"camera of {clip.name}: {describe_stated(options.camera, camera)}")
-    if not is_calibrated(camera, sequence, options, is_drive):
+    if not is_drive or options.camera is not None or len(sequence) == 1:
         return camera
 
     footage = Footage.of(clip, sequence, beyond_cut=True)
+    fixed = options.mask_for(shape.size)
+    if not is_calibrated(camera, sequence, options, is_drive):
+        return measure_bending(camera, [footage], fixed, clip.name)
     effort = Effort(
         scanned=min(SCANNED_PER_PAIR * len(sequence), MAX_EFFORT.scanned),
         turns=min(1 + len(sequence) // PAIRS_PER_TURN, MAX_EFFORT.turns),
     )
-    fixed = options.mask_for(shape.size)
     lens = measure_lens(camera, [footage], effort, fixed)
     if lens.camera is not None:
         camera = lens.camera
         inform(f"camera of {clip.name}, from its turns: {'; '.join(camera.describe()[:2])}")
+    camera = measure_bending(camera, [footage], fixed, clip.name)
 
     frames = min(len(sequence) // PAIRS_PER_CAR_FRAME, CAR_FRAMES[1])
     if source is not None and camera.height_certainty.source == "assumed" and frames >= CAR_FRAMES[0]:

@@ -19,6 +19,7 @@ from semraft.storage.paths import PathName, expand_home, user_path, user_paths
 from semraft.video.drive.camera_parameters.camera_file import is_own_file, write_camera
 from semraft.video.drive.camera_parameters.frames import FrameShape, scale_camera
 from semraft.video.drive.camera_parameters.height import with_known_scale, with_measured_height
+from semraft.video.sequence.calibration.bending_search import measure_bending
 from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.lens_search import Effort, measure_lens
 from semraft.video.sequence.calibration.scale import fit_known_speed, measure_cars, measure_speed
@@ -129,6 +130,8 @@ def calibrate(
     earlier = found
     if found.focal_certainty.source == "assumed":
         found = _measure_lens(found, opened, options)
+        fixed = options.mask_for(opened[0].shape.size)
+        found = measure_bending(found, [one.footage for one in opened], fixed, opened[0].clip.name)
     if found.height_certainty.source == "assumed" and options.objects:
         found = _measure_height(found, opened, options, device)
     elif options.objects:

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 
-from semraft.geometry.camera import STATED, WEAK_STD, Camera, describe_certainty
+from semraft.geometry.camera import STATED, WEAK_STD, Camera, describe_certainty, scale_focal_length
 from semraft.notices import inform, option, warn
 from semraft.video.drive.camera_parameters.frames import (
     FrameShape,
@@ -79,14 +79,12 @@ def _from_kitti(file: Path | None, shape: FrameShape) -> Camera | None:
 
 def _with_height(camera: Camera, height_m: float) -> Camera:
     """Set the height. If a known speed has determined the scale, adjust the focal length to keep it."""
-    intrinsics = camera.intrinsics.copy()
     scale_std = None
     if camera.measured_scale_std is not None and camera.focal_certainty.source == "assumed":
-        intrinsics[[0, 1], [0, 1]] *= camera.height_m / height_m
+        camera = scale_focal_length(camera, camera.height_m / height_m)
         scale_std = camera.measured_scale_std
     return replace(
         camera,
-        intrinsics=intrinsics,
         height_m=height_m,
         height_certainty=STATED,
         measured_scale_std=scale_std,

@@ -12,6 +12,7 @@ from semraft.geometry.sizes import resize_flow
 from semraft.geometry.types import CameraMotion, Hints
 from semraft.inference.objects import Instances
 from semraft.inference.optics.restoring import restore_estimate
+from semraft.inference.scene.bars import mark_bars
 from semraft.sample import Estimate, Mask
 from semraft.video.drive.camera.state import Step
 
@@ -32,7 +33,13 @@ class Pinhole:
         self._rectifier = None if camera.is_pinhole else Rectifier(camera)
         self.hints = Hints(intrinsics=camera.intrinsics, fixed=fixed)
         if self._rectifier is not None:
-            self.hints = self._rectifier.to_hints(fixed)
+            self.hints = self._rectifier.complete_hints(Hints(), fixed)
+
+    def complete_hints(self, hints: Hints, pair: FramePair) -> Hints:
+        """Add what the frames of a pair do not show. Their black bars are not straight in the pinhole."""
+        if self._rectifier is None:
+            return hints
+        return self._rectifier.complete_hints(hints, mark_bars(pair.image1, pair.image2))
 
     def rectify_pair(self, pair: FramePair) -> FramePair:
         """Return the pair with the pinhole's images."""
@@ -86,4 +93,5 @@ class Pinhole:
         """Convert the estimate of the pinhole's images to the frames of a pair."""
         if self._rectifier is None:
             return found
-        return restore_estimate(self._rectifier, found, pair.image1, pair.image2, self._fixed)
+        fixed = mark_bars(pair.image1, pair.image2, self._fixed)
+        return restore_estimate(self._rectifier, found, pair.image1, pair.image2, fixed)

@@ -14,6 +14,8 @@ import numpy as np
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.geometry.camera import Camera
+from semraft.geometry.derived import share
+from semraft.geometry.levels import Levels, standardize
 from semraft.geometry.sizes import resize_mask, shrink
 from semraft.geometry.types import Region, Scene
 from semraft.inference.decoder_objects import DecoderSource
@@ -23,12 +25,13 @@ from semraft.inference.objects import Instances, ObjectSource, Tracker, moving_r
 from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.objects.sources import ModelSource
 from semraft.inference.objects.traffic import Outlook, follow_traffic
-from semraft.inference.scene.bars import find_picture
+from semraft.inference.optics.bending import describe_bending, examine_pair, is_bending_unknown, with_bending
+from semraft.inference.scene.bars import find_picture, measure_picture
 from semraft.inference.scene.pipeline import precompute
 from semraft.inference.segmentation import has_decoder
 from semraft.inference.settings import Settings, working_size
 from semraft.models.network import FlowNetwork
-from semraft.notices import option, warn
+from semraft.notices import inform, option, warn
 from semraft.ops.kernels.side_tasks import SideTask, count_spare_threads, joining_side_tasks
 from semraft.sample import Estimate, Image, Mask, required
 from semraft.video.drive.camera.agreement import adopt_travel
@@ -87,6 +90,8 @@ class Steps:
         self._tracks = state.labeled_tracks
         self._key_frames = state.key_frames
         self._last = Link().close(state.objects, state.handover)
+        self._levels = state.levels
+        self._has_reported_lens = False
         self._is_warm = False
         self._has_reported_fault = False
         self._pinhole: Pinhole | None = None
@@ -115,6 +120,37 @@ class Steps:
                 f"{option('max_side')} sets a smaller working size, and the flow keeps the frames' size"
             )
 
+    def change_lens(self, camera: Camera) -> None:
+        """Continue with another lens. What was learned in the earlier pinhole's pixels is forgotten."""
+        self.forget_camera()
+        self.use_camera(camera)
+        self._was_cut = True
+
+    def may_measure_bending(self, camera: Camera) -> bool:
+        """Return whether the geometry runs with a camera whose distortion nobody has stated or measured."""
+        return self.settings.finish == "rigid" and self.options.camera is None and is_bending_unknown(camera)
+
+    def _pinhole_of_pair(self, pair: FramePair, assumed: Pinhole) -> Pinhole:
+        """Return the pinhole of a pair without a sequence, which may show its own lens."""
+        if not self.may_measure_bending(assumed.camera):
+            return assumed
+        fixed = assumed.hints.fixed
+        candidate = examine_pair(assumed.camera, pair.image1, pair.image2, fixed).choose()
+        if not candidate:
+            return assumed
+        camera = with_bending(assumed.camera, candidate)
+        if not self._has_reported_lens:
+            self._has_reported_lens = True
+            inform(f"camera of pair {pair.name}, {describe_bending(camera)}")
+        return Pinhole(camera, fixed)
+
+    def _find_levels(self, pair: FramePair) -> Levels:
+        """Return the levels of the next pair, which change slowly within a sequence."""
+        share(pair.image1, pair.image2)
+        own = measure_picture(pair.image1, pair.image2)
+        follows = self.uses_sequence and pair.name == self._next_name and not self._was_cut
+        return self._levels.followed_by(own) if follows and self._levels else own
+
     def pinhole_for(self, image: Image) -> Pinhole:
         """Return the pinhole of a frame. Another size gets the scaled camera, or else the stated one."""
         if self._pinhole is None or self._pinhole.camera.size != image.shape[:2]:
@@ -127,6 +163,7 @@ class Steps:
         """Start a new sequence with what its first pairs show, which `prepare` then gets again."""
         pinhole = self.pinhole_for(first)
         alike = takewhile(lambda pair: pair.image1.shape == first.shape, pairs)
+        self._follower.levels = measure_picture(first, first)
         self._follower.warm_up(map(pinhole.rectify_pair, alike))
         self._is_warm = True
 
@@ -148,8 +185,9 @@ class Steps:
         working = working_size(flat.image1.shape, self.settings)
         first, second = (shrink(image, working) for image in (flat.image1, flat.image2))
         needs_rough_flow = self.settings.short_pass or (self.settings.fast and expects_road)
+        levels = self._find_levels(pair).scaled(working[1] / flat.image1.shape[1])
         with joining_side_tasks():
-            work = SideTask(precompute, first, second, needs_rough_flow)
+            work = SideTask(precompute, first, second, levels, needs_rough_flow)
             yield
             work.result()
 
@@ -170,7 +208,12 @@ class Steps:
                 taken to be read twice, so that it takes none of the camera's time.
         """
         is_consecutive = pair.name == self._next_name
+        if self.settings.finish == "rigid":
+            self._levels = self._find_levels(pair)
         pinhole = self.pinhole_for(pair.image1)
+        camera = pinhole.camera
+        if is_alone or not self.uses_sequence:
+            pinhole = self._pinhole_of_pair(pair, pinhole)
         flat = pinhole.rectify_pair(pair)
         step = self._observe(flat, pinhole, is_consecutive, is_alone, is_stamped)
         restored = pinhole.restore_step(step)
@@ -194,6 +237,7 @@ class Steps:
             self._tracks = {}
         memory = TaskMemory(self._last if follows and self.uses_sequence else Link().close(), flat_objects)
         _, hints = split_objects(flat_objects, step.hints)
+        hints = replace(pinhole.complete_hints(hints, pair), levels=self._levels)
         readings: list[Reading] = []
         if self.uses_sequence and not (is_alone or step.is_cut):
             hints = replace(hints, memory=None if step.is_repeated else memory)
@@ -211,7 +255,8 @@ class Steps:
             self._follower.state,
             self._labeled.state(),
             labeled_tracks=self._tracks,
-            camera=pinhole.camera,
+            camera=camera,
+            levels=self._levels,
             key_frames=self._key_frames,
         )
         rectified = Rectified(pinhole, flat, step._replace(hints=hints), flat_objects)
@@ -225,6 +270,7 @@ class Steps:
         if is_alone or not self.uses_sequence:
             return Step(pinhole.hints, is_scene_change(pair.image1, pair.image2, pinhole.hints.fixed))
         before = self._follower.state
+        self._follower.levels = required(self._levels)
         step = self._follower.observe(pair.image1, pair.image2, follows, pair.duration_s)
         if step.is_repeated and not is_stamped:
             self._follower.state = before
@@ -309,6 +355,8 @@ class Steps:
             first, second = (shrink(image, working) for image in images)
             fixed, on_object = _find_foreground(first, second, hints.fixed, required(memory.on_object))
             fixed = resize_mask(fixed, scene.moving.shape)
+            levels = required(hints.levels).without_amplified_artifacts().scaled(working[1] / size[1])
+            first, second = (standardize(image, levels) for image in (first, second))
             scene, depth = use_known_depth(before.depth, scene, first, second, fixed, on_object)
             # The caller may change the arrays of the result.
             copy = replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy())

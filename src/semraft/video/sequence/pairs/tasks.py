@@ -9,6 +9,7 @@ import numpy as np
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.geometry.car_state import KnownCar
+from semraft.geometry.levels import Levels
 from semraft.geometry.memory import KnownObject
 from semraft.geometry.types import Scene
 from semraft.inference.objects import FIRST_DISCOVERED_ID, Instances, Tracker
@@ -92,6 +93,7 @@ class StepsState:
     key_frames: KeyFrames = field(default_factory=KeyFrames)
     classes: FrameClasses | None = None
     objects: tuple[KnownObject, ...] = ()
+    levels: Levels | None = None
 
 
 class Rectified(NamedTuple):

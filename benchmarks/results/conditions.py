@@ -1,0 +1,221 @@
+"""Score real ground truth as cheaper cameras would have filmed it, for docs/cameras.md.
+
+    python -m benchmarks.results.conditions --data FOLDER [--parts pairs streams dashcams] [--store]
+
+`benchmarks/tools/conditions.py` simulates the cameras, and `--conditions` varies their strengths. The
+settings were chosen on every second pair of KITTI 2012, which `--tuning` scores. The tables have the others.
+With `--store`, the part `plot` draws the stored table of pairs.
+
+The dashcams have no ground truth, but the car always drives. The road counts as flowing in a pair if a patch
+of the lane moves down by at least half as much as is usual in the stream.
+"""
+
+import argparse
+import warnings
+from collections.abc import Iterator
+from itertools import islice
+from pathlib import Path
+from textwrap import fill
+
+import av
+import cv2
+import numpy as np
+import torch
+from benchmarks.results.accuracy import PUBLIC
+from benchmarks.results.history import FRAMES_PER_S, read_kitti_clips
+from benchmarks.results.tables import (
+    STORED,
+    Cell,
+    Table,
+    add_store_option,
+    load_tables,
+    print_row,
+    report_table,
+)
+from benchmarks.tools.conditions import MatchedClip, simulate
+
+import semraft
+from semraft import runtime
+from semraft.inference.scene.dense import opencv_flow
+from semraft.sample import Flow
+
+CONDITIONS = {
+    "clean": "KITTI's camera",
+    "dark": "dark",
+    "haze": "haze",
+    "backlight": "dark road, bright sky",
+    "dusk": "dark and noisy",
+    "lens120": "wide lens",
+    "shutter1": "rolling shutter",
+    "codec": "H.264",
+    "lens120+shutter1+codec": "lens, shutter and H.264",
+}
+OF_STREAMS = ["clean", "dusk", "lens120", "shutter1", "codec"]
+METHODS = ["DIS", "`raft-small.pth`", "`--fast`", "the default"]
+CLIP_FRAMES = 5
+RAW_PAIRS = {"0009": [24, 40], "0013": [50, 70, 120]}
+"""The last pairs of the clips from KITTI raw. No setting was chosen on them."""
+LANES = {
+    "city": (0.75, 0.9),
+    "night": (0.75, 0.88),
+    "rain": (0.8, 0.95),
+    "reflections": (0.66, 0.76),
+    "freeway": (0.62, 0.72),
+    "gentle_bend": (0.75, 0.9),
+    "hills": (0.75, 0.95),
+}
+"""The rows of each dashcam's empty lane, as fractions of the height. The patch spans the middle tenth."""
+LEARNING_FRAMES, SCORED_FRAMES = 20, 40
+PLOT = STORED.parents[1] / "pictures" / "conditions.png"
+
+
+def read_pairs(root: Path, chosen: slice = slice(None)) -> Iterator[MatchedClip]:
+    for file in sorted(root.glob("training/flow_occ/*"))[chosen]:
+        name = file.stem.partition("_")[0]
+        frames = [semraft.read_image(one) for one in sorted(root.glob(f"training/image_0/{name}_*"))]
+        yield MatchedClip.from_flow(name, frames, *semraft.read_flow(file, encoding="kitti"))
+
+
+def read_clips(data: Path) -> Iterator[MatchedClip]:
+    for year in ("2012", "2015"):
+        for clip in read_kitti_clips(data, year):
+            yield MatchedClip.from_flow(clip.name, clip.frames[-CLIP_FRAMES:], clip.flow, clip.valid)
+    for drive, numbers in RAW_PAIRS.items():
+        files = sorted(data.glob(f"kitti_raw/*/*_{drive}_sync/image_02/data/*"))
+        for number in numbers:
+            frames = [semraft.read_image(file) for file in files[: number + 2][-CLIP_FRAMES:]]
+            truth = semraft.read_flow(
+                data / f"kitti_raw/reference/{drive}/{number:010d}.png", encoding="kitti"
+            )
+            yield MatchedClip.from_flow(f"{drive}{number}", frames, *truth)
+
+
+def score_pairs(options: argparse.Namespace) -> Table:
+    model = semraft.load()
+    public = semraft.load(options.data / PUBLIC)
+
+    def predict(method: str, clip: MatchedClip) -> Flow:
+        if method == "DIS":
+            return opencv_flow(*clip.frames)
+        if method == "`raft-small.pth`":
+            return semraft.predict(public, *clip.frames, top_padding="none")
+        return semraft.predict(model, *clip.frames, fast=method == "`--fast`")
+
+    def score(title: str, clips: list[MatchedClip]) -> list[Cell]:
+        scores = [
+            np.mean([clip.score(predict(method, clip)) for clip in clips]) for method in options.methods
+        ]
+        print_row(title, *np.round(scores, 2))
+        return [title, *scores]
+
+    chosen = slice(0 if options.tuning else 1, None, 2)
+    pairs = list(read_pairs(options.data / "kitti2012_rebuilt", chosen))
+    rows = [
+        score(f"`{condition}`", [simulate(pair, condition, int(pair.name)) for pair in pairs])
+        for condition in options.conditions or CONDITIONS
+    ]
+    rows.append(
+        score("two pairs with KITTI's real lens", list(read_pairs(options.data / "kitti_unrectified")))
+    )
+    return Table(dict.fromkeys(["Fl, %", *options.methods], ".1f"), rows)
+
+
+def score_streams(options: argparse.Namespace) -> Table:
+    model = semraft.load()
+    clips = list(read_clips(options.data))
+    rows = []
+    for condition in options.conditions or OF_STREAMS:
+        of_pairs, of_streams = np.zeros((2, len(clips)))
+        for number, clean in enumerate(clips):
+            clip = simulate(clean, condition, int(clean.name))
+            *_, last = map(semraft.Stream(model, frames_per_s=FRAMES_PER_S).push, clip.frames)
+            of_streams[number] = clip.score(last.flow)
+            of_pairs[number] = clip.score(semraft.predict(model, *clip.frames[-2:]))
+        print_row(condition, of_pairs.round(1), of_streams.round(1))
+        rows.append([f"`{condition}`", of_pairs.mean(), of_streams.mean(), (of_streams - of_pairs).max()])
+    columns = dict.fromkeys(["Fl, %", "the last pair", "a stream"], ".1f")
+    return Table(columns | {"a clip's largest loss against its pair": "+.1f"}, rows)
+
+
+def check_dashcam(model: torch.nn.Module, file: Path) -> list[Cell]:
+    with av.open(str(file)) as video:
+        stream = semraft.Stream(model, frames_per_s=float(video.streams.video[0].average_rate))
+        decoded = islice(video.decode(video=0), LEARNING_FRAMES + SCORED_FRAMES)
+        frames = [frame.to_ndarray(format="rgb24") for frame in decoded]
+    height, width = frames[0].shape[:2]
+    top, bottom = (round(height * frac) for frac in LANES[file.stem])
+    lane = np.s_[top:bottom, round(0.45 * width) : round(0.55 * width), 1]
+    results = [one for one in islice(map(stream.push, frames), LEARNING_FRAMES, None) if not one.is_repeated]
+    of_stream = np.array([np.median(one.flow[lane]) for one in results])
+    of_pairs = np.array(
+        [np.median(semraft.predict(model, *frames[one.frame : one.frame + 2])[lane]) for one in results[::2]]
+    )
+    usual_px = np.median(of_stream)
+    flowing = [100 * np.mean(flow_px > max(usual_px / 2, 1)) for flow_px in (of_stream, of_pairs)]
+    return [file.stem, usual_px, *flowing, 100 * np.mean([one.scene.moving.mean() for one in results])]
+
+
+def check_dashcams(options: argparse.Namespace) -> Table:
+    rows = [check_dashcam(semraft.load(), options.data / f"dashcams/{name}.mp4") for name in LANES]
+    columns = {
+        "clip": "",
+        "usual flow of the lane, px": ".1f",
+        "flowing in a stream, %": ".0f",
+        "flowing in single pairs, %": ".0f",
+        "pixels marked as moving, %": ".2f",
+    }
+    return Table(columns, rows)
+
+
+def draw_plot(table: Table, file: Path) -> None:
+    """Draw a group of bars for each simulated condition."""
+    series = {
+        "DIS": ("OpenCV's DIS", "#bbbbbb"),
+        "`raft-small.pth`": ("RAFT small, the authors' weights", "#e69f00"),
+        "the default": ("semraft", "#0072b2"),
+    }
+    by_condition = {str(row[0]).strip("`"): dict(zip(table.columns, row, strict=True)) for row in table.rows}
+    figure = Figure(figsize=(10, 3.4), layout="constrained")
+    axes = figure.subplots()
+    places = np.arange(len(CONDITIONS))
+    for offset, (method, (label, color)) in enumerate(series.items(), -1):
+        scores = [by_condition[condition][method] for condition in CONDITIONS]
+        bars = axes.bar(places + 0.29 * offset, scores, 0.29, label=label, color=color)
+        axes.bar_label(bars, fmt="%.1f", fontsize=8)
+    axes.set_xticks(places, [fill(title, 13) for title in CONDITIONS.values()])
+    axes.set_ylabel("outliers, % (lower is better)")
+    axes.margins(x=0.01)
+    axes.spines[["top", "right"]].set_visible(False)
+    figure.legend(loc="outside upper center", ncols=len(series), frameon=False)
+    figure.savefig(file, dpi=110)
+
+
+PARTS = {"pairs": score_pairs, "streams": score_streams, "dashcams": check_dashcams}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--data", type=Path, required=True)
+    parser.add_argument("--parts", nargs="+", choices=[*PARTS, "plot"], default=[*PARTS, "plot"])
+    parser.add_argument("--conditions", nargs="+", help="such as lens90 or dark3+codec23")
+    parser.add_argument(
+        "--only-default", dest="methods", action="store_const", const=METHODS[-1:], default=METHODS
+    )
+    parser.add_argument("--tuning", action="store_true")
+    add_store_option(parser)
+    options = parser.parse_args()
+    if options.store and (options.conditions or options.tuning or options.methods != METHODS):
+        parser.error("--store needs the default conditions, methods and pairs")
+    warnings.simplefilter("ignore", semraft.SemraftWarning)
+    torch.set_num_threads(1)
+    cv2.setNumThreads(1)
+    runtime.keep_freed_memory()
+    for name in options.parts:
+        if name != "plot":
+            report_table(f"conditions-{name}", PARTS[name](options), options.store)
+        elif options.store:
+            draw_plot(load_tables()["conditions-pairs"], PLOT)
+
+
+if __name__ == "__main__":
+    main()
