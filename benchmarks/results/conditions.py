@@ -4,7 +4,7 @@
 
 `benchmarks/tools/conditions.py` simulates the cameras, and `--conditions` varies their strengths. The
 settings were chosen on every second pair of KITTI 2012, which `--tuning` scores. The tables have the others.
-With `--store`, the part `plot` draws the stored table of pairs.
+With `--store`, the part `plot` draws the stored table of pairs, which needs matplotlib.
 
 The dashcams have no ground truth, but the car always drives. The road counts as flowing in a pair if a patch
 of the lane moves down by at least half as much as is usual in the stream.
@@ -169,6 +169,8 @@ def check_dashcams(options: argparse.Namespace) -> Table:
 
 def draw_plot(table: Table, file: Path) -> None:
     """Draw a group of bars for each simulated condition."""
+    from matplotlib.figure import Figure  # The scores do not need this package.
+
     series = {
         "DIS": ("OpenCV's DIS", "#bbbbbb"),
         "`raft-small.pth`": ("RAFT small, the authors' weights", "#e69f00"),

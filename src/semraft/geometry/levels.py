@@ -19,6 +19,8 @@ SKY_GAIN = 0.4
 BLUR_PER_NOISE = 0.16
 """The blur in pixels for each standard level of noise. It leaves about the noise of a well-lit frame."""
 MIN_BLUR_PX, MAX_BLUR_PX = 0.55, 2.0
+BANDING_GAIN = 2.5
+"""A higher gain turns the steps between the levels into edges, which the smallest blur removes."""
 ERASED_GRAIN = 0.22
 """Rounding alone gives a grain of 0.29 levels, so a block with less has been smoothed by an encoder."""
 MIN_BLOCK_STD = 0.6
@@ -56,7 +58,9 @@ class Levels:
     def blur_px(self) -> float:
         """The standard deviation of the blur that the noise needs."""
         blur_px = min(BLUR_PER_NOISE * self.gain * self.noise, MAX_BLUR_PX)
-        return blur_px if blur_px > MIN_BLUR_PX else 0.0
+        if blur_px < MIN_BLUR_PX:
+            return MIN_BLUR_PX if self.gain > BANDING_GAIN else 0.0
+        return blur_px
 
     def scaled(self, factor: float) -> "Levels":
         """Return the levels of a frame whose sides are reduced by a factor, which averages its noise."""

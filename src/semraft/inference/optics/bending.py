@@ -18,7 +18,7 @@ from semraft.inference.scene.robust import geman_mcclure_weight
 from semraft.sample import Image, Mask, required
 
 CORNER_ANGLES = np.radians(78) * np.sqrt(np.linspace(1e-9, 1, 33))
-"""The candidates, by the angle at which an equidistant lens sees the frame's corners. The first is straight."""
+"""The candidates, by the angle at which an equidistant lens sees the corners. The first is straight."""
 MIN_CANDIDATE = 6
 """A weaker bending does less harm than the resampling that removes it."""
 MIN_CHANGE = 3
@@ -90,8 +90,9 @@ def with_bending(camera: Camera, candidate: int) -> Camera:
 def describe_bending(camera: Camera) -> str:
     """Describe the result of `with_bending` for a user."""
     corner = np.hypot(*camera.to_rays(np.zeros((1, 2)))[0])
+    shift_frac = 1 - _corner_radius(camera) / corner
     return (
-        f"from its upright edges: the lens pulls the corners in by {1 - _corner_radius(camera) / corner:.0%}; "
+        f"from its upright edges: the lens pulls the corners in by {shift_frac:.0%}; "
         "the focal length stays assumed, and all results keep the frames' pixels"
     )
 

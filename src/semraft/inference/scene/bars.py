@@ -1,5 +1,6 @@
-"""Detection of the black bars of a letterboxed or pillarboxed video."""
+"""Detection of the black bars of a letterboxed or pillarboxed video, and the picture between them."""
 
+from dataclasses import astuple
 from functools import reduce
 
 import numpy as np
@@ -41,9 +42,15 @@ def mark_bars(image1: Image, image2: Image, fixed: Mask | None = None) -> Mask |
 @once_per_pair
 def measure_picture(image1: Image, image2: Image) -> Levels:
     """Measure the levels of two images between their black bars."""
-    picture = find_picture(image1, image2)
-    first, second = (measure_levels(to_gray(image)[picture]) for image in (image1, image2))
+    ranges = [(part.start, part.stop) for part in find_picture(image1, image2)]
+    first, second = (Levels(*_measure_frame(image, *ranges).tolist()) for image in (image1, image2))
     return first.moved_toward(second, 0.5).covering(first).covering(second)
+
+
+@once_per_frame
+def _measure_frame(image: Image, rows: tuple[int, int], columns: tuple[int, int]) -> np.ndarray:
+    """Return the levels as an array, which the frame's two pairs can share."""
+    return np.array(astuple(measure_levels(to_gray(image)[slice(*rows), slice(*columns)])))
 
 
 @once_per_frame

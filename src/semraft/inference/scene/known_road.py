@@ -20,7 +20,7 @@ MAX_COST = 0.3
 CLEAR_RATIO, CLEAR_FRAC = 1.1, 0.015
 """A rival needs this multiple of the support, plus this fraction of the compared points."""
 SPEED_RATIOS = 0.65, 1.5
-"""The range of the pair's road over the sequence's. Beyond it lie traffic, a verge and an encoder's copies."""
+"""The range of the pair's road over the sequence's. Beyond it lie traffic, verges and copied blocks."""
 _SOME = np.s_[::4, ::4]
 
 

@@ -13,6 +13,7 @@ from semraft.inference.scene.bars import crop, find_picture, measure_picture
 from semraft.inference.scene.cars.stage import shape_cars, shapes_cars
 from semraft.inference.scene.consistency import is_lagging, is_not_static
 from semraft.inference.scene.dense import refine_variationally, search_roughly
+from semraft.inference.scene.hidden_parts import find_hidden_parts
 from semraft.inference.scene.labels import apply_labels
 from semraft.inference.scene.matches import ObjectIds, can_distinguish, smooth_colors
 from semraft.inference.scene.matching import (
@@ -129,10 +130,12 @@ def _refine(
             if small != size:
                 first, second = (standardize(image, required(hints.levels)) for image in (image1, image2))
             refined = _add_subpixel_detail(first, second, selection, proposals, keeps_given=flow is not None)
-    if hints.memory:
-        hints.memory.on_object = proposals.on_object
     if proposals.is_road_known:
         _restore_road(refined, proposals, hints.veiled, objects)
+    if proposals.geometry.motion is not None and (objects is not None or proposals.on_object.any()):
+        proposals = _restore_hidden_parts(refined, proposals)
+    if hints.memory:
+        hints.memory.on_object = proposals.on_object
     # The marks do not use the shapes, because an oncoming car also fits as a nearer car that is parked.
     targets = proposals.pair.targets_of(resize_flow(refined, small))
     moving = np.zeros(targets.shape[1:], bool)
@@ -176,6 +179,17 @@ def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objec
         is_road &= (objects == 0) | resize_mask(proposals.behind, size)
     if is_road.any():
         cv2.copyTo(_flow_to(proposals.candidates.road, pair, size), is_road.view(np.uint8), flow)
+
+
+def _restore_hidden_parts(flow: Flow, proposals: Proposals) -> Proposals:
+    """Give the parts of moving objects that become hidden their objects' flow, and count them as objects."""
+    pair = proposals.pair
+    hidden, targets = find_hidden_parts(proposals, pair.targets_of(resize_flow(flow, pair.size)))
+    if not hidden.any():
+        return proposals
+    in_pixels = from_half_grid(np.uint8(255) * hidden, pair, flow.shape) > 100
+    cv2.copyTo(_flow_to(targets, pair, flow.shape), in_pixels.view(np.uint8), flow)
+    return proposals._replace(on_object=proposals.on_object | hidden)
 
 
 def _describe(

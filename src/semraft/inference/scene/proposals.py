@@ -259,7 +259,7 @@ def add_discoveries(found: Proposals, discoveries: tuple[Discovery, ...]) -> Pro
     cost = np.full(labeled.shape, np.inf, np.float32)
     hulls = np.zeros_like(labeled)
     on_object = np.zeros_like(labeled)
-    for box, hull, targets, own_cost, is_confirmed in discoveries:
+    for box, hull, targets, own_cost, is_confirmed, _ in discoveries:
         taken = (own_cost < cost[box]) & ~labeled[box] & ~found.fixed[box]
         np.copyto(affine[:, *box], targets, where=taken)
         np.copyto(cost[box], own_cost, where=taken)

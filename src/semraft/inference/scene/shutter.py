@@ -30,7 +30,7 @@ RowShift = Float[np.ndarray, "2 _"]
 
 
 class _Residuals(NamedTuple):
-    """The signed Sampson distances, and the shifted and scaled rays whose product with the matrix they are."""
+    """The signed Sampson distances, and the shifted and scaled rays that give them."""
 
     distances_px: Float[np.ndarray, " N"]
     first: Rays

@@ -28,8 +28,9 @@ MEASURED_SLOPE = 0.7
 """The gradient above which a match is evidence for lower ground."""
 FLAT_VOTE = 0.3
 """The weight with which a flat point counts against lower ground, so stray matches cannot dent a road."""
-COPIED_SLOPE = 0.6
-"""An encoder copies fainter texture from anywhere in the preceding frame, so its matches are arbitrary."""
+COPIED_SLOPE = 0.3
+"""An encoder copies fainter texture from anywhere in the preceding frame, so its matches are arbitrary.
+The search for the road needs few matches, and demands twice this gradient."""
 MARK_SLOPE = 3.0
 """The gradient above which a point can confirm the road by itself."""
 
@@ -63,9 +64,11 @@ def solve_static_scene(
     known = reliable & matches.usable
     targets = camera.targets(parallax)
     measured = known & (length(targets - pair.pixels) > 1)
-    known &= slope >= COPIED_SLOPE * pair.levels.compression * pair.levels.gain
+    copied_slope = COPIED_SLOPE * pair.levels.compression * pair.levels.gain
+    known &= slope >= copied_slope
     if search_road:
-        better = find_road(pair, camera, targets, measured & known & matches.textured, MAX_SWEPT_BELOW_FRAC)
+        voters = measured & matches.textured & (slope >= 2 * copied_slope)
+        better = find_road(pair, camera, targets, voters, MAX_SWEPT_BELOW_FRAC)
         if better is not None:
             road = better
         marked = find_marked_road(pair, camera, road, matches.usable & (slope > MARK_SLOPE))

@@ -474,13 +474,13 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
 
 @pytest.mark.extended
 def test_the_first_pair_has_the_road_that_the_later_pairs_show(tmp_path, monkeypatch):
-    roads, estimate = [], steps.estimate_pair
+    roads, estimate = [], steps.estimate_rectified
 
     def record(network, image1, image2, settings, objects, hints, *others, **options):
         roads.append(hints.road)
         return estimate(network, image1, image2, settings, objects, hints, *others, **options)
 
-    monkeypatch.setattr(steps, "estimate_pair", record)
+    monkeypatch.setattr(steps, "estimate_rectified", record)
     folder = write_folder(tmp_path / "frames", film("turning")[1])
     semraft.predict_files(semraft.load(), folder, tmp_path / "out", fast=True, workers=1)
     assert [road is not None for road in roads] == 6 * [True]

@@ -98,16 +98,8 @@ def to_points(box: Box, step: int = 1) -> Box:
 
 def find_outline(found: Proposals, background: Background, points: Points, motion: Motion) -> Outline | None:
     """Grow a region from some points of an object. Return None unless its witnesses show traffic."""
-    size = np.array(background.cost.shape)
-    places = np.minimum(points[::-1].T / CELL_PX + 0.5, size - 1).astype(np.intp)
-    reach = (REACH_FRAC * np.ptp(places, axis=0)).astype(int) + REACH_CELLS
-    first, last = np.maximum(places.min(axis=0) - reach, 0), np.minimum(places.max(axis=0) + reach, size)
-    box = slice(first[0], last[0]), slice(first[1], last[1])
-    corners = to_points(box, 2)
-    seed = np.zeros(last - first, bool)
-    seed[*(places - first).T] = True
-    seed = close_gaps(seed, 3)
-
+    box = _surround(points, background.cost.shape)
+    seed = mark_cells(points, box)
     targets = motion.targets(found.pair.pixels[:, *to_points(box)])
     flow = targets[:, ::2, ::2] - background.cells.pixels[:, *box]
     match = compare_images(found.pair, targets, to_points(box))
@@ -116,23 +108,62 @@ def find_outline(found: Proposals, background: Background, points: Points, motio
     if not (witnesses & seed).any():
         return None
     gain += SEED_GAIN * (fill_hull(np.argwhere((witnesses & seed).T), seed.shape) + seed * (1 - match.inside))
-    affinities = find_affinities(smooth_colors(found.pair.image1)[corners].copy(), CELL_PX)
-    mask = (spread(gain[None], np.ones_like(seed), affinities)[0] > MIN_MEAN_GAIN) & ~found.fixed[corners]
-    mask = dilate(~dilate(~mask, 3), 3)
+    grown = _grow(found, box, gain)
     if found.geometry.road is not None:
-        # Flat road also matches a slow object, which therefore ends at its lowest edge.
-        has_edge = (witnesses & mask).sum(axis=1, keepdims=True) >= 2
-        mask &= np.logical_or.accumulate(has_edge[::-1])[::-1] | ~lags
-        road = np.where(mask, found.geometry.road[corners], np.nan)
-        mask &= np.fmin.reduce(road) < (1 - MIN_COLUMN_HEIGHT) * np.fmax.reduce(road)
-    count, parts = cv2.connectedComponents(mask.view(np.uint8), connectivity=4)
-    mask = (np.bincount(parts[witnesses & mask & seed], minlength=count) >= 3)[parts]
+        grown = _remove_ground(grown, witnesses, lags, found.geometry.road[to_points(box, 2)])
+    mask = _keep_witnessed_parts(grown, witnesses & seed)
 
     is_wide = mask.any(axis=0).sum() > 3 * mask.any(axis=1).sum()  # Such a band is the dashboard's image.
     needed = np.where(length(flow) < 1, 1 if is_wide else STILL_WITNESS_FRAC, WITNESS_FRAC) * match.inside
     is_confirmed = witnesses[mask].sum() >= MIN_WITNESSES + needed[mask].sum()
     outline = Outline(box, mask, witnesses & mask, targets, match)
     return outline if is_confirmed and _is_traffic(found, outline) else None
+
+
+def _to_cells(points: Points) -> np.ndarray:
+    """Return the row and the column (N, 2) of the cell that is nearest to each point."""
+    return np.asarray(points[::-1].T / CELL_PX + 0.5, np.intp)
+
+
+def _surround(points: Points, size: tuple[int, ...]) -> Box:
+    """Return the box of cells into which an outline may grow from some points."""
+    places = np.minimum(_to_cells(points), np.subtract(size, 1))
+    reach = (REACH_FRAC * np.ptp(places, axis=0)).astype(int) + REACH_CELLS
+    top, left = np.maximum(places.min(axis=0) - reach, 0)
+    bottom, right = np.minimum(places.max(axis=0) + reach, size)
+    return slice(top, bottom), slice(left, right)
+
+
+def mark_cells(points: Points, box: Box) -> Region:
+    """Mark the cells of a box that hold points. A point beyond the box marks the nearest cell."""
+    marked = np.zeros([part.stop - part.start for part in box], bool)
+    places = _to_cells(points) - [part.start for part in box]
+    marked[*places.clip(0, np.subtract(marked.shape, 1)).T] = True
+    return close_gaps(marked, 3)
+
+
+def _grow(found: Proposals, box: Box, gain: Map) -> Region:
+    """Return the cells whose neighbors of similar color gain from a motion, without thin lines."""
+    corners = to_points(box, 2)
+    affinities = find_affinities(smooth_colors(found.pair.image1)[corners].copy(), CELL_PX)
+    mean_gain = spread(gain[None], np.ones(gain.shape, bool), affinities)[0]
+    is_background = (mean_gain <= MIN_MEAN_GAIN) | found.fixed[corners]
+    return dilate(~dilate(is_background, 3), 3)
+
+
+def _remove_ground(mask: Region, witnesses: Region, lags: Region, road: Map) -> Region:
+    """Remove the flat road below a slow object's lowest edge, and the columns that hold only a shadow."""
+    has_edge = (witnesses & mask).sum(axis=1, keepdims=True) >= 2
+    above_ground = mask & (np.logical_or.accumulate(has_edge[::-1])[::-1] | ~lags)
+    parallax = np.where(above_ground, road, np.nan)
+    is_high = np.fmin.reduce(parallax) < (1 - MIN_COLUMN_HEIGHT) * np.fmax.reduce(parallax)
+    return np.asarray(above_ground & is_high)
+
+
+def _keep_witnessed_parts(mask: Region, witnesses: Region) -> Region:
+    """Return the connected parts of a mask that hold at least three witnesses."""
+    count, parts = cv2.connectedComponents(mask.view(np.uint8), connectivity=4)
+    return np.asarray((np.bincount(parts[witnesses & mask], minlength=count) >= 3)[parts])
 
 
 def _compare_with_background(

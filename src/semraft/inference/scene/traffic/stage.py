@@ -9,7 +9,7 @@ from semraft.inference.scene.object_motion import Motion, align, fit_affine, thi
 from semraft.inference.scene.objects import LEAVING_BONUS, mean_cost
 from semraft.inference.scene.proposals import Proposals, add_discoveries
 from semraft.inference.scene.ratings import CELL_PX, find_cells, to_cells
-from semraft.inference.scene.traffic.outline import Background, Outline, find_outline, to_points
+from semraft.inference.scene.traffic.outline import Background, Outline, find_outline, mark_cells, to_points
 from semraft.inference.scene.traffic.seeds import MIN_SEED_CELLS, Seed, extrapolate, find_seeds, to_seed
 from semraft.inference.scene.unlabeled import AGREE_PX, MAX_PROPOSALS, Discovery
 
@@ -57,7 +57,10 @@ def add_traffic(found: Proposals, memory: Memory) -> Proposals:
             hull = mask.repeat(2, 0).repeat(2, 1)
             cost = local_mean(match.point_cost, 15) - np.float32(OUTLINE_BONUS) * hull
             cost[~dilate(hull, 17)] = np.inf  # Farther away, the motion would only match a dark sky.
-            objects.append(Discovery(to_points(box), hull, targets, cost, is_confirmed=True))
+            before = mark_cells(seed.points, box).repeat(2, 0).repeat(2, 1) if seed.is_remembered else None
+            objects.append(
+                Discovery(to_points(box), hull, targets, cost, is_confirmed=True, remembered=before)
+            )
     largest = sorted(objects, key=lambda one: -np.count_nonzero(one.hull))[:MAX_PROPOSALS]
     memory.remember_objects(tuple(extrapolate(found, one) for one in largest))
     plain = found._replace(has_object_motion=np.zeros_like(found.hulls))

@@ -79,7 +79,7 @@ def calibrate(
         fisheye: The lens, as for `Stream`.
         camera_height: The camera's height above the road in meters.
         mask: An image file or an array (H, W) that is bright on the parts that are fixed to the camera.
-        cut: For a video, the frames to use.
+        cut: The frames to use.
         frames_per_s: The frame rate of the input. Default: the video's.
         track: The video track, counted from 0. Default: the main track.
         object_options: The options of `objects`.

@@ -36,6 +36,6 @@ class LiveLens:
         return None if self.candidate == before else with_bending(self.assumed, self.candidate)
 
     def restart(self) -> None:
-        """Forget the evidence, because another camera may follow a cut. The lens stays until it is refuted."""
+        """Forget the evidence, because another camera may follow a cut. The lens stays until refuted."""
         self.evidence = Evidence()
         self.pairs = 0
