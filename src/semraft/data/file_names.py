@@ -12,6 +12,7 @@ from semraft.data.datasets.own_files import CLASSES_FILE
 from semraft.data.datasets.pair_table import TABLES
 from semraft.data.frames import files_below
 from semraft.data.frames.sequences import HASH, mask_numbers
+from semraft.data.frames.sequences import in_order as in_order
 from semraft.data.labels.converted import CONVERTED
 from semraft.sample import Item
 
@@ -104,11 +105,6 @@ def _split_words(path: Path) -> list[str]:
 def numbers(text: str) -> tuple[int, ...]:
     """Return the numbers in a text, in order."""
     return tuple(int(digits) for digits in re.findall(r"\d+", text))
-
-
-def in_order(path: Path) -> list[str | int]:
-    """Return a sort key for a path that puts frame 10 after frame 9."""
-    return [int(part) if part.isdigit() else part for part in re.split(r"(\d+)", path.as_posix())]
 
 
 class FrameNames:

@@ -21,11 +21,10 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.notices import warn
 from semraft.ops.bounds import in_frame
-from semraft.ops.kernels.backends import allow_older_switch, autocast, has_autocast
+from semraft.ops.kernels.backends import NETWORK_TURN, allow_older_switch, autocast, has_autocast
 from semraft.ops.occlusion import occlusion_mask
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
 from semraft.sample.samples import map_fields
-from semraft.system.shared_state import process_lock
 
 EARLY_UPDATES = 6
 """The number of iterations per coarse scale, and the iteration whose flow initializes DIS in the fusion.
@@ -35,7 +34,6 @@ further iterations from raising the error on real pairs.
 """
 HeadOutput = Literal["labels", "occlusion"]
 HEAD_OUTPUTS: tuple[HeadOutput, ...] = ("labels", "occlusion")
-_NETWORK_TURN = process_lock()
 _MAPS = ("backward_flow", "occlusion", "segmentation1", "segmentation2", "uncertainty")
 """The optional fields of a `Prediction` that have a value for each pixel."""
 
@@ -68,12 +66,7 @@ def _is_built_in(network: FlowNetwork) -> bool:
 
 def network_turn(network: FlowNetwork) -> AbstractContextManager[object]:
     """Return the context in which a thread may run a network."""
-    return nullcontext() if is_reentrant(network) else _NETWORK_TURN
-
-
-def device_turn(device: torch.device) -> AbstractContextManager[object]:
-    """Return the context in which a thread may use a device. Two threads on Apple's GPU kill the process."""
-    return nullcontext() if device.type == "cpu" else _NETWORK_TURN
+    return nullcontext() if is_reentrant(network) else NETWORK_TURN
 
 
 @contextmanager

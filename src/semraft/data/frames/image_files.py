@@ -10,11 +10,16 @@ from pathlib import Path
 import numpy as np
 
 from semraft.config.formats import IMAGES
-from semraft.data.file_names import in_order
 from semraft.data.files.orientation import UPRIGHT
 from semraft.data.files.pictures import narrow_range, read_upright, to_8_bits, used_bits
 from semraft.data.frames.folders import find_frames
-from semraft.data.frames.sequences import MIN_TIME_STAMP, NumberedFrame, find_reversed_pair, numbered_pairs
+from semraft.data.frames.sequences import (
+    MIN_TIME_STAMP,
+    NumberedFrame,
+    find_reversed_pair,
+    in_order,
+    numbered_pairs,
+)
 from semraft.data.frames.times import time_files
 from semraft.data.frames.types import Frame, FramePair, FramePairs, Frames, describe_sizes, start_and_duration
 from semraft.data.frames.video import WHOLE, Cut

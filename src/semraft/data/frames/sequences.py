@@ -115,6 +115,11 @@ def find_reversed_pair(pairs: Sequence[tuple[NumberedFrame, NumberedFrame]]) -> 
     return next(((one, other) for one, other in paths if numbers[other] < numbers[one]), None)
 
 
+def in_order(path: Path) -> list[str | int]:
+    """Return a sort key for a path that puts frame 10 after frame 9."""
+    return [int(part) if part.isdigit() else part for part in re.split(r"(\d+)", path.as_posix())]
+
+
 def mask_numbers(stem: str) -> str:
     """Return a file name with each number replaced by `#`. The frames of a sequence share this pattern."""
     return re.sub(r"\d+", "#", stem)

@@ -6,8 +6,10 @@ from typing import Any
 
 import torch
 
-from semraft.system.shared_state import shared_setting
+from semraft.system.shared_state import process_lock, shared_setting
 
+NETWORK_TURN = process_lock()
+"""The lock of all networks that must not run beside another."""
 _CPU = torch.device("cpu")
 _HAS_INHERITANCE = hasattr(torch.backends, "fp32_precision")
 """Since torch 2.9, an operation inherits its precision from its backend, and that from a main switch."""
@@ -47,6 +49,11 @@ def cpu_by_default() -> Iterator[None]:
     """Undo the caller's default device. Without one, nothing is set, because that slows every operation."""
     with contextlib.nullcontext() if torch.empty(0).is_cpu else _CPU:
         yield
+
+
+def device_turn(device: torch.device) -> contextlib.AbstractContextManager[object]:
+    """Return the context in which a thread may use a device. Two threads on Apple's GPU kill the process."""
+    return contextlib.nullcontext() if device.type == "cpu" else NETWORK_TURN
 
 
 def has_autocast(device: torch.device) -> bool:

@@ -7,9 +7,8 @@ from typing import Any, Literal, NamedTuple
 
 import torch
 
-from semraft.inference.network import device_turn
 from semraft.models import hub
-from semraft.ops.kernels.backends import cpu_by_default, isolated_inference
+from semraft.ops.kernels.backends import cpu_by_default, device_turn, isolated_inference
 from semraft.ops.kernels.conv2d import Convolution, in_fast_format
 
 Task = Literal["detection", "semantic", "panoptic", "masks"]

@@ -340,7 +340,7 @@ def test_on_a_gpu_every_layer_runs_in_the_networks_turn_and_without_tf32(models,
     image = street().image1
     states = set()
     with torch.nn.modules.module.register_module_forward_pre_hook(
-        lambda *_: states.add((network._NETWORK_TURN._is_owned(), convolves_in_tf32()))
+        lambda *_: states.add((network.NETWORK_TURN._is_owned(), convolves_in_tf32()))
     ):
         detector(image)
         detector.detect_in_view(image, place_fovea(image.shape, (80.0, 40.0)))
