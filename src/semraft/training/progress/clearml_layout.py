@@ -1,4 +1,4 @@
-"""The presentation of a run in ClearML: plot titles, hyperparameters and flow images."""
+"""The presentation of a run in ClearML: tags, plot titles, hyperparameters and flow images."""
 
 import re
 from collections.abc import Mapping
@@ -8,8 +8,11 @@ from typing import Any
 import numpy as np
 
 from semraft.config import flat
+from semraft.metrics import OF_HEADS
 from semraft.ops.color import flow_to_color
+from semraft.results.analysis.study_file import read_study
 from semraft.runs.schema import PAIR_LAYOUT, PAIR_MAY_LACK
+from semraft.runs.study_layout import outermost_study, study_of
 from semraft.sample import Image
 from semraft.storage.npz import read_npz
 
@@ -19,6 +22,14 @@ _PREFIXED = re.compile(r"(health|pulse|[\w-]+?-(?:val|train)|kitti-2012|kitti)-(
 """The name of a scalar that starts with a validation split or with a group of monitoring statistics."""
 _ERRORS = ("epe", "epe-pooled", "epe_image_mean", "fl", "f1", "outliers_3px_pct")
 _ACCURACIES = ("1px", "3px", "5px")
+
+
+def study_tags(run: Path) -> list[str]:
+    """Return the names of a run's study and of its folder, because a study can be run more than once."""
+    if not (study := study_of(run)):
+        return []
+    folder = outermost_study(study)
+    return list(dict.fromkeys([read_study(folder)["name"], folder.name]))
 
 
 def plot_title(scalar: str, group: str = "") -> str:
@@ -43,6 +54,8 @@ def plot_title(scalar: str, group: str = "") -> str:
         return f"{group} error"
     if metric in _ACCURACIES:
         return f"{group} accuracy"
+    if metric in OF_HEADS:
+        return f"{group} heads"
     if metric.endswith("_loss"):
         return f"{group} loss"
     return metric if metric == "learning_rate" else f"{group} details"

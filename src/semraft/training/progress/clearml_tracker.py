@@ -30,7 +30,7 @@ from semraft.runs.directory import (
 )
 from semraft.runs.schema import VerdictFile
 from semraft.storage.records import read_json, read_text
-from semraft.training.progress.clearml_layout import flow_image, hyperparameters, plot_title
+from semraft.training.progress.clearml_layout import flow_image, hyperparameters, plot_title, study_tags
 
 PROJECT = "semraft"
 FOLDER = "clearml"
@@ -75,7 +75,7 @@ class ClearMLSession:
         self._reason = ""
         self._aborted, self._closed = False, threading.Event()
         if not Task.is_offline() and not server_answers():
-            warn(f"no ClearML server is reachable: the session is stored in {run / FOLDER}")
+            warn(f"no ClearML server is reachable: the session is stored in the run's subfolder {FOLDER}")
             Task.set_offline(True)
         self._offline: bool = Task.is_offline()
         (run / FOLDER).mkdir(exist_ok=True)
@@ -106,6 +106,8 @@ class ClearMLSession:
                 reuse_last_task_id=read_text(id_file) if continues else False,
                 continue_last_task=0,  # An offset for the steps. False would reset the task.
             )
+        if tags := study_tags(self._run):
+            task.add_tags(tags)
         if not self._offline:
             write_text(id_file, task.id)
             task.register_abort_callback(self._stop_training, ABORT_S)

@@ -13,9 +13,12 @@ from pathlib import Path
 from unittest.mock import patch
 
 from semraft.cli import main
+from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.folder import store_study
 from semraft.training.session import Session
 
 STEPS, STOP_STEP, DIVERGES = 6, 2, "diverges"
+IN_A_STUDY = "second-try/runs/base-seed0"
 TRAIN = (
     f"train world-base --tracker clearml --optim.steps {STEPS} --optim.batch 1 --data.world.size 64 72 "
     "--data.world.scenes 4 --data.crop 64 64 --data.validation-pairs 1 --validation-updates 2 "
@@ -62,7 +65,8 @@ def online():
         "aborted": train_until(abort, "aborted", "--validate-every", "99"),
     }
     del os.environ["http_proxy"]
-    return codes | {"unreachable": main.run([*TRAIN, "unreachable", "--optim.steps", "1"])}
+    store_study(Path("second-try"), STUDIES["smoke"])
+    return codes | {"unreachable": main.run([*TRAIN, IN_A_STUDY, "--optim.steps", "1"])}
 
 
 def offline():

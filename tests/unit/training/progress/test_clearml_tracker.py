@@ -11,9 +11,11 @@ from types import SimpleNamespace
 import pytest
 
 from semraft.runs.directory import Tracker
-from semraft.training.progress.clearml_layout import hyperparameters, plot_title
+from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.folder import store_study
+from semraft.training.progress.clearml_layout import hyperparameters, plot_title, study_tags
 from tests.patience import PATIENCE_S
-from tests.unit.training.progress.clearml_runs import DIVERGES, STEPS, STOP_STEP
+from tests.unit.training.progress.clearml_runs import DIVERGES, IN_A_STUDY, STEPS, STOP_STEP
 
 pytest.importorskip("clearml", reason="needs the extra `clearml`")
 from tests.unit.training.progress.clearml_server import Server
@@ -152,7 +154,20 @@ def test_only_the_configured_host_is_contacted(online):
 def test_without_a_reachable_server_the_session_is_stored(online):
     assert online.codes["unreachable"] == 0
     assert online.stderr.count("no ClearML server") == 1
-    assert session_of(online.folder / "unreachable")[0]["status"] == "completed"
+    assert session_of(online.folder / IN_A_STUDY)[0]["status"] == "completed"
+
+
+def test_the_task_of_a_study_is_tagged_and_keeps_its_name(online):
+    task, _ = session_of(online.folder / IN_A_STUDY)
+    assert (task["project_name"], task["name"]) == ("semraft", "base-seed0")
+    assert sorted(task["tags"]) == ["second-try", "smoke"]
+    assert not task_of(online, "a").get("tags")
+
+
+def test_a_start_has_the_tag_of_its_study(tmp_path):
+    store_study(tmp_path / "movers", STUDIES["movers"])
+    store_study(tmp_path / "movers/start", STUDIES["movers"].start)
+    assert study_tags(tmp_path / "movers/start/runs/base-seed0") == ["movers"]
 
 
 @pytest.mark.slow
@@ -195,6 +210,9 @@ def test_rejected_credentials_are_one_line(online):
     ("scalar", "title"),
     [
         ("semantic_loss", "train loss"),
+        ("viper-val-miou_pct", "viper-val heads"),
+        ("viper-val-covered_f1_pct", "viper-val heads"),
+        ("viper-val-iou_pct_road", "viper-val details"),
         ("flow_loss_iter_003", "train details"),
         ("kitti-epe-pooled", "kitti error"),
         ("kitti-2012-f1", "kitti-2012 error"),
