@@ -23,6 +23,7 @@ _FLAGS = {"plugins": "--plugin", "cut": "--frames and --every"}
 """The arguments whose command-line options have other names."""
 _NUMBER_OR_FILE = re.compile(r"\S*(\d|\.\w)\S*\s*")
 _issued: ContextVar[set[str]] = ContextVar("issued")
+_collected: ContextVar[list[str]] = ContextVar("collected")
 
 
 class SemraftWarning(UserWarning):
@@ -40,6 +41,18 @@ def warn(text: str) -> None:
         frame, level = frame.f_back, level + 1
     warnings.warn(text, SemraftWarning, stacklevel=level)
     issued.add(topic)
+    _collected.get(list[str]()).append(text)
+
+
+@contextmanager
+def collect_warnings() -> Iterator[list[str]]:
+    """Yield a list that receives the text of each notice of this thread. The notices are still issued."""
+    texts: list[str] = []
+    token = _collected.set(texts)
+    try:
+        yield texts
+    finally:
+        _collected.reset(token)
 
 
 @contextmanager

@@ -13,6 +13,7 @@ from semraft.cli.listings import All, Entry, print_groups
 from semraft.cli.metavars import plain_metavars
 from semraft.cli.options import Json, print_table, run_config
 from semraft.compat.stored_runs import study_as_begun, with_begun_variants
+from semraft.config.loss_warmup import without_loss_warmup
 from semraft.config.purpose import purpose_of
 from semraft.config.superseded import announce_successor
 from semraft.notices import warn
@@ -53,6 +54,8 @@ class RunOptions:
     adds no further steps."""
     details: bool = False
     """Print the setup, all scores and the statistics of each comparison instead of the short summary."""
+    skip_loss_warmup: bool = False
+    """Set `measure-after` and `ramp` of every loss term to 0, so that the terms act in a short trial."""
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -77,6 +80,8 @@ def run(arguments: Sequence[str]) -> int:
         study = override(
             found, lambda config: run_config(config, overrides, f"study run {found.name}", fixed)
         )
+        if options.skip_loss_warmup:
+            study = override(study, without_loss_warmup)
         if active_plugins():
             study = study_as_begun(study, folder)
     if any(word.partition("=")[0] == "--seed" for word in overrides):

@@ -10,6 +10,8 @@ from jaxtyping import Float
 from torch import Tensor, nn
 
 from semraft.config import LossConfig, RunConfig, TermConfig
+from semraft.config.loss_warmup import MEASURED_STEPS as MEASURED_STEPS
+from semraft.config.loss_warmup import ramp_frac
 from semraft.distributed import mean_over_processes
 from semraft.losses.objective import Objective
 from semraft.losses.reduction import (
@@ -17,8 +19,6 @@ from semraft.losses.reduction import (
 )
 from semraft.losses.terms import TERMS
 
-MEASURED_STEPS = 8
-"""The number of batches over which a gradient-norm ratio (`share`) and the initial flow loss are measured."""
 FOLLOWED_STEPS = 50
 """The time constant of the running mean of the flow loss, in batches."""
 
@@ -152,10 +152,8 @@ def scheduled_frac(
         learning_rate_frac: The learning rate of the step divided by the peak learning rate.
         flow_loss_frac: The current flow loss divided by the initial flow loss, at most 1.
     """
-    start = chosen.measure_after + MEASURED_STEPS if chosen.share is not None else 0
-    ramp = 1.0 if chosen.ramp == 0 else min(max(step - start, 0) / chosen.ramp, 1.0)
     schedules = {"learning-rate": learning_rate_frac, "decay": left_frac, "flow-loss": flow_loss_frac}
-    return ramp * schedules.get(chosen.schedule, 1.0)
+    return ramp_frac(chosen, step) * schedules.get(chosen.schedule, 1.0)
 
 
 def changing_weights(config: LossConfig, weights: Mapping[str, float]) -> dict[str, float]:

@@ -7,11 +7,11 @@ from jaxtyping import Float
 from torch import Tensor, nn
 
 from semraft.config import LossConfig, TermConfig
+from semraft.config.loss_warmup import is_idle
 from semraft.distributed import mean_over_processes
 from semraft.losses.objective import Objective
 from semraft.losses.reduction import refinement_sum
 from semraft.losses.schedules import (
-    MEASURED_STEPS,
     ShareMeasurement,
     TermWeights,
     is_measured,
@@ -99,8 +99,7 @@ def require_shared_parameters(name: str, of_flow: Gradients, of_term: Gradients)
 
 def never_acting(config: LossConfig, steps: int) -> list[str]:
     """Return the terms that never get a weight, because the run ends before their `share` is measured."""
-    shares = (chosen for chosen in config.terms if chosen.share is not None)
-    return [chosen.name for chosen in shares if steps <= chosen.measure_after + MEASURED_STEPS]
+    return [chosen.name for chosen in config.terms if is_idle(chosen, steps)]
 
 
 def _require_gradient(name: str, of_flow: Gradients, of_term: Gradients) -> None:

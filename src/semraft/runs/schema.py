@@ -226,11 +226,19 @@ def edits_of(environment: Mapping[str, Any]) -> list[CodeEdits]:
     return list(environment.get("edits", []))
 
 
+def warnings_of(environment: Mapping[str, Any]) -> list[str]:
+    """Return the warnings with which a run has started or resumed."""
+    left_out = environment.get("data", {}).get("left_out", [])
+    return [*environment.get("warnings", []), *(f"not validated on {text}" for text in left_out)]
+
+
 class VerdictCause(TypedDict):
     """A cause or symptom in verdict.json."""
 
     name: str
     evidence: NotRequired[str]
+    first_step: NotRequired[int]
+    term: NotRequired[str]
 
 
 class VerdictFile(TypedDict, total=False):

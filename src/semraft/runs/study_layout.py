@@ -38,6 +38,7 @@ class StudyInputs(TypedDict, total=False):
 class Membership(TypedDict, total=False):
     """The keys of study.json that a run reads."""
 
+    name: str
     variants: list[str]
     release: str
     extensions: list[int]

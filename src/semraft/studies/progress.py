@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 
 from tqdm import tqdm
 
@@ -10,8 +11,11 @@ from semraft.engine.tasks import Engine
 from semraft.notices import warn
 from semraft.results.analysis.initial import NAME
 from semraft.results.analysis.study_file import INITIAL
+from semraft.runs.directory import ENVIRONMENT
+from semraft.runs.schema import Environment
 from semraft.runs.scores import error_text, read_scores
 from semraft.runs.times import read_times
+from semraft.storage.records import read_json
 from semraft.studies.job import Job, device_log_of, if_idle, is_done, last_step
 from semraft.studies.job_queue import JobQueue
 from semraft.studies.precision import precision_warning
@@ -21,8 +25,10 @@ from semraft.system.files import remove_file
 WATCH_S = 1.0
 
 
-def run_jobs(jobs: Sequence[Job], base: str, engine: Engine) -> dict[str, str]:
+def run_jobs(jobs: Sequence[Job], base: str, engine: Engine, announced: Sequence[str] = ()) -> dict[str, str]:
     """Run the unfinished jobs, and return the error message of each failed job by its name.
+
+    The warnings of each run's start are shown, unless they are part of a text in `announced`.
 
     Raises:
         ValueError, StudyStopped: If `check_comparable` rejects a run that has just started. All jobs are
@@ -38,7 +44,7 @@ def run_jobs(jobs: Sequence[Job], base: str, engine: Engine) -> dict[str, str]:
                 remove_file(device_log_of(job))  # It may describe another machine.
     cache_bytecode()
     with engine() as submit:
-        failed = _watch(jobs, missing, JobQueue(missing, submit), base)
+        failed = _watch(jobs, missing, JobQueue(missing, submit), base, announced)
     # Another command may have finished a run that failed here.
     return {_path_of(job): failed[job] for job in missing if job in failed and not is_done(job)}
 
@@ -63,10 +69,34 @@ def _waiting_notices(jobs: Sequence[Job]) -> set[str]:
     return {f"{name}: {own['notice']}" for name, own in times.items() if own and own["notice"]}
 
 
-def _watch(jobs: Sequence[Job], missing: Sequence[Job], queue: JobQueue, base: str) -> dict[Job, str]:
+class _StartWarnings:
+    """Shows each warning that the runs record at their start, once and with the first run's name."""
+
+    def __init__(self, announced: Sequence[str]) -> None:
+        self._shown = list(announced)
+        self._read_sizes: dict[Job, int] = {}
+
+    def show_new(self, job: Job) -> None:
+        """Read a run's record again if it has changed. It lists all validation pairs, and can be large."""
+        path = job.run / ENVIRONMENT
+        with suppress(OSError, ValueError):  # The run has not started, or `check_comparable` reports it.
+            size = path.stat().st_size
+            if size == self._read_sizes.get(job):
+                return
+            for text in read_json(path, Environment).get("warnings", []):
+                if not any(text in shown for shown in self._shown):
+                    warn(f"{job.name}: {text}")
+                    self._shown.append(text)
+            self._read_sizes[job] = size
+
+
+def _watch(
+    jobs: Sequence[Job], missing: Sequence[Job], queue: JobQueue, base: str, announced: Sequence[str]
+) -> dict[Job, str]:
     """Show the progress, check each run as soon as it has started, and return the errors of failed jobs."""
     checked: list[Job] = []
     warned = {""}
+    start_warnings = _StartWarnings(announced)
     earlier_notices = _waiting_notices(missing)  # They may describe another machine.
     new_notices: set[str] = set()
     failed: dict[Job, str] = {}
@@ -77,6 +107,9 @@ def _watch(jobs: Sequence[Job], missing: Sequence[Job], queue: JobQueue, base: s
         while queue.has_jobs():
             ended = queue.advance(WATCH_S)
             failed |= {job: error for job, error in ended.items() if error}
+            for job in missing:
+                if job.steps:
+                    start_warnings.show_new(job)
             if (started := started_jobs(jobs)) != checked or not queue.has_jobs():
                 checked = started
                 for subject, text in find_versions(jobs).items():

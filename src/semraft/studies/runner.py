@@ -12,8 +12,9 @@ from pathlib import Path
 
 from semraft.config import RunConfig
 from semraft.config.dataset_options import warn_of_unused_options
+from semraft.config.loss_warmup import describe_untested_terms, without_loss_warmup
 from semraft.engine.tasks import Engine
-from semraft.notices import inform, option, warn
+from semraft.notices import collect_warnings, inform, option, warn
 from semraft.outputs.checks import require_output_folder
 from semraft.results.analysis.summary import SUMMARY
 from semraft.results.report.report import write_report
@@ -52,9 +53,9 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
     variants = _select_variants(study, execution.only)
     chosen = engine(study, jobs=execution.jobs, ray=execution.ray, launcher=execution.launcher)
     require_output_folder(folder)
-    if not is_start:
-        warn_of_unused_options(_all_variants(study))
-    with _reporting_changes(study, folder):
+    with collect_warnings() as announced, _reporting_changes(study, folder):
+        if not is_start:
+            warn_of_unused_options(_all_variants(study))
         extensions, inputs = _check_request(study, folder, variants, execution, copies, is_start)
     _warn_of_absent_references(study, variants, started_variants(folder))
     with lock_study(folder, variants, study_gpus(study)), _reporting_changes(study, folder):
@@ -73,7 +74,7 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
         inform(f"Study {study.name}: {study.question or study.about}")
         first = [job for job in jobs if job.seed == study.seeds[0]]
         for part in (first, jobs) if execution.first_seed else (jobs,):
-            failed = _run_with_extensions(part, extensions, study.base, chosen)
+            failed = _run_with_extensions(part, extensions, study.base, chosen, announced)
             record_started_runs(folder)
             text = report(folder, study, execution.details)
             # A start shows only the path of its report, so that the command prints one answer.
@@ -113,6 +114,19 @@ def _warn_of_absent_references(study: Study, selected: set[str], started: set[st
         )
 
 
+def _warn_of_untested_terms(study: Study, variants: set[str], added_steps: int) -> None:
+    by_warning: dict[str, list[str]] = {}
+    for name in sorted(variants):
+        config = study.variants[name]
+        advice = "train longer"
+        if without_loss_warmup(config) != config:
+            advice += f", or begin the study with {option('skip_loss_warmup')}"
+        for text in describe_untested_terms(config.loss.terms, config.optim.steps + added_steps):
+            by_warning.setdefault(f"{text}: {advice}", []).append(name)
+    for text, names in by_warning.items():
+        warn(f"{', '.join(names)}: {text}")
+
+
 def _check_request(
     study: Study,
     folder: Path,
@@ -140,6 +154,7 @@ def _check_request(
         require_roots(job.variant, study.variants[job.variant].data)
     is_local = not (execution.launcher or execution.ray)
     inputs = check_data(study, folder, unfinished, is_local, is_start)
+    _warn_of_untested_terms(study, {job.variant for job in unfinished}, sum(extensions))
     inputs["changes"] += changes
     inputs["weights"] = {file: name for name, file in copies.items()}
     return extensions, inputs
@@ -197,15 +212,15 @@ def _check_kept_files(jobs: Sequence[Job]) -> None:
 
 
 def _run_with_extensions(
-    jobs: Sequence[Job], extensions: Sequence[int], base: str, chosen: Engine
+    jobs: Sequence[Job], extensions: Sequence[int], base: str, chosen: Engine, announced: Sequence[str]
 ) -> dict[str, str]:
     """Train the planned steps and then each extension, so that an added run takes the path of the others."""
-    failed = run_jobs(jobs, base, chosen)
+    failed = run_jobs(jobs, base, chosen, announced)
     for added in accumulate(extensions):
         longer = [
             replace(job, steps=job.steps + added) for job in jobs if job.steps and job.name not in failed
         ]
-        failed |= run_jobs(longer, base, chosen)
+        failed |= run_jobs(longer, base, chosen, announced)
     return failed
 
 

@@ -12,6 +12,7 @@ from semraft.config import RunConfig
 from semraft.data.loader import training_batches
 from semraft.distributed import joined_processes
 from semraft.models.kernel_choice import use_kernels
+from semraft.notices import collect_warnings
 from semraft.ops.kernels.backends import has_autocast, without_autocast
 from semraft.system.workers import is_spawned_worker
 from semraft.training.device import training_device
@@ -75,7 +76,8 @@ def train(
     with ExitStack() as held:
         held.enter_context(use_kernels(config.kernels))
         held.enter_context(runtime.deterministic_algorithms(config.deterministic))
-        device = held.enter_context(training_device(config))
+        with collect_warnings() as device_warnings:
+            device = held.enter_context(training_device(config))
         if has_autocast(device):  # The caller's autocast would reach the losses and the backward pass.
             held.enter_context(without_autocast(device))
         runtime.keep_freed_memory()
@@ -93,6 +95,7 @@ def train(
                 draw_seed,
                 has_own_loop,
                 alter_start,
+                device_warnings,
             ) as session:
                 if validate_only:
                     session.validate(keep_pairs=True)

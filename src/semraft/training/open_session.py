@@ -1,7 +1,7 @@
 """Opening and closing of a training session: its checks, its first files, and the checkpoint on exit."""
 
 import json
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field, replace
 from importlib.util import find_spec
@@ -13,25 +13,25 @@ from tqdm import tqdm
 
 from semraft import distributed, runtime
 from semraft.config import RunConfig, load_config, to_json
+from semraft.config.loss_warmup import describe_idle_terms
 from semraft.data.loader import TrainingBatch, usable_workers
 from semraft.distributed import TrainingStopped, by_all
 from semraft.evaluation.training_overlap import scene_records
 from semraft.evaluation.validate import Validation
 from semraft.extras import install_command
-from semraft.losses.shares import never_acting
 from semraft.losses.terms import TERMS
 from semraft.models.network import get_class_list
 from semraft.models.raft import RAFT
 from semraft.models.sea_raft import SeaRAFT
 from semraft.models.training_history import history_of, history_of_run
-from semraft.notices import inform, option, warn
+from semraft.notices import collect_warnings, inform, option, warn
 from semraft.ops.class_lists import class_records, has_other_ids
 from semraft.plugins.records import recorded_plugins, require_parts, used_plugins
 from semraft.results.diagnosis.rollback import apply_rollbacks, read_rollbacks
 from semraft.runs import directory
 from semraft.runs.find import own_weights_file
 from semraft.runs.lock import LOCK, lock_run
-from semraft.runs.schema import CodeEdits, Environment, RunData
+from semraft.runs.schema import CodeEdits, Environment, RunData, warnings_of
 from semraft.runs.study_layout import study_of
 from semraft.storage.hashes import file_sha256
 from semraft.storage.own_code import find_edits
@@ -60,6 +60,7 @@ from semraft.training.records.provenance import fingerprints
 from semraft.training.records.refused_files import read_refused_files
 from semraft.training.records.release import rules_of_run
 from semraft.training.records.resuming import restore_last_checkpoint
+from semraft.training.records.start_warnings import record_warnings
 from semraft.training.recovery import keep_start
 from semraft.training.required_roles import roles_of_run
 from semraft.training.session import OpenBatches, Session, asked_to_stop, next_batch
@@ -84,13 +85,16 @@ def open_session(
     draw_seed: int | None,
     has_own_loop: bool = False,
     alter_start: Callable[[TrainingState], None] | None = None,
+    device_warnings: Sequence[str] = (),
 ) -> Iterator[Session]:
     """Open a new or resumed run for training. See `loop.train` for the other arguments.
 
     Args:
         has_own_loop: Whether the caller's code runs the steps or opens the loader. It gets all fields.
+        device_warnings: The warnings of the device's trial, which are recorded with the session's.
     """
-    with ExitStack() as held:
+    with ExitStack() as held, ExitStack() as starting:
+        issued = starting.enter_context(collect_warnings())
         is_locked = processes.is_main and (resume or (run / LOCK).exists())
         with by_all(processes):
             if is_locked:
@@ -115,6 +119,10 @@ def open_session(
             session = _begin(prepared, asked, run, device, processes, is_late, held)
         del prepared  # It holds the first batch, which occupies shared memory.
         share_batch_norm(session.state, session.config, device, processes.is_main)
+        starting.close()
+        with by_all(processes):
+            if processes.is_main and session.state.step < session.config.optim.steps:
+                record_warnings(run, [*device_warnings, *issued])
         session.state.share(device)
         session.state.model.train()
         try:
@@ -344,9 +352,7 @@ def _add_setup(
     record: dict[str, Any], config: RunConfig, state: TrainingState, validation: Validation
 ) -> None:
     """Add the terms on labels and the warnings about the network to the content of a new environment.json."""
-    if idle := never_acting(config.loss, config.optim.steps):
-        measured = f"its share is measured first, and the run has {config.optim.steps} steps"
-        warn(f"{' and '.join(idle)} never acts: {measured}")
+    record["warnings"] += describe_idle_terms(config.loss.terms, config.optim.steps)
     record["warnings"] += weight_warnings(config, state.model, validation)
     record["warnings"] += head_warnings(config, state.model)
     for name in terms_on_frozen_encoder(config):
@@ -373,8 +379,7 @@ def _write_run(run: Path, config: RunConfig, record: dict[str, Any]) -> None:
     """Write the records of a new run, and print its warnings."""
     directory.create_run(run, to_json(config))
     directory.write_text(run / directory.ENVIRONMENT, json.dumps(record, indent=2))
-    left_out = [f"not validated on {name}" for name in record["data"]["left_out"]]
-    for warning in record["warnings"] + left_out:
+    for warning in warnings_of(record):
         warn(warning)
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from semraft.config.loss_warmup import describe_untested_terms
 from semraft.results.diagnosis.ranking import RankedCause, ranked_causes
 from semraft.results.diagnosis.record import Record, read_record, read_whole_lines, series
 from semraft.results.diagnosis.rollback import read_rollbacks
@@ -94,6 +95,7 @@ def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
         other=other,
         notes=(
             *rollbacks,
+            *describe_untested_terms(record.config.loss.terms, record.last_step),
             *validation_notes(run),
             *lacks,
             *_learning_notes(record, verdict),

@@ -10,11 +10,11 @@ import numpy as np
 from semraft.config import flat
 from semraft.metrics import OF_HEADS
 from semraft.ops.color import flow_to_color
-from semraft.results.analysis.study_file import read_study
 from semraft.runs.schema import PAIR_LAYOUT, PAIR_MAY_LACK
-from semraft.runs.study_layout import outermost_study, study_of
+from semraft.runs.study_layout import STUDY, Membership, outermost_study, study_of
 from semraft.sample import Image
 from semraft.storage.npz import read_npz
+from semraft.storage.records import read_json
 
 HEADLINE_SCALARS = ("1px", "kitti-epe", "kitti-f1")
 """The curves that the original study compared. Each keeps its own plot, as in that study's tasks."""
@@ -29,7 +29,8 @@ def study_tags(run: Path) -> list[str]:
     if not (study := study_of(run)):
         return []
     folder = outermost_study(study)
-    return list(dict.fromkeys([read_study(folder)["name"], folder.name]))
+    name = read_json(folder / STUDY, Membership).get("name", folder.name)
+    return list(dict.fromkeys([name, folder.name]))
 
 
 def plot_title(scalar: str, group: str = "") -> str:
