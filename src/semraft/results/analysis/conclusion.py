@@ -34,7 +34,7 @@ MIN_SEEDS = 3
 """Minimum number of seeds for a verdict, regardless of the interval."""
 
 MAX_LISTED = 3
-"""Maximum number of variants that a sentence names per outcome. If there are more, it counts them."""
+"""Maximum number of variants without a finding that a sentence names. If there are more, it counts them."""
 
 OUTCOMES = {
     "better": "better",
@@ -45,12 +45,19 @@ OUTCOMES = {
     "too-few-scenes": "too few scenes",
     "no-scene-scores": "no scores per scene",
     "no-variation": "no variation",
+    "idle-loss": "loss never acted",
 }
 """The short label of each outcome of a comparison: its state if it is decided, otherwise its reason."""
 
 
 def reason_of(comparison: Comparison) -> Reason | None:
-    """Return the first reason that prevents a verdict, or None if the comparison is decided.
+    """Return the first reason that prevents a verdict, or None if the comparison is decided."""
+    reason = _statistical_reason(comparison)
+    return "idle-loss" if reason and comparison.get("idle_terms") else reason
+
+
+def _statistical_reason(comparison: Comparison) -> Reason | None:
+    """Return the first requirement of a verdict that the scores do not meet.
 
     A verdict needs MIN_SEEDS seeds and MIN_SCENES scenes, a Holm-corrected p-value below 0.05 over seeds and
     scenes together, and an interval that still excludes zero without the most favorable scene.
@@ -92,7 +99,7 @@ def deciding_interval(comparison: Comparison, tests: int) -> DecidingInterval | 
         comparison: A comparison with its `p_holm`.
         tests: The number of tests that Holm's correction was applied to.
     """
-    reason = reason_of(comparison)
+    reason = _statistical_reason(comparison)
     if reason not in (None, "not-significant", "one-scene"):
         return None
     crossed = comparison["crossed"]
@@ -193,6 +200,8 @@ def explain_undecided(comparison: Comparison) -> str:
             )
         case "too-few-scenes":
             return f"A verdict needs at least {MIN_SCENES} scenes."
+        case "idle-loss":
+            return f"The loss {list_words(comparison['idle_terms'])} never acted, so its effect is unknown."
         case "no-variation":
             return "The difference is the same for every seed and scene, so its uncertainty is unknown."
         case "not-significant":
@@ -238,10 +247,15 @@ def quoted(name: str) -> str:
     return f'"{name}"'
 
 
+def list_variants(names: Iterable[str]) -> str:
+    """List all distinct variants in a sentence."""
+    return list_words([quoted(name) for name in dict.fromkeys(names)])
+
+
 def name_variants(names: Iterable[str]) -> str:
     """List the distinct variants in a sentence, or count them if there are more than MAX_LISTED."""
-    distinct = [quoted(name) for name in dict.fromkeys(names)]
-    return list_words(distinct) if len(distinct) <= MAX_LISTED else f"{len(distinct)} variants"
+    distinct = dict.fromkeys(names)
+    return list_variants(distinct) if len(distinct) <= MAX_LISTED else f"{len(distinct)} variants"
 
 
 def capitalize(text: str) -> str:

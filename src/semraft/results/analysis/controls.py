@@ -26,7 +26,10 @@ class WithLabels(NamedTuple):
 
     terms: Terms
     decoders: Sequence[str]
-    conditioning: str | None
+    conditioning: str
+
+
+NO_LABELS = WithLabels({}, [], "none")
 
 
 class WithoutLabels(NamedTuple):
@@ -36,19 +39,23 @@ class WithoutLabels(NamedTuple):
     heads: Sequence[str]
 
 
-def find_control(run: Run, reference: Run, candidates: Mapping[str, Run]) -> str | None:
-    """Return the candidate that uses labels as `reference` does, and equals `run` in everything else."""
+def find_control(run: Run, reference: Run | None, candidates: Mapping[str, Run]) -> str | None:
+    """Return the candidate that uses labels as `reference` does, and equals `run` in everything else.
+
+    Without a reference, the candidate must use no labels at all. Only such a control supports a claim.
+    """
+    labels = _with_labels(reference) if reference else NO_LABELS
     for name, candidate in candidates.items():
         has_same_settings = differences([run, candidate]).keys() <= _MAY_DIFFER
         has_same_rest = _without_labels(candidate) == _without_labels(run)
-        if has_same_settings and has_same_rest and not changes_labels(candidate, reference):
+        if has_same_settings and has_same_rest and _with_labels(candidate) == labels:
             return name
     return None
 
 
 def changes_labels(run: Run, reference: Run) -> bool:
-    """Return whether two runs use labels differently."""
-    return _with_labels(run) != _with_labels(reference)
+    """Return whether a run uses labels, and does so differently from its reference."""
+    return _with_labels(run) not in (NO_LABELS, _with_labels(reference))
 
 
 def _reads_labels(run: Run, name: str) -> bool:
@@ -64,7 +71,7 @@ def _with_labels(run: Run) -> WithLabels:
         elif options := _label_options(term):
             terms[name] = options
     decoders = [head for head in heads_of(run) if head in DECODERS]
-    return WithLabels(terms, decoders, run.config.get("model.conditioning"))
+    return WithLabels(terms, decoders, run.config.get("model.conditioning", "none"))
 
 
 def _label_options(term: Mapping[str, Any]) -> dict[str, str]:

@@ -1,19 +1,20 @@
-"""The answer of a comparison in at most three sentences: two on the variants, and one on the labels.
+"""The answer of a comparison in plain sentences: on the variants, on what has failed, and on the labels.
 
-The sentences have no intervals, because a table with all comparisons accompanies them.
+Every significant change is stated with the names of both variants, and every claim about labels names the
+variants that it holds for. The sentences have no intervals, because a table accompanies them.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
+from statistics import median
 from typing import get_args
 
 from semraft.metrics import CONSISTENCY, COVERED, COVERED_F1, MIOU
 from semraft.results.analysis.conclusion import (
-    MAX_LISTED,
     METRIC,
     capitalize,
-    counted,
     describe_relation,
     format_change,
+    list_variants,
     list_words,
     name_variants,
     quoted,
@@ -32,7 +33,8 @@ SHOWN_TOGETHER = {METRIC: (METRIC, "fl", "epe_objects"), MIOU: (MIOU, CONSISTENC
 MAX_FIGURES = 4
 """A sentence gives the sizes of its changes only if there are at most this many."""
 
-_WITHOUT_FINDING: tuple[Claim, ...] = ("no gain", "undecided")
+MAX_CLAUSES = 3
+"""The number of clauses after which another sentence begins."""
 
 
 def headline(
@@ -43,20 +45,21 @@ def headline(
     `titles` has the words for those validation sets whose names would mislead.
     """
     verdict = numbers["verdict"]
+    failures = [*_describe_broken(numbers, titles), *_describe_idle(outcomes)]
     if len(numbers["variants"]) == 1:
-        return _sentence(list(_describe_scores(numbers, titles)) or ["no score has been measured yet"])
-    broken = list(_describe_broken(numbers))
+        scores = [*_describe_scores(numbers, titles), *failures]
+        return _sentence(scores or ["no score has been measured yet"])
     if verdict["checks_fit"] or not outcomes:
-        return _sentence(broken) if broken else verdict["sentences"][0]
-    # A control is there to test its variant. Its own result matters only if it gains without the labels.
+        return " ".join([verdict["sentences"][0], *(_sentence([clause]) for clause in failures)])
+    # A control is there to test its variant, so its own result matters only if it is significant.
     controls = {(test.against_control.against, test.against_control.split) for test in tests}
     by_split: dict[str, list[Outcome]] = {}
-    for outcome in outcomes:
-        if (outcome.variant, outcome.split) not in controls or outcome.metrics("better"):
-            by_split.setdefault(outcome.split, []).append(outcome)
-    sentences = [*_about_variants(numbers, by_split, titles), list(_about_labels(verdict["results"], tests))]
-    sentences[0] += broken
-    return " ".join(_sentence(clauses) for clauses in sentences if clauses)
+    for own in outcomes:
+        if (own.variant, own.split) not in controls or _significant([*own.changes, *own.weighted]):
+            by_split.setdefault(own.split, []).append(own)
+    remarks = [*_describe_outliers(outcomes), *failures, *_about_labels(verdict["results"], tests, titles)]
+    sentences = [*_about_variants(numbers, by_split, titles), *([clause] for clause in remarks)]
+    return " ".join(map(_sentence, sentences))
 
 
 def main_metric(metrics: Mapping[str, float | None], deciding: str) -> str | None:
@@ -67,46 +70,63 @@ def main_metric(metrics: Mapping[str, float | None], deciding: str) -> str | Non
 
 def _about_variants(
     numbers: Summary, by_split: Mapping[str, Sequence[Outcome]], titles: Mapping[str, str]
-) -> list[list[str]]:
-    """Return the clauses of up to two sentences. Validation sets with the same answer share a sentence."""
-    answers: dict[tuple[str, str], list[str]] = {}
+) -> Iterator[list[str]]:
+    """Yield the clauses of each sentence. Validation sets with the same answer share their sentences."""
+    answers: dict[tuple[str, ...], list[str]] = {}
     for split, own in by_split.items():
         results = [result for result in numbers["verdict"]["results"] if result["split"] == split]
-        decided = "; ".join([*_describe_decided(own), *_reservations(results)])
-        rest = "; ".join([*_describe_undecided(own), *_describe_weighted(own)])
-        answers.setdefault((decided, rest), []).append(split)
-    when = f" at step {numbers['step']}" if numbers["step"] else ""
-    sentences = []
-    for (decided, rest), splits in answers.items():
-        where = f"on {list_words([titles.get(split, split) for split in splits])}{when}"
-        if decided and rest and len(answers) == 1:
-            return [[f"{where}, {decided}"], [f"in the same study, {rest}"]]
-        sentences.append(
-            [f"{where}, {decided}", rest] if decided and rest else [f"{where}, {decided or rest}"]
+        clauses = (
+            *_describe_decided(own, numbers["base"]),
+            *_reservations(results),
+            *_describe_undecided(own),
+            *_describe_weighted(own),
         )
-    if len(sentences) <= 2:
-        return sentences
-    first = next(iter(answers.values()))
-    return [sentences[0], [_tally([r for r in numbers["verdict"]["results"] if r["split"] not in first])]]
+        answers.setdefault(clauses, []).append(split)
+    when = f" at step {numbers['step']}" if numbers["step"] else ""
+    for clauses, splits in answers.items():
+        for start in range(0, len(clauses), MAX_CLAUSES):
+            first, *rest = clauses[start : start + MAX_CLAUSES]
+            yield [f"{'also ' if start else ''}{_on(splits, titles)}{when}, {first}", *rest]
 
 
-def _describe_broken(numbers: Summary) -> Iterator[str]:
-    """Yield a clause on the variants that have no outcome because their flow is NaN or infinite."""
-    names = [
-        run["variant"]
-        for run in numbers["runs"]
-        if run["counted"] and run["metrics"].get("non_finite") and run["metrics"].get(METRIC) is None
-    ]
+def _on(splits: Sequence[str], titles: Mapping[str, str]) -> str:
+    return f"on {list_words([titles.get(split, split) for split in splits])}"
+
+
+def _describe_broken(numbers: Summary, titles: Mapping[str, str]) -> Iterator[str]:
+    """Yield clauses on the variants that have no EPE because their flow is NaN or infinite."""
+    by_split: dict[str, list[str]] = {}
+    for run in numbers["runs"]:
+        if run["counted"] and run["metrics"].get("non_finite") and run["metrics"].get(METRIC) is None:
+            by_split.setdefault(run["split"], []).append(run["variant"])
+    by_names: dict[str, list[str]] = {}
+    for split, names in by_split.items():
+        by_names.setdefault(list_variants(names), []).append(split)
+    for subject, splits in by_names.items():
+        where = _on(splits, titles)
+        yield f"{where}, the EPE of {subject} cannot be compared, because a run's flow is not finite"
+
+
+def _describe_idle(outcomes: Sequence[Outcome]) -> Iterator[str]:
+    for term in dict.fromkeys(term for outcome in outcomes for term in outcome.idle_terms):
+        names = list_variants(outcome.variant for outcome in outcomes if term in outcome.idle_terms)
+        yield f"the loss {term} never acted in {names}, so its effect is unknown"
+
+
+def _describe_outliers(outcomes: Sequence[Outcome]) -> Iterator[str]:
+    """Yield a clause on seeds that have diverged, which widen the intervals until nothing is significant."""
+    names = []
+    for outcome in outcomes:
+        change = outcome.deciding
+        if change["reason"] == "not-significant" and lower_is_better(change["metric"]):
+            differences = list(change["by_seed"].values())
+            usual_error = min(change["means"])
+            if max(differences) - median(differences) > usual_error:
+                names.append(outcome.variant)
+            if median(differences) - min(differences) > usual_error:
+                names.append(outcome.against)
     if names:
-        yield f"the EPE of {name_variants(names)} cannot be compared, because the flow is not finite"
-
-
-def _tally(results: Sequence[Result]) -> str:
-    """Count the gains and losses on the validation sets that get no sentence."""
-    splits = list_words(list(dict.fromkeys(result["split"] for result in results)))
-    gains = sum(bool(result["better_in"]) for result in results)
-    losses = sum(bool(result["worse_in"]) for result in results)
-    return f"on {splits}, there is a gain in {gains} and a loss in {losses} of {len(results)} comparisons"
+        yield f"the seeds of {list_variants(names)} differ widely, so a run may have diverged"
 
 
 def _significant(changes: Sequence[Change]) -> list[Change]:
@@ -117,20 +137,17 @@ def _size(change: Change) -> str:
     return format_change(change, abs(change["difference"])).removeprefix("+")
 
 
-def _describe_decided(outcomes: Sequence[Outcome]) -> Iterator[str]:
-    """Yield a clause for each group of variants with the same gains and losses."""
+def _describe_decided(outcomes: Sequence[Outcome], base: str) -> Iterator[str]:
+    """Yield a clause for each group of variants with the same gains and losses, first against the base."""
     decided = sorted((outcome for outcome in outcomes if _significant(outcome.changes)), key=rank_outcome)
     groups: dict[str, list[Outcome]] = {}
-    for outcome in decided:
+    for outcome in sorted(decided, key=lambda outcome: outcome.against != base):
         groups.setdefault(_relation(outcome, outcome.against, with_sizes=False), []).append(outcome)
     has_room = sum(len(_significant(outcome.changes)) for outcome in decided) <= MAX_FIGURES
-    named = list(groups.values())[:MAX_LISTED]
-    for group in named:
+    for group in groups.values():
         relation = _relation(group[0], quoted(group[0].against), with_sizes=has_room and len(group) == 1)
-        subject = name_variants([outcome.variant for outcome in group])
+        subject = list_variants(outcome.variant for outcome in group)
         yield f"{subject} {'is' if len(group) == 1 else 'are'} {relation}"
-    if others := len(decided) - sum(map(len, named)):
-        yield f"there are significant changes for {counted(others, 'more variant')}"
 
 
 def _relation(outcome: Outcome, reference: str, with_sizes: bool) -> str:
@@ -153,13 +170,11 @@ def _relation(outcome: Outcome, reference: str, with_sizes: bool) -> str:
 
 def _describe_undecided(outcomes: Sequence[Outcome]) -> Iterator[str]:
     """Yield a clause for each reason that leaves variants without a significant change."""
-    groups: dict[str, list[Outcome]] = {}
+    groups: dict[tuple[str, str], list[Outcome]] = {}
     for outcome in sorted(outcomes, key=rank_outcome):
         if not _significant(outcome.changes):
-            groups.setdefault(str(outcome.deciding["reason"]), []).append(outcome)
-    for reason, group in groups.items():
-        references = {outcome.against for outcome in group}
-        reference = quoted(references.pop()) if len(references) == 1 else "their references"
+            groups.setdefault((str(outcome.deciding["reason"]), quoted(outcome.against)), []).append(outcome)
+    for (reason, reference), group in groups.items():
         subject = name_variants([outcome.variant for outcome in group])
         if reason == "too-few-seeds" and len(outcomes) == 1 and (change := group[0].deciding)["difference"]:
             side = "higher" if change["difference"] > 0 else "lower"
@@ -173,15 +188,14 @@ def _describe_undecided(outcomes: Sequence[Outcome]) -> Iterator[str]:
 
 def _describe_weighted(outcomes: Sequence[Outcome]) -> Iterator[str]:
     """Yield the significant changes on the classes that `class-weight` names."""
-    findings = [
-        f"{quoted(outcome.variant)} {change['state']} {region_phrase(change['metric'])} by {_size(change)}"
-        for outcome in outcomes
-        for change in _significant(outcome.weighted)
-    ]
-    if len(findings) > MAX_LISTED:
-        yield f"separate tests find {len(findings)} significant changes on the weighted classes"
-    elif findings:
-        yield f"a separate test finds {list_words(findings)}"
+    groups: dict[str, list[tuple[str, Change]]] = {}
+    for outcome in outcomes:
+        for change in _significant(outcome.weighted):
+            relation = f"{change['state']} than {quoted(outcome.against)} {region_phrase(change['metric'])}"
+            groups.setdefault(relation, []).append((outcome.variant, change))
+    for relation, group in groups.items():
+        size = f" by {_size(group[0][1])}" if len(group) == 1 else ""
+        yield f"a separate test finds {list_variants(name for name, _ in group)} {relation}{size}"
 
 
 def _reservations(results: Sequence[Result]) -> Iterator[str]:
@@ -195,55 +209,33 @@ def _reservations(results: Sequence[Result]) -> Iterator[str]:
     ]
     best = min(rivals, key=lambda result: sign * result["difference"])
     if best["state"] == "undecided":
-        yield f"{quoted(best['variant'])} has the best mean, but its gain is less certain"
+        winner = quoted(better[0]["variant"])
+        yield f"{quoted(best['variant'])} has a better mean than {winner}, but its gain is less certain"
     if all(result["from_initial"] == "worse" for result in better):
-        yield "the initial weights have a better mean"
+        yield f"the initial weights have a better mean than {list_variants(r['variant'] for r in better)}"
 
 
-def _about_labels(results: Sequence[Result], tests: Sequence[ControlTest]) -> Iterator[str]:
+def _about_labels(
+    results: Sequence[Result], tests: Sequence[ControlTest], titles: Mapping[str, str]
+) -> Iterator[str]:
     """Yield what the tests against the controls show, and name the gains that have no such test."""
-    conclusive = [test for test in tests if test.against_control.has_interval]
-    yield from _describe_claims(conclusive, names_split=len({result["split"] for result in results}) > 1)
-    tested = {(test.against_control.variant, test.against_control.split) for test in conclusive}
-    gains = [result for result in results if result["better_in"] and result["labels"]]
-    if names := [gain["variant"] for gain in gains if (gain["variant"], gain["split"]) not in tested]:
-        yield f"without a tested control, the gain of {name_variants(names)} cannot be credited to the labels"
-
-
-def _describe_claims(tests: Sequence[ControlTest], names_split: bool) -> Iterator[str]:
-    """Yield each claim about the labels. A single test is given with its figures."""
-    if len(tests) == 1:
-        own = tests[0].against_control
-        where = f"on {own.split}, " if names_split else ""
-        if tests[0].claim == "undecided":
-            finding = own.clause(quoted(own.variant), "its control")
+    conclusive = [test for test in tests if test.is_conclusive]
+    claims: dict[tuple[str, str], list[str]] = {}
+    for test in sorted(conclusive, key=lambda test: get_args(Claim).index(test.claim)):
+        own = test.against_control
+        if _significant(own.changes):
+            finding = f"it is {_relation(own, 'its control', with_sizes=len(conclusive) == 1)}"
         else:
-            finding = f"{quoted(own.variant)} is {_relation(own, 'its control', with_sizes=True)}"
-        is_costly_gain = tests[0].claim == "trade" and tests[0].gains
-        credit = f"the gain of {quoted(own.variant)} comes from the labels"
-        claim = credit if is_costly_gain else tests[0].describe_claim()
-        yield f"{claim}: {where}{finding}"
-        return
-    claims: dict[str, list[ControlTest]] = {}
-    for test in sorted(tests, key=lambda test: get_args(Claim).index(test.claim)):
-        claims.setdefault(test.describe_claim(), []).append(test)
-    for claim, group in claims.items():
-        found = [test.against_control for test in group]
-        if len(claims) == 1:
-            yield f"in the {len(tests)} comparisons with a control, {claim}"
-        elif group[0].claim in _WITHOUT_FINDING:
-            continue
-        elif len(found) > MAX_LISTED:
-            yield f"in {len(found)} comparisons with a control, {claim}"
-        else:
-            cases = [
-                f"{quoted(own.variant)} on {own.split}" if names_split else quoted(own.variant)
-                for own in found
-            ]
-            yield f"for {list_words(cases)}, {claim}"
-    others = sum(test.claim in _WITHOUT_FINDING for test in tests)
-    if others and len(claims) > 1:
-        yield f"{'otherwise, ' if others < len(tests) else ''}the controls show no gain from the labels"
+            finding = own.clause("it", "its control")
+        claims.setdefault((own.variant, f"{test.describe_claim()}: {finding}"), []).append(own.split)
+    has_one_split = len({result["split"] for result in results}) == 1
+    for (variant, claim), splits in claims.items():
+        where = "" if has_one_split else f" {_on(splits, titles)}"
+        yield f"for {quoted(variant)}{where}, {claim}"
+    tested = {test.against_control.variant for test in conclusive}
+    gains = [result["variant"] for result in results if result["better_in"] and result["labels"]]
+    if names := [name for name in gains if name not in tested]:
+        yield f"without a tested control, the gain of {list_variants(names)} cannot be credited to the labels"
 
 
 def _describe_scores(numbers: Summary, titles: Mapping[str, str]) -> Iterator[str]:

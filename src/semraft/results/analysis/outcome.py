@@ -14,6 +14,7 @@ from semraft.results.analysis.conclusion import (
     OUTCOMES,
     describe_change,
     describe_relation,
+    list_variants,
     list_words,
     name_variants,
     quoted,
@@ -53,6 +54,11 @@ class Outcome:
     def has_interval(self) -> bool:
         """Whether there were enough seeds and scenes to test any of the metrics."""
         return any(change["interval"] for change in self.changes)
+
+    @property
+    def idle_terms(self) -> list[str]:
+        """The loss terms that this comparison is meant to test, but that never acted."""
+        return self.deciding.get("idle_terms", [])
 
     @property
     def label(self) -> str:
@@ -183,10 +189,16 @@ def find_outcomes(
 
 
 def _stated_changes(by_metric: Mapping[str, Comparison], deciding: str) -> tuple[Comparison, ...]:
-    """Return the changes that are tested with the deciding metric, and the EPE if it reveals a trade."""
+    """Return the changes that are tested with the deciding metric, and the EPE if it reveals a cost."""
     tested = tuple(by_metric[metric] for metric in tested_together(deciding) if metric in by_metric)
     with_epe = tuple(by_metric[metric] for metric in answer_metrics(deciding) if metric in by_metric)
-    return with_epe if _is_trade(with_epe) and not _is_trade(tested) else tested
+    reveals_trade = _is_trade(with_epe) and not _is_trade(tested)
+    reveals_harm = _has_harm(with_epe) and not _has_harm(tested)
+    return with_epe if reveals_trade or reveals_harm else tested
+
+
+def _has_harm(changes: Iterable[Change]) -> bool:
+    return any(change["state"] == "worse" for change in changes)
 
 
 def _is_trade(changes: Iterable[Change]) -> bool:
@@ -195,15 +207,14 @@ def _is_trade(changes: Iterable[Change]) -> bool:
 
 def describe_outcomes(outcomes: Sequence[Outcome]) -> str:
     """Describe the outcomes on one validation set, with the variants that have the same outcome together."""
-    references = {outcome.against for outcome in outcomes}
-    reference = quoted(references.pop()) if len(references) == 1 else "the reference"
     clauses = []
     for group in _group_alike(outcomes):
         first = group[0]
-        subject = name_variants(outcome.variant for outcome in group)
         is_notable = len(outcomes) == 1 or first.metrics("better") or first.metrics("worse")
+        names = [outcome.variant for outcome in group]
+        subject = list_variants(names) if is_notable else name_variants(names)
         with_changes = bool(is_notable) and len(group) == 1 and len(first.changes) > 1 and first.has_interval
-        clauses.append(first.clause(subject, reference, len(group) > 1, with_changes))
+        clauses.append(first.clause(subject, quoted(first.against), len(group) > 1, with_changes))
     return "; ".join(clauses)
 
 
@@ -213,10 +224,11 @@ def _group_alike(outcomes: Sequence[Outcome]) -> list[list[Outcome]]:
     A few variants with uneven outcomes each stand alone, so that their figures can be stated.
     """
     has_few_uneven = sum(not outcome.is_uniform for outcome in outcomes) <= MAX_LISTED
-    groups: dict[tuple[str, str], list[Outcome]] = {}
+    groups: dict[tuple[str, str, str], list[Outcome]] = {}
     for outcome in sorted(outcomes, key=rank_outcome):
         stands_alone = has_few_uneven and not outcome.is_uniform
-        groups.setdefault((outcome.label, outcome.variant if stands_alone else ""), []).append(outcome)
+        key = (outcome.label, outcome.against, outcome.variant if stands_alone else "")
+        groups.setdefault(key, []).append(outcome)
     return list(groups.values())
 
 

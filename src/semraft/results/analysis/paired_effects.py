@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 
 from semraft.results.analysis import statistics
+from semraft.results.analysis.idle_terms import find_idle_terms
 from semraft.results.analysis.records import (
     Effect,
     Ends,
@@ -50,9 +51,10 @@ def compare_variant(
     paired, effect = statistics.paired_t(differences), statistics.effect_size(differences)
     spread = differences.std(axis=0, ddof=1) if len(pairs) > 1 else np.full(len(metrics), math.nan)
     scenes, steps = _over_scenes(pairs, split, metrics), _over_training(pairs, split, metrics)
+    idle_terms = find_idle_terms(pairs, split)
     for column, (metric, by_scene, by_step) in enumerate(zip(metrics, scenes, steps, strict=True)):
         base_mean, ends = base_means[column], [each[column] for each in paired[:3]]
-        yield {
+        found: Effect = {
             "variant": variant,
             "against": base,
             "split": split,
@@ -73,6 +75,9 @@ def compare_variant(
             **by_scene,
             **by_step,
         }
+        if idle_terms:
+            found["idle_terms"] = idle_terms
+        yield found
 
 
 def rounded(value: float) -> float:

@@ -10,7 +10,13 @@ State = Literal["better", "worse", "undecided", "trade"]
 """The result of a test. Only several metrics together can be a `trade`."""
 
 Reason = Literal[
-    "too-few-seeds", "no-scene-scores", "too-few-scenes", "no-variation", "not-significant", "one-scene"
+    "too-few-seeds",
+    "no-scene-scores",
+    "too-few-scenes",
+    "no-variation",
+    "not-significant",
+    "one-scene",
+    "idle-loss",
 ]
 """Why a comparison is undecided."""
 
@@ -117,6 +123,8 @@ class Effect(Subject, Difference, Ends, OverScenes, OverTraining):
     effect: float | None
     seeds_for_pct: dict[str, int | None]
     """The number of seeds that would detect a change, by its size in percent."""
+    idle_terms: NotRequired[list[str]]
+    """The loss terms that set the variant apart from its reference, but that never acted."""
 
 
 class DecidingInterval(TypedDict):
@@ -178,6 +186,7 @@ class Result(Subject, JointDecision):
     differs: str
     """How the variant differs from its reference."""
     control: str | None
+    """The variant that repeats this one without any labels."""
     labels: str
     """What the control shows."""
     from_initial: Direction | None
@@ -219,7 +228,7 @@ class Verdict(TypedDict):
     """Whether the study only checks that the variants fit their training pairs."""
     sentences: NotRequired[list[str]]
     headline: NotRequired[str]
-    """The answer in at most three sentences."""
+    """The answer without intervals."""
 
 
 class InitialScores(TypedDict):
@@ -275,6 +284,9 @@ class Summary(TypedDict):
     """The step that the user selected, or None for the end of training."""
     by_step: list[StepResult]
     controls: list[ControlResult]
+    further: NotRequired[list[JointComparison]]
+    """The comparisons with the base of the variants that have another reference, and the comparisons with
+    controls that still use other labels."""
     versions: NotRequired[list[str]]
     """A sentence for each file of code or of initial weights that differs between the runs."""
     changes: NotRequired[list[str]]

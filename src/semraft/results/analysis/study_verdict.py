@@ -26,6 +26,7 @@ def verdict(
     are_paired: bool,
     metric: str = METRIC,
     weighted: Sequence[str] = (),
+    further: Sequence[Outcome] = (),
 ) -> Verdict:
     """Return the verdict on every variant and validation set.
 
@@ -33,6 +34,7 @@ def verdict(
         comparisons: The comparisons of a summary, with their states.
         are_paired: Whether any variant shares a counted seed with its reference.
         weighted: The metrics of the classes that `class-weight` names.
+        further: The outcomes against variants other than the references.
     """
     groups: dict[tuple[str, str], dict[str, Comparison]] = {}
     for entry in comparisons:
@@ -48,7 +50,7 @@ def verdict(
     nothing = f"Nothing is compared: {why}."
     return {
         "metric": metric,
-        "answer": " ".join(_answers(outcomes)) or nothing,
+        "answer": " ".join(_answers([*outcomes, *further])) or nothing,
         "text": " ".join(result["text"] for result in results) or nothing,
         "variants": list(first.values()),
         "results": results,

@@ -11,6 +11,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
+from semraft.config.loss_warmup import describe_idle_terms
 from semraft.results.analysis.comparability import (
     find_duplicate_seeds,
     find_unpaired_runs,
@@ -18,9 +19,11 @@ from semraft.results.analysis.comparability import (
     require_one_protocol,
     without_fingerprints,
 )
-from semraft.results.analysis.conclusion import MAX_LISTED, METRIC, judged
+from semraft.results.analysis.conclusion import METRIC, judged, name_variants
 from semraft.results.analysis.earlier_run import as_validated_at
+from semraft.results.analysis.further_outcomes import compare_pairs
 from semraft.results.analysis.headline import headline
+from semraft.results.analysis.idle_terms import warmups_of
 from semraft.results.analysis.initial import compare_with_initial, describe_changes, direction, scored_starts
 from semraft.results.analysis.inputs import (
     describe_versions,
@@ -30,7 +33,7 @@ from semraft.results.analysis.inputs import (
 from semraft.results.analysis.introduction import default_question, describe_setup
 from semraft.results.analysis.label_claims import compare_with_controls, describe_labels, pair_with_controls
 from semraft.results.analysis.metric_names import require_deciding_metric, weighted_metrics
-from semraft.results.analysis.outcome import find_outcomes
+from semraft.results.analysis.outcome import Outcome, find_outcomes
 from semraft.results.analysis.paired_effects import compare_variant
 from semraft.results.analysis.records import Comparison, Summary, ValidationSet
 from semraft.results.analysis.runs import Run, complete_objects, describe_dead_terms, health_of, load_run
@@ -122,6 +125,11 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Su
         entry["path"] = Path(entry["path"]).relative_to(study).as_posix()
     finished = {run.path for run in runs}
     numbers["missing"] = [path.name for path in _run_folders(study) if path not in finished]
+    if unfinished := [name.rpartition("-seed")[0] for name in numbers["missing"]]:
+        # The seeds that survive can look better than a variant is.
+        left_out = f" Failed or unfinished runs of {name_variants(unfinished)} are left out."
+        numbers["verdict"]["headline"] += left_out
+        numbers["verdict"]["answer"] += left_out
     numbers["changes"] = read_inputs(study).get("changes", [])
     if step is None:
         write_text(study / SUMMARY, json.dumps(numbers, indent=1, allow_nan=False) + "\n")
@@ -176,11 +184,13 @@ def compare(
     paired = {name: pair_runs(counted, name, reference) for name, reference in references.items()}
     splits: dict[str, ValidationSet] = {}
     comparisons: list[Comparison] = []
+    tested_splits = []
     for split in dict.fromkeys(split for run in runs for split in run.splits):
         sizes = {len(run.validation(split).get("ids", ())) for run in runs if split in run.splits} - {0}
         is_comparable = comparable(runs, split)
         splits[split] = {"pairs": sizes.pop() if len(sizes) == 1 else None, "comparable": is_comparable}
         if is_comparable or (against is not None and _with_same_pairs(runs, [split])):
+            tested_splits.append(split)
             # A study may give its variants different numbers of steps.
             alike = {name: pairs for name, pairs in paired.items() if comparable(list(chain(*pairs)), split)}
             found = [compare_variant(name, references[name], split, pairs) for name, pairs in alike.items()]
@@ -188,7 +198,12 @@ def compare(
     weighted = _weighted_metrics(runs, comparisons)
     outcomes = find_outcomes(comparisons, metric, weighted)
     pairings = pair_with_controls(outcomes, counted, base)
-    tests = list(compare_with_controls(outcomes, pairings, counted, weighted))
+    others = [(name, base) for name, reference in references.items() if reference != base]
+    others += [(name, own.partial_control) for name, own in pairings.items() if own.partial_control]
+    further = [
+        own for split in tested_splits for own in compare_pairs(others, split, counted, metric, weighted)
+    ]
+    tests = list(compare_with_controls([*outcomes, *further], pairings, counted, metric, weighted))
     named = [(name, run) for name, group in groups.items() for run in group]
     numbers: Summary = {
         "question": default_question("", references),
@@ -198,7 +213,7 @@ def compare(
         "against": references,
         "variants": {name: [run.seed for run in group] for name, group in groups.items()},
         "splits": splits,
-        "verdict": verdict(comparisons, base, any(paired.values()), metric, weighted),
+        "verdict": verdict(comparisons, base, any(paired.values()), metric, weighted, further),
         "runs": [
             {
                 "variant": name,
@@ -234,18 +249,23 @@ def compare(
         "step": step if any(run.steps != step for run in runs) else None,
         "by_step": list(compare_each_step(paired, references, _with_same_pairs(runs, list(splits)), metric)),
         "controls": [test.to_json() for test in tests],
+        "further": [{**outcome.deciding, **outcome.to_json()} for outcome in further],
         "versions": list(describe_versions(runs).values()),
-        "dead_terms": [f"{run.name}: {text}" for run in runs for text in describe_dead_terms(run)],
+        "dead_terms": [f"{run.name}: {text}" for run in runs for text in _describe_unused_terms(run)],
     }
     for result, outcome in zip(numbers["verdict"]["results"], outcomes, strict=True):
         pairing = pairings[outcome.variant]
         result["differs"] = pairing.differs
         result["control"] = pairing.control
-        result["labels"] = describe_labels(outcome, pairing, tests, outcomes)
-    _complete_answer(numbers, runs)
+        result["labels"] = describe_labels(outcome, pairing, tests)
+    _complete_answer(numbers, runs, further)
     numbers = json_ready(numbers)
-    numbers["verdict"]["headline"] = headline(numbers, outcomes, tests, titles or {})
+    numbers["verdict"]["headline"] = headline(numbers, [*outcomes, *further], tests, titles or {})
     return numbers
+
+
+def _describe_unused_terms(run: Run) -> list[str]:
+    return describe_dead_terms(run) + describe_idle_terms(warmups_of(run), run.result_step or run.last_step)
 
 
 def _weighted_metrics(runs: Sequence[Run], comparisons: Sequence[Comparison]) -> list[str]:
@@ -262,7 +282,7 @@ def _with_same_pairs(runs: Sequence[Run], splits: Sequence[str]) -> list[str]:
     return [split for split in splits if have_same_validation(runs, split)]
 
 
-def _complete_answer(numbers: Summary, runs: Sequence[Run]) -> None:
+def _complete_answer(numbers: Summary, runs: Sequence[Run], further: Sequence[Outcome]) -> None:
     """Extend the verdict with what it shows about labels and about the initial weights."""
     found, splits = numbers["verdict"], numbers["splits"]
     changes = {(entry["variant"], entry["split"]): entry for entry in numbers["initial"]["changes"]}
@@ -271,21 +291,22 @@ def _complete_answer(numbers: Summary, runs: Sequence[Run]) -> None:
         result["from_initial"] = direction(change) if change else None
         result["text"] = " ".join(filter(None, [result["text"], result["differs"], result["labels"]]))
     found["initial"] = describe_changes(numbers["initial"], splits)
-    # A control matters for the answer if it was tested, or if its absence leaves a decided result open.
-    claims = [
-        r for r in found["results"] if r["labels"] and (r["control"] or r["better_in"] or r["worse_in"])
+    # A control matters for the answer if it was tested, or if its absence leaves a gain unexplained.
+    found["labels"] = [
+        r["labels"] for r in found["results"] if r["labels"] and (r["control"] or r["better_in"])
     ]
-    found["labels"] = [r["labels"] for r in claims if r["split"] == claims[0]["split"]][:MAX_LISTED]
     # If one seed trains on a few pairs and is scored on them, the question is whether the variants fit them.
     has_one_seed = all(len(seeds) == 1 for seeds in numbers["variants"].values())
     has_few_pairs = all(run.config.get("data.train_pairs") for run in runs)
     scores_training = any(split.endswith(TRAIN_SUFFIX) for _, split in changes)
     found["checks_fit"] = has_one_seed and has_few_pairs and scores_training
     comparing = [] if found["checks_fit"] else [found["answer"]]
-    further = [*found["initial"], *found["labels"]]
-    found["sentences"] = comparing + further if len(numbers["variants"]) > 1 else further
-    found["answer"] = " ".join(comparing + further)
-    found["text"] = " ".join([*([r["text"] for r in found["results"]] or [found["text"]]), *found["initial"]])
+    remarks = [*found["initial"], *found["labels"]]
+    found["sentences"] = comparing + remarks if len(numbers["variants"]) > 1 else remarks
+    found["answer"] = " ".join(comparing + remarks)
+    texts = [result["text"] for result in found["results"]]
+    texts += [f"On {outcome.split}, {outcome.statement}." for outcome in further]
+    found["text"] = " ".join([*(texts or [found["text"]]), *found["initial"]])
 
 
 def _pair_entries(split: str, counted: Counted, references: Mapping[str, str]) -> Iterator[dict[str, Any]]:

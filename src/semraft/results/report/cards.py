@@ -6,11 +6,11 @@ from typing import NamedTuple
 from semraft.results.analysis.conclusion import counted, explain_undecided
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Change, Comparison, Result, Summary
-from semraft.results.report.changes import shown_results, stated_changes
+from semraft.results.report.changes import entries_of, shown_results, stated_changes
 
 
 class Card(NamedTuple):
-    """A result, with its changes by the name of the reference and of the control."""
+    """A result, with its changes by the name of the reference, the base and the control."""
 
     result: Result
     changes: dict[str, list[Change]]
@@ -20,11 +20,9 @@ class Card(NamedTuple):
 def verdict_cards(numbers: Summary) -> Iterator[Card]:
     """Yield a card for each variant and validation set."""
     comparisons = {(e["variant"], e["split"], e["metric"]): e for e in numbers["comparisons"]}
-    tests = {(test["variant"], test["split"]): test for test in numbers["controls"]}
     for result in shown_results(numbers):
-        changes = {result["against"]: stated_changes(result)}
-        if test := tests.get((result["variant"], result["split"])):
-            changes.setdefault(test["against"], stated_changes(test))
+        entries = entries_of(numbers, result["variant"], result["split"])
+        changes = {entry["against"]: stated_changes(entry) for entry in entries}
         deciding = comparisons[result["variant"], result["split"], result["metric"]]
         yield Card(result, changes, " ".join(filter(None, _remarks(result, deciding))))
 

@@ -6,9 +6,12 @@ Caveats only inform the reader. `semraft.results.analysis` decides which runs ar
 from collections.abc import Iterable, Sequence
 from typing import Literal, NamedTuple
 
+from semraft.config.loss_warmup import describe_idle_terms, describe_untested_terms
 from semraft.metrics import split_metric_name
 from semraft.notices import join_some
 from semraft.results.analysis.conclusion import counted, list_words, name_variants, quoted
+from semraft.results.analysis.earlier_run import schedule_before
+from semraft.results.analysis.idle_terms import warmups_of
 from semraft.results.analysis.inputs import (
     describe_versions,
     training_differences,
@@ -19,6 +22,7 @@ from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run, broken_losses, describe_dead_terms, have_same_truth, health_of
 from semraft.results.analysis.variants import covers_same_pixels, variants
 from semraft.runs.data_records import validation_record
+from semraft.runs.schema import warnings_of
 
 MAX_NAMED = 10
 """The maximum number of missing runs that a caveat lists. A partly run study can have a hundred of them."""
@@ -107,8 +111,8 @@ def _length_caveats(numbers: Summary) -> Iterable[Caveat]:
 def _reference_caveats(numbers: Summary) -> Iterable[Caveat]:
     for name, reference in numbers["against"].items():
         if reference not in numbers["variants"]:
-            text = f"{quoted(name)} gets no verdict, because its reference {quoted(reference)}"
-            yield Caveat("warning", f"{text} has no finished run.")
+            text = f"{quoted(name)} gets no verdict against its reference {quoted(reference)}"
+            yield Caveat("warning", f"{text}, which has no finished run.")
 
 
 def _metric_caveats(numbers: Summary) -> Iterable[Caveat]:
@@ -147,8 +151,11 @@ def _about_one(run: Run) -> Iterable[str]:
     if run.skipped:
         ids = ", ".join(sorted({str(entry.get("id")) for entry in run.skipped})[:5])
         yield f"{counted(len(run.skipped), 'corrupt sample')} skipped (such as {ids})."
-    yield from (f"not validated on {text}" for text in run.environment.get("data", {}).get("left_out", []))
-    yield from (str(text) for text in run.environment.get("warnings", []))
+    terms = warmups_of(run)
+    yield from (f"{text}." for text in describe_untested_terms(terms, run.result_step or run.last_step))
+    # The recorded warning holds for the planned steps, and not for an extension or an earlier step.
+    as_planned = describe_idle_terms(terms, schedule_before(run, 0)["optim.steps"])
+    yield from (text for text in warnings_of(run.environment) if text not in as_planned)
 
 
 def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:

@@ -4,15 +4,18 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from semraft.results.analysis.conclusion import MAX_LISTED, describe_change, quoted
-from semraft.results.analysis.records import Change, ControlResult, JointDecision, Result, Summary
+from semraft.results.analysis.records import Change, JointComparison, JointDecision, Result, Summary
+
+Entry = Result | JointComparison
+"""A variant's result, or its comparison with the base or with its control."""
 
 
 class ChangeTable(NamedTuple):
-    """The verdicts on one validation set. A row has a result or a control's test, and a text per metric."""
+    """The verdicts on one validation set. A row has an entry and a text per metric."""
 
     split: str
     metrics: list[str]
-    rows: list[tuple[Result | ControlResult, list[str]]]
+    rows: list[tuple[Entry, list[str]]]
 
 
 def shown_results(numbers: Summary) -> list[Result]:
@@ -32,17 +35,24 @@ def describe_controls(numbers: Summary) -> list[str]:
     return list(dict.fromkeys(sentences))[:MAX_LISTED]
 
 
+def entries_of(numbers: Summary, variant: str, split: str) -> list[Entry]:
+    """Return a variant's comparisons with its reference, the base and its control, each of them once."""
+    every: list[Entry] = [*numbers["verdict"]["results"], *numbers.get("further", ()), *numbers["controls"]]
+    by_reference: dict[str, Entry] = {}
+    for entry in every:
+        if (entry["variant"], entry["split"]) == (variant, split):
+            by_reference.setdefault(entry["against"], entry)
+    return list(by_reference.values())
+
+
 def change_tables(numbers: Summary) -> Iterator[ChangeTable]:
-    """Yield a table for each validation set with verdicts. The test against a control follows its variant."""
-    results = shown_results(numbers)
-    for split in dict.fromkeys(result["split"] for result in results):
-        own = [result for result in results if result["split"] == split]
-        tests = {test["variant"]: test for test in numbers["controls"] if test["split"] == split}
-        entries: list[Result | ControlResult] = []
-        for result in own:
-            entries.append(result)
-            if result["variant"] in tests and result["control"] != result["against"]:
-                entries.append(tests[result["variant"]])
+    """Yield a table for each validation set with verdicts."""
+    if numbers["verdict"]["checks_fit"]:
+        return
+    for split in numbers["splits"]:
+        entries = [entry for variant in numbers["against"] for entry in entries_of(numbers, variant, split)]
+        if not entries:
+            continue
         measured = [change["metric"] for entry in entries for change in stated_changes(entry)]
         missing = [metric for entry in entries for metric in entry["not_measured"]]
         metrics = list(dict.fromkeys(measured + missing))

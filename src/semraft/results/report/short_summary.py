@@ -12,16 +12,14 @@ from semraft.results.analysis.conclusion import (
     name_variants,
 )
 from semraft.results.analysis.metric_names import MEANINGS, metric_label
-from semraft.results.analysis.records import Change, ControlResult, Result, Summary
+from semraft.results.analysis.records import Change, Summary
 from semraft.results.analysis.runs import Run
 from semraft.results.report.caveats import caveats
-from semraft.results.report.changes import change_tables, describe_controls, stated_changes
+from semraft.results.report.changes import Entry, change_tables, describe_controls, stated_changes
 from semraft.results.report.text_layout import WIDTH, align, wrap
 
 MAX_ROWS = 10
-"""The maximum number of comparisons in the table."""
-
-Entry = Result | ControlResult
+"""The number of comparisons beyond which the table shows only harm against the base."""
 
 
 def short_summary(runs: Sequence[Run], numbers: Summary) -> str:
@@ -33,7 +31,7 @@ def short_summary(runs: Sequence[Run], numbers: Summary) -> str:
     }
     lines = [wrap(text, label) for label, text in opening.items() if text]
     if entries := [entry for table in change_tables(numbers) for entry, _ in table.rows]:
-        shown = _select(entries, numbers["controls"])
+        shown = _select(entries, numbers["base"])
         with_intervals = _has_room_for_intervals(shown)
         legend = " ".join(_legend(numbers, shown, len(entries), with_intervals))
         lines += ["", align(_cells(shown, with_intervals), to_left=True), "", wrap(legend)]
@@ -42,13 +40,11 @@ def short_summary(runs: Sequence[Run], numbers: Summary) -> str:
     return "\n".join(lines)
 
 
-def _select(entries: list[Entry], tests: Sequence[ControlResult]) -> list[Entry]:
-    """Shorten a long table: first by the controls that gain nothing, then by undecided comparisons."""
-    if len(entries) <= MAX_ROWS:
-        return entries
-    controls = {test["against"] for test in tests}
-    entries = [entry for entry in entries if entry["variant"] not in controls or entry["better_in"]]
-    kept = sorted(entries, key=lambda entry: not (entry["better_in"] or entry["worse_in"]))[:MAX_ROWS]
+def _select(entries: list[Entry], base: str) -> list[Entry]:
+    """Shorten a long table. Every harm against the base stays, and undecided comparisons go first."""
+    harms = [entry for entry in entries if entry["against"] == base and entry["worse_in"]]
+    ranked = sorted(entries, key=lambda e: (e not in harms, not (e["better_in"] or e["worse_in"])))
+    kept = ranked[: max(MAX_ROWS, len(harms))]
     return [entry for entry in entries if entry in kept]
 
 
@@ -81,7 +77,7 @@ def _cell(change: Change, with_interval: bool) -> str:
     words = [format_change(change, change["difference"]).rjust(len("+10.0 %"))]
     if with_interval and change["interval"]:
         words.append(f"({format_interval(change).replace(' %', '')})")
-    if change["state"] != "undecided" or not change["interval"]:
+    if change["reason"] in (None, "idle-loss") or not change["interval"]:
         words.append(OUTCOMES[change["reason"] or change["state"]])
     return " ".join(words)
 

@@ -50,7 +50,8 @@ def _describe(entries: Sequence[StepResult]) -> str:
     """State at which steps a variant was significantly better or worse, and where its mean was best."""
     variant, reference = quoted(entries[0]["variant"]), quoted(entries[0]["against"])
     split = entries[0]["split"]
-    untested = [e for e in entries if not e["interval"] or e["interval"]["basis"] == ONLY_SEEDS]
+    over_seeds = [e for e in entries if e["interval"] and e["interval"]["basis"] == ONLY_SEEDS]
+    untested = [e for e in entries if not e["interval"] or e in over_seeds or e["reason"] == "idle-loss"]
     changes = {e["outcome"]: e["changes"] for e in entries if e["better_in"] or e["worse_in"]}
     decided = [
         f"{describe_decided(changes[outcome], reference)} at {_describe_steps(entries, outcome)}"
@@ -69,7 +70,7 @@ def _describe(entries: Sequence[StepResult]) -> str:
     if untested:
         reason = OUTCOMES[str(untested[0]["reason"])]
         text += f" There is no verdict for {counted(len(untested), 'step')} ({reason})."
-    if any(entry["interval"] for entry in untested):
+    if over_seeds:
         text += " The interval there covers only the seeds, so it may be too narrow."
     return text
 

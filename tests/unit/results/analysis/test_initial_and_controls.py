@@ -85,9 +85,7 @@ def test_each_variant_is_compared_with_the_start(tmp_path):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(
-    ("both", "claim"), [(-0.3, 'control "census" explains the gain'), (-0.6, "labels help")]
-)
+@pytest.mark.parametrize(("both", "claim"), [(-0.3, "no effect of the labels"), (-0.6, "labels help")])
 def test_a_claim_about_labels_rests_on_the_control(tmp_path, both, claim):
     text, header, _, summary = report(plant(tmp_path, 2.5, base=0.0, census=-0.3, both=both))
     assert [(entry["variant"], entry["against"]) for entry in summary["controls"]] == [("both", "census")]
@@ -102,7 +100,7 @@ def test_a_missing_control_and_a_missing_start_are_reported(tmp_path):
     text, header, _, summary = report(plant(tmp_path, None, base=0.0, both=-0.3))
     assert summary["initial"]["missing"] == ["base", "both"]
     for shown in (text, header):
-        assert '"both" cannot be credited to the labels' in shown
+        assert '"both" on world-val cannot be credited to the labels' in shown
         assert "initial weights is missing" in shown
 
 
@@ -142,9 +140,9 @@ def test_a_control_may_differ_only_in_what_uses_labels(tmp_path):
 @pytest.mark.parametrize(
     ("effects", "claim"),
     [
-        ({"control": -0.3}, "No effect of the labels"),
-        ({"control": 0.0}, "The labels help"),
-        ({"control": -0.6}, "The labels do harm"),
+        ({"control": -0.3}, "no effect of the labels"),
+        ({"control": 0.0}, "the labels help"),
+        ({"control": -0.6}, "the labels do harm"),
         ({}, '"v1" cannot be credited to the labels'),
     ],
 )
@@ -161,7 +159,7 @@ def test_beating_a_harmful_control_is_no_gain(tmp_path):
     text, header, *_ = report(plant(tmp_path, 2.5, base=0.0, v1=0.0, control=0.6))
     for shown in (text, header):
         assert "labels help" not in shown
-        assert 'no overall gain is shown: "v1" is better than "control"' in shown
+        assert re.search('no credit.*: "v1" is better than "control"', shown)
 
 
 @pytest.mark.extended

@@ -86,7 +86,7 @@ def test_a_gain_only_on_the_objects_is_called_just_that(equal_runs, metric, stat
     result = result_of(numbers)
     assert (result["state"], result["better_in"], result["worse_in"]) == (state, ["epe_objects"], [])
     assert result["outcome"] == "better on people and vehicles, with no significant difference on all pixels"
-    assert "The labels help on people and vehicles:" in numbers["verdict"]["headline"]
+    assert "the labels help on people and vehicles:" in numbers["verdict"]["headline"]
 
 
 @pytest.mark.parametrize(

@@ -139,7 +139,7 @@ def test_the_headline_names_a_better_mean_than_the_winner_s(tmp_path):
     text = write_report([make_study(tmp_path, effects)], tmp_path / "report.html")
     answer = " ".join(text.rpartition("Answer:")[2].split())
     assert '"steady" is better' in answer
-    assert '"erratic" has the best mean' in answer
+    assert '"erratic" has a better mean' in answer
 
 
 def test_runs_that_train_only_heads_are_judged_by_their_miou(tmp_path):

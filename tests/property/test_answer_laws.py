@@ -1,0 +1,207 @@
+"""The answer of every built-in study is true for any scores, in the terminal, the page and summary.json.
+
+The laws read the texts as a user would, and compare them with the drawn errors. For a longer search, set
+SEMRAFT_ANSWER_SEEDS to a range such as `100:130`.
+"""
+
+import fnmatch
+import html
+import json
+import os
+import re
+from itertools import product
+
+import numpy as np
+import pytest
+
+from semraft.results.analysis.summary import summarize_study
+from semraft.results.report.report import write_page
+from semraft.results.report.short_summary import short_summary
+from semraft.results.report.terminal import final_table
+from semraft.studies.experiments.catalog import STUDIES
+from tests.property.drawn_studies import SPLITS, Drawn, draw_outcome, write_outcome
+from tests.test_original_experiments import GUIDE, commands_in_table
+
+pytestmark = pytest.mark.extended
+
+SEEDS = range(*map(int, os.environ.get("SEMRAFT_ANSWER_SEEDS", "0:1").split(":")))
+OF_THE_GUIDE = [(one[2], one[one.index("--only") + 1]) for one in commands_in_table(GUIDE) if "--only" in one]
+"""These selections include the README's."""
+SELECTIONS = [
+    *((name, "") for name in STUDIES),
+    *((name, "*") for name, study in STUDIES.items() if study.optional),
+    *OF_THE_GUIDE,
+    ("viper-next", "base,temporal"),
+    ("viper-next", "segmentation,temporal"),
+]
+
+NAME = r'"([\w.+-]+)"'
+NAMES = r'((?:"[\w.+-]+"(?:, | and )?)+)'
+REGIONS = {"all pixels": "", "people and vehicles": "_objects", "moving objects": "_moving"}
+CREDIT = r"(?i)labels (help|improve)|comes from the labels"
+
+
+def plain(text):
+    return " ".join(html.unescape(re.sub(r"<[^>]+>", " ", text)).split())
+
+
+def sentences_of(answer, drawn):
+    """Yield each sentence with its validation sets. A sentence that names none holds for all."""
+    for sentence in re.split(r"(?<=\.) ", answer):
+        words = re.findall(r"[\w-]+", re.sub(NAME, "", sentence))
+        yield sentence, [split for split in SPLITS if split in words] or drawn.splits
+
+
+def read_changes(answer, drawn):
+    """Return the words that follow each stated (state, validation set, variant, reference)."""
+    stated = {}
+    for sentence, splits in sentences_of(answer, drawn):
+        pattern = rf"{NAMES} (?:is|are) (better|worse) than {NAME}([^;]*)"
+        for names, state, other, rest in re.findall(pattern, sentence):
+            first, has_cost, cost = rest.partition("with no")[0].partition("but worse")
+            for split, variant in product(splits, re.findall(NAME, names)):
+                stated[state, split, variant, other] = first
+                if has_cost:
+                    stated["worse", split, variant, other] = cost
+    return stated
+
+
+def required_pairs(drawn, summary):
+    for split, variant in product(drawn.splits, drawn.variants):
+        for other in sorted({summary["base"], drawn.study.against.get(variant, variant)} - {variant}):
+            if drawn.is_testable(variant, other):
+                yield split, variant, other
+
+
+def check_changes(answer, drawn, summary):
+    stated = read_changes(answer, drawn)
+    for change, places in stated.items():
+        metrics = drawn.metrics(*change)
+        assert metrics, f"false change: {change}"
+        for words, suffix in REGIONS.items():
+            assert words not in places or {f"epe{suffix}", f"fl{suffix}"} & metrics, f"false region: {change}"
+    for pair in required_pairs(drawn, summary):
+        assert not drawn.metrics("worse", *pair) or ("worse", *pair) in stated, f"omitted harm: {pair}"
+        if drawn.study.metric in drawn.metrics("better", *pair):
+            assert ("better", *pair) in stated, f"omitted gain: {pair}"
+    for sentence, splits in sentences_of(answer, drawn):
+        for names, other in re.findall(rf"{NAMES} shows? no significant difference from {NAME}", sentence):
+            for state, split, variant in product(("better", "worse"), splits, re.findall(NAME, names)):
+                assert (state, split, variant, other) not in stated, f"contradiction: {sentence}"
+                assert not drawn.has_idle_loss(variant), f"idle loss without effect: {sentence}"
+    assert not (stated and "Nothing is compared" in answer), "contradiction: something is compared"
+
+
+def check_labels(answer, drawn, summary):
+    controls = {test["variant"]: test["against"] for test in summary["controls"]}
+    assert not any(map(drawn.uses_labels, controls.values())), f"control with labels: {controls}"
+    for sentence, splits in sentences_of(answer, drawn):
+        if not re.search(rf"{CREDIT}|labels do harm|labels trade|no effect of the labels", sentence):
+            continue
+        # A claim that names no variant before its evidence is read as a claim about all of them.
+        variants = re.findall(NAME, sentence.partition(":")[0]) or filter(drawn.uses_labels, drawn.variants)
+        for split, variant in product(splits, variants):
+            assert variant in controls, f"claim without a control: {sentence}"
+            assert not drawn.has_idle_loss(variant), f"claim on an idle loss: {sentence}"
+            gains = drawn.metrics("better", split, variant, controls[variant])
+            harms = drawn.metrics("worse", split, variant, controls[variant])
+            if re.search(CREDIT, sentence):
+                if drawn.is_testable(variant, summary["base"]):
+                    gains &= drawn.metrics("better", split, variant, summary["base"])
+                    harms |= drawn.metrics("worse", split, variant, summary["base"])
+                assert gains, f"false credit: {sentence}"
+                assert not (harms and "labels help" in sentence), f"credit despite harm: {sentence}"
+            elif "labels do harm" in sentence or "labels trade" in sentence:
+                assert harms, f"false blame: {sentence}"
+            elif drawn.is_testable(variant, controls[variant]):
+                assert not harms, f"denied harm: {sentence}"
+                assert drawn.study.metric not in gains, f"denied gain: {sentence}"
+
+
+def check_accidents(answer, drawn, summary):
+    remarks = {"missing": "left out", "stopped": "left out", "not finite": "not finite"}
+    tested = [result for result in summary["verdict"]["results"] if result["reason"] == "not-significant"]
+    expected = [(name, remarks[what]) for (name, _), what in drawn.accidents.items() if what in remarks]
+    if list(drawn.accidents.values()) == ["exploded"]:
+        ((name, _),) = drawn.accidents
+        expected += [(name, "diverged") for one in tested if name in (one["variant"], one["against"])]
+    compared = [result["variant"] for result in summary["verdict"]["results"]]
+    expected += [(name, "never acted") for name in compared if drawn.has_idle_loss(name)]
+    sentences = [sentence for sentence, _ in sentences_of(answer, drawn)]
+    for name, remark in expected:
+        assert any(f'"{name}"' in one and remark in one for one in sentences), f"omitted {remark}: {name}"
+
+
+def check_tables(drawn, summary, short, page):
+    entries = [*summary["verdict"]["results"], *summary.get("further", ()), *summary["controls"]]
+    rows = {(entry["split"], entry["variant"], entry["against"]): entry for entry in entries}
+    on_page = dict(re.findall(r'(?s)<table class="text changes">.*?>on ([\w-]+)<(.*?)</table>', page))
+    in_terminal = dict(re.findall(r"(?s)\non ([\w-]+) +against(.*?\n)(?=\n)", short))
+    for pair in required_pairs(drawn, summary):
+        split, variant, other = pair
+        assert pair in rows, f"omitted comparison: {pair}"
+        (row,) = [one for one in on_page[split].split("<tr>") if plain(one).startswith(f"{variant} {other} ")]
+        shown = {change["metric"] for change in rows[pair]["changes"]}
+        for state in ("better", "worse"):
+            expected = drawn.metrics(state, *pair) & shown
+            assert set(rows[pair][f"{state}_in"]) == expected, f"false summary: {pair}"
+            assert (state in plain(row)) == bool(expected), f"false page: {pair}"
+        if other == summary["base"] and drawn.metrics("worse", *pair):
+            line = rf"\n{re.escape(variant)} +{re.escape(other)} .*worse"
+            assert re.search(line, in_terminal.get(split, "")), f"omitted row: {pair}"
+
+
+def check_outcome(drawn, folder, rng):
+    """Check all laws, and return the answer."""
+    write_outcome(drawn, folder, rng)
+    runs, numbers = summarize_study(folder)
+    write_page(runs, numbers, folder / "report.html")
+    page = (folder / "report.html").read_text("utf-8")
+    summary = json.loads((folder / "summary.json").read_text("utf-8"))
+    short = short_summary(runs, numbers)
+    print(drawn.accidents, short, sep="\n")
+    answer = summary["verdict"]["headline"]
+    for shown in (short, final_table(runs, numbers), re.search(r'<p class="answer.*', page)[0]):
+        assert answer in plain(shown)
+    for text in (answer, summary["verdict"]["answer"]):
+        check_changes(text, drawn, summary)
+        check_labels(text, drawn, summary)
+    check_labels(summary["verdict"]["text"], drawn, summary)
+    check_accidents(answer, drawn, summary)
+    check_tables(drawn, summary, short, page)
+    return answer
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize(("name", "only"), SELECTIONS)
+def test_the_answer_is_true_for_any_outcome(name, only, seed, tmp_path):
+    study = STUDIES[name]
+    variants = [one for one in study.variants if one not in study.optional]
+    if only:
+        variants = [one for pattern in only.split(",") for one in fnmatch.filter(study.variants, pattern)]
+    rng = np.random.default_rng([seed, *f"{name} {only}".encode()])
+    check_outcome(draw_outcome(study, variants, rng), tmp_path, rng)
+
+
+@pytest.mark.parametrize("errors", [(1.3, 1.2), (1.3, 1.3), (0.8, 0.8)])
+@pytest.mark.parametrize("steps", [("segmentation", "temporal"), ("warp-flow", "warp-backward")])
+def test_a_step_that_builds_on_another_shows_nothing_about_labels(steps, errors, tmp_path, rng):
+    drawn = Drawn(STUDIES["viper-next"], ["base", *steps], ("kitti",))
+    for name, error in zip(drawn.variants, (1.0, *errors), strict=True):
+        drawn.errors[name, "kitti"] = {"epe": error, "epe_objects": error}
+    assert "labels" not in check_outcome(drawn, tmp_path, rng)
+
+
+def test_a_control_that_keeps_other_labels_is_compared_without_a_claim(tmp_path, rng):
+    drawn = Drawn(STUDIES["real"], ["real-base", "real-pictures", "real-labels"], ("kitti",))
+    for name, error in zip(drawn.variants, (1.0, 0.9, 0.8), strict=True):
+        drawn.errors[name, "kitti"] = {"epe": error}
+    assert "cannot be credited" in check_outcome(drawn, tmp_path, rng)
+
+
+def test_the_demos_trade_is_credited_to_the_labels(tmp_path, rng):
+    study = STUDIES["viper-demo"]
+    drawn = Drawn(study, list(study.variants), ("world-val",))
+    drawn.errors = {(name, "world-val"): {"epe": 1.0, "epe_objects": 1.0} for name in study.variants}
+    drawn.errors["objects", "world-val"] = {"epe": 1.057, "epe_objects": 0.819}
+    assert "comes from the labels" in check_outcome(drawn, tmp_path, rng)
