@@ -153,7 +153,9 @@ def test_the_summary_of_a_study_repeats_its_dead_terms(monkeypatch, capsys):
         ["weighted-seed0:", "detached"],
         ["weighted-seed0:", "absent"],
     ]
-    assert " ".join(capsys.readouterr().out.split()).count("trains nothing") == 2
+    printed = " ".join(capsys.readouterr().out.split())
+    assert printed.count("term trains nothing") == 2
+    assert "'detached' has no gradient" in printed
 
 
 def test_late_statistics_are_right_for_a_network_that_reuses_its_output(monkeypatch):

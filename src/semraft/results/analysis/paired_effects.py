@@ -54,7 +54,7 @@ def compare_variant(
     idle_terms = find_idle_terms(pairs, split)
     for column, (metric, by_scene, by_step) in enumerate(zip(metrics, scenes, steps, strict=True)):
         base_mean, ends = base_means[column], [each[column] for each in paired[:3]]
-        found: Effect = {
+        yield {
             "variant": variant,
             "against": base,
             "split": split,
@@ -72,12 +72,10 @@ def compare_variant(
                 str(pct): statistics.seeds_needed(pct / 100 * base_mean, float(spread[column]))
                 for pct in EFFECTS_PCT
             },
+            "idle_terms": idle_terms,
             **by_scene,
             **by_step,
         }
-        if idle_terms:
-            found["idle_terms"] = idle_terms
-        yield found
 
 
 def rounded(value: float) -> float:
