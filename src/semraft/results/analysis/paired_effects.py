@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 
 from semraft.results.analysis import statistics
+from semraft.results.analysis.idle_terms import find_idle_terms
 from semraft.results.analysis.records import (
     Effect,
     Ends,
@@ -50,6 +51,7 @@ def compare_variant(
     paired, effect = statistics.paired_t(differences), statistics.effect_size(differences)
     spread = differences.std(axis=0, ddof=1) if len(pairs) > 1 else np.full(len(metrics), math.nan)
     scenes, steps = _over_scenes(pairs, split, metrics), _over_training(pairs, split, metrics)
+    idle_terms = find_idle_terms(pairs, split)
     for column, (metric, by_scene, by_step) in enumerate(zip(metrics, scenes, steps, strict=True)):
         base_mean, ends = base_means[column], [each[column] for each in paired[:3]]
         yield {
@@ -70,6 +72,7 @@ def compare_variant(
                 str(pct): statistics.seeds_needed(pct / 100 * base_mean, float(spread[column]))
                 for pct in EFFECTS_PCT
             },
+            "idle_terms": idle_terms,
             **by_scene,
             **by_step,
         }
