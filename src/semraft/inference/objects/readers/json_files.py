@@ -176,10 +176,11 @@ def _annotation(entry: _Annotation) -> Detection:
 
 def _labelme(path: Path, document: _Document, as_drawn: bool) -> Iterator[Detection]:
     """Convert the shapes in the order of the file. Lines and points have no area, so they form no objects."""
+    convert = _drawn_shape if as_drawn else _shape
     for at, shape in enumerate(document.shapes or ()):
         if as_drawn or shape.shape_type not in _STROKES:
             with as_damaged(path), located(f"at `$.shapes[{at}]`"):
-                found = _shape(shape, _canvas(document), as_drawn)
+                found = convert(shape, _canvas(document))
             track = -1 if shape.group_id is None else shape.group_id
             yield found._replace(name=str(shape.label).strip(), score=shape.score, track=track)
 
@@ -207,11 +208,22 @@ def _is_unfinished(shape: _Shape) -> bool:
     return len(shape.points) < (2 if needs_two else 3)
 
 
-def _shape(shape: _Shape, canvas: tuple[int, int] | None, as_drawn: bool) -> Detection:
-    """Convert a shape to an area, or keep its points as drawn. An unfinished shape has no outline."""
+def _drawn_shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection:
+    """Keep the points of a shape. An unfinished shape has no outline."""
+    if shape.mask:
+        return _shape(shape, canvas)
+    points = np.array(shape.points).reshape(-1, 2)
+    kind = shape.shape_type or "polygon"
+    if _is_unfinished(shape):
+        return Detection(NO_BOX)
+    return Detection(box_around(points), outline=[points], canvas=canvas, shape_type=kind)
+
+
+def _shape(shape: _Shape, canvas: tuple[int, int] | None) -> Detection:
+    """Convert a shape to an area."""
     points = np.array(shape.points).reshape(-1, 2)
     is_box = shape.shape_type is None and len(points) == 2  # A detector's script may omit the type.
-    if _is_unfinished(shape) and (as_drawn or not is_box):
+    if _is_unfinished(shape) and not is_box:
         return Detection(NO_BOX)
     left, top, right, bottom = box_around(points)
     if shape.mask:
@@ -223,15 +235,16 @@ def _shape(shape: _Shape, canvas: tuple[int, int] | None, as_drawn: bool) -> Det
         shift = np.array([[1.0, 0, int(left)], [0, 1, int(top)]])
         box = make_box(int(left), int(top), int(left) + patch.shape[1], int(top) + patch.shape[0])
         return Detection(box, outline=lambda: cv2.warpAffine(patch, shift, canvas[::-1]) > 0, canvas=canvas)
-    kind = ""
-    if as_drawn:
-        kind = shape.shape_type or "polygon"
-    elif shape.shape_type == "circle":
-        turn = np.linspace(0, 2 * np.pi, 48)
-        points = points[0] + np.hypot(*points[1] - points[0]) * np.stack([np.cos(turn), np.sin(turn)], 1)
+    if shape.shape_type == "circle":
+        points = _circle(points[0], np.hypot(*points[1] - points[0]))
     elif len(points) == 2:
         points = np.array([[left, top], [right, top], [right, bottom], [left, bottom]])
-    return Detection(box_around(points), outline=[points], canvas=canvas, shape_type=kind)
+    return Detection(box_around(points), outline=[points], canvas=canvas)
+
+
+def _circle(center: np.ndarray, radius: float) -> np.ndarray:
+    turn = np.linspace(0, 2 * np.pi, 48)
+    return np.asarray(center + radius * np.stack([np.cos(turn), np.sin(turn)], 1))
 
 
 def _unite(*parts: Detection) -> Mask:

@@ -4,9 +4,9 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
-from jaxtyping import Bool
+from jaxtyping import Bool, Float32
 
-from semraft.inference.scene.matching import Box, ImagePair, Positions, Region
+from semraft.inference.scene.matching import Box, ImagePair, Region
 
 POINTS = 48
 REACH_PX = 4
@@ -56,11 +56,16 @@ class Label(NamedTuple):
         return columns.start < 2, columns.stop > width - 2, rows.stop > height - 2
 
 
-def trace_outline(pair: ImagePair, label: Label) -> tuple[Positions, Bool[np.ndarray, " groups"]]:
-    """Sample an outline (2, groups, members), and mark the groups beyond which the car may continue.
+class Outline(NamedTuple):
+    """Groups of pixels, each of which the car touches: single points of a mask, or the sides of a box."""
 
-    The car touches each group, which is a single point of a mask or a side of a box.
-    """
+    pixels: Float32[np.ndarray, "2 groups members"]
+    is_cut: Bool[np.ndarray, " groups"]
+    """Where the car may continue beyond the label."""
+
+
+def trace_outline(pair: ImagePair, label: Label) -> Outline:
+    """Sample the outline of a label, and find its cut parts."""
     left, top, right, bottom = label.edges
     if label.is_box:
         corners = np.array([[left, right, right, left], [top, top, bottom, bottom]])
@@ -80,4 +85,4 @@ def trace_outline(pair: ImagePair, label: Label) -> tuple[Positions, Bool[np.nda
     is_cut = is_hidden.reshape(beyond.shape[1:]).any(axis=2).mean(axis=1) > MIN_CUT_FRAC
     if label.is_box:
         pixels = pixels - (BOX_SLACK_FRAC * _OUTWARD * [[right - left], [bottom - top]] * ~is_cut)[..., None]
-    return pixels.astype(np.float32), is_cut
+    return Outline(pixels.astype(np.float32), is_cut)

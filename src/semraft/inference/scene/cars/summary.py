@@ -90,5 +90,14 @@ def summarize_fit(view: RoadView, patch: Patch, cars: list[Hypothesis], corners:
     reliability = np.where(best.is_cabin[on_grid], np.float32(GLASS_WEIGHT), 1)
     coarse = np.vstack([flow, gaps_m, std_px, reliability]).reshape(5, *patch.grid.shape[1:])
     planes = resize_planes(coarse, mask.shape)
-    maps = planes[:2], planes[2], planes[3], planes[4]
-    return CarFlow(patch.label, patch.box, *maps, cars[0].state, support, float(uncertainty))
+    return CarFlow(
+        label=patch.label,
+        box=patch.box,
+        flow=planes[:2],
+        gaps_m=planes[2],
+        std_px=planes[3],
+        reliability=planes[4],
+        state=cars[0].state,
+        support=support,
+        uncertainty=float(uncertainty),
+    )

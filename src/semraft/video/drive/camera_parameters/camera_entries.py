@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -38,12 +38,17 @@ _UNRELATED = re.compile(
 """Matches the keys for the calibration target, the camera's pose and the residuals, which are not needed."""
 
 
-def find_entries(document: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
-    """Sort the keys of a parsed file, or raise a ValueError if it describes several cameras.
+class Entries(NamedTuple):
+    """The content of a camera file."""
 
-    Returns:
-        The entries by their names in `SPELLINGS`, and other keys that suggest a distortion, matrix or size.
-    """
+    values: dict[str, Any]
+    """The entries by their names in `SPELLINGS`."""
+    unread: list[str]
+    """The other keys that look like a distortion, a matrix or a size."""
+
+
+def find_entries(document: Mapping[str, Any]) -> Entries:
+    """Sort the keys of a parsed file, or raise a ValueError if it describes several cameras."""
     values: dict[str, Any] = {}
     others = {}
     # ROS's own spelling takes precedence, and otherwise the longer and more specific one.
@@ -56,7 +61,7 @@ def find_entries(document: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]
         size = values.pop("image_size")
         if not _is_equal(size, [values["image_width"], values["image_height"]]):
             others |= {key: value for key, value in items if value is size}
-    return values, sorted(_list_unread(others, "distortion_coefficients" in values))
+    return Entries(values, sorted(_list_unread(others, "distortion_coefficients" in values)))
 
 
 def read_numbers(entries: Mapping[str, Any], name: str, *counts: int) -> np.ndarray:

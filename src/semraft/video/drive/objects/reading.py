@@ -44,22 +44,42 @@ class Reading(NamedTuple):
 def read_track(
     track: Track, kind: Kind, box: np.ndarray, body: Body, facts: CameraFacts, lanes: list[Lane]
 ) -> Reading:
-    """Classify an object, given the `lanes` of the others, and report each value whose error is small."""
-    verdict = Verdict()
-    if facts.is_repeated:
-        verdict = Verdict(track.moves, track.speed_m_s)
-    elif facts.translation_m is not None:
-        static_m_s = np.exp(track.mean[State.SCALE]) * facts.translation_m / facts.duration_s
-        sight = np.linalg.solve(facts.intrinsics, np.r_[(box[:2] + box[2:]) / 2, 1])
-        inflated = track.with_systematic_errors(float(box[3] - box[1]), sight, static_m_s)
-        stationary = measure_zero_velocity(inflated, static_m_s, facts)
-        position_m = np.exp(track.mean[State.DEPTH]) * sight
-        verdict = decide_motion(inflated, kind, stationary, static_m_s, position_m, lanes)
-        if verdict.moves is False:
-            # The parallax of a stationary object also measures its depth. The stored track omits this
-            # measurement, so that a wrong verdict does not confirm itself.
-            track = inflated.updated(stationary)
+    """Classify an object as moving or stationary, and return its estimates.
 
+    Args:
+        lanes: The lanes of the other vehicles.
+    """
+    if facts.is_repeated:
+        return _to_reading(track, Verdict(track.moves, track.speed_m_s), box, body, facts)
+    static_m_s = _static_velocity(track, facts)
+    if static_m_s is None:
+        return _to_reading(track, Verdict(), box, body, facts)
+    sight = _line_of_sight(box, facts)
+    inflated = track.with_systematic_errors(float(box[3] - box[1]), sight, static_m_s)
+    stationary = measure_zero_velocity(inflated, static_m_s, facts)
+    position_m = np.exp(track.mean[State.DEPTH]) * sight
+    verdict = decide_motion(inflated, kind, stationary, static_m_s, position_m, lanes)
+    if verdict.moves is False:
+        # The parallax of a stationary object also measures its depth. The stored track omits this
+        # measurement, so that a wrong verdict does not confirm itself.
+        track = inflated.updated(stationary)
+    return _to_reading(track, verdict, box, body, facts)
+
+
+def _static_velocity(track: Track, facts: CameraFacts) -> np.ndarray | None:
+    """Return the velocity of the static scene relative to the camera, in the scale of a track."""
+    if facts.translation_m is None:
+        return None
+    return np.asarray(np.exp(track.mean[State.SCALE]) * facts.translation_m / facts.duration_s)
+
+
+def _line_of_sight(box: np.ndarray, facts: CameraFacts) -> np.ndarray:
+    """Return the ray through the center of a box, at a depth of 1."""
+    return np.asarray(np.linalg.solve(facts.intrinsics, np.r_[(box[:2] + box[2:]) / 2, 1]))
+
+
+def _to_reading(track: Track, verdict: Verdict, box: np.ndarray, body: Body, facts: CameraFacts) -> Reading:
+    """Report each value of a track whose error is small enough."""
     rate = track.mean[State.RATE]
     std = np.sqrt(track.covariance.diagonal())
     has_rate = np.linalg.norm(std[State.RATE]) < MAX_RATE_STD_FRAC * np.linalg.norm(rate) + MAX_RATE_STD
