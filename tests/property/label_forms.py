@@ -13,6 +13,17 @@ from tests.property import test_box_laws
 from tests.unit.inference.objects.drawn import HEIGHT, SIZE, WIDTH
 
 NAMES = "person", "car", "truck"
+BLENDS = "bilinear", "bicubic", "area"
+AMBIGUOUS = {
+    "blended ids": "Interpolation creates ids and colors that may also be objects.",
+    "masks like ids": "Integers are ids if they are wider than 8 bits, or have many levels in a stack.",
+    "ids like scores": "The ids 4, 7 and 10, divided by their maximum, are also rounded probabilities.",
+    "scores like ids": "Scores of few flat levels without a slope, or in 8 bits and weak, are also ids.",
+    "unknown classes": "The table, the scale, or the place of void or of the background is not stated.",
+    "rival columns": "Two columns have equally explicit titles, and the values of both fit.",
+    "unusable boxes": "The boxes are not in the frame's pixels, or all their scores are too low.",
+}
+"""The only forms that may give a message in place of the right objects."""
 
 
 class Street(NamedTuple):
@@ -26,6 +37,8 @@ class Labels(NamedTuple):
     """An argument `objects`, or the text of files by their names."""
     table: str | None = None
     has_names: bool = False
+    ids: np.ndarray | None = None
+    """The exact objects, if they are not the street's."""
 
 
 class Choices:
@@ -34,6 +47,15 @@ class Choices:
     def __init__(self, seed):
         self.rng = np.random.default_rng(seed)
         self.made = []
+        self.ambiguities = set()
+
+    def mark(self, ambiguity, applies):
+        assert ambiguity in AMBIGUOUS
+        if applies:
+            self.ambiguities.add(ambiguity)
+
+    def has(self, *options):
+        return any(option in self.made for option in options)
 
     def pick(self, *options):
         self.made.append(options[self.rng.integers(len(options))])
@@ -70,23 +92,45 @@ def process(layers, pick):
 
 
 def mask(street, choices):
-    return Labels(process(1 * (street.ids[None] > 0), choices.pick)[0])
+    image = process(1 * (street.ids[None] > 0), choices.pick)[0]
+    choices.mark("masks like ids", choices.has("uint16", "int32", "int64"))
+    return Labels(image)
 
 
 def numbers(street, choices):
     first, step = choices.pick((1, 1), (1, 1), (4, 3), (2, 31), (100, 1))
     ids = np.where(street.ids, first + step * (street.ids - 1), 0)
-    return Labels(process(ids[None], choices.pick)[0])
+    image = process(ids[None], choices.pick)[0]
+    choices.mark("blended ids", choices.has(*BLENDS))
+    choices.mark("ids like scores", choices.has("1 / max") and ids.max() == 10)
+    return Labels(image)
+
+
+def row_of_cars(street, choices):
+    """Return ids whose objects hide each other, which must not look like the levels of scores."""
+    ids = np.zeros(SIZE, np.int64)
+    count = choices.pick(2, 3, 5)
+    order = (
+        choices.rng.permutation(count) if choices.pick("shuffled", "sorted") == "shuffled" else range(count)
+    )
+    for at, number in enumerate(order):
+        left, top = choices.rng.integers(0, 6, 2) + np.array([10 + 22 * at, 40])
+        ids[top : top + 18 + 4 * at, left : left + 34] = number + 1
+    return Labels(np.float32(ids / choices.pick(1, 255, 65535, count)), ids=ids)
 
 
 def colors(street, choices):
     palette = np.array([[0, 0, 0], [220, 20, 60], [0, 0, 142], [30, 200, 40], [250, 170, 30]])
-    return Labels(process(palette[street.ids].transpose(2, 0, 1), choices.pick).transpose(1, 2, 0))
+    image = process(palette[street.ids].transpose(2, 0, 1), choices.pick).transpose(1, 2, 0)
+    choices.mark("blended ids", choices.has(*BLENDS))
+    return Labels(image)
 
 
 def masks(street, choices):
     stack = street.ids == np.arange(1, len(street.boxes) + 1)[:, None, None]
-    return Labels(process(1 * stack, choices.pick))
+    stack = process(1 * stack, choices.pick)
+    choices.mark("masks like ids", choices.has("integer") and len(np.unique(stack)) > 2)
+    return Labels(stack)
 
 
 def draw_classes(street, table, pick):
@@ -107,27 +151,122 @@ def draw_classes(street, table, pick):
 def class_map(street, choices):
     table = choices.pick("train-ids", "label-ids", "viper-ids")
     classes, _ = draw_classes(street, table, choices.pick)
-    return Labels(process(classes[None], choices.pick)[0], choices.pick(table, None), has_names=True)
+    labels = Labels(process(classes[None], choices.pick)[0], choices.pick(table, None), has_names=True)
+    choices.mark("blended ids", choices.has(*BLENDS))
+    choices.mark("unknown classes", not labels.table or choices.has("void first", "1 / max", "255 / max"))
+    return labels
 
 
 def to_scores(classes, count, choices):
     noise = choices.rng.uniform(-4, -3, (count, *SIZE))
     logits = torch.tensor(resize(noise + 7 * (classes == np.arange(count)[:, None, None]), choices.pick))
     scores = getattr(logits, kind)(0) if (kind := choices.pick("", "softmax", "log_softmax")) else logits
+    if choices.pick("whole", "whole", "masked hood") == "masked hood":
+        scores[:, -(scores.shape[1] // 10) :] = 0
     return scores.numpy().astype(choices.pick("float16", "float32"))
 
 
 def class_scores(street, choices):
     table = choices.pick("train-ids", "train-ids", "label-ids")
     scores = to_scores(*draw_classes(street, table, choices.pick), choices)
-    return Labels(np.moveaxis(scores, 0, choices.pick(0, 2)), choices.pick(table, table, None), True)
+    labels = Labels(np.moveaxis(scores, 0, choices.pick(0, 2)), choices.pick(table, table, None), True)
+    choices.mark("unknown classes", not labels.table or choices.has("void first"))
+    return labels
 
 
 def foreground_scores(street, choices):
     scores = to_scores(street.ids > 0, 2, choices)
     if choices.pick("both classes", "one class") == "one class":
         return Labels(scores[1])
-    return Labels(np.moveaxis(scores[:: choices.pick(1, -1)], 0, choices.pick(0, 2)))
+    order = choices.pick(1, -1)
+    choices.mark("unknown classes", order < 0)
+    return Labels(np.moveaxis(scores[::order], 0, choices.pick(0, 2)))
+
+
+def draw_bodies(street):
+    """Return the mask of the objects, with round corners."""
+    return np.float32(cv2.medianBlur(np.uint8(street.ids > 0), 7))
+
+
+def draw_logits(street, choices):
+    base = choices.pick(-4, -8, -12)
+    peak = {"confident": 7, "unsure": 1.5, "weak": -1.5, "empty": base}
+    height = peak[choices.pick("confident", *peak)] - base
+    noise = cv2.resize(choices.rng.normal(0, 0.5, (6, 10)), SIZE[::-1], interpolation=cv2.INTER_CUBIC)
+    return np.float32(base + noise + height * cv2.GaussianBlur(draw_bodies(street), (0, 0), 2))
+
+
+def pool_and_enlarge(scores, pick):
+    stride = pick(1, 2, 4, 8)
+    pooled = cv2.resize(scores, None, fx=1 / stride, fy=1 / stride, interpolation=cv2.INTER_AREA)
+    mode = pick("NEAREST", "NEAREST", "LINEAR", "CUBIC")
+    return cv2.resize(pooled, SIZE[::-1], interpolation=getattr(cv2, f"INTER_{mode}"))
+
+
+def mask_out(scores, pick):
+    rows, columns = np.indices(SIZE)
+    kept = {
+        "nothing": rows >= 0,
+        "hood": rows < 86,
+        "round hood": np.hypot((columns - 80) / 6, rows - 96) > 10,
+        "hood and sky": (rows > 30) & (rows < 86),
+    }
+    return scores * kept[pick("nothing", *kept)]
+
+
+def cut_at(scores, threshold, pick):
+    scores = scores.astype(pick("float16", "float32", "float32", "float64"))
+    return Labels(scores, ids=cv2.connectedComponents(np.uint8(scores > threshold))[1])
+
+
+def probabilities(street, choices):
+    scores = pool_and_enlarge(1 / (1 + np.exp(-draw_logits(street, choices))), choices.pick)
+    if least := choices.pick(0, 0, 0.05, 0.3, 0.5):
+        scores[scores < least] = 0
+    if steps := choices.pick(0, 0, 10, 100, 255):
+        scores = np.rint(scores * steps) / steps
+    scores = mask_out(scores, choices.pick)
+    choices.mark("scores like ids", steps == 255 and len(np.unique(scores)) <= 4)
+    return cut_at(scores, 0.5, choices.pick)
+
+
+def logits(street, choices):
+    scores = pool_and_enlarge(draw_logits(street, choices), choices.pick).round(choices.pick(6, 6, 1, 0))
+    return cut_at(mask_out(scores, choices.pick), 0, choices.pick)
+
+
+def mean_of_masks(street, choices):
+    count = choices.pick(2, 3, 4, 5, 8, 10)
+    bodies = draw_bodies(street) if choices.pick("round", "square") == "round" else np.float32(street.ids > 0)
+    change = choices.pick("jitter", "motion", "growth")
+    if change == "growth":
+        members = [cv2.dilate(bodies, np.ones((2 * at + 1, 2 * at + 1))) for at in range(count)]
+    elif change == "motion":
+        speed = choices.pick(1, 3)
+        members = [np.roll(bodies, speed * (at - count // 2), 1) for at in range(count)]
+    else:
+        shifts = choices.rng.permutation(np.mgrid[-4:5, -4:5].reshape(2, -1).T)[:count]
+        members = [np.roll(bodies, shift, (0, 1)) for shift in shifts]
+    if choices.pick("clean", "false positive") == "false positive":
+        members[0][8:20, 60:80] = 1
+    weights = choices.pick(1, 1, 0.7) ** np.arange(count)
+    return cut_at(np.average(members, axis=0, weights=weights), 0.5, choices.pick)
+
+
+def pooled_mask(street, choices):
+    bodies = draw_bodies(street) if choices.pick("round", "square") == "round" else np.float32(street.ids > 0)
+    scores = pool_and_enlarge(bodies, choices.pick)
+    choices.mark("scores like ids", np.unique(scores).tolist() == [0, 0.5, 1])
+    return cut_at(scores, 0.5, choices.pick)
+
+
+def masks_times_scores(street, choices):
+    scores = choices.rng.uniform(0.05, 0.99, len(street.boxes)).round(choices.pick(2, 6))
+    image = np.float32([0, *scores])[street.ids]
+    stack = image * (street.ids == np.arange(1, len(scores) + 1)[:, None, None])
+    return Labels(
+        stack if choices.pick("image", "stack") == "stack" else image, ids=street.ids * (image > 0.5)
+    )
 
 
 def box_table(street, choices):
@@ -141,6 +280,7 @@ def box_table(street, choices):
         ("x_center y_center w h", test_box_laws.centered),
     )
     boxes = np.array([shape(box) for box in street.boxes]) / pick(1, 1, 1, 1, WIDTH)
+    choices.mark("unusable boxes", choices.has(WIDTH))
     columns = [
         *zip(titles.split(), boxes.T.tolist(), strict=True),
         pick(("frame", [0] * count), ("filename", ["0.png"] * count)),
@@ -156,10 +296,19 @@ def box_table(street, choices):
         "type": [["moving"] * count],
         "label": [["checked"] * count],
         "class": [[NAMES.index(name) for name in street.names]],
+        "category": [[name if name == "person" else "vehicle" for name in street.names]],
+        "bbox_width bbox_height": ((street.boxes[:, 2:] - street.boxes[:, :2]) / (WIDTH, HEIGHT)).T,
+        "xmin ymin xmax ymax": street.boxes.T / WIDTH,
+        "id object_id": [[""] * count, [f"car-{at}" for at in range(count)]],
+        "class_name track_id": [[""] * count] * 2,
+        "confidence": [["high"] * count],
         "score confidence": [[0.1] * count, [0.9] * count],
     }
     for added in dict.fromkeys([pick(*others), pick(*others)]):
         columns += zip(added.split(), np.array(others[added]).tolist(), strict=True)
+    has_centimeters = choices.has("width height") and choices.has(100)
+    has_centimeters &= shape is not list or (count == 1 and "filename" in dict(columns))
+    choices.mark("rival columns", has_centimeters or choices.has("score confidence"))
     header, values = zip(*(columns[at] for at in choices.rng.permutation(len(columns))), strict=True)
     rows = list(zip(*values, strict=True))
     if len(set(header)) == len(header) and pick("csv", "json") == "json":
@@ -170,26 +319,29 @@ def box_table(street, choices):
     return Labels({"0.csv": "\n".join(mark.join(map(str, row)) for row in (header, *rows))}, None, True)
 
 
-def change_units(street, pick):
+def change_units(street, choices):
     """Return the boxes in pixels, or with a mistake that must be reported."""
     boxes = street.boxes * 1.0
-    unit = pick("pixels", "pixels", "fractions", "meters", "larger image")
+    unit = choices.pick("pixels", "pixels", "fractions", "meters", "larger image")
+    choices.mark("unusable boxes", unit != "pixels")
     if unit == "meters":
-        boxes[:, 2:] = boxes[:, :2] + pick((1.8, 1.5), (2.5, 3.8))
+        boxes[:, 2:] = boxes[:, :2] + choices.pick((1.8, 1.5), (2.5, 3.8))
     return boxes * {"fractions": 1 / WIDTH, "larger image": 4}.get(unit, 1)
 
 
 def box_files(street, choices):
     write, _ = test_box_laws.FORMS[choices.pick(*test_box_laws.FORMS)]
     score = choices.pick(0.9, 0.9, 0.1)
-    boxes = change_units(street, choices.pick).tolist()
+    choices.mark("unusable boxes", score < 0.25)
+    boxes = change_units(street, choices).tolist()
     return Labels(write([(0, box, track, score, 1) for track, box in enumerate(boxes, 2)]))
 
 
 def box_array(street, choices):
-    boxes = change_units(street, choices.pick)
+    boxes = change_units(street, choices)
     scores = np.full(len(boxes), choices.pick(0.9, 0.1))
     if choices.pick("matrix", "dictionary") == "dictionary":
+        choices.mark("unusable boxes", scores[0] < 0.25)
         return Labels([{"boxes": boxes, "scores": scores, "labels": street.names}], has_names=True)
     return Labels(np.column_stack([boxes, scores, np.ones(len(boxes))])[:, : choices.pick(4, 5, 6)].tolist())
 
@@ -217,6 +369,12 @@ FORMS = (
     class_map,
     class_scores,
     foreground_scores,
+    row_of_cars,
+    probabilities,
+    logits,
+    mean_of_masks,
+    pooled_mask,
+    masks_times_scores,
     box_table,
     box_files,
     box_array,

@@ -1,4 +1,4 @@
-"""Labels that an ordinary program has changed give the same objects, or a message.
+"""Labels that an ordinary program has changed give the right objects. Only `AMBIGUOUS` forms may not.
 
 `python -m tests.property.test_label_laws 1000` tries that many seeds of each form, and prints the failures.
 """
@@ -21,14 +21,18 @@ TOLERANCE_PX = 2
 """Labels at half the resolution move an edge by up to one of their pixels."""
 
 
-def is_same(found, street, has_names):
+def is_same(found, street, labels):
+    if labels.ids is not None:
+        pairs = np.unique(found.ids * (labels.ids.max() + 1) + labels.ids)
+        has_same_parts = len(pairs) == len(np.unique(labels.ids)) == found.count + 1
+        return has_same_parts and np.array_equal(found.ids > 0, labels.ids > 0)
     if found.count != len(street.boxes):
         return False
     errors = np.abs(street.boxes[:, None] - found.boxes).max(axis=2)
     names = found.classes and [
         found.classes[at].replace("pedestrian", "person") for at in errors.argmin(axis=1)
     ]
-    return errors.min(axis=1).max() <= TOLERANCE_PX and (not has_names or names == street.names)
+    return errors.min(axis=1).max() <= TOLERANCE_PX and (not labels.has_names or names == street.names)
 
 
 def try_seed(form, seed):
@@ -38,26 +42,29 @@ def try_seed(form, seed):
     labels = form(street, choices)
     with tempfile.TemporaryDirectory() as folder, warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always", SemraftWarning)
-        warnings.filterwarnings(
-            "ignore", ".*(masks are resized|columns are not used)"
-        )  # They excuse nothing.
+        # These warnings excuse nothing.
+        warnings.filterwarnings("ignore", ".*(masks are resized|columns are not used)")
         objects = deliver(labels.objects, Path(folder), choices.pick)
         try:
             found = to_instances(objects, SIZE, KnownTable(labels.table))
         except ValueError as error:
             is_explained = "objects" in str(error) or folder in str(error)
-            return "rejected" if is_explained else "wrong", choices.made
-    if is_same(found, street, labels.has_names):
-        return "same", choices.made
-    return "warned" if caught else "wrong", choices.made
+            return "rejected" if is_explained else "wrong", choices
+    if is_same(found, street, labels):
+        return "same", choices
+    return "warned" if caught else "wrong", choices
+
+
+def is_allowed(outcome, choices):
+    return outcome == "same" or (outcome != "wrong" and bool(choices.ambiguities))
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize("form", FORMS)
-def test_changed_labels_give_the_same_objects_or_a_message(form):
+def test_changed_labels_give_the_right_objects(form):
     results = [try_seed(form, seed) for seed in range(25)]
-    assert [choices for outcome, choices in results if outcome == "wrong"] == []
-    assert any(outcome == "same" for outcome, _ in results)
+    assert [choices.made for outcome, choices in results if not is_allowed(outcome, choices)] == []
+    assert any(not choices.ambiguities for _, choices in results)
 
 
 def search(seeds):
@@ -66,8 +73,8 @@ def search(seeds):
         for seed in range(seeds):
             outcome, choices = try_seed(form, seed)
             outcomes[outcome] += 1
-            if outcome == "wrong":
-                print(form.__name__, seed, choices)
+            if not is_allowed(outcome, choices):
+                print(form.__name__, seed, outcome, choices.made)
         print(form.__name__, dict(outcomes), flush=True)
 
 

@@ -1,4 +1,4 @@
-"""The flat levels of a label image, which survive scaling and interpolation and which scores do not have."""
+"""The flat levels of a label image, which survive scaling and interpolation."""
 
 import cv2
 import numpy as np
@@ -58,14 +58,15 @@ def find_plateaus(image: np.ndarray) -> tuple[Mask, np.ndarray]:
     """
     steps = _to_steps(image)
     is_flat = cv2.morphologyEx(steps, cv2.MORPH_GRADIENT, _SQUARE) == 0
-    levels, first = np.unique(steps[is_flat], return_index=True)
+    levels = np.unique(steps[is_flat])
     nothing = np.zeros_like(is_flat), levels[:0]
     if len(levels) < 2 or np.abs(image).max() < MIN_LEVEL:
         return nothing
     is_raised = steps > levels[0]
     if is_flat[is_raised].mean() < MIN_PLATEAU_FRAC or _are_terraces(steps, levels):
         return nothing
-    return is_flat & is_raised, image[is_flat][first[1:]].astype(np.float64)
+    plateaus = is_flat & is_raised
+    return plateaus, _group_levels(image[plateaus], steps[plateaus])[0]
 
 
 def _are_terraces(steps: np.ndarray, levels: np.ndarray) -> bool:
@@ -82,26 +83,23 @@ def _are_terraces(steps: np.ndarray, levels: np.ndarray) -> bool:
     return bool(is_decided and heights[is_terrace].min() < RESOLUTION // 256)
 
 
-def restore_ids(image: np.ndarray, plateaus: Mask) -> np.ndarray:
-    """Undo the scaling and the interpolation of ids on a background of 0. An unknown scale gives 1 to N."""
+def snap_to_plateaus(image: np.ndarray, plateaus: Mask) -> np.ndarray:
+    """Undo the interpolation of flat levels on a background of 0, given the result of `find_plateaus`."""
     from scipy import ndimage
 
-    keys = image = image.astype(np.float32, order="C")
-    if is_interpolated(image):
-        nearest = ndimage.distance_transform_edt(~plateaus, return_distances=False, return_indices=True)
-        levels = image[*nearest]
-        image = np.where(image > levels / 2, levels, 0)
-        keys = _to_steps(image)
-    _, first, ranks = np.unique(keys, return_index=True, return_inverse=True)
-    ranks = ranks.reshape(image.shape)
-    maxima = range(2, 255) if np.isclose(image.max(), 1) else ()
-    for scale in (1, *maxima, 255):
-        ids = scale * image.ravel()[first]
-        if np.allclose(ids, np.rint(ids), rtol=1e-3) and _are_distinct(ids):
-            return np.asarray(np.rint(ids)[ranks])
-    return ranks.astype(np.float32)
+    flat = np.zeros(image.shape, np.float32)
+    if not plateaus.any():
+        return flat
+    levels, ranks = _group_levels(image[plateaus], _to_steps(image)[plateaus])
+    if len(levels) == 1:  # This saves the slow search for the nearest plateau.
+        return np.where(image > levels[0] / 2, np.float32(levels[0]), flat)
+    flat[plateaus] = levels[ranks]
+    nearest = ndimage.distance_transform_edt(~plateaus, return_distances=False, return_indices=True)
+    filled = flat[*nearest]
+    return np.where(image > filled / 2, filled, 0)
 
 
-def _are_distinct(ids: np.ndarray) -> bool:
-    """Return whether rounding merges sorted ids only if they differ by a rounding error."""
-    return bool(((np.diff(np.rint(ids)) > 0) | (np.diff(ids) < 1e-6 * ids[1:])).all())
+def _group_levels(values: np.ndarray, steps: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
+    """Return the median of the values at each step, and the index of each value's median."""
+    _, ranks, counts = np.unique(steps, return_inverse=True, return_counts=True)
+    return np.sort(values)[counts.cumsum() - (counts + 1) // 2].astype(np.float64), ranks

@@ -11,8 +11,9 @@ import numpy as np
 
 from semraft.config.formats import IMAGES
 from semraft.inference.objects.detections import Detection, DetectionFile, FrameDetections, box_around
-from semraft.inference.objects.readers.box_columns import KNOWN_TITLES, NUMBER, Columns, find_columns
+from semraft.inference.objects.readers.box_columns import KNOWN_TITLES, NUMBER, find_columns
 from semraft.inference.objects.readers.box_rows import has_box, located, parse_row, parse_whole, with_point
+from semraft.inference.objects.readers.column_choice import Columns
 from semraft.inference.objects.readers.mixed_sequences import SourcedRow, check_one_sequence
 from semraft.storage.table_rows import (
     DELIMITERS,
@@ -124,9 +125,15 @@ def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str, header: lis
         return DetectionFile("", {None: []})
     unknown = (title.strip() for title in titles if keyword(title) not in (*KNOWN_TITLES, *_NESTED))
     unused = tuple(unknown) if None in frames and "box" not in titles else ()
-    has_plain_xy = columns.keys() >= {"x", "width"}
-    first = 0 if choice.is_own else None
-    return DetectionFile(kind, frames, first, has_plain_xy, unused=unused, warning=warning, frame_names=names)
+    return DetectionFile(
+        kind,
+        frames,
+        first_number=0 if choice.is_own else None,
+        has_plain_xy=columns.keys() >= {"x", "width"},
+        unused=unused,
+        warning=warning,
+        frame_names=names,
+    )
 
 
 def _named_rows(path: Path, lines: Sequence[str], header: Header) -> Iterator[NamedRow]:

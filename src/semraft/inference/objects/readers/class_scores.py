@@ -2,9 +2,10 @@
 
 import numpy as np
 
-from semraft.data.labels.label_levels import MAX_SCALED_IDS, find_plateaus, restore_ids
+from semraft.data.labels.label_levels import find_plateaus
 from semraft.data.labels.label_sizes import MIN_LABEL_WIDTH
-from semraft.inference.objects.checks import check_edges, check_loss
+from semraft.inference.objects.checks import check_loss
+from semraft.inference.objects.readers.scaled_ids import MAX_OVERSHOOT, find_scale
 from semraft.notices import warn
 
 MIN_CLAIMED_FRAC = 0.95
@@ -13,9 +14,9 @@ SUM_TOLERANCE = 0.02
 """Probabilities in half precision add up to 1 only roughly."""
 MIN_ZERO_FRAC = 0.05
 """A background or a road with the id 0 covers at least this fraction of a label image."""
+MIN_FILLED_ROWS_FRAC = 0.5
+"""A mask for the hood or the sky leaves more than this fraction of the rows untouched."""
 MAX_COLOR_CHANNELS = 4
-MAX_OVERSHOOT = 0.5
-"""Interpolation takes probabilities at most this far below 0 or above 1."""
 
 
 class Scores:
@@ -39,56 +40,25 @@ def without_batch_axes(array: np.ndarray) -> np.ndarray:
     return array
 
 
-def cut_score_map(array: np.ndarray) -> np.ndarray:
-    """Cut probabilities at 0.5 and logits at 0, and restore scaled labels. Other arrays stay as they are."""
-    if array.dtype.kind != "f" or not np.isfinite(array).all():
-        return array
-    scores = array[..., 0] if _is_gray(array) else array
-    if scores.ndim != 2 or (scores == np.rint(scores)).all() or _are_scaled_ids(scores):
-        return array
-    if scores.max() <= 0 and np.sum(scores > np.log(0.9)) > np.sum(scores > np.log(0.5)) / 2:
-        return np.asarray(scores > np.log(0.5))  # Only log-probabilities crowd just below 0.
-    plateaus, levels = find_plateaus(scores)
-    has_zero = np.mean(scores == 0) > MIN_ZERO_FRAC and bool((levels > 0).all())
-    if has_zero and len(levels) == 1:
-        return np.asarray(scores > (0.5 if 0.75 < levels[0] <= 1 else levels[0] / 2))
-    if has_zero and 1 < len(levels) <= MAX_SCALED_IDS:
-        check_edges(scores)
-        if scores.max() <= 1 and scores[0].all():
-            warn("objects: the classes seem to be divided by a maximum, which is guessed: pass integers")
-        return restore_ids(scores, plateaus)
-    cut = 0 if scores.min() < -MAX_OVERSHOOT else 0.5
-    if cut and scores.max() >= 1 + MAX_OVERSHOOT:
-        return array
-    if (levels <= cut).any() and (has_zero or len(levels) <= MAX_SCALED_IDS):
-        warn(f"objects: a cut at {cut}, as for scores, removes flat regions: pass ids as integers")
-    return scores > cut
-
-
-def _is_gray(array: np.ndarray) -> bool:
+def is_gray(array: np.ndarray) -> bool:
+    """Return whether an array is an image (H, W, C) whose channels are equal."""
     return array.shape[2:] in ((1,), (3,)) and bool((array == array[..., :1]).all())
 
 
-def _is_8_bit_level(values: np.ndarray, rtol: float = 1e-6) -> np.ndarray:
+def _is_8_bit_level(values: np.ndarray) -> np.ndarray:
     """Return whether each value is a level of an 8-bit image, which `ToTensor` may have divided by 255."""
     levels = values.astype(np.float64) * (255 if values.max() < 1 + MAX_OVERSHOOT else 1)
-    return np.isclose(levels, np.rint(levels), rtol=rtol, atol=0)
-
-
-def _are_scaled_ids(image: np.ndarray) -> bool:
-    values = np.unique(image)
-    are_round = np.allclose(values, values.round(1))  # A probability of 0.2 equals 51 / 255 by chance.
-    is_8_bit = values[0] >= 0 and values[-1] <= 1 and _is_8_bit_level(values, 2**-11).all()  # As in float16.
-    return len(values) <= MAX_SCALED_IDS and bool(is_8_bit) and not are_round
+    return np.isclose(levels, np.rint(levels), rtol=1e-6, atol=0)
 
 
 def _are_colors(array: np.ndarray) -> bool:
     """Return whether an array (H, W, C) with up to four channels is an image, and not scores."""
     some = array[::4, ::4]
     is_opaque = array.shape[2] == MAX_COLOR_CHANNELS and (some[..., -1] == 1).all()
-    if is_opaque or (_is_gray(some) and _is_gray(array)):
+    if is_opaque or (is_gray(some) and is_gray(array)):
         return True
-    if array.dtype == bool or (np.abs(some.sum(axis=2) - 1) < SUM_TOLERANCE).all():
+    sums = some.sum(axis=2)[~_find_masked(np.moveaxis(some, 2, 0))]
+    if array.dtype == bool or (np.abs(sums - 1) < SUM_TOLERANCE).all():
         return False
     if array.dtype.kind != "f" or np.isnan(array).any():
         return True
@@ -111,23 +81,43 @@ def as_stack(array: np.ndarray) -> np.ndarray | None:
 
 def mask_threshold(stack: np.ndarray) -> float:
     """Return the value above which a mask is set: 0 for logits, and otherwise the middle of the range."""
-    if stack.min(initial=0) < 0:
+    lowest = stack.min(initial=0)
+    if lowest < -MAX_OVERSHOOT or (lowest < 0 and np.mean(stack < 0) > 0.5):
         return 0
     return 127 if stack.max(initial=0) == 255 else 0.5
 
 
 def cut_masks(stack: np.ndarray) -> list[np.ndarray]:
-    """Convert masks (N, H, W) to bools. A mask with one flat level on 0 is cut at half of that level."""
+    """Convert masks (N, H, W) to bools. A mask that was scaled like an image is cut at half of its level."""
+    if stack.dtype == bool:
+        return list(stack)
     cut = mask_threshold(stack)
     masks = list(stack > cut)
-    for at, layer in enumerate(stack):
-        is_scaled = stack.dtype != bool and not 1.5 * cut < layer.max() < 2.5 * cut
-        if is_scaled and np.mean(layer == 0) > MIN_ZERO_FRAC and len(level := find_plateaus(layer)[1]) == 1:
-            masks[at] = layer > level[0] / 2
+    levels = _find_flat_levels(stack, cut)
+    lowest = min(levels.values(), default=1)
+    are_divided = lowest < 0.5 and stack.max() < 0.5 and find_scale(np.unique([*levels.values()]))
+    if are_divided:
+        warn("objects: the masks seem to be divided, as by 255: pass them as bools or integers")
+    elif lowest <= 0.5:
+        warn(f"objects: a mask of {lowest:.2g} is left out as improbable: to keep it, pass `masks > 0`")
+    for at, level in levels.items():
+        if are_divided or level >= 1:
+            masks[at] = stack[at] > level / 2
     held = sum(bool(layer.min() == 0 and layer.max() > 0.5 / 255) for layer in stack)
     kept = sum(bool(mask.any()) for mask in masks)
     check_loss("objects", held, kept, f"their masks stay below {cut}: pass them as bools")
     return masks
+
+
+def _find_flat_levels(stack: np.ndarray, cut: float) -> dict[int, float]:
+    """Return the level of each layer that has a single flat level on 0, unless `cut` is near half of it."""
+    found = {}
+    for at, layer in enumerate(stack):
+        if not 1.5 * cut < layer.max() < 2.5 * cut and np.mean(layer == 0) > MIN_ZERO_FRAC:
+            levels = find_plateaus(layer)[1]
+            if len(levels) == 1 and levels[0] > 0:
+                found[at] = float(levels[0])
+    return found
 
 
 def assigns_every_pixel(stack: np.ndarray) -> bool:
@@ -136,4 +126,12 @@ def assigns_every_pixel(stack: np.ndarray) -> bool:
     probabilities = np.exp(some) if some.max() <= 0 else some
     is_distribution = np.abs(probabilities.sum(axis=0) - 1) < SUM_TOLERANCE
     is_set = some.max(axis=0) > mask_threshold(some)
-    return bool(np.mean(is_distribution | is_set) >= MIN_CLAIMED_FRAC)
+    return bool(np.mean((is_distribution | is_set)[~_find_masked(some)]) >= MIN_CLAIMED_FRAC)
+
+
+def _find_masked(stack: np.ndarray) -> np.ndarray:
+    """Return the pixels at which all scores were set to 0, as opposed to the background of masks."""
+    is_blank = ~stack.any(axis=0)
+    # Unlike objects, classes fill many rows from side to side.
+    fills_rows = np.mean(is_blank.mean(axis=1) < 1 - MIN_CLAIMED_FRAC) > MIN_FILLED_ROWS_FRAC
+    return np.asarray(is_blank & fills_rows)

@@ -24,7 +24,8 @@ from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.readers.box_rows import MOT_TRUTHS
 from semraft.inference.objects.readers.box_tables import LIST, TABLE
 from semraft.inference.objects.readers.json_files import read_json_file
-from semraft.inference.objects.readers.matching import FrameKey, LabelNames
+from semraft.inference.objects.readers.label_folders import find_named_files
+from semraft.inference.objects.readers.matching import FrameKey, InputFrames, LabelNames
 from semraft.inference.objects.readers.text_files import find_yolo_layout, read_text_file, read_user_text
 from semraft.notices import option, warn
 from semraft.sample import DamagedFile, spread
@@ -41,12 +42,13 @@ MAX_UNGROUPED_FRAC = 0.1
 class DetectionFiles:
     """Text or JSON files, each for one frame or for a whole sequence."""
 
-    def __init__(self, folder: Path, files: list[Path], options: ObjectOptions, size: Size | None) -> None:
+    def __init__(self, folder: Path, files: list[Path], options: ObjectOptions, frames: InputFrames) -> None:
         self.options = options
         self.formats: dict[str, None] = {}
         self.class_list = _find_class_list(folder, files)
         self.classes = _read_classes(self.class_list) if self.class_list else {}
         self.yolo = find_yolo_layout(files, options.objects_format)
+        files = self._choose_tables(folder, files, frames)
         self.files: dict[str, Path] = {}
         self.held: dict[str, list[Detection]] = {}
         """The detections of files that hold many frames. Other files are read again when they are needed."""
@@ -55,7 +57,7 @@ class DetectionFiles:
         self.found_classes = Counter[str]()
         self.images: set[str] = set()
         """The names that stand for images which a file lists, and not for the file itself."""
-        by_frame: dict[str, str] = {}
+        by_frame: dict[str, list[str]] = {}
         empty: list[str] = []
         tally = Counter[str]()
         are_rows, first_number, plain = False, None, []
@@ -76,7 +78,7 @@ class DetectionFiles:
                     name = f"{stem}/{key}"
                     are_rows, first_number = True, content.first_number
                 if content.frame_names:
-                    by_frame[content.frame_names[key]] = name
+                    by_frame.setdefault(content.frame_names[key], []).append(name)
                 if len(found) > MAX_OBJECTS:
                     raise DamagedFile(
                         file, f"frame {key or stem} has {len(found)} objects, but the limit is {MAX_OBJECTS}"
@@ -98,7 +100,7 @@ class DetectionFiles:
                     self.held[name] = kept
         self.names = LabelNames(list(self.files), are_rows, first_number, by_frame=by_frame)
         require_ordered(tally["reversed"], total := self.found_classes.total())
-        self.are_centers = bool(plain) and _are_centers(np.array(plain), size, options, files[0])
+        self.are_centers = bool(plain) and _are_centers(np.array(plain), frames.size, options, files[0])
         self.has_scores = tally["scored"] > 0
         self.has_tracks = "labelme" not in self.formats or tally["untracked"] <= MAX_UNGROUPED_FRAC * total
         self.has_usable_ids = self.has_tracks and tally["tracked"] > 0
@@ -106,6 +108,17 @@ class DetectionFiles:
             report_unknown(files[0], content.unused, ("frame", "filename"))
         if empty:
             warn(f"detections without area are left out: {len(empty)} of {total}, first in {empty[0]}")
+
+    def _choose_tables(self, folder: Path, files: list[Path], frames: InputFrames) -> list[Path]:
+        """Leave out the tables of other drives, whose frames may have the same names and numbers."""
+        named = find_named_files(folder, files, frames)
+        if len(named) == len(files):
+            return files
+        content = self._read(named[0])
+        if len(content.frames) != 1 or content.frame_names:
+            return named
+        # The file of one frame may have the number of its drive by chance.
+        return files if any(file.stem.isdigit() for file in named) else named
 
     def _read(self, file: Path) -> DetectionFile:
         """Read a file, and name the classes that it only numbers."""

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -21,11 +22,11 @@ from semraft.inference.objects.instances import (
 )
 from semraft.inference.objects.labeling.class_names import name_objects
 from semraft.inference.objects.readers.class_numbers import describe_class_numbers
-from semraft.inference.objects.readers.class_scores import cut_score_map
 from semraft.inference.objects.readers.masks import (
     COLOR,
     Blending,
     fill_from_nearest,
+    find_meaning,
     is_lossy,
     read_pixels,
     to_values,
@@ -42,6 +43,7 @@ from semraft.inference.objects.readers.public_labels import (
     spell_value,
     way_to_state,
 )
+from semraft.inference.objects.readers.score_maps import Meaning, cut_score_map
 from semraft.notices import option, warn
 
 MIN_BORDER_FRAC = 0.75
@@ -201,7 +203,8 @@ def decode_array(array: np.ndarray, table: KnownTable) -> Instances:
 
     Each number is one object, unless the image is a mask or holds the labels of a public dataset.
     """
-    array = cut_score_map(array)
+    array, proven, _ = cut_score_map(array, table.meaning)
+    table.keep_meaning(proven)
     values, is_soft = to_values(array, "none" if table.stated else "levels")
     if is_soft and array.dtype.kind != "f":
         warn("objects: the values are blended along the edges, so they are read as a soft mask, not as ids")
@@ -247,7 +250,8 @@ def choose_reader(files: Sequence[Path], options: ObjectOptions, known: KnownTab
     Raises:
         ValueError: The images are photographs, or hold classes that no known table can read.
     """
-    pixels = [read_pixels(file) for file in files]
+    meaning = _settle_meaning(files, options, known)
+    pixels = [read_pixels(file, meaning) for file in files]
     is_binary = all(image.dtype == bool for image in pixels)
     stated = options.objects_format
     table = options.label_table
@@ -287,7 +291,20 @@ def choose_reader(files: Sequence[Path], options: ObjectOptions, known: KnownTab
             )
     if table:
         warn(f"{files[0]}: {option('label_table')} is not applied, because {_TABLE_NEEDS}")
-    return lambda file: encoding.decode(to_values(read_pixels(file), blending)[0]), encoding.description
+    return partial(_read_encoded, encoding, meaning, blending), encoding.description
+
+
+def _settle_meaning(files: Sequence[Path], options: ObjectOptions, known: KnownTable) -> Meaning:
+    """Decide once what floats mean, so that the order in which the frames are read does not matter."""
+    if options.objects_format in ("instances", "classes"):
+        return "stated ids"
+    known.keep_meaning(find_meaning(files, known.meaning))
+    return "classes" if known.meaning == "unknown" and options.object_classes else known.meaning
+
+
+def _read_encoded(encoding: Encoding, meaning: Meaning, blending: Blending, file: Path) -> Instances:
+    values, _ = to_values(read_pixels(file, meaning), blending)
+    return encoding.decode(values)
 
 
 def _require_background(decoded: Sequence[np.ndarray], are_exact: bool, has_table: bool) -> None:

@@ -1,20 +1,17 @@
 """Objects from the user's files. All files are matched and checked before the first prediction."""
 
 import hashlib
-import re
-from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, suppress
 from functools import cached_property, partial
 from pathlib import Path
-from typing import get_args
 
 import numpy as np
 
-from semraft.config.label_models import MaskFormat, ObjectOptions, TextFormat
+from semraft.config.label_models import ObjectOptions
 from semraft.data.files import png
 from semraft.data.files.pictures import read_full_depth
-from semraft.data.frames import IMAGES, files_below, single_frames
+from semraft.data.frames import single_frames
 from semraft.inference.objects.checks import MAX_USUAL_OBJECTS, check_traffic, check_units, resize_checked
 from semraft.inference.objects.detections import Detection, is_wanted, mask_detection, paint
 from semraft.inference.objects.instances import Instances, Size
@@ -23,23 +20,15 @@ from semraft.inference.objects.own_vehicle import without_windshield
 from semraft.inference.objects.readers.box_rows import located
 from semraft.inference.objects.readers.detection_files import SAMPLED_FRAMES, DetectionFiles
 from semraft.inference.objects.readers.encodings import choose_reader, read_own_instances
-from semraft.inference.objects.readers.masks import NotAMask, read_pixels, to_values
+from semraft.inference.objects.readers.label_folders import INSTANCES_FOLDER, MASK_SUFFIXES, list_label_files
+from semraft.inference.objects.readers.masks import read_pixels, to_values
 from semraft.inference.objects.readers.matching import FrameKey, InputFrames, LabelNames, Match, match_frames
 from semraft.inference.objects.readers.public_labels import KnownTable
 from semraft.inference.objects.readers.stacks import find_stack_reader
-from semraft.inference.objects.readers.text_files import NOT_XML
 from semraft.notices import option, warn, warn_once
 from semraft.sample import DamagedFile, spread
 from semraft.storage.output_folder import written_before
 from semraft.storage.records import read_bytes
-
-INSTANCES_FOLDER = "instances"
-"""The folder in which `semraft label` writes the instance images."""
-MASK_SUFFIXES, TEXT_SUFFIXES = (*IMAGES, ".pgm", ".npy"), (".json", ".txt", ".csv", ".tsv")
-_OTHER_FILES = re.compile(
-    r"(?i)readme|metadata|notes|class(es|_names)|label_?(map|col)|(train|val|pairs|labels)\.[tc]"
-)
-"""Matches the names of other files that tools write beside labels."""
 
 
 class MaskFiles:
@@ -115,14 +104,14 @@ class FileSource:
         self._table = table or KnownTable(options.label_table or None)
         self._numbering = options.objects_start, options.objects_step
         with _naming(path), warn_once(self._table.notices):
-            folder, files = _list_files(path, frames, options.objects_format)
+            folder, files = list_label_files(path, frames, options.objects_format)
             self.inputs = list(files)
             """The files that are read."""
             self.files: MaskFiles | DetectionFiles
             if files[0].suffix.lower() in MASK_SUFFIXES:
                 self.files = MaskFiles(folder, files, options, self._table)
             else:
-                self.files = DetectionFiles(folder, files, options, frames.size)
+                self.files = DetectionFiles(folder, files, options, frames)
                 self.inputs += filter(None, [self.files.class_list])
             self.labels, how, self.skipped = self._match(path, frames)
         sample, encoding = self.files.prepare(self.labels)
@@ -230,44 +219,6 @@ class FileSource:
 def _naming(path: Path) -> AbstractContextManager[None]:
     """Add a path to the message of a ValueError."""
     return located(f"{option('objects')} {path}")
-
-
-def _list_files(path: Path, frames: InputFrames, stated: str) -> tuple[Path, list[Path]]:
-    """Return the folder to which names are relative, and the label files, which are all of one kind."""
-    if path.is_file():
-        return path.parent, [path]
-    folder = path / INSTANCES_FOLDER if (path / INSTANCES_FOLDER).is_dir() else path
-    suffixes = (MASK_SUFFIXES if stated not in get_args(TextFormat) else ()) + (
-        TEXT_SUFFIXES if stated not in get_args(MaskFormat) else ()
-    )
-    # The frames may lie among their labels.
-    images = [frame for frame in frames.all if isinstance(frame, Path)] if frames.video is None else []
-    places = {image.parent for image in images}
-    are_among = any(place.resolve().is_relative_to(folder.resolve()) for place in places)
-    own = {image.resolve() for image in images if are_among}
-    by_suffix = defaultdict(list)
-    for file in (folder / name for name in files_below(folder)):
-        suffix = file.suffix.lower()
-        is_other = suffix in TEXT_SUFFIXES and _OTHER_FILES.match(file.name)
-        if suffix in suffixes and not is_other and not (own and file.resolve() in own):
-            by_suffix[suffix].append(file)
-    kinds = sorted(by_suffix, key=lambda key: (-len(by_suffix[key]), suffixes.index(key)))
-    if not kinds:
-        hint = f". {NOT_XML}" if any(folder.rglob("*.xml")) else ""
-        raise ValueError(f"holds no label files ({', '.join(suffixes)}){hint}")
-    labels = (key for key in kinds if len(kinds) > 1 and not _is_photograph(by_suffix[key][0]))
-    files = by_suffix[next(labels, kinds[0])]
-    # Cityscapes keeps three label images of each frame in one folder.
-    return folder, [file for file in files if file.stem.endswith("_instanceIds")] or files
-
-
-def _is_photograph(file: Path) -> bool:
-    try:
-        if file.suffix.lower() in MASK_SUFFIXES:
-            to_values(read_pixels(file))
-    except NotAMask:
-        return True
-    return False
 
 
 def _size_of(frame: FrameKey, frames: InputFrames) -> Size:

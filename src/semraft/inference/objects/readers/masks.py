@@ -1,6 +1,7 @@
 """Reading of mask images, and their reduction to one exact value per region."""
 
-import re
+from collections import Counter
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Literal
 
@@ -12,7 +13,9 @@ from semraft.data.files.channels import alpha_holds_ids, read_samples
 from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
 from semraft.inference.objects.checks import check_edges
 from semraft.inference.objects.instances import Instances, number_values, split_into_parts
-from semraft.inference.objects.readers.class_scores import as_stack, cut_score_map, without_batch_axes
+from semraft.inference.objects.readers.class_scores import as_stack, without_batch_axes
+from semraft.inference.objects.readers.nesting import holds_8_bit_scores
+from semraft.inference.objects.readers.score_maps import Meaning, cut_score_map, interpret_floats
 from semraft.storage.npz import ANY_SHAPE, read_npy
 from semraft.storage.records import read_bytes
 
@@ -29,7 +32,6 @@ MIN_FILL_FRAC = 0.3
 """An object fills this fraction of its box, however small it is. A blended value forms rings or specks."""
 Blending = Literal["none", "levels", "any"]
 """What may have been blended: nothing, the gray levels or colors of a mask, or also small object numbers."""
-_LOSSY_WEBP = re.compile(rb"(?s)RIFF.{4}WEBP.*?VP8 .{7}\x9d\x01\x2a")  # A chunk with VP8's start code.
 _SQUARE = np.ones((3, 3), np.uint8)
 
 
@@ -37,12 +39,12 @@ class NotAMask(ValueError):
     """An image that has no flat regions."""
 
 
-def read_pixels(path: Path) -> np.ndarray:
+def read_pixels(path: Path, known: Meaning = "unknown") -> np.ndarray:
     """Read a mask file as an array (H, W) or (H, W, C). Scores are reduced to a mask or to classes."""
     if path.suffix.lower() == ".npy":
         array = _read_array(path)
         stack = as_stack(array)
-        return cut_score_map(array) if stack is None else np.asarray(stack.argmax(axis=0))
+        return cut_score_map(array, known).pixels if stack is None else np.asarray(stack.argmax(axis=0))
     if png.read_header(path) is None:
         colors = read_full_depth(path)
         return colors if np.ptp(colors, axis=2).any() else colors[..., 0]
@@ -59,6 +61,14 @@ def read_pixels(path: Path) -> np.ndarray:
     return samples
 
 
+def find_meaning(files: Sequence[Path], known: Meaning) -> Meaning:
+    """Return what most of some files prove about the floats of their source, or else "unknown"."""
+    arrays = (_read_array(file) for file in files if file.suffix.lower() == ".npy")
+    proofs = Counter(interpret_floats(array, known).proven for array in arrays)
+    del proofs["unknown"]
+    return proofs.most_common(1)[0][0] if proofs else "unknown"
+
+
 def read_stack(path: Path) -> np.ndarray | None:
     """Read the scores or masks (K, H, W) of a file, or return None if it holds an image."""
     return as_stack(_read_array(path)) if path.suffix.lower() == ".npy" else None
@@ -71,7 +81,13 @@ def _read_array(path: Path) -> np.ndarray:
 def is_lossy(path: Path) -> bool:
     """Return whether a file is a JPEG image, or a WebP image with lossy compression."""
     data = read_bytes(path)
-    return data.startswith(jpeg.SIGNATURE) or bool(_LOSSY_WEBP.match(data))
+    if data[:4] + data[8:12] != b"RIFFWEBP":
+        return data.startswith(jpeg.SIGNATURE)
+    start = 12
+    while start < len(data) and data[start : start + 4] != b"VP8L":  # The chunk of a lossless image.
+        length = int.from_bytes(data[start + 4 : start + 8], "little")
+        start += 8 + length + length % 2
+    return start >= len(data)
 
 
 def to_values(pixels: np.ndarray, blending: Blending = "any") -> tuple[np.ndarray, bool]:
@@ -95,6 +111,8 @@ def to_values(pixels: np.ndarray, blending: Blending = "any") -> tuple[np.ndarra
         pixels = _without_alpha(pixels if pixels.max() <= 255 else pixels >> 8)
     values = _pack(pixels) if pixels.ndim == 3 else pixels.astype(np.int64)
     top = int(values.max())
+    if blending != "none" and has_8_bits and holds_8_bit_scores(values):
+        return 255 * (values > 127), True
     has_levels = top in range(64, 256) if has_8_bits else pixels.dtype == np.uint16 and top >= 60000
     if blending != "none" and (pixels.ndim == 3 or has_levels) and _is_soft(values):
         levels = pixels if pixels.ndim == 3 or top < 256 else values >> 8

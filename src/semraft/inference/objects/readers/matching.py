@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
+from semraft.config.formats import FORMATS
 from semraft.data.frames.folders import LABEL_WORDS
 from semraft.data.frames.sequences import DECIMAL, order_by_decimals
 from semraft.inference.objects.instances import Size
@@ -26,7 +27,7 @@ _EXPORT_MARKS = re.compile(
     r"_(jpe?g|png)\.rf\.\w+$|\.(jpe?g|png)$|(?<![^/])(?!20\d\d[01]\d[0-3]\d)[0-9a-f]{8}-(?![0-9a-f]{8})"
 )
 """Matches the tags that Roboflow, Label Studio and other tools add to a frame's name, but not a date."""
-_NAMING_FOLDERS = 3
+NAMING_FOLDERS = 3
 """The name of a drive is expected among this many folders above its frames."""
 FrameKey = int | Path
 """The number of a frame in its video, or the path of its image."""
@@ -70,8 +71,8 @@ class LabelNames(NamedTuple):
     """The number of the first frame, if their format defines it."""
     are_exact: bool = False
     """Whether semraft wrote them, so that they have exactly the names of their frames."""
-    by_frame: dict[str, str] | None = None
-    """The label of each frame that a table names in addition to its number."""
+    by_frame: dict[str, list[str]] | None = None
+    """The labels of each frame that tables name in addition to its number."""
 
 
 class Match(NamedTuple):
@@ -107,8 +108,8 @@ def match_frames(
     """
     paths = {frame: _path_of(frames, frame) for frame in frames.used}
     is_stated = start is not None or step is not None
-    if labels.by_frame and not is_stated and (named := _match_names(paths, labels.by_frame, exact=True)):
-        return Match({frame: [labels.by_frame[name]] for frame, (name,) in named.items()}, "by name")
+    if not is_stated and (named := _match_named_rows(frames, paths, labels)):
+        return Match(named, "by name")
     groups = _group_by_frame(labels, list(paths.values()))
     sequences = [] if labels.are_exact and not is_stated else _sequences(frames, labels)
     match = None
@@ -147,6 +148,28 @@ def match_frames(
     return match._replace(labels={frame: names for frame, names in chosen.items() if names})
 
 
+def drive_of_table(stem: str) -> str:
+    """Return the name of the drive after which semraft or the user has named a table."""
+    return stem.removesuffix(Path(FORMATS["objects"].ending).stem)
+
+
+def _match_named_rows(
+    frames: InputFrames, paths: dict[FrameKey, str], labels: LabelNames
+) -> dict[FrameKey, list[str]]:
+    """Match the rows of semraft's tables by the names of their frames, unless tables compete for them."""
+    if not labels.by_frame:
+        return {}
+    named = _match_names(paths, labels.by_frame, exact=True)
+    found = {frame: labels.by_frame[name] for frame, (name,) in named.items()}
+    if any(len(rows) > 1 for rows in found.values()):
+        return {}
+    if frames.video is None:  # Only a video's frames carry the name of their drive.
+        sequences = _sequences(frames, labels)
+        for row in {os.path.dirname(row): row for (row,) in found.values()}.values():
+            _warn_of_other_drive(None, sequences, row)
+    return found
+
+
 def _match_names(paths: dict[FrameKey, str], names: Iterable[str], exact: bool) -> dict[FrameKey, list[str]]:
     files = LabelFiles([Path(f"{name}.png") for name in names], exact, paths.values())
     return {frame: [file.as_posix()[:-4]] for frame, path in paths.items() if (file := files.of(path))}
@@ -173,7 +196,7 @@ def _warn_of_other_drive(video: Path | None, sequences: list[_Sequence], label: 
     elif len(sequences) == 1:
         others = _find_neighbors(sequences[0], label)
     folders = sequences[0].folders if len(sequences) == 1 else []
-    for own in folders[-_NAMING_FOLDERS:]:
+    for own in folders[-NAMING_FOLDERS:]:
         pattern = r"\d+".join(map(re.escape, _DIGITS.split(own)[::2]))
         if own.isdigit():  # Frames and objects are numbered too, so only a folder of this width counts.
             pattern = rf"\d{{{len(own)}}}(?=/)"
@@ -189,10 +212,10 @@ def _warn_of_other_drive(video: Path | None, sequences: list[_Sequence], label: 
 def _find_neighbors(sequence: _Sequence, label: str) -> list[tuple[str, str]]:
     """Return each folder of a sequence with the folder of a label, if that also has frames of these names."""
     frame = absolute_path(Path(str(sequence.frames[min(sequence.frames)])))
-    names = label.split("/")[:-1]
+    names = list(map(drive_of_table, label.split("/")[:-1]))
     return [
         (own.name, name)
-        for own in frame.parents[:_NAMING_FOLDERS]
+        for own in frame.parents[:NAMING_FOLDERS]
         for name in names
         if own.name not in names
         and not LABEL_WORDS.search(name)

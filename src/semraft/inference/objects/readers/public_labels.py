@@ -24,6 +24,7 @@ from semraft.data.labels.taxonomy import (
 from semraft.inference.objects.checks import check_table
 from semraft.inference.objects.instances import Instances, as_regions, number_values, split_into_parts
 from semraft.inference.objects.readers.masks import COLOR, read_pixels, to_values
+from semraft.inference.objects.readers.score_maps import Meaning
 from semraft.notices import join_some, option, warn
 from semraft.ops.classes import THINGS
 from semraft.sample import IGNORE_LABEL, SourceClass
@@ -62,6 +63,8 @@ class KnownTable:
         ValueError: The stated table is unknown.
     """
 
+    _proven: Meaning = "unknown"  # A stream that an earlier release has pickled lacks this attribute.
+
     def __init__(self, stated: IdTable | None = None) -> None:
         if stated is not None and stated not in ID_TABLES:
             raise ValueError(f"{option('label_table', stated)} is unknown: use {', '.join(ID_TABLES)}")
@@ -73,16 +76,20 @@ class KnownTable:
         self._classes: ClassGuess | None = None
         self._coding: tuple[int, str] | None = None
 
+    @property
+    def meaning(self) -> Meaning:
+        """What the source's images of floats are known to hold."""
+        return "classes" if self.stated and self._proven == "unknown" else self._proven
+
+    def keep_meaning(self, proven: Meaning) -> None:
+        """Remember what a frame has proven, because a later one may be empty or ambiguous."""
+        if proven != "unknown":
+            self._proven = proven
+
     def find_coding(self, images: Sequence[np.ndarray], is_named: bool = False) -> tuple[int, str] | None:
         """Return the factor of the class in instances with Cityscapes' classes, and a description."""
-        values = np.unique(np.concatenate([np.unique(image) for image in images]))
-        zeros = np.mean([np.mean(image == 0) for image in images])
-        is_instance = np.isin(values // 1000, list(_thing_names(CITYSCAPES_CLASSES)))
-        has_instances = is_named or is_instance.any()
-        if zeros < MIN_BACKGROUND_FRAC and _CITYSCAPES_ROAD * 256 in values and values.max() < 34 * 256:
-            self._coding = 256, "KITTI's instances (256 x class + number)"
-        elif _CITYSCAPES_ROAD in values and has_instances and (is_instance | (values < 34)).all():
-            self._coding = 1000, "Cityscapes' instanceIds"
+        if coding := _find_cityscapes_coding(images, is_named):
+            self._coding = coding
         elif self._coding and not all(_fits_coding(image, self._coding[0]) for image in images):
             return None
         return self._coding
@@ -161,15 +168,9 @@ def way_to_state(kind: str) -> str:
 
 def find_bitmask_reader(pixels: Sequence[np.ndarray]) -> Reader | None:
     """Return the reader of BDD100K's bitmasks, or None if the images from `read_pixels` are not bitmasks."""
-    if not all(image.shape[2:] == (4,) for image in pixels):
+    if not all(image.shape[2:] == (4,) for image in pixels) or not _is_bdd_bitmask(pixels):
         return None
-    # Red holds a class, green four flags, and blue and alpha the number of an instance.
-    red, green, _, _ = np.max([image.max(axis=(0, 1)) for image in pixels], axis=0)
-    are_scaled = all(image.dtype.kind == "f" and image.max() <= 1 for image in pixels)
-    has_numbers = any((image[..., 3] % 255).any() for image in pixels)
-    if are_scaled or not (0 < red <= 40 and green < 16 and has_numbers):
-        return None
-    is_panoptic_file = red > len(_BDD_INSTANCES)
+    is_panoptic_file = max(image[..., 0].max() for image in pixels) > len(_BDD_INSTANCES)
     names = _thing_names(BDD100K_PANOPTIC_CLASSES) if is_panoptic_file else dict(enumerate(_BDD_INSTANCES, 1))
     return lambda file: _coded(_bdd_codes(file), 1 << 16, names), "BDD100K's bitmasks"
 
@@ -187,9 +188,8 @@ def find_public_reader(
     values = np.unique(np.concatenate([np.unique(image) for image in images]))
     if coding := table.find_coding(images, files[0].stem.endswith("_instanceIds")):
         per_class, description = coding
-        return lambda file: _coded(
-            _read_values(file), per_class, _thing_names(CITYSCAPES_CLASSES)
-        ), description
+        names = _thing_names(CITYSCAPES_CLASSES)
+        return lambda file: _coded(_read_values(file), per_class, names), description
     is_mots = np.isin(values, (0, MOTS_IGNORE)) | np.isin(values // 1000, list(MOTS_CLASSES))
     if values.any() and is_mots.all():
         if MOTS_IGNORE not in values:  # Without this value, a tracker's ids look the same.
@@ -222,7 +222,7 @@ def decode_classes(classes: Sequence[SourceClass], ids: np.ndarray, shift: int =
 
 
 def _read_values(file: Path) -> np.ndarray:
-    return to_values(read_pixels(file), "none")[0]
+    return to_values(read_pixels(file, "stated ids"), "none")[0]
 
 
 def _read_classes(file: Path, guess: ClassGuess) -> Instances:
@@ -265,6 +265,18 @@ def _class_codes(values: np.ndarray, guess: ClassGuess) -> np.ndarray:
     return pack_colors(colors) if guess.by_color else colors[..., CHANNELS.index(guess.channel or "red")]
 
 
+def _find_cityscapes_coding(images: Sequence[np.ndarray], is_named: bool = False) -> tuple[int, str] | None:
+    """Recognize instances with Cityscapes' classes. Return the factor of the class, and a description."""
+    values = np.unique(np.concatenate([np.unique(image) for image in images]))
+    zeros = np.mean([np.mean(image == 0) for image in images])
+    if zeros < MIN_BACKGROUND_FRAC and _CITYSCAPES_ROAD * 256 in values and values.max() < 34 * 256:
+        return 256, "KITTI's instances (256 x class + number)"
+    is_instance = np.isin(values // 1000, list(_thing_names(CITYSCAPES_CLASSES)))
+    if _CITYSCAPES_ROAD in values and (is_named or is_instance.any()) and (is_instance | (values < 34)).all():
+        return 1000, "Cityscapes' instanceIds"
+    return None
+
+
 def _thing_names(classes: Sequence[SourceClass]) -> dict[int, str]:
     return {entry.id: entry.name or str(entry.id) for entry in classes if entry.common in THINGS}
 
@@ -275,6 +287,15 @@ def _coded(values: np.ndarray, per_class: int, names: dict[int, str], are_tracks
     ids, found = number_values(np.where(np.isin(classes, list(names)), values, 0))
     named = tuple(names[value // per_class or value] for value in found.tolist())
     return Instances(ids, named, None, found.astype(np.int64) if are_tracks else None, found < per_class)
+
+
+def _is_bdd_bitmask(images: Sequence[np.ndarray]) -> bool:
+    """Return whether red holds a class, green four flags, and blue and alpha the number of an instance."""
+    if all(image.dtype.kind == "f" and image.max() <= 1 for image in images):  # Colors, divided by 255.
+        return False
+    red, green, _, _ = np.max([image.max(axis=(0, 1)) for image in images], axis=0)
+    has_numbers = any((image[..., 3] % 255).any() for image in images)
+    return bool(0 < red <= 40 and green < 16 and has_numbers)
 
 
 def _bdd_codes(file: Path) -> np.ndarray:

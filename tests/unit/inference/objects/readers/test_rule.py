@@ -56,15 +56,16 @@ SCALED = {
     "half precision": np.float16(CARS / 255),
     "divided by the maximum": CARS / 2,
     "masks": np.stack([CARS == 1, CARS == 2]) / 255,
-    "log-probabilities": to_logits(CARS > 0, 2).log_softmax(0)[1],
 }
 
 
 @pytest.mark.parametrize("kind", SCALED)
 def test_scaled_labels_keep_their_objects(kind, convert):
-    assert_two_cars(convert(SCALED[kind]))
+    with pytest.warns(SemraftWarning, match="integers"):
+        assert_two_cars(convert(SCALED[kind]))
 
 
+@pytest.mark.filterwarnings("ignore:.*as integers")
 def test_interpolated_ids_are_restored_and_reported(convert):
     with pytest.warns(SemraftWarning, match="nearest-neighbor"):
         assert_two_cars(convert(cv2.resize(CARS / 255, None, fx=2, fy=2)))
@@ -192,8 +193,9 @@ def test_a_single_blended_corner_is_reported(convert):
         convert(ids)
 
 
+@pytest.mark.filterwarnings("ignore:.*is not applied")
 def test_classes_with_an_unknown_scale_are_reported(convert):
-    with pytest.warns(SemraftWarning, match="maximum"):
+    with pytest.warns(SemraftWarning, match="integers"):
         convert(TRAIN_IDS / 18, KnownTable("train-ids"))
 
 

@@ -158,6 +158,7 @@ def test_scores_of_few_classes_are_not_colors(count, convert):
 
 
 @pytest.mark.parametrize("kind", ["numbers", "gray levels", "colors", "red mask", "opaque mask"])
+@pytest.mark.filterwarnings("ignore:.*as integers")
 def test_an_image_that_was_divided_by_255_stays_an_image(kind, convert):
     assert_two_cars(convert(np.float32(EXACT[kind]) / 255))
 

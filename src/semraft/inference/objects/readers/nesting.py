@@ -1,0 +1,87 @@
+"""Whether the levels of an image nest around cores, as scores do, or lie side by side, as ids do."""
+
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.data.labels.label_levels import find_plateaus, is_interpolated, snap_to_plateaus
+from semraft.inference.objects.instances import split_into_parts
+
+MIN_RIM_FRAC = 0.3
+"""A region is a rim if higher levels lie along this fraction of its outline."""
+MIN_ENCLOSED_FRAC = 0.9
+"""Cores are enclosed if this fraction of their outline borders on other levels than the background."""
+MAX_STRIDE = 32
+"""A segmenter's output is at most this many times smaller than its input."""
+MIN_8_BIT_PEAK = 192
+"""The probabilities of an object in 8 bits reach this level."""
+MAX_NOISE_LEVELS = 8
+"""Lossy compression changes most 8-bit values by less than this."""
+
+
+class Nesting(NamedTuple):
+    """How the connected regions of equal value lie on a background of 0."""
+
+    regions: int
+    rims: int
+    """The number of regions that cling to higher ones. The other regions are cores."""
+    enclosed_frac: float
+    """The fraction of the cores' outline that does not border on the background."""
+    are_blocks: bool
+    """Whether most regions are only one or two pixels of a smaller image that was enlarged."""
+
+    @property
+    def has_mostly_rims(self) -> bool:
+        """Whether there are more rims than cores."""
+        return 2 * self.rims > self.regions
+
+    @property
+    def is_clear(self) -> bool:
+        """Whether the levels nest more than objects do by hiding each other."""
+        return self.enclosed_frac > (0.5 if self.has_mostly_rims else MIN_ENCLOSED_FRAC)
+
+
+def measure_nesting(image: np.ndarray) -> Nesting:
+    """Compare each region of an image (H, W) without negative values with its neighbors."""
+    regions, levels = split_into_parts(image)
+    # The regions are numbered in the order of their levels.
+    lower, higher = _values_at_edges(regions)
+    upward_px = np.bincount(lower, minlength=len(levels) + 1)
+    downward_px = np.bincount(higher, minlength=len(levels) + 1)
+    is_rim = (upward_px >= MIN_RIM_FRAC * (upward_px + downward_px))[1:]
+    may_be_enclosed = ~is_rim & (levels > levels[:1])
+    beside_cores = lower[may_be_enclosed[higher - 1]]
+    enclosed_frac = np.count_nonzero(beside_cores) / max(len(beside_cores), 1)
+    are_blocks = len(levels) > 2 and bool(lower.any()) and _are_blocks(regions)
+    return Nesting(len(levels), int(is_rim.sum()), float(enclosed_frac), are_blocks)
+
+
+def _are_blocks(regions: np.ndarray) -> bool:
+    edges = [np.flatnonzero(np.diff(lines).any(axis=0)) + 1 for lines in (regions, regions.T)]
+    stride = np.gcd.reduce(np.concatenate(edges))
+    areas = np.bincount(regions.ravel())[1:]
+    return bool(1 < stride <= MAX_STRIDE and np.median(areas) <= 2 * stride**2)
+
+
+def holds_8_bit_scores(image: np.ndarray) -> bool:
+    """Return whether the integers (H, W) are an averaged or pooled mask that was multiplied by 255."""
+    if not MIN_8_BIT_PEAK <= image.max() <= 255 or image.min() < 0 or np.mean(image == 0) < 0.5:
+        return False
+    lower, higher = _values_at_edges(image)
+    steps = (higher - lower)[lower > 0]
+    if not len(steps) or np.median(steps) < MAX_NOISE_LEVELS:
+        return False
+    if is_interpolated(image):  # The thin ramps of interpolated ids nest too.
+        image = snap_to_plateaus(image, find_plateaus(image)[0])
+    nesting = measure_nesting(image)
+    return nesting.has_mostly_rims and nesting.is_clear
+
+
+def _values_at_edges(image: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
+    """Return the lower and the higher value of all neighboring pixels that differ."""
+    pairs = []
+    for one, other in ((image[1:], image[:-1]), (image[:, 1:], image[:, :-1])):
+        differs = one != other
+        pairs.append(np.stack([one[differs], other[differs]]))
+    values = np.hstack(pairs)
+    return values.min(axis=0), values.max(axis=0)
