@@ -44,13 +44,13 @@ class Columns:
         self._rejected = set[tuple[str, str]]()
         self._doubts: list[str] = []
         self._notices: list[str] = []
-        self._choose_box()
+        of_box = self._choose_box()
         for name in ("frame", "track", "score"):
             self._choose_numbers(name)
         self._take("name", ["class"] if self.is_own else _find_classes(cells))
         for name in ("image_width", "image_height"):
             titles = list(rank_titles(name, cells))
-            if titles and not _may_describe_images(cells, titles[0]):
+            if titles and (titles[0] in of_box or not _may_describe_images(cells, titles[0])):
                 self._rejected.update((name, title) for title in titles)
 
     @property
@@ -90,16 +90,18 @@ class Columns:
             kind = "numbers" if name == "score" else "integers"
             self._notices.append(f"the column {filled[0]!r} is ignored: to use it, fill it with {kind}")
 
-    def _choose_box(self) -> None:
+    def _choose_box(self) -> list[str]:
+        """Use the four columns that fit a box best, and return their titles."""
         options = sorted(_list_boxes(self._cells), key=lambda option: option.rank)
         if not options:
-            return
+            return []
         best = options[0]
         self._rejected.update(set(product(COORDINATES, self._cells)) - best.titles.items())
         if rival := next((option for option in options[1:] if _are_rivals(best, option)), None):
             for taken, other in zip(best.titles.values(), rival.titles.values(), strict=True):
                 if taken != other:
                     self._doubts.append(f"{taken!r} in place of {other!r}")
+        return list(best.titles.values())
 
 
 class _SizeFit(IntEnum):

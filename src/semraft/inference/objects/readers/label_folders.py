@@ -42,12 +42,13 @@ def list_label_files(path: Path, frames: InputFrames, stated: str) -> tuple[Path
     if not files:
         hint = f". {NOT_XML}" if any(folder.rglob("*.xml")) else ""
         raise ValueError(f"holds no label files ({', '.join(suffixes)}){hint}")
-    if outputs.issuperset(files):
-        return folder, _choose_outputs(files)
+    others = [file for file in files if file not in outputs]
+    by_format = _sort_outputs([file for file in files if file in outputs])
+    if not others or any(len(own) > len(others) for own in by_format.values()):
+        return folder, _choose_outputs(by_format)
     by_suffix = defaultdict(list)
-    for file in files:
-        if file not in outputs:
-            by_suffix[file.suffix.lower()].append(file)
+    for file in others:
+        by_suffix[file.suffix.lower()].append(file)
     kinds = sorted(by_suffix, key=lambda key: (-len(by_suffix[key]), suffixes.index(key)))
     labels = (key for key in kinds if len(kinds) > 1 and not _is_photograph(by_suffix[key][0]))
     files = by_suffix[next(labels, kinds[0])]
@@ -99,13 +100,17 @@ def _find_outputs(files: Sequence[Path], folder: Path) -> set[Path]:
     return {file for file in named if file in recorded or (file.parent in copies and file.suffix != ".npy")}
 
 
-def _choose_outputs(files: Sequence[Path]) -> list[Path]:
-    """Return the labels among the outputs of `predict`."""
+def _sort_outputs(files: Sequence[Path]) -> dict[str, list[Path]]:
+    """Return the labels among the outputs of `predict`, by their format."""
     found = {}
     for name in _LABEL_OUTPUTS:
         endings = tuple(FORMATS[name].endings)
         if own := [file for file in files if file.name.endswith(endings)]:
             found[name] = own
+    return found
+
+
+def _choose_outputs(found: dict[str, list[Path]]) -> list[Path]:
     if not found:
         raise ValueError(f"holds outputs without objects: add `objects` to their {option('formats')}")
     if "objects" in found and len(found) > 1:

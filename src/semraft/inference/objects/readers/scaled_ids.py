@@ -51,9 +51,7 @@ def find_scaled_ids(image: np.ndarray) -> ScaledIds | None:
     else:
         is_proven, is_possible = _judge_layout(ids, levels, scale)
         if flat is not image and len(levels) > 1 and np.isclose(levels[-1], 1):
-            # Interpolation blends all objects, whereas a mean leaves the mistake of one mask sharp.
-            is_near = cv2.dilate((flat == levels[0]).astype(np.uint8), _SQUARE) > 0
-            is_proven &= not np.allclose(flat[is_near], image[is_near])
+            is_proven &= not _may_be_soft_mask(image, flat, levels[0])
     return ScaledIds(ids, bool(scale), is_proven, is_proven or is_possible)
 
 
@@ -69,7 +67,8 @@ def _judge_layout(ids: np.ndarray, levels: np.ndarray, scale: float | None) -> t
     wide = np.unique(ids[cv2.morphologyEx(ids.astype(np.float32), cv2.MORPH_GRADIENT, _SQUARE) == 0])
     are_slivers = 2 * np.count_nonzero(wide) <= len(levels)
     is_nested = nesting.rims > max_rims or nesting.is_clear or nesting.are_blocks or are_slivers
-    return bool(scale) and not is_nested, not (nesting.is_clear and nesting.rims > 1)
+    must_be_scores = nesting.are_blocks or (nesting.is_clear and nesting.rims > 1)
+    return bool(scale) and not is_nested, not must_be_scores
 
 
 def find_scale(levels: np.ndarray) -> float | None:
@@ -113,6 +112,15 @@ def _without_blends(image: np.ndarray) -> np.ndarray | None:
             if not (has_few_values and scale and _are_whole(values, scale)):
                 return snap_to_plateaus(image, plateaus)
     return image if has_few_values else None
+
+
+def _may_be_soft_mask(image: np.ndarray, flat: np.ndarray, lowest: float) -> bool:
+    """Return whether the lowest flat level of a blended image is explained without ids."""
+    if lowest > 0.5:  # Pooling lowers the level of a small object.
+        return True
+    # Interpolation blends all objects, whereas a mean leaves the mistake of one mask sharp.
+    is_near = cv2.dilate((flat == lowest).astype(np.uint8), _SQUARE) > 0
+    return bool(np.allclose(flat[is_near], image[is_near]))
 
 
 def _is_known_scene(ids: np.ndarray) -> bool:

@@ -37,7 +37,7 @@ def cut_score_map(array: np.ndarray, known: Meaning = "unknown") -> ScoreMap:
     found = interpret_floats(array, known)
     if found.notice:
         warn(f"objects: {found.notice}")
-        if found.pixels.dtype != bool:
+        if found.pixels.max() > 1:  # Blends do no harm to a mask.
             check_edges(array)
     return found
 
@@ -72,7 +72,11 @@ def interpret_floats(array: np.ndarray, known: Meaning) -> ScoreMap:
 
 def _are_rounded_logits(values: np.ndarray) -> bool:
     """Return whether most whole numbers other than 0 lie below -1, which is the lowest usual id."""
-    return bool(np.sum(values < -1) > np.sum(values > 0) and np.mean(values == 0) < 0.5)
+    negative = values[values < -1]
+    if len(negative) <= np.sum(values > 0):
+        return False
+    is_void_id = negative.min() == negative.max() and np.mean(values == 0) >= 0.5
+    return not is_void_id
 
 
 def _without_fill_value(scores: np.ndarray) -> np.ndarray:

@@ -65,9 +65,8 @@ def test_scaled_labels_keep_their_objects(kind, convert):
         assert_two_cars(convert(SCALED[kind]))
 
 
-@pytest.mark.filterwarnings("ignore:.*as integers")
 def test_interpolated_ids_are_restored_and_reported(convert):
-    with pytest.warns(SemraftWarning, match="nearest-neighbor"):
+    with pytest.warns(SemraftWarning, match="nearest-neighbor"), pytest.warns(match="integers"):
         assert_two_cars(convert(cv2.resize(CARS / 255, None, fx=2, fy=2)))
 
 
@@ -193,9 +192,8 @@ def test_a_single_blended_corner_is_reported(convert):
         convert(ids)
 
 
-@pytest.mark.filterwarnings("ignore:.*is not applied")
 def test_classes_with_an_unknown_scale_are_reported(convert):
-    with pytest.warns(SemraftWarning, match="integers"):
+    with pytest.warns(SemraftWarning, match="integers"), pytest.warns(match="not applied"):
         convert(TRAIN_IDS / 18, KnownTable("train-ids"))
 
 

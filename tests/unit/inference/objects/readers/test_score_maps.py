@@ -9,7 +9,6 @@ from semraft.inference.objects import KnownTable, to_instances
 from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
 from tests.unit.inference.objects.readers import test_segmenters
 
-pytestmark = pytest.mark.filterwarnings("error")
 convert = test_segmenters.convert
 
 MASK = np.float32(CARS > 0)
@@ -38,6 +37,7 @@ SCORES = {
 }
 
 
+@pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize("kind", SCORES)
 def test_scores_give_the_objects_of_their_cut_without_a_warning(kind, convert):
     scores, cut = SCORES[kind]

@@ -1,5 +1,7 @@
 """A segmenter's output means the same in every container."""
 
+from contextlib import nullcontext
+
 import cv2
 import numpy as np
 import pytest
@@ -158,9 +160,9 @@ def test_scores_of_few_classes_are_not_colors(count, convert):
 
 
 @pytest.mark.parametrize("kind", ["numbers", "gray levels", "colors", "red mask", "opaque mask"])
-@pytest.mark.filterwarnings("ignore:.*as integers")
 def test_an_image_that_was_divided_by_255_stays_an_image(kind, convert):
-    assert_two_cars(convert(np.float32(EXACT[kind]) / 255))
+    with pytest.warns(match="integers") if kind in ("numbers", "gray levels") else nullcontext():
+        assert_two_cars(convert(np.float32(EXACT[kind]) / 255))
 
 
 def test_masks_are_instances_in_both_layouts(convert):

@@ -8,7 +8,7 @@ from semraft.inference.objects import InputFrames, open_objects, to_instances
 from semraft.storage.output_folder import OutputFolder
 from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, open_for_video
 
-pytestmark = pytest.mark.filterwarnings("error")
+pytestmark = pytest.mark.filterwarnings("error", "ignore:.*'object_id' is ignored")
 
 
 def read_lines(folder, lines):
@@ -16,7 +16,6 @@ def read_lines(folder, lines):
     return to_instances(folder / "0.csv", SIZE)
 
 
-@pytest.mark.filterwarnings("ignore:.*'object_id' is ignored")
 @pytest.mark.parametrize(
     "further",
     [
@@ -37,7 +36,7 @@ def test_further_columns_leave_a_complete_table_as_it_is(further, tmp_path):
 
 
 def test_the_size_of_the_image_does_not_replace_fractions(tmp_path):
-    with pytest.raises(ValueError, match="fractions"):
+    with pytest.raises(ValueError, match="fractions"), pytest.warns(match="'w' in place of 'width'"):
         read_lines(tmp_path, ["x_center,y_center,w,h,width,height", "0.5,0.6,0.2,0.2,160,96"])
 
 
