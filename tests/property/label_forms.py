@@ -16,7 +16,7 @@ NAMES = "person", "car", "truck"
 BLENDS = "bilinear", "bicubic", "area"
 AMBIGUOUS = {
     "blended ids": "Interpolation creates ids and colors that may also be objects.",
-    "masks like ids": "Integers are ids if they are wider than 8 bits, or have many levels in a stack.",
+    "masks like ids": "A mask of integers is wider than 8 bits, or its soft edges may also be ids.",
     "ids like scores": "The ids 4, 7 and 10, divided by their maximum, are also rounded probabilities.",
     "scores like ids": "Scores of few flat levels without a slope, or in 8 bits and weak, are also ids.",
     "unknown classes": "The table, the scale, or the place of void or of the background is not stated.",
@@ -93,7 +93,8 @@ def process(layers, pick):
 
 def mask(street, choices):
     image = process(1 * (street.ids[None] > 0), choices.pick)[0]
-    choices.mark("masks like ids", choices.has("uint16", "int32", "int64"))
+    has_few_grays = choices.has("uint8") and 2 < len(np.unique(image)) <= 4
+    choices.mark("masks like ids", choices.has("uint16", "int32", "int64") or has_few_grays)
     return Labels(image)
 
 
