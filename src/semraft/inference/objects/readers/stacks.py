@@ -22,12 +22,14 @@ from semraft.inference.objects.readers.public_labels import (
     KnownTable,
     Reader,
     decode_classes,
+    has_background,
     labels_scenery,
 )
 from semraft.notices import option, warn
 from semraft.sample import IGNORE_LABEL
 
 _decode_foreground = Encoding("classes on a background of 0", are_classes=True).decode
+_decode_first_class = Encoding("class 0 on a background of 1", background=1, are_classes=True).decode
 
 
 def decode_scores(stack: np.ndarray, table: KnownTable) -> Instances | None:
@@ -78,6 +80,9 @@ def _choose_decoder(sample: Sequence[Scores], table: KnownTable) -> Decode | Non
     if decode is not None:
         table.of_scores[layers] = decode
     elif is_complete and not is_binary:
+        if layers == 2 and all(has_background(1 - image) for image in images):
+            warn("objects: class 1 fills most of the frame, so it is taken for the background: put it first")
+            return _decode_first_class
         raise ValueError(f"holds the scores of {layers} classes of no known table: {_remedy()}")
     elif all(one.are_logits and one.is_mostly_empty for one in sample):
         warn(f"objects: most of the {layers} masks are empty. If these are class scores, {_remedy()}")

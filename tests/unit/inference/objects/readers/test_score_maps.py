@@ -82,3 +82,8 @@ def test_a_stated_format_makes_ids_of_fractions(tmp_path):
     with pytest.warns(SemraftWarning, match="integers"):
         found = test_segmenters.read(tmp_path / "0.npy", CARS / 10, objects_format="instances")
     assert_two_cars(found)
+
+
+def test_the_second_of_two_classes_may_be_the_background(convert):
+    with pytest.warns(SemraftWarning, match="class 1"):
+        assert_two_cars(convert(test_segmenters.to_logits(CARS == 0, 2)))
