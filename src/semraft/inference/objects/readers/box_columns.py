@@ -40,7 +40,7 @@ DETAILS = "name", "number", "score", "track"
 def rank_titles(name: str, titles: Iterable[str]) -> dict[str, int]:
     """Return the titles that a column may have, in order of preference. The most explicit have the rank 0."""
     words = {title: keyword(title.strip("<>")) for title in titles}
-    ranks = {}
+    ranks: dict[str, int] = {}
     for rank, known in enumerate(_TITLES[name].split(">")):
         for word in known.split():
             ranks |= {title: rank for title in words if words[title] == word}

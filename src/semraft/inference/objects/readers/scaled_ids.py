@@ -53,7 +53,7 @@ def find_scaled_ids(image: np.ndarray) -> ScaledIds | None:
     else:
         is_proven, is_possible = _judge_layout(ids, levels, scale)
         if flat is not image and len(levels) > 1 and np.isclose(levels[-1], 1):
-            is_proven &= not _may_be_soft_mask(image, flat, levels[0])
+            is_proven &= not _may_be_soft_mask(image, flat, float(levels[0]))
     return ScaledIds(ids, bool(scale), is_proven, is_proven or is_possible)
 
 
@@ -67,7 +67,7 @@ def _judge_layout(ids: np.ndarray, levels: np.ndarray, scale: float | None) -> t
     are_counted = len(levels) >= MIN_USED_FRAC * ids.max() and np.isclose(levels[-1], 1)
     max_rims = MAX_RIMS_PER_ID * (len(levels) - 1) if are_counted else 0
     wide = np.unique(ids[cv2.morphologyEx(ids.astype(np.float32), cv2.MORPH_GRADIENT, _SQUARE) == 0])
-    are_slivers = 2 * np.count_nonzero(wide) <= len(levels)
+    are_slivers = 2 * int(np.count_nonzero(wide)) <= len(levels)
     is_nested = nesting.rims > max_rims or nesting.is_clear or nesting.are_blocks or are_slivers
     must_be_scores = nesting.are_blocks or (nesting.is_clear and nesting.rims > 1)
     return bool(scale) and not is_nested, not must_be_scores
