@@ -44,7 +44,7 @@ def find_scaled_ids(image: np.ndarray) -> ScaledIds | None:
         return None
     levels = np.unique(flat[flat > 0])
     scale = find_scale(levels)
-    if scale == MAX_ID and (image[0] > 0).all():  # The lowest class of a scene is not a background.
+    if scale == MAX_ID and image.min() > 0:  # The lowest class of a scene is not a background.
         flat = image.clip(0, 1)
     ids = np.rint(scale * flat) if scale else np.searchsorted(levels, flat, side="right").astype(np.float32)
     if np.mean(ids[0] == 0) < 0.1:
