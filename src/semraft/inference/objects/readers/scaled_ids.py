@@ -118,7 +118,8 @@ def _without_blends(image: np.ndarray) -> np.ndarray | None:
 
 def _may_be_soft_mask(image: np.ndarray, flat: np.ndarray, lowest: float) -> bool:
     """Return whether the lowest flat level of a blended image is explained without ids."""
-    if lowest > 0.5:  # Pooling lowers the level of a small object.
+    # Pooling lowers the level of a small object, and leaves a rim beside a larger one.
+    if lowest > 0.5 or measure_nesting(flat).rims == len(np.unique(flat)) - 2:
         return True
     # Interpolation blends all objects, whereas a mean leaves the mistake of one mask sharp.
     is_near = cv2.dilate((flat == lowest).astype(np.uint8), _SQUARE) > 0
