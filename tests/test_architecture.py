@@ -47,7 +47,7 @@ LAYERS = [
 """From bottom to top. A package imports from lower layers only, and never from its own layer."""
 INNER_ORDER = [
     ["ops.kernels", "ops"],
-    ["inference.objects", "inference.scene", "inference"],
+    ["inference.objects", "inference.scene", "inference.optics", "inference"],
     ["results.diagnosis", "results.analysis", "results.report"],
     ["studies", "studies.experiments"],
     ["video.drive", "video.sequence", "video.adaptation"],

@@ -5,7 +5,9 @@ import numpy as np
 import pytest
 
 from semraft.geometry.camera import to_homogeneous
-from semraft.inference.scene.camera import fit_motion, to_parallax_model
+from semraft.inference.scene.camera import decompose, to_parallax_model
+from semraft.inference.scene.epipolar import fit_fundamental, sampson_distances
+from semraft.inference.scene.shutter import fit_row_shift, row_terms
 from semraft.inference.scene.matching import prepare_pair
 from semraft.inference.scene.rigid_body import _fit_epipole
 from semraft.inference.scene.road import find_road
@@ -14,6 +16,7 @@ from semraft.inference.scene.robust import cauchy_weight, geman_mcclure_weight
 INTRINSICS = np.array([[200.0, 0, 160], [0, 200, 60], [0, 0, 1]])
 ROTATION = cv2.Rodrigues(np.array([0.004, -0.02, 0.002]))[0]
 NOISE_PX = 0.1
+TOLERANCE = 0.5 / 200
 
 
 @pytest.mark.parametrize(
@@ -45,10 +48,44 @@ def match_points(rotation, translation):
 def test_the_motion_of_the_camera(direction):
     matches = match_points(ROTATION, np.array(direction))
     first, second = (np.linalg.solve(INTRINSICS, to_homogeneous(xy.T).T) for xy in matches)
-    rotation, translation, inlier_frac = fit_motion(first, second, INTRINSICS, None)
+    fit = fit_fundamental(first, second, TOLERANCE)
+    rotation, translation = decompose(fit.matrix, first, second)
     np.testing.assert_allclose(rotation, ROTATION, atol=2e-3)
     np.testing.assert_allclose(translation, direction, atol=5e-3)
-    assert inlier_frac == pytest.approx(0.8, abs=0.05)
+    assert fit.inlier_frac == pytest.approx(0.8, abs=0.05)
+
+
+def draw_rays(rng):
+    """Return the exact rays (3, N) of a forward motion."""
+    first = np.linalg.solve(INTRINSICS, to_homogeneous(rng.uniform((0, 0), (320, 120), (600, 2))).T)
+    moved = ROTATION @ (first * rng.uniform(4, 20, 600)) + [[0.1], [0], [-1]]
+    return first, moved / moved[2]
+
+
+@pytest.mark.extended
+def test_the_motion_is_found_among_few_inliers():
+    failures = 0
+    for seed in range(20):
+        rng = np.random.default_rng(seed)
+        first, exact = draw_rays(rng)
+        second = exact.copy()
+        second[:2] += rng.normal(0, np.where(rng.random(600) < 0.4, NOISE_PX, 25), (2, 600)) / 200
+        fit = fit_fundamental(first, second, TOLERANCE)
+        failures += sampson_distances(fit.matrix[None], first, exact)[0].mean() > TOLERANCE
+    assert failures <= 1
+
+
+@pytest.mark.parametrize("shake_px", [0, 1.5])
+def test_the_rows_are_shifted_only_under_a_rolling_shutter(shake_px):
+    rng = np.random.default_rng(0)
+    first, second = draw_rays(rng)
+    second[:2] = corrupt(200 * second[:2]) / 200
+    first[1] += shake_px / 200 * np.sin(9 * first[1] + 1)
+    rigid = fit_fundamental(first, second, TOLERANCE)
+    fit, shift = fit_row_shift(first, second, row_terms(200 * first[1] + 60, 120), 200.0, rigid)
+    assert (shift is None) == (shake_px == 0)
+    assert (rigid.inlier_frac > 0.75) == (shake_px == 0)
+    assert fit.inlier_frac > 0.75
 
 
 def test_the_epipole_of_a_body():
