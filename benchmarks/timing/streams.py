@@ -1,6 +1,6 @@
-"""Time a stream of this checkout in turn with another checkout, such as the last release.
+"""Time a stream and single pairs of this checkout in turn with another checkout, such as the last release.
 
-    python -m benchmarks.timing.streams OTHER FRAMES [--pairs 40]
+    python -m benchmarks.timing.streams OTHER FRAMES [--pairs 40] [--condition lens120]
 
 FRAMES is a folder with the images of a drive at 10 frames per second. Both streams get each frame in turn.
 The times are CPU times on one thread. The last two columns give the work that a job cannot do for several
@@ -12,12 +12,15 @@ import pkgutil
 import time
 from collections import Counter
 from functools import cache
+from itertools import pairwise
 from pathlib import Path
 from unittest.mock import patch
 
 import cv2
+import numpy as np
 import torch
 from benchmarks.timing.checkouts import start_worker
+from benchmarks.tools.conditions import MatchedClip, simulate
 
 import semraft
 
@@ -29,6 +32,7 @@ PREPARE = "semraft.video.sequence.pairs.steps.Steps.prepare"
 WARM_UP_FRAMES = 4
 
 seconds: Counter[str] = Counter()
+load_model = cache(semraft.load)
 
 
 def time_calls(name: str) -> None:
@@ -48,16 +52,22 @@ def time_calls(name: str) -> None:
 def open_stream(fast: bool) -> semraft.Stream:
     torch.set_num_threads(1)
     cv2.setNumThreads(1)
-    return semraft.Stream(semraft.load(), fast=fast, frames_per_s=10)
+    return semraft.Stream(load_model(), fast=fast, frames_per_s=10)
 
 
-def push(file: Path, fast: bool) -> Counter[str]:
+def push(image: np.ndarray, fast: bool) -> Counter[str]:
     """Return the time of one frame, in all and by function."""
-    image = semraft.read_image(file)
     seconds.clear()
     started_s = time.process_time()
     open_stream(fast).push(image)
     return seconds + Counter(all=time.process_time() - started_s)
+
+
+def time_pair(image1: np.ndarray, image2: np.ndarray, fast: bool) -> float:
+    model = load_model()
+    started_s = time.process_time()
+    semraft.predict(model, image1, image2, fast=fast)
+    return time.process_time() - started_s
 
 
 def main() -> None:
@@ -65,17 +75,29 @@ def main() -> None:
     parser.add_argument("other", type=Path)
     parser.add_argument("frames", type=Path)
     parser.add_argument("--pairs", type=int, default=40)
+    parser.add_argument("--condition", default="clean", help="a simulated camera")
     options = parser.parse_args()
     files = sorted(options.frames.iterdir())[: WARM_UP_FRAMES + options.pairs]
-    print("| fast | our time / the other's | waiting | `prepare` |\n| --- | --- | --- | --- |")
+    clip = MatchedClip("", [semraft.read_image(file) for file in files], *np.zeros((2, 0, 2)))
+    frames = simulate(clip, options.condition).frames
+    print("| fast | a pair, ours / the other's | a stream | waiting | `prepare` |\n" + "| --- " * 5 + "|")
     with start_worker(options.other) as other, start_worker(Path(__file__).parents[2]) as ours:
         list(ours.map(time_calls, (*WAITING, PREPARE)))
         for fast in (False, True):
-            rounds = [[one.submit(push, file, fast).result() for one in (other, ours)] for file in files]
+            rounds = [[one.submit(push, frame, fast).result() for one in (other, ours)] for frame in frames]
+            pairs = list(pairwise(frames))[::3]
+            of_pairs = [
+                [one.submit(time_pair, *two, fast).result() for one in (other, ours)] for two in pairs
+            ]
+            other_s, our_s = np.sum(of_pairs[1:], axis=0)
             before, now = (sum(times, Counter()) for times in zip(*rounds[WARM_UP_FRAMES:], strict=True))
             ratio = now["all"] / before["all"]
             waiting = sum(now[name] for name in WAITING) / now["all"]
-            print(f"| {fast} | {ratio:.3f} | {waiting:.1%} | {now[PREPARE] / now['all']:.1%} |", flush=True)
+            preparing = now[PREPARE] / now["all"]
+            print(
+                f"| {fast} | {our_s / other_s:.3f} | {ratio:.3f} | {waiting:.1%} | {preparing:.1%} |",
+                flush=True,
+            )
 
 
 if __name__ == "__main__":

@@ -12,8 +12,8 @@ from semraft.geometry.derived import once_per_frame
 
 BLACK, WHITE = 8.0, 248.0
 """The standard levels of a frame's black and white."""
-MIN_GAIN, MAX_GAIN = 1.25, 8.0
-"""A frame that needs less gain stays as it is."""
+MIN_GAIN, FULL_GAIN, MAX_GAIN = 1.7, 2.1, 8.0
+"""A frame that lacks less than the first factor stays as it is. From the second on, it gets all it lacks."""
 SKY_GAIN = 0.4
 """The levels above a dark ground keep at least this fraction of their contrast."""
 BLUR_PER_NOISE = 0.16
@@ -21,6 +21,8 @@ BLUR_PER_NOISE = 0.16
 MIN_BLUR_PX, MAX_BLUR_PX = 0.55, 2.0
 BANDING_GAIN = 2.5
 """A higher gain turns the steps between the levels into edges, which the smallest blur removes."""
+MAX_NOISE_FRAC = 0.12
+"""A grain above this fraction of the range is the content of the image, which a blur would erase."""
 ERASED_GRAIN = 0.22
 """Rounding alone gives a grain of 0.29 levels, so a block with less has been smoothed by an encoder."""
 MIN_BLOCK_STD = 0.6
@@ -51,8 +53,13 @@ class Levels:
     def gain(self) -> float:
         """The factor on the contrast of the ground."""
         room = WHITE - BLACK - SKY_GAIN * (self.white - self.ground_white)
-        gain = min(room / max(self.ground_white - self.black, 1), MAX_GAIN)
-        return gain if gain > MIN_GAIN else 1.0
+        lacking = room / max(self.ground_white - self.black, 1)
+        return float(np.interp(lacking, (MIN_GAIN, FULL_GAIN, MAX_GAIN), (1, FULL_GAIN, MAX_GAIN)))
+
+    @property
+    def artifact_gain(self) -> float:
+        """The factor by which the gain has raised the gradients that compression can cause."""
+        return 1 + self.compression * (self.gain - 1)
 
     @property
     def blur_px(self) -> float:
@@ -104,6 +111,8 @@ def measure_levels(gray: np.ndarray) -> Levels:
     compression = np.interp(np.mean(grain < ERASED_GRAIN), ERASED_FRACS, (0, 1))
     # Texture adds to the grain, so the quietest blocks show the noise. They lie 14 % below its mean.
     noise = np.percentile(grain, 10) / 0.86
+    if noise > MAX_NOISE_FRAC * (white - black):
+        return Levels()
     return Levels(black, white, ground_white, float(noise), float(compression))
 
 

@@ -7,6 +7,7 @@ import pickle
 import weakref
 from itertools import islice
 
+import cv2
 import numpy as np
 import pytest
 
@@ -15,7 +16,7 @@ from semraft.geometry import types
 from semraft.geometry.derived import share, to_gray
 from semraft.geometry.sizes import resize, shrink
 from semraft.inference.scene import matching
-from semraft.video.sequence.pairs import pinhole, steps
+from semraft.video.sequence.pairs import steps
 from tests.unit.video.sequence.drives import SIZE, drive_pairs, turning_pairs
 
 
@@ -42,11 +43,14 @@ def test_a_stream_computes_the_features_of_each_frame_once_with_the_same_result(
 
     def last_flow():
         stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0)
-        return [stream.push(pair.sample.image1) for pair in islice(drive_pairs(), 4)][-1].flow
+        # A dim frame is converted again whenever the gain changes.
+        frames = (cv2.convertScaleAbs(pair.sample.image1, alpha=2) for pair in islice(drive_pairs(), 4))
+        return [stream.push(frame) for frame in frames][-1].flow
 
     flow = last_flow()
     assert len(calls) == 4
-    monkeypatch.setattr(pinhole, "share", lambda *_: None)
+    for module in ("pairs.pinhole", "pairs.steps", "stream"):
+        monkeypatch.setattr(f"semraft.video.sequence.{module}.share", lambda *_: None)
     np.testing.assert_array_equal(last_flow(), flow)
     assert len(calls) == 4 + 6
 

@@ -21,6 +21,8 @@ CORNER_ANGLES = np.radians(78) * np.sqrt(np.linspace(1e-9, 1, 33))
 """The candidates, by the angle at which an equidistant lens sees the corners. The first is straight."""
 MIN_CANDIDATE = 6
 """A weaker bending does less harm than the resampling that removes it."""
+PRIOR = -np.maximum(np.degrees(CORNER_ANGLES) - 62, 0) / 2
+"""The log-prior of each candidate. A few curved edges suit the most extreme lenses best."""
 MIN_CHANGE = 3
 """A sequence keeps its lens unless the best candidate is this many steps away."""
 CLEAR_GAIN = 11.0
@@ -50,8 +52,9 @@ class Evidence(NamedTuple):
 
     def choose(self, current: int = 0) -> int:
         """Return the number of the best candidate if it clearly beats the current one, which else stays."""
-        best = int(self.gains.argmax())
-        is_clear = self.gains[best] - self.gains[current] > CLEAR_GAIN * max(self.frames, 2) ** 0.5
+        scores = self.gains + PRIOR
+        best = int(scores.argmax())
+        is_clear = scores[best] - scores[current] > CLEAR_GAIN * max(self.frames, 2) ** 0.5
         if not is_clear or abs(best - current) < MIN_CHANGE:
             return current
         return best if best >= MIN_CANDIDATE else 0

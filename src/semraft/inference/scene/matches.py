@@ -99,7 +99,9 @@ def smooth_colors(image: np.ndarray) -> np.ndarray:
 def compute_gradient(pair: ImagePair, box: Box = EVERYWHERE) -> Positions:
     """Return the gradient of image 1 in a box of the half grid, in gray levels per pixel."""
     gray = np.ascontiguousarray(pair.sources[box][..., 3])
-    return np.stack([cv2.Sobel(gray, -1, x, 1 - x, scale=1 / 16) for x in (1, 0)])
+    return np.stack(
+        [cv2.Sobel(gray, -1, x, 1 - x, scale=1 / (16 * pair.levels.artifact_gain)) for x in (1, 0)]
+    )
 
 
 def can_distinguish(pair: ImagePair, targets: Positions, others: Positions, box: Box = EVERYWHERE) -> Region:

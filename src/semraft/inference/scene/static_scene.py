@@ -28,9 +28,10 @@ MEASURED_SLOPE = 0.7
 """The gradient above which a match is evidence for lower ground."""
 FLAT_VOTE = 0.3
 """The weight with which a flat point counts against lower ground, so stray matches cannot dent a road."""
-COPIED_SLOPE = 0.3
-"""An encoder copies fainter texture from anywhere in the preceding frame, so its matches are arbitrary.
-The search for the road needs few matches, and demands twice this gradient."""
+COPIED_SLOPE = 0.5
+"""An encoder copies fainter texture from anywhere in the preceding frame, so its matches are arbitrary."""
+ROAD_SEARCH_FACTOR, KNOWN_ROAD_FACTOR = 1.5, 0.5
+"""The factors on that gradient in the search for the road, and where a known road bounds the matches."""
 MARK_SLOPE = 3.0
 """The gradient above which a point can confirm the road by itself."""
 
@@ -64,10 +65,10 @@ def solve_static_scene(
     known = reliable & matches.usable
     targets = camera.targets(parallax)
     measured = known & (length(targets - pair.pixels) > 1)
-    copied_slope = COPIED_SLOPE * pair.levels.compression * pair.levels.gain
-    known &= slope >= copied_slope
+    copied_slope = COPIED_SLOPE * pair.levels.compression
+    known &= slope >= copied_slope * (KNOWN_ROAD_FACTOR if is_road_known else 1)
     if search_road:
-        voters = measured & matches.textured & (slope >= 2 * copied_slope)
+        voters = measured & matches.textured & (slope >= ROAD_SEARCH_FACTOR * copied_slope)
         better = find_road(pair, camera, targets, voters, MAX_SWEPT_BELOW_FRAC)
         if better is not None:
             road = better
@@ -128,4 +129,4 @@ def _slope_along_lines(pair: ImagePair, camera: ParallaxModel) -> Map:
     along = pair.pixels * camera.epipole[2] - camera.epipole[:2, None, None]
     gray = np.ascontiguousarray(pair.sources[..., 3])
     slope = cv2.Sobel(gray, -1, 1, 0) * along[0] + cv2.Sobel(gray, -1, 0, 1) * along[1]
-    return local_mean(np.abs(slope) / (16 * length(along) + np.float32(1e-3)), 5)
+    return local_mean(np.abs(slope) / (16 * pair.levels.artifact_gain * length(along) + np.float32(1e-3)), 5)

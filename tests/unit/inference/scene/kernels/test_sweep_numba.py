@@ -19,7 +19,7 @@ def test_sweep_costs(rng):
     x, y = far[:2, ..., None] + epipole[:2, None, None, None] * levels
     matches = features2[np.rint(y).astype(int).clip(0, HEIGHT - 1), np.rint(x).astype(int).clip(0, WIDTH - 1)]
     distance = np.abs(matches.astype(int) - features1[:, :, None])[..., :3].sum(axis=3)
-    inside = (x >= 0) & (y >= 0) & (x <= WIDTH - 1) & (y <= HEIGHT - 1)
+    inside = (x >= 0) & (y >= 0) & (x <= WIDTH - 1) & (y <= HEIGHT - 1) & (matches[..., 3] > 0)
     np.testing.assert_array_equal(costs, np.where(inside, np.minimum(distance, 72), 33))
 
 
