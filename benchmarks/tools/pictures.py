@@ -37,6 +37,7 @@ TILE_PX = 440
 CROSSINGS = (5, 7, 10, 12, 22, 25, 29, 30, 34)
 """The first streets of `render_street` in which a crossing vehicle is in plain view."""
 MAX_ERROR_PX = 10
+DEPTH_STEPS_M = (3, 5, 10, 20, 40, 80)
 
 
 def save(name: str, tiles: dict[str, np.ndarray], columns: int, tile_px: int = TILE_PX) -> None:
@@ -73,6 +74,22 @@ def gray(values: np.ndarray) -> np.ndarray:
 
 def heat(values: np.ndarray) -> np.ndarray:
     return cv2.applyColorMap(np.uint8(255 * values.clip(0, 1)), cv2.COLORMAP_MAGMA)[..., ::-1]
+
+
+def draw_depth(depth_m: np.ndarray) -> np.ndarray:
+    """Color a depth map, and draw its scale at the bottom, where the hood has no depth."""
+    shown_m = depth_m.copy()
+    height, width = depth_m.shape
+    lefts = np.linspace(0, width, len(DEPTH_STEPS_M), endpoint=False, dtype=int) + 30
+    for left, step_m in zip(lefts, DEPTH_STEPS_M, strict=True):
+        shown_m[-32:-10, left : left + 44] = step_m
+    image = heat(np.nan_to_num(np.sqrt(DEPTH_STEPS_M[0] / shown_m))).copy()
+    for left, step_m in zip(lefts, DEPTH_STEPS_M, strict=True):
+        origin = (left + 52, height - 14)
+        cv2.putText(
+            image, f"{step_m} m", origin, cv2.FONT_HERSHEY_SIMPLEX, 0.7, (255, 255, 255), 1, cv2.LINE_AA
+        )
+    return image
 
 
 def render_street(index: int) -> FlowSample:
@@ -139,7 +156,7 @@ def failure(index: int) -> None:
     sample = next(drive(57, index, (256, 640), "val", footage=footage)).sample
     scene = semraft.inference.estimate(semraft.load(), sample.image1, sample.image2, None).scene
     tiles = {
-        "image 1": sample.image1,
+        "image 1, brightened for display": np.uint8(255 * np.sqrt(sample.image1 / 255)),
         "ground truth": colors(sample.flow, sample),
         scored("result", scene.flow, sample): colors(scene.flow, sample),
         "confidence": gray(scene.confidence),
@@ -164,8 +181,8 @@ def overlay(frame: int) -> None:
     tiles = {
         "drive.mp4": image,
         "flow.mp4, given the true labels and camera": drawn,
-        "flow": semraft.flow_to_image(flow, None, float(np.percentile(np.abs(flow), 97))),
-        "depth; black: not measured": heat(np.nan_to_num(np.sqrt(3 / depth))),
+        "flow": semraft.flow_to_image(flow),
+        "depth; black: not measured": draw_depth(depth),
     }
     save("overlay.jpg", tiles, 2, 720)
 
@@ -241,7 +258,7 @@ def main() -> None:
     car()
     stages(7)
     failure(0)
-    overlay(32)
+    overlay(38)
     demo(17)
     first_flow()
     if options.report:
