@@ -10,17 +10,10 @@ from benchmarks.timing.data_loading import PREDICTION_S, STEP_S
 from benchmarks.tools.write_tables import MARKED, PAGES, ROOT, build_tables, fill_page
 
 WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")]
-WITHOUT_LABELS = {"adaptation", "held-out", "other-cameras", "static-streets"}
-UNLABELED_REVISION = 11
-"""The last change of the flow without labels, which tests/golden/test_unlabeled_flow.py guards."""
-OF_SEQUENCES = {"cars-drives", "history", "moving-objects", "sequences"}
-SEQUENCE_REVISION = 16
-"""The last change of the flow of a sequence."""
-WITH_INSTANCES = {"cars-hard", "cars-world"}
-INSTANCE_REVISION = 13
-"""The last change of the flow with instance masks or boxes."""
-CLASS_MAP_REVISION = 14
-"""The last change of the flow with class maps, which the remaining tables include."""
+FLOW_REVISION = 17
+"""The last change of the refined flow. tests/golden/test_unlabeled_flow.py guards it without labels."""
+OF_EARLIER_RELEASES = {"adaptation", "cars-hard", "cars-mirrored", "cars-pairs", "held-out"}
+"""These tables need training, much detection or held-out data. Their pages name their releases."""
 
 
 @pytest.mark.parametrize("page", WITH_TABLES, ids=lambda page: page.name)
@@ -35,15 +28,12 @@ def test_every_table_is_marked_on_one_page():
 
 
 def test_the_scores_belong_to_the_present_method():
-    needed = dict.fromkeys(WITHOUT_LABELS, UNLABELED_REVISION)
-    needed |= dict.fromkeys(OF_SEQUENCES, SEQUENCE_REVISION)
-    needed |= dict.fromkeys(WITH_INSTANCES, INSTANCE_REVISION)
-    stale = {
-        name
-        for name, table in load_tables().items()
-        if table.method_revision < needed.get(name, CLASS_MAP_REVISION)
-    }
-    assert not stale, "measure them with the commands in benchmarks/README.md"
+    stale = {name for name, table in load_tables().items() if table.method_revision < FLOW_REVISION}
+    assert stale <= OF_EARLIER_RELEASES, "measure them with the commands in benchmarks/README.md"
+    texts = [page.read_text("utf-8") for page in WITH_TABLES]
+    for name in stale:
+        (text,) = (text for text in texts if f"<!-- table: {name} -->" in text)
+        assert f"release {load_tables()[name].release}" in text, name
 
 
 def test_every_measured_time_on_the_page_on_performance_is_in_a_stored_table():
@@ -53,12 +43,11 @@ def test_every_measured_time_on_the_page_on_performance_is_in_a_stored_table():
     assert "|" not in prose
 
 
-def test_every_stored_round_meets_the_readmes_speedup():
-    (bound,) = re.findall(r"at least ([\d.]+) times as fast", (ROOT / "README.md").read_text("utf-8"))
+def test_the_readmes_speedup_is_the_range_of_the_stored_rounds():
     speedups = {(network, library): text for network, library, _, text in load_times()["times-networks"].rows}
-    for network in ("RAFT large", "RAFT small"):
-        lowest, _ = speedups[network, "torchvision"].split(" to ")
-        assert float(lowest) >= float(bound)
+    ranges = [speedups[network, "torchvision"].split(" to ") for network in ("RAFT large", "RAFT small")]
+    ends = np.array(ranges, float)
+    assert f"[{ends.min():.1f} to {ends.max():.1f} times as fast]" in (ROOT / "README.md").read_text("utf-8")
 
 
 def test_stored_scores_replace_only_the_marked_table(tmp_path, monkeypatch):

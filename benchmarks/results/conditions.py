@@ -98,7 +98,7 @@ def score_pairs(options: argparse.Namespace) -> Table:
         if method == "DIS":
             return opencv_flow(*clip.frames)
         if method == "`raft-small.pth`":
-            return semraft.predict(public, *clip.frames, top_padding="none")
+            return semraft.predict(public, *clip.frames, num_updates=12, top_padding="none")
         return semraft.predict(model, *clip.frames, fast=method == "`--fast`")
 
     def score(title: str, clips: list[MatchedClip]) -> list[Cell]:

@@ -1,4 +1,4 @@
-"""The flow without labels stays the flow whose held-out scores the README reports."""
+"""The flow without labels stays the flow whose scores the manual reports."""
 
 import numpy as np
 import pytest
@@ -7,7 +7,7 @@ import semraft
 from tests.golden.files import golden_value
 from tests.unit.inference.scene.street import CROSSING, street
 
-ADVICE = "the flow has changed: measure the tables without labels again, and raise UNLABELED_REVISION"
+ADVICE = "the flow has changed: measure the tables without labels again, and raise FLOW_REVISION"
 
 
 @pytest.mark.extended

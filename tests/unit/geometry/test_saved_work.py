@@ -7,13 +7,13 @@ import pickle
 import weakref
 from itertools import islice
 
-import cv2
 import numpy as np
 import pytest
 
 import semraft
 from semraft.geometry import types
 from semraft.geometry.derived import share, to_gray
+from semraft.geometry.levels import Levels
 from semraft.geometry.sizes import resize, shrink
 from semraft.inference.scene import matching
 from semraft.video.sequence.pairs import steps
@@ -41,11 +41,12 @@ def test_a_stream_computes_the_features_of_each_frame_once_with_the_same_result(
     calls, normalize = [], matching.normalize_contrast
     monkeypatch.setattr(matching, "normalize_contrast", lambda *given: calls.append(1) or normalize(*given))
 
+    # A frame is converted again if the gain changes.
+    monkeypatch.setattr("semraft.video.sequence.pairs.steps.measure_picture", lambda *_: Levels(0, 110, 110))
+
     def last_flow():
         stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0)
-        # A dim frame is converted again whenever the gain changes.
-        frames = (cv2.convertScaleAbs(pair.sample.image1, alpha=2) for pair in islice(drive_pairs(), 4))
-        return [stream.push(frame) for frame in frames][-1].flow
+        return [stream.push(pair.sample.image1) for pair in islice(drive_pairs(), 4)][-1].flow
 
     flow = last_flow()
     assert len(calls) == 4

@@ -14,7 +14,9 @@ from semraft.inference.scene.labels import _find_accepted
 from semraft.inference.scene.overrides import favor_agreement
 from semraft.inference.scene.pipeline import refine_scene
 from semraft.inference.scene.proposals import propose
-from tests.unit.inference.scene.street import CROSSING, LENS, PIXELS, ROAD, street
+from semraft.inference.scene.selection import _add_priors
+from semraft.inference.scene.traffic.seeds import to_seed
+from tests.unit.inference.scene.street import CROSSING, LENS, PIXELS, ROAD, street, texture
 
 pytestmark = pytest.mark.extended
 
@@ -152,3 +154,38 @@ def test_unchanged_points_rest_around_an_outline_and_stay_undecided_inside_it():
     names = found.candidates._fields
     assert [names[weights[32, x].argmax()] for x in (5, 18)] == ["dis", "road"]
     np.testing.assert_allclose(weights[32, 32], 1 / 6, rtol=1e-5)
+
+
+@pytest.mark.parametrize("is_labeled", [False, True])
+def test_the_part_of_a_car_that_drives_behind_a_sign_keeps_its_motion(is_labeled):
+    scene = street("standing", CROSSING)
+    sign = (abs(PIXELS[0] - 208) < 20) & (abs(PIXELS[1] - 90) < 30)
+    images = [np.where(sign[..., None], np.uint8(texture(9)[:160, :384]), image) for image in scene[:2]]
+    car = scene.objects == 1
+    hidden = car & (scene.ends[0] > 190)
+    given = np.where((hidden | sign)[..., None], np.float32(0), scene.flow)
+    hints = Hints(is_stationary=True, memory=None if is_labeled else remember(car, scene.flow))
+    found = refine_scene(*images, given, np.int32(car) if is_labeled else None, NO_SEARCH, hints)
+    assert (scene.errors(found.flow)[hidden] > 3).mean() < 0.2
+    assert (abs(found.flow[sign]) > 3).mean() < 0.05
+
+
+def test_an_object_loses_the_roads_flow_and_keeps_its_own_where_it_leaves_the_image():
+    scene = street("standing")
+    found, _ = propose(*scene[:2], scene.flow, None, Hints(is_stationary=True), NO_SEARCH)
+    rightward = found.pair.pixels + np.float32([40, 0])[:, None, None]
+    found = found._replace(
+        candidates=found.candidates._replace(affine=rightward), on_object=found.pair.pixels[0] > 200
+    )
+    # The selector slightly prefers the road, and then DIS.
+    logits = np.tile(np.float32([0, 2, 0, 3, 0, 0])[:, None, None], (1, 40, 96))
+    _add_priors(logits, found)
+    winners = [found.candidates._fields[logits[:, 20, x].argmax()] for x in (20, 60, 92)]
+    assert winners == ["road", "dis", "affine"]
+
+
+def test_a_remembered_object_turns_with_the_camera():
+    scene = street("turning")
+    found, _ = propose(*scene[:2], scene.flow, None, Hints(intrinsics=LENS), NO_SEARCH)
+    seed = to_seed(found, KnownObject(np.float32([[192], [70]]), np.float32([[5], [0]])))
+    np.testing.assert_allclose((seed.targets - seed.points)[:, 0], (5 - 0.04 * LENS[0, 0], 0), atol=1)

@@ -1,0 +1,137 @@
+"""An unknown lens is measured from upright edges, in pairs, streams and jobs."""
+
+import logging
+from unittest.mock import patch
+
+import cv2
+import numpy as np
+import pytest
+
+import semraft
+from semraft.geometry.camera import scale_focal_length
+from semraft.geometry.rectification import Rectifier
+from semraft.inference.optics.bending import CORNER_ANGLES, Evidence, examine_pair, with_bending
+from semraft.video.drive.camera_parameters.camera_file import read_camera
+from semraft.video.drive.camera_parameters.frames import FrameShape, assume_camera
+from semraft.video.sequence.jobs.publisher import Publisher
+from semraft.video.sequence.pairs.live_lens import LiveLens
+from tests.unit.inference.corridor import SIZE, corridor
+from tests.unit.video.sequence.drives import write_folder
+
+pytestmark = pytest.mark.extended
+
+
+def assumed(image):
+    return assume_camera(FrameShape.of(image), is_fisheye=False)
+
+
+def examine(frames, fixed=None):
+    return examine_pair(assumed(frames[0]), *frames, fixed)
+
+
+@pytest.mark.parametrize(("angle_deg", "others"), [(90, ""), (120, ""), (120, "+haze"), (110, "+codec26")])
+def test_a_pair_shows_its_lens(angle_deg, others):
+    corner = np.arctan(np.tan(np.radians(angle_deg / 2)) * np.hypot(*SIZE) / SIZE[1])
+    found = examine(corridor(f"lens{angle_deg}{others}").frames).choose()
+    assert CORNER_ANGLES[found] == pytest.approx(corner, abs=0.06)
+
+
+@pytest.mark.parametrize("condition", ["clean", "shutter2", "codec", "dusk"])
+def test_a_straight_lens_stays_straight(condition):
+    assert examine(corridor(condition).frames).choose() == 0
+
+
+def test_arches_and_edges_that_rest_or_are_masked_are_no_evidence():
+    bent = corridor("lens120").frames
+    assert examine([bent[0], bent[0].copy()]).choose() == 0
+    assert examine(bent, fixed=np.ones(bent[0].shape[:2], bool)).frames == 0
+    arches = np.full((2, *SIZE, 3), 200, np.uint8)
+    for shift, frame in enumerate(arches):
+        for radius in range(900, 960, 12):
+            cv2.circle(frame, (224, 970 + 3 * shift), radius, (30, 30, 30), 4, cv2.LINE_AA)
+    assert examine(arches).frames == 0
+
+
+def test_weak_evidence_adds_up_and_a_similar_lens_replaces_none():
+    weak = Evidence(8 - (np.arange(len(CORNER_ANGLES)) - 16) ** 2 / 32, 1.0)
+    assert weak.choose() == 0
+    assert weak.plus(weak).plus(weak).choose() == 16
+    assert Evidence(1000 * weak.gains, 1.0).choose(current=15) == 15
+
+
+def test_the_bending_leaves_the_focal_length_assumed_and_survives_its_correction():
+    camera = with_bending(assumed(corridor().frames[0]), 20)
+    assert camera.has_assumed_lens
+    corner = np.full((1, 2), -0.5)
+    straight_px = np.hypot(*SIZE) / 2 * np.tan(CORNER_ANGLES[20]) / CORNER_ANGLES[20]
+    for one in (camera, scale_focal_length(camera, 1.3)):
+        assert np.linalg.norm(one.to_rays(corner)) * one.intrinsics[0, 0] == pytest.approx(
+            straight_px, rel=5e-3
+        )
+
+
+@pytest.mark.parametrize("options", [None, {}, {"independent": True}, {"field_of_view": 80}])
+def test_a_pair_and_a_stream_correct_the_lens_unless_one_is_stated(options):
+    clip, model = corridor("lens130"), semraft.load()
+    with patch.object(Rectifier, "flow_to_frame", autospec=True, side_effect=Rectifier.flow_to_frame) as back:
+        if options is None:
+            flow = semraft.predict(model, *clip.frames, fast=True)
+        else:
+            flow = list(map(semraft.Stream(model, fast=True, **options).push, clip.frames))[-1].flow
+    assert back.called == (options != {"field_of_view": 80})
+    assert clip.score(flow) < 5
+
+
+def test_all_outputs_keep_the_pixels_of_bent_frames_between_bars():
+    clip = corridor("lens120")
+    frames = [np.pad(frame, [(20, 20), (0, 0), (0, 0)]) for frame in clip.frames]
+    assert examine(frames).choose() > 0
+    model = semraft.load().add_heads(["segmentation"], seed=0)
+    found = semraft.estimate(model, *frames, fast=True, backward=True, objects=np.array([[40, 60, 90, 120]]))
+    assert not found.flows[-1][:20].any()
+    assert clip.score(found.flows[-1][20:]) < 10
+    scene = found.scene
+    for values in (found.backward_flow, scene.confidence, scene.static_flow, scene.inverse_depth):
+        assert values.shape[:2] == frames[0].shape[:2]
+    np.testing.assert_array_equal(found.labels1, semraft.segment(model, frames[0]))
+
+
+def test_a_stream_drops_its_lens_for_another_camera():
+    bent = corridor("lens120").frames
+    lens = LiveLens(assumed(bent[0]), None)
+    assert not lens.observe(*bent).is_pinhole
+    assert lens.observe(*bent) is None
+    lens.restart()
+    assert lens.observe(*(frame[1:-1] for frame in corridor().frames)).is_pinhole
+
+
+def test_a_job_reports_its_lens_and_resumes_exactly(tmp_path, caplog, monkeypatch):
+    frames = corridor("lens120+dark", 11).frames
+    drive = write_folder(tmp_path / "drive", [np.uint8(one * (1 - at / 40)) for at, one in enumerate(frames)])
+
+    def predict(out, workers):
+        semraft.predict_files(
+            semraft.load(), drive, out=tmp_path / out, fast=True, formats=["npy"], workers=workers
+        )
+        return [file.read_bytes() for file in sorted((tmp_path / out).glob("*.npy"))]
+
+    with caplog.at_level(logging.INFO, "semraft"):
+        whole = predict("whole", 1)
+    assert len(whole) == 10
+    assert "upright edges" in caplog.text
+    camera = read_camera(tmp_path / "whole/drive_camera.yaml")
+    assert camera.has_assumed_lens
+    assert not camera.is_pinhole
+
+    def publish_some(publisher, *given, publish=Publisher.publish):
+        if publisher.progress.done == 6:
+            raise KeyboardInterrupt
+        publish(publisher, *given)
+
+    with monkeypatch.context() as patched:
+        patched.setattr(Publisher, "publish", publish_some)
+        with pytest.raises(KeyboardInterrupt):
+            predict("resumed", 2)
+    with caplog.at_level(logging.INFO, "semraft"):
+        assert predict("resumed", 2) == whole
+    assert "resuming after 6" in caplog.text
