@@ -14,8 +14,10 @@ BLACK, WHITE = 8.0, 248.0
 """The standard levels of a frame's black and white."""
 MIN_GAIN, FULL_GAIN, MAX_GAIN = 1.7, 2.1, 8.0
 """A frame that lacks less than the first factor stays as it is. From the second on, it gets all it lacks."""
-SKY_GAIN = 0.4
-"""The levels above a dark ground keep at least this fraction of their contrast."""
+OUTER_GAIN = 0.4
+"""The levels beyond the ground's range, as in the sky or on a dark car, keep at least this gain."""
+SCENE_ROWS, GROUND_ROWS = (0.1, 0.78), (0.5, 0.88)
+"""The parts of the height that give the black and the ground's white. They omit text and a dark hood."""
 BLUR_PER_NOISE = 0.16
 """The blur in pixels for each standard level of noise. It leaves about the noise of a well-lit frame."""
 MIN_BLUR_PX, MAX_BLUR_PX = 0.55, 2.0
@@ -48,11 +50,15 @@ class Levels:
     """The standard deviation of the noise."""
     compression: float = 0.0
     """The degree, from 0 to 1, to which an encoder has replaced the faint texture."""
+    darkest: float = BLACK
+    """The level of the darkest small things, which may lie below `black`."""
 
     @property
     def gain(self) -> float:
         """The factor on the contrast of the ground."""
-        room = WHITE - BLACK - SKY_GAIN * (self.white - self.ground_white)
+        room = (
+            WHITE - BLACK - OUTER_GAIN * (self.white - self.ground_white + max(self.black - self.darkest, 0))
+        )
         lacking = room / max(self.ground_white - self.black, 1)
         return float(np.interp(lacking, (MIN_GAIN, FULL_GAIN, MAX_GAIN), (1, FULL_GAIN, MAX_GAIN)))
 
@@ -77,6 +83,7 @@ class Levels:
         """Widen the range, so that no gain clips the other frame."""
         return replace(
             self,
+            darkest=min(self.darkest, other.darkest),
             black=min(self.black, other.black),
             white=max(self.white, other.white),
             ground_white=max(self.ground_white, other.ground_white),
@@ -100,20 +107,25 @@ def measure_levels(gray: np.ndarray) -> Levels:
     """Measure a uint8 gray image that has no black bars, and that has not been resampled."""
     step = max(round((gray.size / 20_000) ** 0.5), 1)
     some = gray[::step, ::step]
-    black, white = np.percentile(some, [1, 99.9]).tolist()
-    ground_white = float(np.clip(np.percentile(some[len(some) // 2 :], 99), black, white))
-    if min(gray.shape) < 2 * _BLOCK_PX or white == black:
+    darkest, white = np.percentile(some, [0.1, 99.9]).tolist()
+    if min(some.shape) < 2 * _BLOCK_PX or white == darkest:
         return Levels()
+    scene, ground = (
+        some[int(top * len(some)) : int(end * len(some))] for top, end in (SCENE_ROWS, GROUND_ROWS)
+    )
+    black = float(np.clip(np.percentile(scene, 1), darkest, white))
+    ground_white = float(np.clip(np.percentile(ground, 99), black, white))
+    levels = Levels(black, white, ground_white, darkest=darkest)
     mean, std, grain = _describe_blocks(gray[len(gray) // 2 :])
     grain = grain[(std > MIN_BLOCK_STD) & (mean < ground_white - 2)]  # Clipping removes the grain too.
     if len(grain) < _MIN_BLOCKS:
-        return Levels(black, white, ground_white)
+        return levels
     compression = np.interp(np.mean(grain < ERASED_GRAIN), ERASED_FRACS, (0, 1))
     # Texture adds to the grain, so the quietest blocks show the noise. They lie 14 % below its mean.
     noise = np.percentile(grain, 10) / 0.86
     if noise > MAX_NOISE_FRAC * (white - black):
         return Levels()
-    return Levels(black, white, ground_white, float(noise), float(compression))
+    return replace(levels, noise=float(noise), compression=float(compression))
 
 
 def _describe_blocks(gray: np.ndarray) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
@@ -137,20 +149,20 @@ def standardize(image: np.ndarray, levels: Levels) -> np.ndarray:
     """Convert a uint8 image to standard levels. A well-lit image is returned as it is."""
     # The values are rounded, so that the two pairs of a frame can mostly share its conversion.
     if levels.gain > 1:
-        black, ground_white = (4 * round(level / 4) for level in (levels.black - 1, levels.ground_white))
+        knots = levels.darkest - 8, levels.black - 2, levels.ground_white + 2, levels.white + 8
         gain = 1.05 ** int(np.log(levels.gain) / np.log(1.05))
-        image = _stretch(image, black, ground_white, 8 * round(levels.white / 8 + 0.5), gain)
+        image = _stretch(image, tuple(4 * round(level / 4) for level in knots), gain)
     return _blur(image, round(levels.blur_px, 1)) if levels.blur_px else image
 
 
 @once_per_frame
-def _stretch(image: np.ndarray, black: int, ground_white: int, white: int, gain: float) -> np.ndarray:
-    """Apply the gain to the ground's levels, and fit the brighter ones into the remaining range."""
-    knee = min(BLACK + gain * (ground_white - black), WHITE)
-    sky_gain = min((255 - knee) / max(white - ground_white, 1), gain)
-    given = np.arange(256)
-    curve = np.minimum(BLACK + gain * (given - black), knee + sky_gain * (given - ground_white))
-    return cv2.LUT(image, curve.round().clip(0, 255).astype(np.uint8))
+def _stretch(image: np.ndarray, knots: tuple[int, ...], gain: float) -> np.ndarray:
+    """Apply the gain between the two inner knots, and fit the outer levels into the remaining range."""
+    darkest, black, ground_white, white = knots
+    toe = OUTER_GAIN * (black - darkest)
+    knee = min(toe + gain * (ground_white - black), 255 - OUTER_GAIN * (white - ground_white))
+    top = min(knee + gain * (white - ground_white), 255)
+    return cv2.LUT(image, np.interp(np.arange(256), knots, (0, toe, knee, top)).round().astype(np.uint8))
 
 
 @once_per_frame

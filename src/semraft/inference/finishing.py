@@ -123,7 +123,10 @@ def _find_rectifier(image1: Image, image2: Image, hints: Hints) -> Rectifier | N
     if hints.intrinsics is not None:
         return None
     size = image1.shape[:2]
-    camera = Camera(size=size, intrinsics=centered_intrinsics(size), focal_certainty=ASSUMED_FOCAL_LENGTH)
+    intrinsics = centered_intrinsics(size)
+    # The assumed field of view spans the longer side between the black bars.
+    intrinsics[[0, 1], [0, 1]] *= max(image1[find_picture(image1, image2)].shape) / size[1]
+    camera = Camera(size=size, intrinsics=intrinsics, focal_certainty=ASSUMED_FOCAL_LENGTH)
     candidate = examine_pair(camera, image1, image2, hints.fixed, hints.levels).choose()
     return Rectifier(with_bending(camera, candidate)) if candidate else None
 

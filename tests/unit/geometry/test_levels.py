@@ -40,6 +40,16 @@ def test_the_noise_is_measured_and_only_much_of_it_is_blurred(noise):
     assert levels.scaled(0.25).blur_px == 0
 
 
+def test_text_and_a_hood_keep_the_gain_and_a_dark_car_keeps_its_texture():
+    image = corridor("haze").frames[0].copy()
+    image[-25:] = corridor("dark").frames[0][-25:]
+    image[-12:-4, 20:300:2] = 255
+    image[90:100, 200:240] = np.arange(60, 100)[:, None]
+    levels = measure(image)
+    assert levels.gain > 2.5
+    assert np.ptp(standardize(image, levels)[95, 204:236]) >= 10
+
+
 def test_compression_is_told_from_darkness():
     assert measure(corridor("dark").frames[0]).artifact_gain == 1
     (compressed,) = compress_video([ramp(2) // 3], 30)

@@ -10,6 +10,8 @@ import pytest
 import semraft
 from semraft.geometry.camera import scale_focal_length
 from semraft.geometry.rectification import Rectifier
+from semraft.geometry.types import Hints
+from semraft.inference.finishing import _find_rectifier
 from semraft.inference.optics.bending import CORNER_ANGLES, Evidence, examine_pair, with_bending
 from semraft.video.drive.camera_parameters.camera_file import read_camera
 from semraft.video.drive.camera_parameters.frames import FrameShape, assume_camera
@@ -94,6 +96,18 @@ def test_all_outputs_keep_the_pixels_of_bent_frames_between_bars():
     for values in (found.backward_flow, scene.confidence, scene.static_flow, scene.inverse_depth):
         assert values.shape[:2] == frames[0].shape[:2]
     np.testing.assert_array_equal(found.labels1, semraft.segment(model, frames[0]))
+
+
+def test_wide_bars_do_not_change_the_lens():
+    def straighten(frames):
+        camera = _find_rectifier(*frames, Hints()).camera
+        return camera.to_rays(camera.intrinsics[None, :2, 2] + (200, 0))[0, 0] * camera.intrinsics[0, 0]
+
+    frames = corridor("lens120").frames
+    for bars in ([(300, 300), (0, 0), (0, 0)], [(0, 0), (90, 90), (0, 0)]):
+        assert straighten([np.pad(one, bars) for one in frames]) == pytest.approx(
+            straighten(frames), rel=0.04
+        )
 
 
 def test_a_stream_drops_its_lens_for_another_camera():

@@ -19,6 +19,8 @@ from semraft.sample import Image, Mask, required
 
 CORNER_ANGLES = np.radians(78) * np.sqrt(np.linspace(1e-9, 1, 33))
 """The candidates, by the angle at which an equidistant lens sees the corners. The first is straight."""
+MAX_CORNER_RADIUS = 1.05
+"""The radius of a 4:3 picture's corners in assumed focal lengths. Farther corners lie in black bars."""
 MIN_CANDIDATE = 6
 """A weaker bending does less harm than the resampling that removes it."""
 PRIOR = -np.maximum(np.degrees(CORNER_ANGLES) - 62, 0) / 2
@@ -92,8 +94,9 @@ def with_bending(camera: Camera, candidate: int) -> Camera:
 
 def describe_bending(camera: Camera) -> str:
     """Describe the result of `with_bending` for a user."""
-    corner = np.hypot(*camera.to_rays(np.zeros((1, 2)))[0])
-    shift_frac = 1 - _corner_radius(camera) / corner
+    angles, radii = camera.radial_curve()
+    radius = _corner_radius(camera)
+    shift_frac = 1 - radius / np.tan(np.interp(radius, radii, angles))
     return (
         f"from its upright edges: the lens pulls the corners in by {shift_frac:.0%}; "
         "the focal length stays assumed, and all results keep the frames' pixels"
@@ -101,7 +104,8 @@ def describe_bending(camera: Camera) -> str:
 
 
 def _corner_radius(camera: Camera) -> float:
-    return float(np.hypot(*np.divide(required(camera.size)[::-1], 2 * camera.intrinsics.diagonal()[:2])))
+    corner = np.divide(required(camera.size)[::-1], 2 * camera.intrinsics.diagonal()[:2])
+    return min(float(np.hypot(*corner)), MAX_CORNER_RADIUS)
 
 
 def _rate_lenses(camera: Camera, edges: Edges) -> Evidence:

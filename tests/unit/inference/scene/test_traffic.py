@@ -161,7 +161,7 @@ def test_the_part_of_a_car_that_drives_behind_a_sign_keeps_its_motion(is_labeled
     scene = street("standing", CROSSING)
     sign = (abs(PIXELS[0] - 208) < 20) & (abs(PIXELS[1] - 90) < 30)
     images = [np.where(sign[..., None], np.uint8(texture(9)[:160, :384]), image) for image in scene[:2]]
-    car = scene.objects == 1
+    car = (scene.objects == 1) & (PIXELS.sum(axis=0) > 200)  # A rectangular label would count as a box.
     hidden = car & (scene.ends[0] > 190)
     given = np.where((hidden | sign)[..., None], np.float32(0), scene.flow)
     hints = Hints(is_stationary=True, memory=None if is_labeled else remember(car, scene.flow))

@@ -6,7 +6,7 @@ from semraft.geometry.camera import Camera
 from semraft.inference.optics.bending import Evidence, examine_pair, with_bending
 from semraft.sample import Image, Mask
 
-FIRST_PAIRS = 3
+FIRST_PAIRS = 4
 LATER_STEP = 8
 """After the first pairs, only one pair in this many is examined, because neighbors show the same edges."""
 KEPT_FRAC = 0.95

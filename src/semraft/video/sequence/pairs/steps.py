@@ -229,7 +229,7 @@ class Steps:
         if step.is_cut:
             self._labeled.reset()
         settings = self.settings
-        if is_consecutive and self.state.start is not None:
+        if is_consecutive and not self._was_cut and self.state.start is not None:
             settings = replace(settings, start=self.state.start)
 
         follows = is_consecutive and not (step.is_cut or self._was_cut)
