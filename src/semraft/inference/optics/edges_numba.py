@@ -1,5 +1,7 @@
 """Numba kernels that link the pixels of upright edges into chains, and cut the chains into smooth arcs."""
 
+import math
+
 import numpy as np
 
 from semraft.ops.kernels.compiled import kernel
@@ -12,7 +14,14 @@ BORDER_PX = 6
 
 
 @kernel
-def trace_arcs(crests, slope_x, slope_y, min_px, max_scatter_px, arcs):
+def trace_arcs(
+    crests: np.ndarray,
+    slope_x: np.ndarray,
+    slope_y: np.ndarray,
+    min_px: int,
+    max_scatter_px: float,
+    arcs: np.ndarray,
+) -> int:
     """Write the long arcs of a mask of upright edges, which this erases, and return their number.
 
     A row of `arcs` gets the x and y of an arc's start, middle and end, and then the scatter of its points.
@@ -30,7 +39,9 @@ def trace_arcs(crests, slope_x, slope_y, min_px, max_scatter_px, arcs):
 
 
 @kernel
-def _follow_down(crests, slope_x, slope_y, x, y, chain):
+def _follow_down(
+    crests: np.ndarray, slope_x: np.ndarray, slope_y: np.ndarray, x: int, y: int, chain: np.ndarray
+) -> int:
     """Write the pixels of an edge from its top, and return their number."""
     normal_x, normal_y = float(slope_x[y, x]), float(slope_y[y, x])
     length = 0
@@ -56,12 +67,12 @@ def _follow_down(crests, slope_x, slope_y, x, y, chain):
 
 
 @kernel
-def _strength(slope_x, slope_y, x, y):
-    return np.sqrt(float(slope_x[y, x]) ** 2 + float(slope_y[y, x]) ** 2)
+def _strength(slope_x: np.ndarray, slope_y: np.ndarray, x: int, y: int) -> float:
+    return math.sqrt(float(slope_x[y, x]) ** 2 + float(slope_y[y, x]) ** 2)
 
 
 @kernel
-def _move_to_crest(slope_x, slope_y, points):
+def _move_to_crest(slope_x: np.ndarray, slope_y: np.ndarray, points: np.ndarray) -> None:
     """Move each pixel to the subpixel maximum of the gradient along its row (Devernay, 1995)."""
     for point in points:
         x, y = int(point[0]), int(point[1])
@@ -72,7 +83,9 @@ def _move_to_crest(slope_x, slope_y, points):
 
 
 @kernel
-def _cut_into_arcs(points, min_px, max_scatter_px, arcs, count):
+def _cut_into_arcs(
+    points: np.ndarray, min_px: int, max_scatter_px: float, arcs: np.ndarray, count: int
+) -> int:
     """Split a chain at its worst point until parabolas fit its parts. Return the new number of arcs."""
     parts = [(2, len(points) - 2)]  # The ends of an edge are rounded.
     while parts and count < len(arcs):
@@ -88,7 +101,7 @@ def _cut_into_arcs(points, min_px, max_scatter_px, arcs, count):
 
 
 @kernel
-def _fit_parabola(points, arc):
+def _fit_parabola(points: np.ndarray, arc: np.ndarray) -> int:
     """Write the arc that fits evenly spaced points, and return the index of the farthest point."""
     center_x, center_y = (points[0, 0] + points[-1, 0]) / 2, (points[0, 1] + points[-1, 1]) / 2
     half_x, half_y = points[-1, 0] - center_x, points[-1, 1] - center_y

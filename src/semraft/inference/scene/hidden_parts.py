@@ -79,14 +79,15 @@ def _find_covered(
     is_visible[box] &= ~_look_up(shows_object, selected[:, *box])
     is_other = length(selected - pair.pixels - flow) > APART_LIMITS * outlier_limit(flow)
     shows_other = _mark_targets(pair, selected, is_visible & is_other)
-    return _look_up(shows_other, targets) & ~is_visible[box]
+    return np.asarray(_look_up(shows_other, targets) & ~is_visible[box])
 
 
 def _mark_targets(pair: ImagePair, targets: Positions, region: Region) -> Region:
     """Mark the targets of a region on the half grid of image 2."""
-    marked = np.zeros(pair.texture.shape, bool)
+    height, width = pair.texture.shape
+    marked = np.zeros((height, width), bool)
     columns, rows = np.rint(targets[:, region] / 2).astype(np.intp)
-    marked[rows.clip(0, marked.shape[0] - 1), columns.clip(0, marked.shape[1] - 1)] = True
+    marked[rows.clip(0, height - 1), columns.clip(0, width - 1)] = True
     return close_gaps(marked, MIN_SIDE)
 
 
