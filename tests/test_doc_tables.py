@@ -12,7 +12,7 @@ from benchmarks.tools.write_tables import MARKED, PAGES, ROOT, build_tables, fil
 WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")]
 FLOW_REVISION = 17
 """The last change of the refined flow. tests/golden/test_unlabeled_flow.py guards it without labels."""
-OF_EARLIER_RELEASES = {"adaptation", "cars-hard", "cars-mirrored", "cars-pairs", "held-out"}
+OF_EARLIER_RELEASES = {"adaptation", "cars-drives", "cars-hard", "cars-mirrored", "cars-pairs", "held-out"}
 """These tables need training, much detection or held-out data. Their pages name their releases."""
 
 
