@@ -159,7 +159,7 @@ def check_dashcams(options: argparse.Namespace) -> Table:
     rows = [check_dashcam(semraft.load(), options.data / f"dashcams/{name}.mp4") for name in LANES]
     columns = {
         "clip": "",
-        "usual flow of the lane, px": ".1f",
+        "usual flow of the lane, px": "z.1f",
         "flowing in a stream, %": ".0f",
         "flowing in single pairs, %": ".0f",
         "pixels marked as moving, %": ".2f",
