@@ -6,6 +6,7 @@ Start the same command with RANK=1 as well. Each rank writes how `loop.train` en
 The cases need separate processes, because they end them.
 """
 
+import inspect
 import os
 import signal
 import sys
@@ -111,7 +112,7 @@ def damaged(patch: Patch) -> None:
                 raise DamagedFile("/data/003.png", "is truncated")
             yield batch
 
-    patch.setitem(loop.train.__kwdefaults__, "open_batches", batches)
+    patch.setitem(inspect.unwrap(loop.train).__kwdefaults__, "open_batches", batches)
 
 
 def no_data(patch: Patch) -> None:
