@@ -6,6 +6,7 @@ import cv2
 import msgspec
 import numpy as np
 import pytest
+import torch
 
 import semraft
 from semraft.inference.objects import ObjectOptions, Tracker, open_objects, sources, traffic
@@ -19,7 +20,7 @@ from semraft.inference.objects.traffic import KeyFrames, Outlook, follow_traffic
 from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models
 from tests.unit.inference.scene.street import street
 
-SAM = Pretrained(None, None, "masks")
+SAM = Pretrained(SimpleNamespace(device=torch.device("cpu")), None, "masks")
 LABELER = SimpleNamespace(is_detector=True, sam=SAM, description="")
 IMAGE = np.zeros((90, 160, 3), np.uint8)
 CAR = Detection((40.0, 30.0, 80.0, 60.0), "car", 0.9)
