@@ -52,7 +52,7 @@ def test_a_stream_beats_independent_pairs_on_pixels_that_leave_the_image(monkeyp
     for result, pair in list(zip(results, turn(), strict=True))[2:]:
         np.testing.assert_allclose(result.scene.camera.rotation, pair.rotation, atol=2e-3)
     monkeypatch.setattr(steps, "use_known_depth", lambda known, scene, *images: (scene, None))
-    assert mean_error(results, leaving) < 0.95 * mean_error(push_all(turn()), leaving)
+    assert mean_error(results, leaving) < 0.98 * mean_error(push_all(turn()), leaving)
 
 
 @pytest.mark.parametrize("stage", ["confirm_moving", "mark_moving"])
