@@ -13,9 +13,10 @@ from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import interpolate, reduced_size, resize_flow, resize_mask, shrink
 from semraft.geometry.types import CameraMotion, Scene
 from semraft.inference.scene.matching import Map, Positions, Region, length, local_mean, sample, transform
-from semraft.inference.scene.robust import RobustLoss, cauchy_weight, fit_robustly
+from semraft.inference.scene.robust import cauchy_weight
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.sample import Image, required
+from semraft.video.drive.camera.depth_alignment import align_depth
 
 MIN_GRID_PIXELS, GRID_PIXELS = 20_000, 52_000
 """Within these limits, the depth is propagated on a grid of every third pixel."""
@@ -27,8 +28,6 @@ MIN_TRUST = 0.05
 """The trust below which a depth is forgotten."""
 GOOD_TRUST = 0.4
 """The minimum trust of the points that align the depths of two pairs."""
-MIN_AGREEING_FRAC = 0.6
-"""The minimum fraction of the points matched in both pairs whose depths agree."""
 MISMATCH = 18.0
 """The mean difference of gray levels that halves the trust in a pair's own match. Propagated depth, which is
 less exact, may differ by twice as much."""
@@ -86,7 +85,7 @@ def use_known_depth(
         ratio = _depth_ratio(camera, pixels, depth)
         both = np.minimum(known.trust, trust) > GOOD_TRUST
         tolerance = tolerance_px * ratio / (length(along) + 1e-3)
-        expected = _align(known.inverse_depth, depth, tolerance, pixels, both)
+        expected = align_depth(known.inverse_depth, depth, tolerance, pixels, both)
         if expected is not None:
             change = expected - depth
             proposed = static + change * along / np.maximum(ratio + change * epipole[2], np.float32(0.2))
@@ -153,25 +152,3 @@ def _carry_forward(depth: Map, trust: Map, targets: Positions) -> KnownDepth:
     depth = depth.take(sources)
     trust = trust.take(sources) * (landed > 0)
     return KnownDepth(cv2.medianBlur(depth, 5), cv2.medianBlur(trust, 5))
-
-
-def _align(carried: Map, depth: Map, tolerance: Map, pixels: Positions, both: Region) -> Map | None:
-    """Convert the propagated depth to this pair's units. Return None if the two depths disagree.
-
-    The factor is the ratio of the speeds. A plane is added, which absorbs the errors of both rotations.
-    """
-    terms = np.stack([carried, *(pixels / np.float32(max(both.shape))), np.ones_like(depth)])
-    some = np.flatnonzero(both)[:: 1 + both.sum() // 2000]
-    if len(some) < 100:
-        return None
-    limits = tolerance.ravel()[some].astype(float)
-    rows = terms.reshape(4, -1)[:, some] / limits
-    wanted = depth.ravel()[some] / limits
-    start = np.eye(4)[0]
-    scales = (8, 4, 2, 1, 0.5, 0.5)
-    factors, residuals = fit_robustly(
-        rows.T[:, None], wanted[:, None], start, scales, RobustLoss.CAUCHY, ridge=1e-3
-    )
-    if (residuals < 1).mean() < MIN_AGREEING_FRAC or not 0.2 < factors[0] < 5:
-        return None
-    return np.asarray(np.tensordot(factors.astype(np.float32), terms, 1))
