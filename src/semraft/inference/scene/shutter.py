@@ -17,11 +17,11 @@ DEGREE = 4
 """The degree of the polynomial, which follows about one period of a vibration."""
 STIFFNESS = 1.0
 """The cost of a coefficient of 1 px, in the units in which an outlier costs 1."""
-MAX_COST_FRAC = 0.85
-"""The shift is used if it lowers the cost of the matches to this fraction."""
+MAX_COST_FRAC = 0.75
+"""The shift is used if it lowers the cost of the matches to this fraction. Traffic alone gains less."""
 MIN_GAIN = 0.02
 """It must also lower their mean cost by this much, so that exact matches keep a rigid camera."""
-MIN_SHIFT_PX = 0.15
+MIN_SHIFT_PX = 0.25
 """The fit ends without a result if no coefficient reaches this size."""
 _SCALES_PX = 2.0, 1.0, 1.0, LINE_PX, LINE_PX
 
