@@ -132,12 +132,12 @@ def _refine(
             refined = _add_subpixel_detail(first, second, selection, proposals, keeps_given=flow is not None)
     if proposals.is_road_known:
         _restore_road(refined, proposals, hints.veiled, objects)
+    targets = proposals.pair.targets_of(resize_flow(refined, small))
     if proposals.geometry.motion is not None and (objects is not None or proposals.on_object.any()):
-        proposals = _restore_hidden_parts(refined, proposals)
+        proposals, targets = _restore_hidden_parts(refined, targets, proposals)
     if hints.memory:
         hints.memory.on_object = proposals.on_object
     # The marks do not use the shapes, because an oncoming car also fits as a nearer car that is parked.
-    targets = proposals.pair.targets_of(resize_flow(refined, small))
     moving = np.zeros(targets.shape[1:], bool)
     if proposals.geometry.motion is not None:
         moving = find_moving(proposals, targets, selection.moving)
@@ -167,11 +167,7 @@ def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objec
     pair = proposals.pair
     size = flow.shape[:2]
     targets = pair.targets_of(resize_flow(flow, pair.size))
-    bare = is_lagging(targets - pair.pixels, proposals.candidates.road - pair.pixels) & ~proposals.on_object
-    bare &= is_not_static(pair, proposals.geometry, targets) & (required(proposals.geometry.road) > 0)
-    if bare.any():
-        is_clear = can_distinguish(pair, targets, proposals.candidates.road)
-        bare &= local_mean(is_clear.astype(np.float32), 5) < BARE_FRAC
+    bare = _find_bare_road(proposals, targets)
     is_road = from_half_grid(np.uint8(255) * bare, pair, size) > 50
     if veiled is not None:
         is_road |= resize_mask(veiled, size)
@@ -181,15 +177,36 @@ def _restore_road(flow: Flow, proposals: Proposals, veiled: Region | None, objec
         cv2.copyTo(_flow_to(proposals.candidates.road, pair, size), is_road.view(np.uint8), flow)
 
 
-def _restore_hidden_parts(flow: Flow, proposals: Proposals) -> Proposals:
-    """Give the parts of moving objects that become hidden their objects' flow, and count them as objects."""
+def _find_bare_road(proposals: Proposals, targets: Positions) -> Region:
+    """Return the points of the road whose flow lags, and that have no texture to justify it."""
     pair = proposals.pair
-    hidden, targets = find_hidden_parts(proposals, pair.targets_of(resize_flow(flow, pair.size)))
+    bare = (required(proposals.geometry.road) > 0) & ~proposals.on_object
+    # The margin above the horizon covers the windows of the filters.
+    box = slice(max(int(bare.any(axis=1).argmax()) - 3, 0), None), slice(None)
+    targets, road, pixels = (one[:, *box] for one in (targets, proposals.candidates.road, pair.pixels))
+    bare[box] &= is_lagging(targets - pixels, road - pixels)
+    bare[box] &= is_not_static(pair, proposals.geometry, targets, box)
+    if bare.any():
+        is_clear = can_distinguish(pair, targets, road, box)
+        bare[box] &= local_mean(is_clear.astype(np.float32), 5) < BARE_FRAC
+    return np.asarray(bare)
+
+
+def _restore_hidden_parts(
+    flow: Flow, targets: Positions, proposals: Proposals
+) -> tuple[Proposals, Positions]:
+    """Give the parts of moving objects that become hidden their objects' flow, in place.
+
+    Returns:
+        The proposals, in which these parts count as objects, and the flow's new targets.
+    """
+    pair = proposals.pair
+    hidden, corrected = find_hidden_parts(proposals, targets)
     if not hidden.any():
-        return proposals
+        return proposals, targets
     in_pixels = from_half_grid(np.uint8(255) * hidden, pair, flow.shape) > 100
-    cv2.copyTo(_flow_to(targets, pair, flow.shape), in_pixels.view(np.uint8), flow)
-    return proposals._replace(on_object=proposals.on_object | hidden)
+    cv2.copyTo(_flow_to(corrected, pair, flow.shape), in_pixels.view(np.uint8), flow)
+    return proposals._replace(on_object=proposals.on_object | hidden), np.where(hidden, corrected, targets)
 
 
 def _describe(
