@@ -34,6 +34,10 @@ class Ground(NamedTuple):
         """Compute the road's targets in a part of the half grid."""
         return self.camera.at(*box).targets(self.road[box])
 
+    def with_road(self, camera: ParallaxModel, road: Map) -> "Ground":
+        """Return another road that ends at this horizon, because only its near part is ever compared."""
+        return Ground(camera, np.where(self.road > 0, road, self.road))
+
 
 def choose_road(
     pair: ImagePair, known: Ground, camera: ParallaxModel, matches: Positions, voters: Region
@@ -45,12 +49,12 @@ def choose_road(
     parallax, _ = camera.parallax(known.camera.targets(known.road))
     if np.median(parallax[_SOME][is_near[_SOME]]) <= 0:
         return None
-    adopted = Ground(camera, np.where(known.road > 0, parallax, known.road))
+    adopted = known.with_road(camera, parallax)
     grounds = [adopted] if _do_agree(pair, known, adopted) else [known, adopted]
     if (road := find_road(pair, camera, matches, voters)) is not None:
         own, expected = (np.median(one[_SOME][is_near[_SOME]]) for one in (road, parallax))
         if SPEED_RATIOS[0] * expected < own < SPEED_RATIOS[1] * expected:
-            grounds.append(Ground(camera, road))
+            grounds.append(known.with_road(camera, road))
     best = grounds[0] if len(grounds) == 1 else _find_best(pair, grounds, is_near)
     return None if best is known else best.road
 

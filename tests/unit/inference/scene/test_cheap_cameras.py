@@ -14,6 +14,7 @@ from semraft.geometry.levels import Levels
 from semraft.inference.scene import Hints, SceneOptions
 from semraft.inference.scene.matching import length
 from semraft.inference.scene.proposals import propose
+from semraft.inference.scene.selection import _rate_raised_ground
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.inference.corridor import corridor
 from tests.unit.inference.scene.street import PIXELS, ROAD, street
@@ -39,6 +40,22 @@ def test_a_textured_road_corrects_the_sequence(yaw, speed):
     camera = replace(ROAD.camera, rotation=cv2.Rodrigues(np.array([0, yaw, 0]))[0])
     wrong = replace(ROAD, camera=camera, plane=speed * ROAD.plane)
     assert road_error_px(street()[:2], street().flow, wrong) < 0.5
+
+
+def test_the_road_of_a_pair_ends_at_the_horizon_of_its_sequence():
+    known = replace(ROAD, plane=ROAD.plane - [0, 0, 0.05 * ROAD.plane[1]])
+    assert road_error_px(street()[:2], street().flow, known) < 0.5
+    found, _ = propose(*street()[:2], street().flow, None, Hints(road=known), SceneOptions())
+    horizon = known.camera.intrinsics[1] @ [0, -known.plane[2] / known.plane[1], 1]
+    assert found.pair.pixels[1][found.geometry.road > 0].min() > horizon - 1
+
+
+@pytest.mark.parametrize(("compression", "road", "support"), [(0.0, None, 0), (1.0, None, 1), (1.0, ROAD, 0)])
+def test_raised_ground_needs_no_matches_in_a_compressed_single_pair(compression, road, support):
+    hints = Hints(road=road, levels=Levels(compression=compression))
+    found, _ = propose(*street()[:2], street().flow, None, hints, SceneOptions())
+    unmatched = found._replace(matched=np.zeros_like(found.matched))
+    assert _rate_raised_ground(unmatched, 0.8 * found.geometry.road).max() == support
 
 
 def test_the_sequence_wins_on_a_blank_road():
