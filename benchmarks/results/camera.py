@@ -86,7 +86,9 @@ STEPS = {
     "road tilt": {"semraft.video.drive.camera.road.Tilt.corrected": lambda tilt, *_: tilt},
     "heading from lane lines": {"semraft.video.drive.camera.heading.find_lane_direction": lambda *_: None},
     "landmarks": {"semraft.video.drive.camera.measurements.count_still_landmarks": lambda *_: (0, 0)},
-    "fixed parts": {"semraft.video.drive.camera.fixed_parts.find_fixed_parts": lambda _, __, before: before},
+    "fixed parts": {
+        "semraft.video.drive.camera.fixed_parts.find_fixed_parts": lambda _, __, before, ___: before
+    },
     "road behind reflections": {"semraft.video.drive.camera.state.find_veiled_road": lambda *_: None},
     "depth propagation": {
         "semraft.video.sequence.pairs.steps.use_known_depth": lambda _, scene, *__: (scene, None)

@@ -9,7 +9,7 @@ from jaxtyping import Float32
 
 from semraft.geometry.camera import Camera, has_only_bending
 from semraft.geometry.derived import once_per_frame
-from semraft.geometry.sizes import Matrix
+from semraft.geometry.sizes import Matrix, interpolate, scaling
 from semraft.geometry.types import CameraMotion, Hints, Region, Scene
 
 Field = Float32[np.ndarray, "_ _ 2"]
@@ -83,6 +83,14 @@ class Rectifier:
         """Undo `labels_to_pinhole`. The pixels beyond the pinhole get the nearest value."""
         return _sample_nearest(labels, self._from_pinhole)
 
+    def reduced_to_frame(self, values: np.ndarray) -> np.ndarray:
+        """Convert a reduced map or mask of the pinhole to one of the frame, with the same size."""
+        return _sample_reduced(values, self._from_pinhole, self.size)
+
+    def reduced_to_pinhole(self, values: np.ndarray) -> np.ndarray:
+        """Undo `reduced_to_frame`."""
+        return _sample_reduced(values, self._from_frame, self.beyond.shape)
+
     def point_to_pinhole(self, x: int, y: int) -> tuple[int, int]:
         """Return the pinhole's pixel that is nearest to a pixel of the frame."""
         column, row = self._from_pinhole[y, x].round().clip(0, np.subtract(self.size[::-1], 1))
@@ -148,6 +156,11 @@ def _sample(values: np.ndarray, positions: Field, method: int = cv2.INTER_LINEAR
 def _sample_nearest(values: np.ndarray, positions: Field) -> np.ndarray:
     plain = values.view(np.uint8) if values.dtype == bool else values
     return _sample(plain, positions, cv2.INTER_NEAREST).view(values.dtype)
+
+
+def _sample_reduced(values: np.ndarray, positions: Field, full_size: tuple[int, ...]) -> np.ndarray:
+    reduced = cv2.transform(interpolate(positions, values.shape), scaling(full_size, values.shape)[:2])
+    return _sample_nearest(values, reduced)
 
 
 def _is_inside(positions: Field, size: tuple[int, ...], margin_px: float) -> Region:

@@ -6,9 +6,7 @@ from typing import Any, Literal
 
 import numpy as np
 
-from semraft.geometry.camera import ASSUMED_FOCAL_LENGTH, Camera
 from semraft.geometry.derived import to_gray
-from semraft.geometry.lens import centered_intrinsics
 from semraft.geometry.rectification import Rectifier
 from semraft.geometry.sizes import interpolate, reduced_size, resize, resize_flow, resize_mask, shrink
 from semraft.geometry.types import Hints, Scene, SceneOptions
@@ -23,6 +21,7 @@ from semraft.inference.network import (
 )
 from semraft.inference.objects.instances import Instances
 from semraft.inference.optics.bending import examine_pair, with_bending
+from semraft.inference.optics.frames import FrameShape, assume_camera
 from semraft.inference.optics.restoring import restore_estimate
 from semraft.inference.scene.bars import find_picture, mark_bars, measure_picture
 from semraft.inference.scene.carried_labels import carry_labels
@@ -122,11 +121,7 @@ def _find_rectifier(image1: Image, image2: Image, hints: Hints) -> Rectifier | N
     """Return the rectifier of the lens that a pair shows, or None for a straight or a stated lens."""
     if hints.intrinsics is not None:
         return None
-    size = image1.shape[:2]
-    intrinsics = centered_intrinsics(size)
-    # The assumed field of view spans the longer side between the black bars.
-    intrinsics[[0, 1], [0, 1]] *= max(image1[find_picture(image1, image2)].shape) / size[1]
-    camera = Camera(size=size, intrinsics=intrinsics, focal_certainty=ASSUMED_FOCAL_LENGTH)
+    camera = assume_camera(FrameShape.of(image1), is_fisheye=False)
     candidate = examine_pair(camera, image1, image2, hints.fixed, hints.levels).choose()
     return Rectifier(with_bending(camera, candidate)) if candidate else None
 

@@ -1,1 +1,1 @@
-"""The bending of an unknown lens, which the frames themselves reveal, and the way back from its pinhole."""
+"""The camera that is assumed for frames, the bending that they reveal, and the way back from its pinhole."""

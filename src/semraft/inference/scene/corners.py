@@ -7,6 +7,7 @@ import numpy as np
 from jaxtyping import Bool, Float
 
 from semraft.geometry.camera import to_homogeneous
+from semraft.geometry.rectification import Rectifier
 from semraft.geometry.sizes import Matrix
 from semraft.inference.scene.matching import Gray, Region, dilate
 
@@ -61,6 +62,8 @@ class GrayPair(NamedTuple):
     height_m: float
     is_blocked: bool = False
     """Whether crossing traffic, whose tracks are left out, hides a part of a motionless background."""
+    rectifier: Rectifier | None = None
+    """The rectifier that has made the images, before they were reduced."""
 
 
 def to_regions(points: Points, size: tuple[int, ...]) -> np.ndarray:

@@ -285,7 +285,11 @@ class Stream:
         share(pair.image1, pair.image2)
         steps = self._steps
         pinhole = steps.pinhole_for(pair.image1)
-        if self._lens is None and steps.uses_sequence and steps.may_measure_bending(pinhole.camera):
+        if (
+            self._lens is None
+            and steps.uses_sequence
+            and steps.conditions.may_measure_bending(pinhole.camera)
+        ):
             self._lens = LiveLens(pinhole.camera, pinhole.hints.fixed)
         if self._lens is not None and (camera := self._lens.observe(pair.image1, pair.image2)):
             steps.change_lens(camera)

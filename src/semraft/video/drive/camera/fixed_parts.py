@@ -11,6 +11,7 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
+from semraft.geometry.rectification import Rectifier
 from semraft.geometry.types import CameraMotion, RoadMotion
 from semraft.inference.scene.corners import GrayPair
 from semraft.inference.scene.matching import Gray, Map, Region, dilate, local_mean, sample
@@ -137,11 +138,13 @@ def learn_fixed_parts(
     if road is not None:
         exposure = replace(exposure, agreement=add_agreement(exposure, pair.grays, road))
     if exposure.frames > 2 and (exposure.frames < 5 or exposure.frames % FIXED_EVERY == 0):
-        parts = find_fixed_parts(exposure, camera, parts)
+        parts = find_fixed_parts(exposure, camera, parts, pair.rectifier)
     return exposure, parts
 
 
-def find_fixed_parts(exposure: Exposure, camera: CameraMotion, before: FixedParts) -> FixedParts:
+def find_fixed_parts(
+    exposure: Exposure, camera: CameraMotion, before: FixedParts, rectifier: Rectifier | None = None
+) -> FixedParts:
     """Find the opaque parts that are fixed to the camera, and the reflections."""
     x, y = _gradient(exposure.gray)
     kept = x * x + y * y
@@ -168,9 +171,14 @@ def find_fixed_parts(exposure: Exposure, camera: CameraMotion, before: FixedPart
         slant = np.clip(along_x * along_y / (along_y**2 + 1), -3, 3)
         upper, lower = (sample(road, np.stack([columns + rise * slant, rows + rise])) for rise in (-5, 5))
         # Only the road behind it distinguishes a tall reflection from a hood. A side camera has no such road.
-        if exposure.frames < MIN_FRAMES or (is_ahead.any() and not exposure.agreement.any()):
-            edges[: int((1 - HOOD_FRAC / 2) * len(edges))] = 0
-        fixed |= _find_hood(edges, np.maximum(upper, 0), lower, _find_seen_road(exposure.agreement))
+        is_unsure = exposure.frames < MIN_FRAMES or (is_ahead.any() and not exposure.agreement.any())
+        max_height_frac = HOOD_FRAC / 2 if is_unsure else HOOD_FRAC
+        maps = edges, np.maximum(upper, 0), lower, _find_seen_road(exposure.agreement)
+        if rectifier is None:
+            fixed |= _find_hood(max_height_frac, *maps)
+        else:  # The limits on a hood's shape hold for the frame. In the pinhole, it is higher and narrower.
+            hood = _find_hood(max_height_frac, *map(rectifier.reduced_to_frame, maps))
+            fixed |= rectifier.reduced_to_pinhole(hood)
     reflection = np.zeros_like(kept)
     if exposure.frames >= MIN_FRAMES:
         is_clear = _may_hold_text(exposure.gray, camera) & ~is_ahead & ~dilate(fixed, 5)
@@ -245,7 +253,9 @@ def _find_seen_road(agreement: Map) -> Region:
     return np.asarray(clear & (boxes[:, cv2.CC_STAT_HEIGHT] > MIN_MARK_FRAC * len(clear))[parts])
 
 
-def _find_hood(edges: Map, road_above: Map, road_below: Map, seen_road: Region) -> Region:
+def _find_hood(
+    max_height_frac: float, edges: Map, road_above: Map, road_below: Map, seen_road: Region
+) -> Region:
     """Find the area below the long persistent edges at the bottom, unless the road shows through it.
 
     `edges` is about 1 on an outline. Reflections in paint agree with the road as often as they disagree.
@@ -253,6 +263,7 @@ def _find_hood(edges: Map, road_above: Map, road_below: Map, seen_road: Region) 
     height, width = edges.shape
     top = height - int(HOOD_FRAC * height)
     edges, road_above, road_below = (values[top:, ::2].copy() for values in (edges, road_above, road_below))
+    edges[: max(int((1 - max_height_frac) * height) - top, 0)] = 0
     edges[-4:] = 0  # Encoders leave lines along the border.
     through = road_above * road_below
     penalty = 2 * np.maximum(cv2.blur(through, (7, 3)) - 0.1, 0)

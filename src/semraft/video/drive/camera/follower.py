@@ -12,6 +12,7 @@ from semraft.data.frames.scene_change import is_in_margin, is_scene_change
 from semraft.geometry.derived import to_gray
 from semraft.geometry.lens import CAMERA_HEIGHT_M, centered_intrinsics
 from semraft.geometry.levels import Levels, standardize
+from semraft.geometry.rectification import Rectifier
 from semraft.geometry.sizes import Matrix, reduced_size, resize_mask, scaling, shrink
 from semraft.geometry.types import Hints, Region
 from semraft.inference.scene.corners import MIN_SIDE_PX, WORKING_PIXELS, GrayPair, track_corners
@@ -42,6 +43,7 @@ class CameraFollower:
         state: What the pairs so far have shown. Another follower can continue from it.
         height_m: The camera's height above the road, which is the scale of all distances.
         max_side: The longer side at which pairs are solved. It also limits the working size here.
+        rectifier: The rectifier that has made the images, if the camera has a distortion.
         levels: The levels of the next frames.
     """
 
@@ -50,6 +52,7 @@ class CameraFollower:
     state: DriveState | None = None
     height_m: float = CAMERA_HEIGHT_M
     max_side: int | None = None
+    rectifier: Rectifier | None = None
     levels: Levels = Levels()
 
     def observe(
@@ -128,8 +131,9 @@ class CameraFollower:
         intrinsics = centered_intrinsics(full) if self.intrinsics is None else self.intrinsics
         tracks = track_corners(grays[0], grays[1], ignored)
         step_s = duration_s or ASSUMED_STEP_S
+        reduced = scaling(full, size) @ intrinsics
         return state, GrayPair(
-            grays, ignored, scaling(full, size) @ intrinsics, tracks, step_s, self.height_m
+            grays, ignored, reduced, tracks, step_s, self.height_m, rectifier=self.rectifier
         )
 
 

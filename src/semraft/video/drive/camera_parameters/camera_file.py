@@ -12,6 +12,7 @@ import yaml
 from semraft.geometry.camera import ASSUMED_DISTORTION, STATED, Camera, Certainty, LensModel, Source
 from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.geometry.sizes import scaling
+from semraft.inference.optics.frames import check_principal_point
 from semraft.notices import inform, option, warn
 from semraft.storage.atomic import write_text
 from semraft.video.drive.camera_parameters.camera_entries import find_entries, normalize_name, read_numbers
@@ -20,7 +21,6 @@ from semraft.video.drive.camera_parameters.camera_syntax import (
     read_text,
     reject_unsupported_format,
 )
-from semraft.video.drive.camera_parameters.frames import check_principal_point
 
 MODELS: dict[str, LensModel] = {
     "plumbbob": "plumb_bob",

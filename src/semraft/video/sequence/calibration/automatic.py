@@ -5,8 +5,8 @@ from pathlib import Path
 from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.inference.objects import ObjectSource
+from semraft.inference.optics.frames import FrameShape
 from semraft.notices import inform
-from semraft.video.drive.camera_parameters.frames import FrameShape
 from semraft.video.drive.camera_parameters.height import with_measured_height
 from semraft.video.sequence.calibration.bending_search import measure_bending
 from semraft.video.sequence.calibration.footage import Footage

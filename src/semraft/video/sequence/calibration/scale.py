@@ -26,7 +26,7 @@ MAX_ROUNDS = 3
 
 
 def _warm_up(pinhole: Pinhole, footage: Footage, start: int) -> CameraFollower:
-    follower = CameraFollower(pinhole.hints.fixed, pinhole.hints.intrinsics, height_m=pinhole.camera.height_m)
+    follower = pinhole.create_follower()
     follower.warm_up(map(pinhole.rectify_pair, footage.read_pairs(start, WARM_UP_PAIRS)))
     return follower
 

@@ -4,8 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from semraft.geometry.camera import STATED, WEAK_STD, Camera, describe_certainty, scale_focal_length
-from semraft.notices import inform, option, warn
-from semraft.video.drive.camera_parameters.frames import (
+from semraft.inference.optics.frames import (
     FrameShape,
     as_fisheye,
     assume_camera,
@@ -13,6 +12,7 @@ from semraft.video.drive.camera_parameters.frames import (
     check_principal_point,
     scale_camera,
 )
+from semraft.notices import inform, option, warn
 from semraft.video.drive.camera_parameters.kitti import find_kitti_camera
 from semraft.video.sequence.options import StreamOptions
 

@@ -14,7 +14,6 @@ import numpy as np
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.geometry.camera import Camera
-from semraft.geometry.derived import share
 from semraft.geometry.levels import Levels, standardize
 from semraft.geometry.sizes import resize_mask, shrink
 from semraft.geometry.types import Region, Scene
@@ -25,13 +24,13 @@ from semraft.inference.objects import Instances, ObjectSource, Tracker, moving_r
 from semraft.inference.objects.readers.file_source import FileSource
 from semraft.inference.objects.sources import ModelSource
 from semraft.inference.objects.traffic import Outlook, follow_traffic
-from semraft.inference.optics.bending import describe_bending, examine_pair, is_bending_unknown, with_bending
+from semraft.inference.optics.frames import FrameShape, scale_camera
 from semraft.inference.scene.bars import find_picture, measure_picture
 from semraft.inference.scene.pipeline import precompute
 from semraft.inference.segmentation import has_decoder
 from semraft.inference.settings import Settings, working_size
 from semraft.models.network import FlowNetwork
-from semraft.notices import inform, option, warn
+from semraft.notices import option, warn
 from semraft.ops.kernels.side_tasks import SideTask, count_spare_threads, joining_side_tasks
 from semraft.sample import Estimate, Image, Mask, required
 from semraft.video.drive.camera.agreement import adopt_travel
@@ -39,7 +38,6 @@ from semraft.video.drive.camera.depth import use_known_depth
 from semraft.video.drive.camera.follower import CameraFollower
 from semraft.video.drive.camera.mounting import REMEDIES
 from semraft.video.drive.camera.state import Step
-from semraft.video.drive.camera_parameters.frames import FrameShape, scale_camera
 from semraft.video.drive.depth_map import DepthSources, keep_measured_depth
 from semraft.video.drive.objects.facts import CameraFacts
 from semraft.video.drive.objects.marks import confirm_moving, mark_moving, useful_labels
@@ -49,6 +47,7 @@ from semraft.video.drive.objects.tracks import ObjectTracks, follow_objects
 from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.options import StreamOptions
 from semraft.video.sequence.pairs.classes import ClassFollower, ClassTask
+from semraft.video.sequence.pairs.conditions import Conditions
 from semraft.video.sequence.pairs.pinhole import Pinhole
 from semraft.video.sequence.pairs.tasks import Handover, Link, Rectified, StepsState, Task, TaskMemory
 
@@ -90,8 +89,7 @@ class Steps:
         self._tracks = state.labeled_tracks
         self._key_frames = state.key_frames
         self._last = Link().close(state.objects, state.handover)
-        self._levels = state.levels
-        self._has_reported_lens = False
+        self.conditions = Conditions(settings.finish == "rigid" and options.camera is None, state.levels)
         self._is_warm = False
         self._has_reported_fault = False
         self._pinhole: Pinhole | None = None
@@ -109,10 +107,7 @@ class Steps:
         """Take the following frames to come from this camera, which has their size."""
         assert camera.size is not None
         self._pinhole = Pinhole(camera, self.options.mask_for(camera.size))
-        hints = self._pinhole.hints
-        self._follower = CameraFollower(
-            hints.fixed, hints.intrinsics, self._follower.state, camera.height_m, self.options.max_side
-        )
+        self._follower = self._pinhole.create_follower(self._follower.state, self.options.max_side)
         height, width = camera.size
         if height * width > LARGE_PIXELS and self.options.max_side is None:
             warn(
@@ -126,30 +121,9 @@ class Steps:
         self.use_camera(camera)
         self._was_cut = True
 
-    def may_measure_bending(self, camera: Camera) -> bool:
-        """Return whether the geometry runs with a camera whose distortion nobody has stated or measured."""
-        return self.settings.finish == "rigid" and self.options.camera is None and is_bending_unknown(camera)
-
-    def _pinhole_of_pair(self, pair: FramePair, assumed: Pinhole) -> Pinhole:
-        """Return the pinhole of a pair without a sequence, which may show its own lens."""
-        if not self.may_measure_bending(assumed.camera):
-            return assumed
-        fixed = assumed.hints.fixed
-        candidate = examine_pair(assumed.camera, pair.image1, pair.image2, fixed).choose()
-        if not candidate:
-            return assumed
-        camera = with_bending(assumed.camera, candidate)
-        if not self._has_reported_lens:
-            self._has_reported_lens = True
-            inform(f"camera of pair {pair.name}, {describe_bending(camera)}")
-        return Pinhole(camera, fixed)
-
     def _find_levels(self, pair: FramePair) -> Levels:
-        """Return the levels of the next pair, which change slowly within a sequence."""
-        share(pair.image1, pair.image2)
-        own = measure_picture(pair.image1, pair.image2)
         follows = self.uses_sequence and pair.name == self._next_name and not self._was_cut
-        return self._levels.followed_by(own) if follows and self._levels else own
+        return self.conditions.find_levels(pair, follows)
 
     def pinhole_for(self, image: Image) -> Pinhole:
         """Return the pinhole of a frame. Another size gets the scaled camera, or else the stated one."""
@@ -209,11 +183,11 @@ class Steps:
         """
         is_consecutive = pair.name == self._next_name
         if self.settings.finish == "rigid":
-            self._levels = self._find_levels(pair)
+            self.conditions.levels = self._find_levels(pair)
         pinhole = self.pinhole_for(pair.image1)
         camera = pinhole.camera
         if is_alone or not self.uses_sequence:
-            pinhole = self._pinhole_of_pair(pair, pinhole)
+            pinhole = self.conditions.find_pinhole(pair, pinhole)
         flat = pinhole.rectify_pair(pair)
         step = self._observe(flat, pinhole, is_consecutive, is_alone, is_stamped)
         restored = pinhole.restore_step(step)
@@ -237,7 +211,7 @@ class Steps:
             self._tracks = {}
         memory = TaskMemory(self._last if follows and self.uses_sequence else Link().close(), flat_objects)
         _, hints = split_objects(flat_objects, step.hints)
-        hints = replace(pinhole.complete_hints(hints, pair), levels=self._levels)
+        hints = replace(pinhole.complete_hints(hints, pair), levels=self.conditions.levels)
         readings: list[Reading] = []
         if self.uses_sequence and not (is_alone or step.is_cut):
             hints = replace(hints, memory=None if step.is_repeated else memory)
@@ -256,7 +230,7 @@ class Steps:
             self._labeled.state(),
             labeled_tracks=self._tracks,
             camera=camera,
-            levels=self._levels,
+            levels=self.conditions.levels,
             key_frames=self._key_frames,
         )
         rectified = Rectified(pinhole, flat, step._replace(hints=hints), flat_objects)
@@ -270,7 +244,7 @@ class Steps:
         if is_alone or not self.uses_sequence:
             return Step(pinhole.hints, is_scene_change(pair.image1, pair.image2, pinhole.hints.fixed))
         before = self._follower.state
-        self._follower.levels = required(self._levels)
+        self._follower.levels = required(self.conditions.levels)
         step = self._follower.observe(pair.image1, pair.image2, follows, pair.duration_s)
         if step.is_repeated and not is_stamped:
             self._follower.state = before

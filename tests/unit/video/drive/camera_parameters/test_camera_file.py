@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 
 from semraft import Camera, SemraftWarning
+from semraft.inference.optics.frames import FrameShape, assume_camera
 from semraft.video.drive.camera_parameters.camera_file import format_camera, read_camera, write_camera
-from semraft.video.drive.camera_parameters.frames import FrameShape, assume_camera
 from semraft.video.drive.camera_parameters.height import with_known_scale
 from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.options import StreamOptions, to_camera, to_matrix

@@ -1,0 +1,50 @@
+"""The levels of each pair of an input, and the lens of a pair that has no sequence."""
+
+from dataclasses import dataclass
+
+from semraft.data.frames import FramePair
+from semraft.geometry.camera import Camera
+from semraft.geometry.derived import share
+from semraft.geometry.levels import Levels
+from semraft.inference.optics.bending import describe_bending, examine_pair, is_bending_unknown, with_bending
+from semraft.inference.scene.bars import measure_picture
+from semraft.notices import inform
+from semraft.video.sequence.pairs.pinhole import Pinhole
+
+
+@dataclass
+class Conditions:
+    """Measures how the pairs of one input were filmed.
+
+    Attributes:
+        is_lens_open: Whether the geometry runs without a camera file.
+        levels: The levels of the latest pair.
+    """
+
+    is_lens_open: bool
+    levels: Levels | None
+    has_reported_lens: bool = False
+
+    def may_measure_bending(self, camera: Camera) -> bool:
+        """Return whether a camera's distortion is needed, and has been neither stated nor measured."""
+        return self.is_lens_open and is_bending_unknown(camera)
+
+    def find_pinhole(self, pair: FramePair, assumed: Pinhole) -> Pinhole:
+        """Return the pinhole of a pair without a sequence, which may show its own lens."""
+        if not self.may_measure_bending(assumed.camera):
+            return assumed
+        fixed = assumed.hints.fixed
+        candidate = examine_pair(assumed.camera, pair.image1, pair.image2, fixed).choose()
+        if not candidate:
+            return assumed
+        camera = with_bending(assumed.camera, candidate)
+        if not self.has_reported_lens:
+            self.has_reported_lens = True
+            inform(f"camera of pair {pair.name}, {describe_bending(camera)}")
+        return Pinhole(camera, fixed)
+
+    def find_levels(self, pair: FramePair, follows: bool) -> Levels:
+        """Return the levels of the next pair, which change slowly if it follows the latest pair."""
+        share(pair.image1, pair.image2)
+        own = measure_picture(pair.image1, pair.image2)
+        return self.levels.followed_by(own) if follows and self.levels else own
