@@ -1,6 +1,6 @@
 """The contrast, the noise and the compression of a frame, and its conversion to standard gray levels.
 
-All thresholds of the matching are in standard levels, which are those of a well-lit street.
+The thresholds of the matching assume a well-exposed image. Its gray levels are called standard levels.
 """
 
 from dataclasses import astuple, dataclass, replace

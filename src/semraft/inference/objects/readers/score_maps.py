@@ -33,7 +33,7 @@ class ScoreMap(NamedTuple):
 
 
 def cut_score_map(array: np.ndarray, known: Meaning = "unknown") -> ScoreMap:
-    """Interpret an image like `interpret_floats`, and warn of a doubt."""
+    """Interpret an image like `interpret_floats`, and warn if it is ambiguous."""
     found = interpret_floats(array, known)
     if found.notice:
         warn(f"objects: {found.notice}")
