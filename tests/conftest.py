@@ -70,6 +70,26 @@ def types_are_checked_in_each_quick_test(request: pytest.FixtureRequest) -> None
         first_calls.check_again()
 
 
+def read_torch_settings() -> dict[str, object]:
+    import torch
+
+    return {
+        "TF32 in convolutions": torch.backends.cudnn.allow_tf32,
+        "TF32 in products": torch.backends.cuda.matmul.allow_tf32,
+        "benchmark mode": torch.backends.cudnn.benchmark,
+        "deterministic algorithms": torch.are_deterministic_algorithms_enabled(),
+        "default type": torch.get_default_dtype(),
+    }
+
+
+@pytest.fixture(autouse=True, scope="module")
+def torch_settings_are_restored() -> Iterator[None]:
+    """Fail the file that leaves a setting changed. Other files would fail only if they shared its worker."""
+    before = read_torch_settings()
+    yield
+    assert read_torch_settings() == before
+
+
 @pytest.fixture(autouse=True)
 def notices_are_issued_again():
     """Forget the notices of earlier tests, whose files may have had the same relative paths."""

@@ -79,6 +79,8 @@ PARTS = {
     ),
 }
 """The parts in order of importance, because the time may run out."""
+WITHOUT_TF32 = ("agreement", "lookups", "speed", "steps", "feeding", "compiled")
+"""The parts whose whole process uses full float32. The others keep torch's default, as a user does."""
 SHORTEST_S = 5.0
 """A part is skipped if less time than this remains."""
 
@@ -207,8 +209,10 @@ def run_part(options: argparse.Namespace) -> None:
 
             # The Numba kernels are faster than Triton's interpreter, which `lookups` selects itself.
             stack.enter_context(stand_in.pretended(correlation_numba))
-        from benchmarks.tools.gpu_check.setting import Setting
+        from benchmarks.tools.gpu_check.setting import Setting, full_float32
 
+        if options.part in WITHOUT_TF32:
+            full_float32()
         part = importlib.import_module(f"benchmarks.tools.gpu_check.{PARTS[options.part].module}")
         with open(rows_file(options.out, options.part), "w") as file:
             for row in part.measure(Setting.of(options)):

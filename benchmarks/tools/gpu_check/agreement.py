@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import numpy as np
 import torch
-from benchmarks.tools.gpu_check.setting import Row, Setting, full_float32, guarded, precisions
+from benchmarks.tools.gpu_check.setting import Row, Setting, guarded, precisions
 
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
@@ -24,7 +24,6 @@ def measure(setting: Setting) -> Iterator[Row]:
 
     The errors are meaningful only with trained weights and real pairs.
     """
-    full_float32()
     dataset, pairs = dataset_of(setting)
     updates = 2 if setting.small else 24
     model = network(setting)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from benchmarks.tools.gpu_check import steps
-from benchmarks.tools.gpu_check.setting import Row, Setting, full_float32, in_turn
+from benchmarks.tools.gpu_check.setting import Row, Setting, in_turn
 
 from semraft.config import RunConfig
 from semraft.data.loader import training_batches
@@ -20,7 +20,6 @@ PAIRS = 2
 
 
 def measure(setting: Setting) -> Iterator[Row]:
-    full_float32()
     root = setting.out / "viper"
     if not root.exists():
         size = (128, 160) if setting.small else (1080, 1920)

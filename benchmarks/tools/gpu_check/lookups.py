@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from unittest.mock import patch
 
 import torch
-from benchmarks.tools.gpu_check.setting import Row, Setting, full_float32, guarded, in_turn, peak_mb, that_run
+from benchmarks.tools.gpu_check.setting import Row, Setting, guarded, in_turn, peak_mb, that_run
 from torch import Tensor
 from torch.nn import functional as F
 
@@ -95,7 +95,6 @@ def measure(setting: Setting) -> Iterator[Row]:
     if importlib.util.find_spec("triton") is None:
         yield {"shape": "all", "skipped": "triton is not installed"}
         return
-    full_float32()
     correlation.kernels_work = lambda *_: True  # A fallback would hide the faults that this part looks for.
     if not setting.is_cuda:  # Triton's interpreter runs the kernels, although slowly.
         from semraft.ops.kernels.gpu import correlation_triton

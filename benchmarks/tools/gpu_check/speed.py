@@ -11,7 +11,6 @@ from benchmarks.tools.gpu_check.setting import (
     Row,
     Setting,
     Work,
-    full_float32,
     guarded,
     in_turn,
     peak_mb,
@@ -62,7 +61,6 @@ def measure(setting: Setting) -> Iterator[Row]:
 
 def compare(setting: Setting, compiled: bool) -> Iterator[Row]:
     """Yield a row per case, precision and network. `compiled` adds torchvision under torch.compile."""
-    full_float32()
     if importlib.util.find_spec("torchvision") is None:
         yield {"work": "torchvision", "skipped": "torchvision is not installed, so only semraft is timed"}
     kinds = precisions(setting)[:1] if compiled or setting.small else precisions(setting)

@@ -13,7 +13,6 @@ from benchmarks.tools.gpu_check.setting import (
     Row,
     Setting,
     Work,
-    full_float32,
     guarded,
     in_turn,
     peak_mb,
@@ -49,7 +48,6 @@ HEADS = {"segmentation": ("decoder",), "temporal-consistency": ("decoder",), "oc
 
 
 def measure(setting: Setting) -> Iterator[Row]:
-    full_float32()
     base = configuration(setting)
     batch = one_batch(base, setting)
     for precision in precisions(setting):
