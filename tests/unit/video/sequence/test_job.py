@@ -25,7 +25,7 @@ from semraft.results.report.drive_index import read_summary
 from semraft.storage.output_folder import OutputFolder
 from semraft.storage.table_rows import read_table
 from semraft.video.sequence import predict_files
-from semraft.video.sequence.jobs import identity, resume
+from semraft.video.sequence.jobs import identity, job_folder
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.publisher import Publisher
@@ -206,7 +206,7 @@ def test_results_of_other_settings_are_set_aside(pan, tmp_path):
         semraft.predict_files(Shift(2.0), pan, out, formats=["flo"], cut=Cut(0, 1))
     assert visible(out) == ["other_000003.flo", "pan_000000.flo"]
     assert read_flow(out / "pan_000000.flo")[0].min() == 2
-    assert (out / resume.EARLIER / "pan_000003.flo").read_bytes() == before["pan_000003.flo"]
+    assert (out / job_folder.EARLIER / "pan_000003.flo").read_bytes() == before["pan_000003.flo"]
 
 
 def test_a_job_records_its_settings_and_says_which_have_changed(pan, tmp_path, caplog):

@@ -28,15 +28,10 @@ from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.finished import find_finished
 from semraft.video.sequence.jobs.identity import JobKey, describe_job, report_change
+from semraft.video.sequence.jobs.job_folder import JobFolder, find_lost
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.jobs.publisher import Publisher, Solved, create_overlay, name_tables
-from semraft.video.sequence.jobs.resume import (
-    JobFolder,
-    Progress,
-    Workspace,
-    find_lost,
-    workspace_path,
-)
+from semraft.video.sequence.jobs.resume import Progress, Workspace, workspace_path
 from semraft.video.sequence.jobs.summary import JobResult, describe_settings
 from semraft.video.sequence.pairs.steps import Steps, discover
 from semraft.video.sequence.pairs.tasks import Task

@@ -22,8 +22,8 @@ from semraft.models.network import FlowNetwork, get_class_list
 from semraft.notices import inform, logger, option
 from semraft.sample import DamagedFile, required, spread
 from semraft.video.sequence.jobs.identity import JobKey
+from semraft.video.sequence.jobs.job_folder import JobFolder
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.resume import JobFolder
 from semraft.video.sequence.jobs.summary import JobResult
 from semraft.video.sequence.writers.outputs import write_classes
 

@@ -22,13 +22,9 @@ from semraft.video.sequence.calibration.automatic import is_calibrated
 from semraft.video.sequence.calibration.stated import describe_assumed
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.identity import Description
+from semraft.video.sequence.jobs.job_folder import JobFolder
 from semraft.video.sequence.jobs.job_options import JobOptions
-from semraft.video.sequence.jobs.resume import (
-    JobFolder,
-    Progress,
-    Workspace,
-    write_description,
-)
+from semraft.video.sequence.jobs.resume import Progress, Workspace, write_description
 from semraft.video.sequence.jobs.summary import describe_incomplete_pairs, list_outcomes
 from semraft.video.sequence.pairs.steps import Steps
 from semraft.video.sequence.pairs.tasks import Task
