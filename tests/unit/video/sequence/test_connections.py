@@ -8,7 +8,7 @@ import pytest
 
 import semraft
 from semraft.data.frames import FramePair
-from semraft.video.sequence.pairs import steps
+from semraft.video.sequence.pairs import labels, steps
 from semraft.video.sequence.writers.tables import TABLES
 from tests.unit.inference.scene.street import CROSSING, street
 from tests.unit.video.drive.test_speed import film
@@ -98,13 +98,13 @@ def test_a_discovered_object_does_not_get_the_id_of_a_label():
 
 
 def test_the_tracks_learn_which_outlines_were_only_carried(monkeypatch):
-    carried, follow = [], steps.follow_objects
+    carried, follow = [], labels.follow_objects
 
-    def record(earlier, objects, images, view, *flow, is_labeled=True):
-        carried.extend([bool(view.carried)] * is_labeled)
-        return follow(earlier, objects, images, view, *flow, is_labeled=is_labeled)
+    def record(earlier, objects, images, view):
+        carried.append(bool(view.carried))
+        return follow(earlier, objects, images, view)
 
-    monkeypatch.setattr(steps, "follow_objects", record)
+    monkeypatch.setattr(labels, "follow_objects", record)
     stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10)
     for at, pair in enumerate(drive_pairs()[:4]):
         stream.push(pair.sample.image1, None if at == 1 else pair.sample.instances1)

@@ -10,6 +10,7 @@ import pytest
 
 import semraft
 from semraft.notices import SemraftWarning
+from semraft.video.sequence.pairs.labels import LabelFollower
 from semraft.video.sequence.pairs.steps import Steps
 from tests.unit.data.frames.clips import frame
 from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs
@@ -114,9 +115,9 @@ def impatient_stream(monkeypatch):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("step", ["_label", "solve", "conclude"])
-def test_a_stream_continues_after_an_interrupted_step(impatient_stream, step):
-    with patch.object(Steps, step, side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):
+@pytest.mark.parametrize(("owner", "step"), [(LabelFollower, "find"), (Steps, "solve"), (Steps, "conclude")])
+def test_a_stream_continues_after_an_interrupted_step(impatient_stream, owner, step):
+    with patch.object(owner, step, side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):
         impatient_stream.push(drive_frames()[2])
     result = impatient_stream.push(drive_frames()[3])
     assert (result.frame, result.scene.status) == (2, "driving")

@@ -21,9 +21,6 @@ from semraft.inference.decoder_objects import DecoderSource
 from semraft.inference.finishing import Keep, estimate_rectified, split_objects, to_full_size, with_scene
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
 from semraft.inference.objects import Instances, ObjectSource, Tracker, moving_regions
-from semraft.inference.objects.readers.file_source import FileSource
-from semraft.inference.objects.sources import ModelSource
-from semraft.inference.objects.traffic import Outlook, follow_traffic
 from semraft.inference.optics.frames import FrameShape, scale_camera
 from semraft.inference.scene.bars import find_picture, measure_picture
 from semraft.inference.scene.pipeline import precompute
@@ -46,8 +43,9 @@ from semraft.video.drive.objects.reading import Reading
 from semraft.video.drive.objects.tracks import ObjectTracks, follow_objects
 from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.options import StreamOptions
-from semraft.video.sequence.pairs.classes import ClassFollower, ClassTask
+from semraft.video.sequence.pairs.classes import ClassFollower
 from semraft.video.sequence.pairs.conditions import Conditions
+from semraft.video.sequence.pairs.labels import LabelFollower
 from semraft.video.sequence.pairs.pinhole import Pinhole
 from semraft.video.sequence.pairs.tasks import Handover, Link, Rectified, StepsState, Task, TaskMemory
 
@@ -77,7 +75,6 @@ class Steps:
         self.network = network
         self.options = options
         self.settings = settings
-        self.source = source
         state = state or StepsState()
         self.state = state
         """The state after the last pair that was concluded."""
@@ -85,9 +82,8 @@ class Steps:
         self._follower = CameraFollower(state=state.drive)
         self._next_name = state.next_name
         self._was_cut = state.was_cut
-        self._labeled, self._discovered = map(Tracker.from_state, (state.labeled, state.discovered))
-        self._tracks = state.labeled_tracks
-        self._key_frames = state.key_frames
+        self._labels = LabelFollower(source, options.independent, state)
+        self._discovered = Tracker.from_state(state.discovered)
         self._last = Link().close(state.objects, state.handover)
         self.conditions = Conditions(settings.finish == "rigid" and options.camera is None, state.levels)
         self._is_warm = False
@@ -197,18 +193,18 @@ class Steps:
         )
         classes = None if self._classes is None else self._classes.prepare(pair, is_consecutive, step.is_cut)
         if not is_consecutive:
-            self._labeled.reset()
-        objects = self._label(pair, objects, in_frames.outlook, classes)
+            self._labels.tracker.reset()
+        objects = self._labels.find(pair, objects, in_frames.outlook, classes)
         flat_objects = None if objects is None else pinhole.rectify_objects(objects)
         if step.is_cut:
-            self._labeled.reset()
+            self._labels.tracker.reset()
         settings = self.settings
         if is_consecutive and not self._was_cut and self.state.start is not None:
             settings = replace(settings, start=self.state.start)
 
         follows = is_consecutive and not (step.is_cut or self._was_cut)
         if not follows:
-            self._tracks = {}
+            self._labels.tracks = {}
         memory = TaskMemory(self._last if follows and self.uses_sequence else Link().close(), flat_objects)
         _, hints = split_objects(flat_objects, step.hints)
         hints = replace(pinhole.complete_hints(hints, pair), levels=self.conditions.levels)
@@ -216,9 +212,9 @@ class Steps:
         if self.uses_sequence and not (is_alone or step.is_cut):
             hints = replace(hints, memory=None if step.is_repeated else memory)
             if flat_objects is not None:
-                readings = self._follow_labels(flat, flat_objects, facts)
+                readings = self._labels.follow(flat, flat_objects, facts, camera)
                 bodies = tuple(one.body for one in readings)
-                hints = replace(hints, bodies=bodies, incomplete=self._find_incomplete(flat_objects))
+                hints = replace(hints, bodies=bodies, incomplete=self._labels.find_incomplete(flat_objects))
 
         self._last = memory.outgoing
         self._next_name = pair.name2
@@ -227,11 +223,11 @@ class Steps:
             pair.name2,
             step.is_cut,
             self._follower.state,
-            self._labeled.state(),
-            labeled_tracks=self._tracks,
+            self._labels.tracker.state(),
+            labeled_tracks=self._labels.tracks,
             camera=camera,
             levels=self.conditions.levels,
-            key_frames=self._key_frames,
+            key_frames=self._labels.key_frames,
         )
         rectified = Rectified(pinhole, flat, step._replace(hints=hints), flat_objects)
         return Task(pair, restored, follows, settings, objects, readings, memory, state, rectified, classes)
@@ -252,42 +248,6 @@ class Steps:
             self._has_reported_fault = True
             warn(f"pair {pair.name} and those like it have no speed, because {REMEDIES[step.fault]}")
         return step._replace(travel=replace(step.travel, scale_std=pinhole.camera.scale_std))
-
-    def _label(
-        self, pair: FramePair, given: Instances | None, outlook: Outlook, classes: ClassTask | None
-    ) -> Instances | None:
-        if given is not None or (self.source is None and self._labeled.tracks):
-            return self._labeled.update(pair.image1, given)
-        if self.source is None:
-            return None
-        if isinstance(self.source, DecoderSource):
-            # The average needs the preceding pair's flow, and waiting for it would serialize the workers.
-            probabilities = None if classes is None else classes.probabilities1
-            found = self.source.find_objects(pair.image1, outlook.fixed, probabilities)
-            return self._labeled.update(pair.image1, found)
-        if self.options.independent:
-            return self._labeled.update(pair.image1, self.source.instances(pair.source, pair.image1))
-        if isinstance(self.source, ModelSource) and self.source.follows_traffic:
-            objects, self._key_frames = follow_traffic(
-                self.source, self._labeled, self._key_frames, pair.image1, outlook
-            )
-            return objects
-        return self._labeled.follow(self.source, pair.source, pair.image1)
-
-    def _follow_labels(self, pair: FramePair, objects: Instances, facts: CameraFacts) -> list[Reading]:
-        """Update the tracks of the labeled objects, whose motions then carry the labels to the next frame."""
-        facts = facts._replace(carried=frozenset(objects.numbers) - self._labeled.outlined)
-        readings, self._tracks = follow_objects(self._tracks, objects, (pair.image1, pair.image2), facts)
-        if not facts.is_repeated:
-            numbered = zip(objects.numbers, readings, strict=True)
-            bodies = {number: one.matched or one.body for number, one in numbered if one.body is not None}
-            self._labeled.expect(bodies, required(self._pinhole).camera)
-        return readings
-
-    def _find_incomplete(self, objects: Instances) -> frozenset[int]:
-        """Return the objects that a model has outlined or the tracker has carried. A user's mask is exact."""
-        exact = () if isinstance(self.source, ModelSource | DecoderSource) else self._labeled.outlined
-        return frozenset(at for at, number in enumerate(objects.numbers, 1) if number not in exact)
 
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
@@ -316,7 +276,7 @@ class Steps:
             keep,
             backward,
             outputs=self._pair_outputs,
-            objects2=self._read_second_objects(task) if backward else None,
+            objects2=self._labels.read_second(task) if backward else None,
         )
         memory = task.memory
         before = memory.incoming.handover.result()
@@ -340,14 +300,6 @@ class Steps:
             sources = DepthSources(first, fixed, hints.road, step.travel.distance_m, objects, task.readings)
             scene = keep_measured_depth(scene, sources)
         return to_full_size(with_scene(found, scene), size, hints)
-
-    def _read_second_objects(self, task: Task) -> Instances | None:
-        """Return the rectified objects of a pair's second image, if the user's files have them."""
-        pair = task.pair
-        if not isinstance(self.source, FileSource) or pair.file2 is None:
-            return None
-        found = self.source.read_second(pair.file2, pair.image2.shape)
-        return None if found is None else task.rectified.pinhole.rectify_objects(found)
 
     def conclude(self, task: Task, found: Estimate, regions: Instances | None) -> list[ObjectMotion]:
         """Advance `state`. Given the result of `discover`, return the motions of all objects."""
