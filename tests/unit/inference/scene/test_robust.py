@@ -88,6 +88,22 @@ def test_the_rows_are_shifted_only_under_a_rolling_shutter(shake_px):
     assert fit.inlier_frac > 0.75
 
 
+@pytest.mark.extended
+def test_a_bouncing_bus_is_rarely_taken_for_a_rolling_shutter():
+    """It fills more than half of its rows, so a shift of those rows does lower the cost."""
+    mistakes = 0
+    for seed in range(30):
+        rng = np.random.default_rng(seed)
+        first, second = draw_rays(rng)
+        second[:2] += rng.normal(0, NOISE_PX, (2, 600)) / 200
+        on_bus = (np.abs(first[1] - 0.05) < 0.1) & (first[0] > -0.15)
+        second[1, on_bus] += 1 / 200
+        rigid = fit_fundamental(first, second, TOLERANCE)
+        _, shift = fit_row_shift(first, second, row_terms(200 * first[1] + 60, 120), 200.0, rigid)
+        mistakes += shift is not None
+    assert mistakes <= 10
+
+
 def test_the_epipole_of_a_body():
     epipole = _fit_epipole(*match_points(np.eye(3), np.array([0.3, -0.05, -1])))
     np.testing.assert_allclose(epipole[:2] / epipole[2], (100, 70), atol=1)
