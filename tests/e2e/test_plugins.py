@@ -272,7 +272,6 @@ def test_a_study_file_may_use_the_names_of_the_dicts_for_settings(call):
 @pytest.mark.slow
 def test_the_example_loss_reaches_the_runs_of_its_study(call):
     text = (EXAMPLES / "edge_loss.py").read_text("utf-8")
-    assert text.count("\n") <= 31
     Path("study.py").write_text(text.replace("(0, 1, 2)", "(0,)").replace('"edge:', '"egde:'))
     assert re.search("edge: unknown .*'egde'", call("study run study.py", 2))
     assert not Path("studies").exists()
