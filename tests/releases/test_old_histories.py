@@ -81,7 +81,7 @@ def test_pickles_keep_their_unread_files_and_their_cars(written, monkeypatch):
     assert dataset[0].labels1 is None
     assert (len(dataset), len(dataset._listed)) == (1, 2)
     assert options == semraft.SceneOptions(car_shape=False)
-    assert (hints.classes, hints.dropped.sum(), hints.cars) == (("car",), 2, None)
+    assert (hints.classes, hints.dropped.sum(), hints.memory) == (("car",), 2, None)
     assert (car.state.tolist(), car.support) == ([0, 1, 2], 12.5)
 
 
