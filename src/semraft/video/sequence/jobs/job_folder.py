@@ -1,4 +1,4 @@
-"""The results of a job, which are kept apart from those of other jobs in the same folder."""
+"""The output folder of a job, which records the owner of each file so that jobs can share it."""
 
 import json
 import os
