@@ -2,12 +2,15 @@
 
 import os
 import signal
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
 
 from semraft.system import IS_LINUX, IS_WINDOWS
+from tests.patience import PATIENCE_S
 
 KILLED = 1 if IS_WINDOWS else -signal.SIGKILL
 """The exit code of a process after `Popen.kill`."""
@@ -48,3 +51,9 @@ def limit_files(size: int) -> Iterator[None]:
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, before)
         signal.signal(signal.SIGXFSZ, handler)
+
+
+def run_python(code: str) -> str:
+    return subprocess.run(
+        [sys.executable, "-c", code], check=True, capture_output=True, text=True, timeout=PATIENCE_S
+    ).stdout

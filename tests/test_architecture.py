@@ -2,8 +2,6 @@
 
 import ast
 import re
-import subprocess
-import sys
 from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path
@@ -11,9 +9,9 @@ from pathlib import Path
 import pytest
 
 import semraft
-from tests.patience import PATIENCE_S
 from tests.releases.documented import stable_table, value_of
 from tests.releases.history import ROOT
+from tests.systems import run_python
 
 SOURCE = Path(semraft.__file__).parent
 MODULES = {
@@ -126,7 +124,6 @@ def imports_of(file: Path) -> set[str]:
     return {name for name in names if name.startswith("semraft.")}
 
 
-@pytest.mark.extended
 def forbidden_imports(module: str) -> set[str]:
     """Return the imports of a module that do not go down, or that use the path of an earlier release."""
     package = package_of(module)
@@ -181,7 +178,6 @@ def test_type_checkers_see_every_public_name_and_no_other() -> None:
     assert "__getattr__" not in [node.name for node in body if isinstance(node, ast.FunctionDef)]
 
 
-@pytest.mark.extended
 def nodes_outside(modules: tuple[str, ...], pattern: str) -> list[tuple[str, ast.AST]]:
     """Return the nodes of the other modules. Only files that match `pattern` are parsed, to save time."""
     files = (file for module, file in MODULES.items() if not module.startswith(modules))
@@ -247,12 +243,6 @@ def test_the_step_imports_nothing_that_observes_it() -> None:
     assert [name for name in imports_of(MODULES["semraft.training.step"]) if name.startswith(observers)] == []
 
 
-def run_python(code: str) -> str:
-    return subprocess.run(
-        [sys.executable, "-c", code], check=True, capture_output=True, text=True, timeout=PATIENCE_S
-    ).stdout
-
-
 @pytest.mark.extended
 @pytest.mark.parametrize(
     "module", ["semraft", "semraft.cli.main", "semraft.config.recipes", "semraft.results.report.report"]
@@ -268,3 +258,9 @@ def test_optional_packages_are_not_imported() -> None:
     modules = "semraft.cli.main, semraft.models.raft, semraft.training.loop"
     optional = run_python(f"import sys, {modules}; print({{'triton', 'clearml', 'ray'}} & {{*sys.modules}})")
     assert optional.strip() == "set()"
+
+
+def test_no_test_module_is_imported() -> None:
+    """What several test modules share belongs in a module without tests."""
+    pattern = re.compile(r"(?m)^ *(from|import) tests\b.*\btest_")
+    assert [file for file in (ROOT / "tests").rglob("*.py") if pattern.search(file.read_text("utf-8"))] == []

@@ -9,10 +9,9 @@ from semraft.config.recipes import RECIPES
 from semraft.config.superseded import HEAD_SUCCESSORS
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.experiments.original import VIPER
-from tests.test_docs import DOCS, PAGES, ROOT, commands_of, mentioned_in
+from tests.manual import DOCS, GUIDE, PAGES, ROOT, commands_of, mentioned_in
 
 SUPERSEDED = DOCS / "upgrading.md"
-GUIDE = DOCS / "how-to" / "run-the-original-study.md"
 SUCCESSORS = {
     name: entry.superseded_by for name, entry in (RECIPES | STUDIES).items() if entry.superseded_by
 } | HEAD_SUCCESSORS

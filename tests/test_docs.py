@@ -3,10 +3,9 @@
 import importlib.util
 import json
 import re
-import shlex
 from collections.abc import Callable
 from functools import wraps
-from itertools import product, takewhile
+from itertools import product
 from pathlib import Path
 from types import ModuleType
 
@@ -24,12 +23,10 @@ from semraft.data import DATASETS
 from semraft.models.weights import build_model
 from semraft.studies import Study
 from tests.e2e.jobs import run_jobs_in_this_process
+from tests.manual import DOCS, PAGES, ROOT, commands_of, files_of, mentioned_in
 from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models
 from tests.unit.results.analysis.page import Page
 
-ROOT = Path(__file__).parents[1]
-DOCS = ROOT / "docs"
-PAGES = sorted([*DOCS.rglob("*.md"), ROOT / "README.md", ROOT / "CONTRIBUTING.md"])
 QUICKER = {
     "--pairs 50": "--pairs 1 --size 64 96",
     "--optim.steps 200 --validate-every 100": "--optim.steps 2 --optim.batch 1 --num-updates 1"
@@ -64,37 +61,6 @@ STANDS_FOR = {
     **{file.name: str(file) for file in (ROOT / "examples").glob("*.py")},
 }
 """Replacements for the placeholders in the pages' commands."""
-
-
-def files_of(page: Path) -> dict[str, str]:
-    """Return the files that a page asks the reader to write, from blocks marked ```python title="NAME"."""
-    block = r'^```python title="(\S+)"\n(.*?)^```$'
-    return dict(re.findall(block, page.read_text("utf-8"), re.MULTILINE | re.DOTALL))
-
-
-def commands_in(line: str) -> list[list[str]]:
-    """Return the arguments of each `semraft` command in a line of shell code."""
-    lexer = shlex.shlex(line, posix=True, punctuation_chars=True)
-    lexer.whitespace_split = True
-    words = list(lexer)
-    begins = [place + 1 for place, word in enumerate(words) if word == "semraft"]
-    return [list(takewhile(lambda word: not set(word) <= set("();<>|&"), words[begin:])) for begin in begins]
-
-
-def commands_of(page: Path) -> list[list[str]]:
-    """Return the arguments of each `semraft` command in the page's shell blocks."""
-    blocks = re.findall(r"^```([^\n]*)\n(.*?)^```$", page.read_text("utf-8"), re.MULTILINE | re.DOTALL)
-    shell = "".join(text for language, text in blocks if language in ("sh", "console", ""))
-    lines = [line for line in shell.replace("\\\n", " ").splitlines() if "semraft " in line]
-    return [command for line in lines for command in commands_in(line)]
-
-
-def mentioned_in(page: Path) -> list[list[str]]:
-    """Return the arguments of the `semraft` commands in the page's paragraphs and tables."""
-    text = re.sub(r"^```.*?^```$", "", page.read_text("utf-8"), flags=re.MULTILINE | re.DOTALL)
-    codes = [code for code in re.findall(r"`([^`\n]+)`", text) if "semraft " in code]
-    found = [command for code in codes for command in commands_in(code)]
-    return [command for command in found if " ".join(command) not in main.COMMANDS]
 
 
 def imported(name: str, text: str, folder: Path) -> ModuleType:

@@ -1,7 +1,6 @@
 """The README and its guide give the command of each experiment of the original study."""
 
 import fnmatch
-import re
 from pathlib import Path
 
 import pytest
@@ -10,20 +9,14 @@ from benchmarks.tools.wheel_check import find_block
 
 import semraft
 from semraft.studies.experiments.catalog import STUDIES
-from tests.test_docs import ROOT, commands_in
-
-GUIDE = "docs/how-to/run-the-original-study.md"
-
-
-def commands_in_table(page: str) -> list[list[str]]:
-    """Return the commands in the table of a page. test_docs.py parses them."""
-    cells = re.findall(r"(?m)\| `(semraft .*)` \|$", (ROOT / page).read_text("utf-8"))
-    return [command for cell in cells for command in commands_in(cell)]
+from tests.manual import GUIDE, ROOT, commands_in_table
 
 
 def test_the_guide_has_the_commands_of_the_readme_and_the_other_experiments() -> None:
-    assert f"]({GUIDE})" in (ROOT / "README.md").read_text("utf-8")
-    in_readme, in_guide = (set(map(" ".join, commands_in_table(page))) for page in ("README.md", GUIDE))
+    assert f"]({GUIDE.relative_to(ROOT).as_posix()})" in (ROOT / "README.md").read_text("utf-8")
+    in_readme, in_guide = (
+        set(map(" ".join, commands_in_table(page))) for page in (ROOT / "README.md", GUIDE)
+    )
     assert len(in_readme) == 7
     assert in_readme < in_guide
     others = (

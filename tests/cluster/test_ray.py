@@ -6,9 +6,10 @@ import pytest
 
 from semraft.cli import main
 from tests.cluster.hosts import ADDRESSES, wait_for
-from tests.e2e.test_studies import lines, mine
+from tests.e2e.commands import lines
+from tests.e2e.study_file import mine
 from tests.unit.data.frames.clips import frame, write_clip
-from tests.unit.video.sequence.test_parallel import results_in
+from tests.unit.video.sequence.jobs import results_in
 
 pytestmark = pytest.mark.slow
 

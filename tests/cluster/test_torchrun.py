@@ -8,7 +8,7 @@ import torch
 from semraft.cli import main
 from semraft.distributed import STEP_WAIT
 from tests.cluster.hosts import wait_for
-from tests.e2e.test_training import lines, weights
+from tests.e2e.commands import lines, weights
 from tests.slurm.scripts import DOCUMENT, RECIPE, saved_step, write_scripts
 
 pytestmark = pytest.mark.slow

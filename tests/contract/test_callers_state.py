@@ -9,7 +9,6 @@ import tempfile
 import threading
 import warnings
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from functools import cache, partial
 from pathlib import Path
 
@@ -26,9 +25,9 @@ from semraft.runtime import misfit
 from tests.patience import PATIENCE_S
 from tests.preloaded import wait_for_exit
 from tests.systems import needs_linux
+from tests.torch_state import default_type, with_threads
 from tests.unit.inference.decoders import random_network
-from tests.unit.models.test_observers import count_flops
-from tests.unit.ops.kernels.test_team import with_threads
+from tests.unit.models.networks import count_flops
 
 pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")]
 
@@ -85,15 +84,6 @@ def two_threads():
     with with_threads(2), blas().limit(limits=2):
         yield
     cv2.setNumThreads(before)
-
-
-@contextmanager
-def default_type(dtype):
-    torch.set_default_dtype(dtype)
-    try:
-        yield
-    finally:
-        torch.set_default_dtype(torch.float32)
 
 
 def read_state(model):

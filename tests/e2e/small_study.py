@@ -1,13 +1,18 @@
 """A study of two variants on a few files, whose runs take a fraction of a second."""
 
+import json
 from pathlib import Path
 
 import cv2
 import numpy as np
 
+import semraft
 from semraft.cli.main import run
+from semraft.config import changed
 from semraft.results.analysis.summary import summarize_study
+from semraft.results.report import report
 from semraft.studies import runner
+from semraft.studies.study import load_study
 from tests.e2e.jobs import run_jobs_in_this_process
 
 RUN = Path("st/runs/base-seed0")
@@ -55,3 +60,16 @@ def write_inputs():
 
 def run_study(*options, file="mine.py"):
     return run(["study", "run", file, "--out", "st", *options])
+
+
+def train(out, **options):
+    config = changed(load_study(Path("mine.py")).variants["base"], optim={"steps": 1}, validate_start=False)
+    return semraft.train(config, out, **options)
+
+
+def report_of(*runs):
+    return report.write_report(runs, Path("report.html"))
+
+
+def environment(folder):
+    return json.loads(Path(folder, "environment.json").read_text("utf-8"))

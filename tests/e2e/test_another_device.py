@@ -20,8 +20,8 @@ from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import write_image
 from semraft.losses import terms
 from semraft.models.weights import build_model
+from tests.e2e.commands import ONE_THREAD, lines, semraft, weights
 from tests.e2e.needs import needs_stand_in
-from tests.e2e.test_training import ONE_THREAD, lines, semraft, weights
 from tests.preloaded import start_python, wait_for_exit
 from tests.releases.write_files import small_adaptation
 from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models

@@ -14,12 +14,12 @@ from pathlib import Path
 import pytest
 
 from semraft.studies.job import Job, last_error, run_job
-from tests.e2e.test_endings import WHOLE, family, logged
-from tests.e2e.test_training import lines
+from tests.e2e.commands import lines
+from tests.e2e.running import WHOLE, family, logged
+from tests.manual import ROOT
 from tests.patience import PATIENCE_S
 from tests.slurm.scripts import DOCUMENT, RECIPE, write_scripts
 from tests.systems import needs_linux
-from tests.test_docs import ROOT
 
 pytestmark = [pytest.mark.extended, needs_linux("SLURM")]
 

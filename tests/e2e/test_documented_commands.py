@@ -14,9 +14,9 @@ import torch
 from semraft.cli import main
 from semraft.config import ModelConfig
 from semraft.models.weights import build_model
-from tests.test_docs import DOCS, commands_of
-from tests.unit.data.datasets.test_camvid import save_camvid
-from tests.unit.export.test_submission import FRAMES, make_frames
+from tests.manual import DOCS, commands_of
+from tests.unit.data.datasets.camvid_tree import save_camvid
+from tests.unit.export.benchmark_frames import FRAMES, make_frames
 
 LESS = shlex.split(
     "--data.crop 64 64 --data.workers 0 --optim.steps 2 --optim.batch 1 --num-updates 1 "

@@ -8,8 +8,8 @@ import pytest
 
 from semraft.cli import main
 from semraft.studies.experiments.faults.fault_config import FAULTS, fault_of
+from tests.e2e.commands import lines, on_two_processes, semraft
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.e2e.test_training import lines, on_two_processes, semraft
 
 pytestmark = pytest.mark.extended
 

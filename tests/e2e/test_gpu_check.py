@@ -15,8 +15,8 @@ from benchmarks.tools.gpu_check.__main__ import PARTS, environment_of, main, out
 from benchmarks.tools.gpu_check.setting import Setting
 from benchmarks.tools.gpu_check.table import table
 
+from tests.e2e.commands import ONE_THREAD
 from tests.e2e.needs import needs_stand_in
-from tests.e2e.test_training import ONE_THREAD
 
 pytestmark = pytest.mark.extended
 

@@ -9,7 +9,7 @@ import pytest
 from semraft.config import load_config
 from semraft.data.files.pictures import write_image
 from semraft.models.weights import build_model
-from tests.e2e.test_training import AS_ONE, DESCENT, SMALL, apart, lines, on_two_processes, semraft, weights
+from tests.e2e.commands import AS_ONE, DESCENT, SMALL, apart, lines, on_two_processes, semraft, weights
 
 pytestmark = pytest.mark.extended
 

@@ -15,8 +15,8 @@ from semraft.results.analysis.summary import compare, finished_runs, summarize_s
 from semraft.results.diagnosis.diagnose import diagnose
 from semraft.results.report.short_summary import short_summary
 from tests.e2e.small_study import STUDY, enter, run_study, write_inputs
-from tests.e2e.test_original_study import TOY
-from tests.unit.results.analysis.test_initial_and_controls import plant
+from tests.manual import TOY
+from tests.unit.results.analysis.fake_studies import plant
 
 pytestmark = pytest.mark.extended
 

@@ -17,10 +17,9 @@ from semraft.export.conversion import made_pair
 from semraft.plugins.registry import use_plugins
 from semraft.studies.experiments.catalog import STUDIES
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.e2e.test_plugins import EXAMPLES, SHORT, assert_same_weights, call  # noqa: F401
+from tests.e2e.plugin_folder import EXAMPLES, SHORT, assert_same_weights, call
 
-# ruff takes the imported fixture `call` for unused, and each use for a redefinition.
-# ruff: noqa: F811
+__all__ = ["call"]  # pytest finds imported fixtures by name.
 pytestmark = pytest.mark.extended
 
 EXAMPLE = (EXAMPLES / "small_network.py").read_text("utf-8")

@@ -20,18 +20,16 @@ from semraft.models.weights import build_model
 from semraft.results.analysis.runs import load_run
 from semraft.studies.experiments.catalog import STUDIES
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.test_docs import DOCS, commands_of
+from tests.manual import DOCS, GUIDE, TOY, commands_of
 from tests.unit.video.sequence.drives import drive_frames, write_folder
 
 pytestmark = pytest.mark.extended
 
-PAGE = DOCS / "how-to" / "run-the-original-study.md"
-TOY = re.search(r'^TOY="(.*)"$', PAGE.read_text("utf-8"), re.MULTILINE)[1].split()
 QUICKER = shlex.split(
     "--data.crop 64 64 --data.workers 0 --optim.steps 2 --log-every 1 --validation-updates 1 "
     "--data.validation-pairs 1 --saved-pairs 0 --device cpu --precision float32"
 )
-COMMANDS = commands_of(PAGE)
+COMMANDS = commands_of(GUIDE)
 STREETS = ["study", "run", "streets"]
 ONLY = {
     "virtual-kitti": "v1",
@@ -68,7 +66,7 @@ def write_archives(downloads):
         assert main.run(["data", "synthesize", str(root), "--layout", dataset, *size]) == 0
         for file in sorted(path.relative_to(root) for path in root.rglob("*") if path.is_file()):
             name = archive_name(dataset, file)
-            if f"`{name}`" not in PAGE.read_text("utf-8"):
+            if f"`{name}`" not in GUIDE.read_text("utf-8"):
                 continue
             if name.endswith(".zip"):
                 with zipfile.ZipFile(downloads / name, "a") as archive:
@@ -122,7 +120,7 @@ def test_the_archives_unpack_to_valid_datasets(tmp_path, monkeypatch):
         pytest.skip("needs unzip")
     monkeypatch.chdir(tmp_path)
     write_archives(tmp_path / "downloads")
-    unpack = re.search(r"^```sh\n(mkdir .*?)^```$", PAGE.read_text("utf-8"), re.MULTILINE | re.DOTALL)[1]
+    unpack = re.search(r"^```sh\n(mkdir .*?)^```$", GUIDE.read_text("utf-8"), re.MULTILINE | re.DOTALL)[1]
     subprocess.run(["sh", "-ec", unpack], check=True)
     for command in [*COMMANDS[:2], ["data", "check", "data/vkitti2", "--dataset", "virtual-kitti"]]:
         assert main.run(command) == 0, command

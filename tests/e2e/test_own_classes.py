@@ -30,7 +30,7 @@ from semraft.training.loop import train
 from semraft.training.muon import is_hidden_matrix
 from tests.helpers import collate, make_sample
 from tests.unit.inference.decoders import color_network, random_network
-from tests.unit.ops.test_class_lists import named, numbered
+from tests.unit.ops.class_lists import named, numbered
 
 NAMES = ("background", 'Auto, "klein"', "<b>яма</b> 坑", "speed_bump")
 COLORS = np.array([(90, 90, 90), (250, 30, 30), (30, 250, 30), (30, 30, 250)], np.uint8)

@@ -10,8 +10,8 @@ from semraft.data.files.formats import write_flow
 from semraft.data.files.pictures import write_ids, write_image
 from semraft.data.synthetic.world.driving_scene import scene
 from semraft.models.raft import raft_tiny
-from tests.e2e.test_training import lines, semraft
-from tests.test_docs import DOCS, commands_of
+from tests.e2e.commands import lines, semraft
+from tests.manual import DOCS, commands_of
 
 pytestmark = pytest.mark.extended
 

@@ -9,7 +9,7 @@ import pytest
 
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import write_image
-from tests.e2e.test_training import ONE_THREAD
+from tests.e2e.commands import ONE_THREAD
 
 pytestmark = pytest.mark.extended
 

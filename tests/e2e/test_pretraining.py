@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import semraft
-from tests.e2e.test_training import ONE_THREAD
+from tests.e2e.commands import ONE_THREAD
 from tests.patience import PATIENCE_S
 
 SCRIPT = Path(__file__).parents[2] / "benchmarks" / "tools" / "pretrain.py"

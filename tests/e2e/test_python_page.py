@@ -9,8 +9,8 @@ import pytest
 import torch
 
 import semraft
+from tests.manual import DOCS, ROOT, files_of
 from tests.preloaded import start_python, wait_for_exit
-from tests.test_docs import DOCS, ROOT, files_of
 
 BLOCKS = re.findall(r"(?s)```python\n(.*?)```", (DOCS / "how-to/use-from-python.md").read_text("utf-8"))
 (PARALLEL,) = (block for block in BLOCKS if "init_process_group" in block)

@@ -11,47 +11,17 @@ import semraft
 from semraft.config import RunConfig
 from semraft.engine.ray_cluster import available_cores
 from semraft.studies import Study, runner
-from tests.e2e.test_studies import lines, mine, study_command
+from tests.e2e.commands import lines
+from tests.e2e.ray_cluster import cluster
+from tests.e2e.study_file import mine, study_command
 from tests.patience import PATIENCE_S
-from tests.slurm.scripts import PAUSE, saved_step
+from tests.slurm.scripts import saved_step
 from tests.systems import needs_linux
-from tests.unit.video.sequence.test_parallel import make_mortal, results_in, videos  # noqa: F401 - a fixture.
+from tests.unit.video.sequence.jobs import make_mortal, results_in, videos
+
+__all__ = ["cluster", "videos"]  # pytest finds imported fixtures by name.
 
 pytestmark = [needs_linux("Ray"), pytest.mark.filterwarnings("ignore")]  # Ray leaves files open.
-
-
-@pytest.fixture
-def cluster(tmp_path, monkeypatch):
-    """Start a head node without cores and two worker nodes with one core each."""
-    # Ray queries the cloud providers' metadata addresses even when usage reporting is off, unless this file
-    # names the provider.
-    (tmp_path / "ray_bootstrap_config.yaml").write_text("provider: {type: local}\n")
-    variables = {
-        "HOME": str(tmp_path),
-        "RAY_USAGE_STATS_ENABLED": "0",
-        "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0",  # On any system, this makes Ray use the loopback address.
-        "OMP_NUM_THREADS": "1",
-        "PYTHONPATH": str(PAUSE),
-        "PAUSE_AT": "4",
-    }
-    for name, value in variables.items():
-        monkeypatch.setenv(name, value)
-    pytest.importorskip("ray", reason="needs the extra `ray`")
-    from ray._private import ray_constants
-    from ray.cluster_utils import Cluster
-
-    assert not ray_constants.ENABLE_RAY_CLUSTER, "Ray was imported before the variables were set"
-    # With TPUs, Ray would ask a metadata server for their type.
-    node = {"node_ip_address": "127.0.0.1", "resources": {"TPU": 0}}
-    cluster = Cluster(
-        initialize_head=True, head_node_args={"num_cpus": 0, "include_dashboard": False, **node}
-    )
-    try:
-        for _ in range(2):
-            cluster.add_node(num_cpus=1, **node)
-        yield cluster
-    finally:
-        cluster.shutdown()
 
 
 def start_until_paused(cluster, folder):
@@ -129,7 +99,7 @@ def test_a_job_fits_on_some_node(gpus, nodes, cores, capsys):
 
 
 @pytest.mark.slow
-def test_videos_on_ray_give_the_files_of_one_process_although_a_worker_is_killed(cluster, videos, tmp_path):  # noqa: F811
+def test_videos_on_ray_give_the_files_of_one_process_although_a_worker_is_killed(cluster, videos, tmp_path):
     for name, options in (("here", {}), ("there", {"ray": cluster.address})):
         network = make_mortal(str(tmp_path / "killed"))
         result = semraft.predict_files(network, videos, tmp_path / name, **options)

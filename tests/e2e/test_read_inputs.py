@@ -1,6 +1,5 @@
 """A run is identified by the files, the tensors and the code that it reads."""
 
-import json
 import shutil
 import subprocess
 from pathlib import Path
@@ -9,14 +8,13 @@ import pytest
 
 import semraft
 from semraft.cli.main import run
-from semraft.config import changed
 from semraft.evaluation.pair_choice import select_pairs
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.results.report import report
 from semraft.studies.job import training_command
 from semraft.studies.plan import jobs_of
 from semraft.studies.study import load_study
-from tests.e2e.small_study import RUN, STUDY, enter, run_study, write_inputs
+from tests.e2e.small_study import RUN, STUDY, enter, environment, report_of, run_study, train, write_inputs
 
 pytestmark = [pytest.mark.extended, pytest.mark.filterwarnings("ignore::semraft.notices.SemraftWarning")]
 
@@ -30,19 +28,6 @@ def inputs(tmp_path, monkeypatch):
     enter(tmp_path, monkeypatch)
     monkeypatch.setattr(report, "write_page", lambda *_: None)
     write_inputs()
-
-
-def train(out, **options):
-    config = changed(load_study(Path("mine.py")).variants["base"], optim={"steps": 1}, validate_start=False)
-    return semraft.train(config, out, **options)
-
-
-def report_of(*runs):
-    return report.write_report(runs, Path("report.html"))
-
-
-def environment(folder):
-    return json.loads(Path(folder, "environment.json").read_text("utf-8"))
 
 
 def test_labels_may_arrive_after_the_baseline():

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from semraft.config.recipes import RECIPES
-from tests.e2e.test_training import semraft
+from tests.e2e.commands import semraft
 from tests.patience import PATIENCE_S
 from tests.slurm.scripts import DOCUMENT, RECIPE, scripts
 from tests.systems import needs_linux

@@ -20,7 +20,7 @@ from semraft.losses.objective import objective
 from semraft.training import loop
 from semraft.training.step import training_step
 from tests.helpers import collate, make_sample
-from tests.unit.evaluation.test_checkpoint_series import steps_of
+from tests.unit.evaluation.checkpoints import steps_of
 
 PATH = str(Path(__file__).parents[2] / "examples" / "train_v1.py")
 SCRIPT = SimpleNamespace(**runpy.run_path(PATH))

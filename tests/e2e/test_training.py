@@ -1,14 +1,11 @@
 """Training from the command line: killed, resumed, and distributed over two processes."""
 
 import csv
-import io
 import json
-import os
 import random
 import subprocess
 import sys
 import time
-from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
 
 import numpy as np
@@ -17,70 +14,27 @@ import torch
 
 import semraft as semraft_package
 from semraft.cli import main
-from semraft.config import load_config
 from semraft.data.files.pictures import write_image
-from semraft.models.weights import build_model
+from tests.e2e.commands import (
+    AS_ONE,
+    DESCENT,
+    SMALL,
+    apart,
+    called,
+    lines,
+    on_two_processes,
+    semraft,
+    weights,
+)
 from tests.patience import PATIENCE_S
 from tests.preloaded import start_python, wait_for_exit
 from tests.systems import KILLED
 
-SMALL = [
-    *("--data.world.size", "64", "96", "--data.world.scenes", "12", "--data.crop", "64", "64"),
-    *("--data.validation-pairs", "3", "--validation-updates", "2"),
-    *("--num-updates", "2", "--optim.batch", "2"),
-    *("--log-every", "2", "--validate-every", "4", "--checkpoint-every", "1", "--saved-pairs", "2"),
-    *("--device", "cpu", "--precision", "float32"),
-]
-ONE_THREAD = {**os.environ, "OMP_NUM_THREADS": "1"}
-"""Tiny networks are slower on two threads, and much slower on a busy machine."""
-DESCENT = ("--optim.epsilon", "1", "--optim.learning-rate", "0.1")
-"""Turns AdamW into gradient descent with momentum, so that updates are proportional to gradients. With the
-default epsilon, even a gradient that is only rounding noise would cause a full step."""
-AS_ONE = 0.02
-"""The relative tolerance for gradients of the same batch. Half a batch may use another convolution algorithm,
-and a ReLU that flips by rounding changes the gradient by about 1e-3. A halved gradient differs by 0.5."""
-
 UNDISTURBED = [*SMALL, "--optim.steps", "12", "--seed", "3"]
-
-
-def semraft(*arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:
-    """Run a command in this process, because a new process needs four seconds to import torch."""
-    printed, told = io.StringIO(), io.StringIO()
-    with redirect_stdout(printed), redirect_stderr(told):
-        try:
-            code = main.run(arguments)
-        except SystemExit as ended:  # The option parser raises SystemExit.
-            code = int(ended.code or 0)
-    if check:
-        assert code == 0, told.getvalue()
-    return subprocess.CompletedProcess(arguments, code, printed.getvalue(), told.getvalue())
 
 
 def in_a_process_of_its_own(*arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:
     return called([sys.executable, "-m", "semraft", *arguments], check)
-
-
-def on_two_processes(*arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:
-    launcher = [sys.executable, "-m", "torch.distributed.run", "--standalone", "--nproc-per-node", "2"]
-    return called([*launcher, "-m", "semraft", *arguments], check)
-
-
-def called(
-    command: list[str], check: bool, environment: dict[str, str] = ONE_THREAD
-) -> subprocess.CompletedProcess[str]:
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=PATIENCE_S)
-    if check:
-        assert done.returncode == 0, done.stderr
-    return done
-
-
-def weights(run: Path) -> dict[str, torch.Tensor]:
-    checkpoint = torch.load(run / "checkpoints" / "last.pt", weights_only=True)
-    return checkpoint["model"]
-
-
-def lines(run: Path) -> list[dict[str, float]]:
-    return [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
 
 
 @pytest.fixture(scope="module")
@@ -218,20 +172,6 @@ def on_one_and_two(folder: Path, *options: str) -> tuple[Path, Path]:
     semraft(*command, "--output", str(runs[0]))
     on_two_processes(*command, "--output", str(runs[1]))
     return runs
-
-
-def apart(one: Path, other: Path, part: str = "") -> float:
-    """Return the distance between two runs' weights, relative to how far training moved them."""
-    config = load_config(one / "config.json")
-    start = build_model(config.model, config.seed).state_dict()
-    expected, found = weights(one), weights(other)
-    names = [name for name in expected if name.startswith(part)]
-    distance, moved = (
-        sum(float((expected[name] - state[name]).square().sum()) for name in names)
-        for state in (found, start)
-    )
-    assert moved > 0
-    return (distance / moved) ** 0.5
 
 
 @pytest.mark.parametrize(

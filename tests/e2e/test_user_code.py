@@ -22,9 +22,8 @@ from semraft.studies.study import load_study
 from semraft.training import loop
 from semraft.training.monitor import backlog
 from semraft.training.step import training_step
-from tests.e2e.small_study import STUDY, enter, run_study, write_inputs
-from tests.e2e.test_read_inputs import environment, report_of, train
-from tests.unit.storage.test_own_code import UPDATE, edit_source
+from tests.e2e.small_study import STUDY, enter, environment, report_of, run_study, train, write_inputs
+from tests.unit.storage.edited_source import UPDATE, edit_source
 
 pytestmark = [pytest.mark.extended, pytest.mark.usefixtures("own_imports")]
 

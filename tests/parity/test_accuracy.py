@@ -17,7 +17,7 @@ from semraft.models.weights import revert
 from semraft.ops.kernels.cpu.convolution import passes
 from tests.helpers import combinations_of
 from tests.parity import torchvision_shim
-from tests.parity.test_torchvision_raft import TORCHVISION, make_pair, real_frames, run_theirs, textures
+from tests.parity.twins import TORCHVISION, make_pair, real_frames, run_theirs, textures
 
 pytestmark = pytest.mark.extended
 

@@ -9,7 +9,7 @@ import torch
 from torch.nn.functional import interpolate
 
 from semraft.data.labels.taxonomy import LABEL_TABLES
-from tests.property import test_box_laws
+from tests.property import box_forms
 from tests.unit.inference.objects.drawn import HEIGHT, SIZE, WIDTH
 
 NAMES = "person", "car", "truck"
@@ -275,10 +275,10 @@ def box_table(street, choices):
     titles, shape = pick(
         ("x1 y1 x2 y2", list),
         ("left top right bottom", list),
-        ("left top width height", test_box_laws.sized),
-        ("left top w h", test_box_laws.sized),
-        ("bbox_left bbox_top bbox_width bbox_height", test_box_laws.sized),
-        ("x_center y_center w h", test_box_laws.centered),
+        ("left top width height", box_forms.sized),
+        ("left top w h", box_forms.sized),
+        ("bbox_left bbox_top bbox_width bbox_height", box_forms.sized),
+        ("x_center y_center w h", box_forms.centered),
     )
     boxes = np.array([shape(box) for box in street.boxes]) / pick(1, 1, 1, 1, WIDTH)
     choices.mark("unusable boxes", choices.has(WIDTH))
@@ -331,7 +331,7 @@ def change_units(street, choices):
 
 
 def box_files(street, choices):
-    write, _ = test_box_laws.FORMS[choices.pick(*test_box_laws.FORMS)]
+    write, _ = box_forms.FORMS[choices.pick(*box_forms.FORMS)]
     score = choices.pick(0.9, 0.9, 0.1)
     choices.mark("unusable boxes", score < 0.25)
     boxes = change_units(street, choices).tolist()

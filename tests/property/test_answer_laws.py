@@ -19,8 +19,8 @@ from semraft.results.report.report import write_page
 from semraft.results.report.short_summary import short_summary
 from semraft.results.report.terminal import final_table
 from semraft.studies.experiments.catalog import STUDIES
+from tests.manual import GUIDE, commands_in_table
 from tests.property.drawn_studies import SPLITS, Drawn, draw_outcome, write_outcome
-from tests.test_original_experiments import GUIDE, commands_in_table
 
 pytestmark = pytest.mark.extended
 

@@ -17,7 +17,7 @@ from semraft.models.update import ConvGRU
 from semraft.ops.kernels.cpu import correlation_numba, maps, normalization
 from semraft.ops.kernels.cpu.convolution import function, passes, weights
 from semraft.ops.kernels.cpu.winograd import KERNELS
-from tests.unit.ops.kernels.test_team import with_threads
+from tests.torch_state import with_threads
 
 pytestmark = pytest.mark.extended
 

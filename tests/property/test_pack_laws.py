@@ -18,9 +18,9 @@ from semraft.evaluation.flow_files import flow_files
 from semraft.evaluation.geometry import open_sample_objects
 from semraft.sample import DamagedFile, Origin
 from tests.unit.data import fake_trees as trees
-from tests.unit.data.datasets.test_kitti_raw import write_car_boxes, write_drive
-from tests.unit.data.files.test_packed import assert_same, index, make_pack
-from tests.unit.data.test_datasets import write_tree
+from tests.unit.data.datasets.raw_drive import write_car_boxes, write_drive
+from tests.unit.data.fake_trees import write_tree
+from tests.unit.data.files.packs import assert_same, index, make_pack
 
 
 def write_own(root, folder="."):

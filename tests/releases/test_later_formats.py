@@ -13,7 +13,7 @@ from semraft.storage.records import DamagedFile
 from semraft.storage.versions import FORMAT_VERSIONS, LaterFormat, check_format_version
 from semraft.studies import runner
 from semraft.studies.study import load_study
-from tests.e2e.test_training import semraft
+from tests.e2e.commands import semraft
 from tests.releases.write_files import STUDY_FILE, TINY, run
 
 RUN = "study/runs/base-seed0"

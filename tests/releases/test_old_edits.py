@@ -9,8 +9,7 @@ import semraft
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.results.diagnosis.record import read_record
 from tests.releases.history import RELEASES
-from tests.releases.stored import files_of, read_json
-from tests.releases.test_old_files import assert_pickled_fields_are_restored
+from tests.releases.stored import assert_pickled_fields_are_restored, files_of, read_json
 from tests.releases.write_edits import JOB, NEIGHBOR, WITH_PLUGIN
 from tests.releases.write_files import run, run_and_stop
 

@@ -2,27 +2,29 @@
 
 import json
 import pickle
-from contextlib import suppress
-from dataclasses import MISSING, fields
+from dataclasses import fields
 from pathlib import Path
-from pkgutil import resolve_name
 
 import numpy as np
 import pytest
 import torch
 
 import semraft
-from semraft.compat.stored_runs import with_begun_variants
 from semraft.config import WorldConfig
 from semraft.data import open_dataset
 from semraft.results.report.drive_index import read_summary
 from semraft.runs.pair_scores import read_pair_scores
-from semraft.studies.experiments.catalog import STUDIES
 from semraft.video.drive.camera_parameters.camera_file import read_camera
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.releases.documented import stable_table, value_of
-from tests.releases.history import RELEASES, ROOT
-from tests.releases.stored import files_of, last_checkpoint, rows_of, training_lines
+from tests.releases.history import RELEASES
+from tests.releases.stored import (
+    assert_pickled_fields_are_restored,
+    assert_same_protocols,
+    files_of,
+    last_checkpoint,
+    rows_of,
+    training_lines,
+)
 from tests.releases.write_files import (
     ADAPT,
     CAMERA_JOB,
@@ -36,7 +38,6 @@ from tests.releases.write_files import (
     head_outputs,
     made_up_images,
     made_up_labels,
-    prepare_built_in_studies,
     run,
     small_adaptation,
     stream_result,
@@ -108,20 +109,6 @@ def test_a_study_finishes_its_stopped_run_and_repeats_none(monkeypatch):
 @pytest.mark.filterwarnings("ignore:.*holds an earlier version of the study")
 def test_the_built_in_studies_have_the_same_protocols(monkeypatch):
     assert_same_protocols(monkeypatch)
-
-
-def assert_same_protocols(monkeypatch):
-    """A study rejects a folder whose variants have other settings, so it could not be resumed."""
-    started = {file.parent.name for file in Path("built-in").glob("*/study.json")}
-    assert {"smoke", "answer", "movers-start"} <= started
-    for job in Path("built-in").glob("*/jobs/*.json"):  # A variant without a run accepts all changes.
-        folder = job.parent.parent / "runs" / job.stem
-        folder.mkdir(parents=True)
-        (folder / "config.json").touch()
-    # `study run` continues the stored variants of a study that has other variants today.
-    for name in started & STUDIES.keys():
-        monkeypatch.setitem(STUDIES, name, with_begun_variants(STUDIES[name], Path("built-in", name), ""))
-    prepare_built_in_studies()
 
 
 def assert_same_pairs(name, root, split):
@@ -334,25 +321,6 @@ def test_pickled_networks_predict_the_same():
         np.testing.assert_allclose(found.flows[-1], expected.flows[-1], atol=1e-3)
         assert (found.labels1 == expected.labels1).mean() > 0.99
         assert len(model.class_names) == 12
-
-
-def assert_pickled_fields_are_restored():
-    """A failure means that a new field of a stable dataclass is not the last one, or has no default."""
-    stable = {id(value_of(name)) for name in stable_table(ROOT)}
-    pickles = pickle.loads(Path("dataclasses.pickle").read_bytes())
-    promised = []
-    for path in pickles:
-        with suppress(ImportError, AttributeError):  # An internal class may be gone.
-            if id(resolve_name(path)) in stable:
-                promised.append(path)
-    assert len(promised) > 10
-    for path in promised:
-        names, content = pickles[path]
-        record = pickle.loads(content)
-        for field in fields(record):
-            default = field.default if field.default_factory is MISSING else field.default_factory()
-            expected = field.name if field.name in names else default
-            assert repr(getattr(record, field.name)) == repr(expected), path  # A default may be NaN.
 
 
 @files_of("training", RELEASES[1:])

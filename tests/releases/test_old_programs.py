@@ -14,7 +14,7 @@ from semraft.compat.modules import current_path
 from semraft.compat.table import MOVED_MODULES, OLD_NAMES
 from semraft.config.recipes import RECIPES
 from semraft.studies.experiments.faults.altered_recipes import ALTERED_RECIPES
-from tests.e2e.test_training import semraft
+from tests.e2e.commands import semraft
 from tests.patience import PATIENCE_S
 
 

@@ -12,14 +12,19 @@ import semraft
 from semraft.compat.stored_runs import with_begun_variants
 from semraft.studies.experiments.catalog import STUDIES
 from tests.releases.history import RELEASES
-from tests.releases.stored import assert_same_losses, files_of, last_checkpoint, read_json
-from tests.releases.test_old_files import assert_pickled_fields_are_restored
+from tests.releases.stored import (
+    REFERENCES,
+    assert_pickled_fields_are_restored,
+    assert_same_losses,
+    files_of,
+    last_checkpoint,
+    read_json,
+)
 from tests.releases.write_files import run
 from tests.releases.write_references import DIAGNOSE, SUBMIT, UNSCALED
 from tests.releases.write_scales import JOB
 
 pytestmark = [files_of("references", RELEASES[14:]), pytest.mark.usefixtures("in_a_copy")]
-REFERENCES = {"temporal": "segmentation", "warp-backward": "warp-flow"}
 
 
 def test_a_run_with_a_fused_optimizer_resumes():

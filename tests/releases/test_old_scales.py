@@ -10,8 +10,7 @@ import pytest
 import semraft
 from semraft.inference.settings import resolve_settings
 from tests.releases.history import RELEASES
-from tests.releases.stored import assert_same_losses, files_of, read_json
-from tests.releases.test_old_files import assert_pickled_fields_are_restored
+from tests.releases.stored import assert_pickled_fields_are_restored, assert_same_losses, files_of, read_json
 from tests.releases.write_files import run, run_and_stop
 from tests.releases.write_scales import DIAGNOSE, EDITED, JOB, MASK_BIAS
 

@@ -11,9 +11,13 @@ import pytest
 import semraft
 from semraft.studies.folder import load_stored_study
 from tests.releases.history import RELEASES
-from tests.releases.stored import files_of, read_json
-from tests.releases.test_old_files import assert_pickled_fields_are_restored, assert_same_protocols
-from tests.releases.test_old_references import REFERENCES
+from tests.releases.stored import (
+    REFERENCES,
+    assert_pickled_fields_are_restored,
+    assert_same_protocols,
+    files_of,
+    read_json,
+)
 from tests.releases.write_files import run
 from tests.releases.write_references import SUBMIT
 from tests.releases.write_scales import JOB

@@ -5,8 +5,8 @@ import re
 import pytest
 import torch
 
-from tests.e2e.test_studies import mine
-from tests.e2e.test_training import lines, weights
+from tests.e2e.commands import lines, weights
+from tests.e2e.study_file import mine
 from tests.slurm.scripts import DOCUMENT, saved_step, write_scripts
 
 pytestmark = pytest.mark.slow

@@ -13,7 +13,7 @@ from semraft.metrics.one_pass import measure_in_one_pass, sum_endpoint_errors
 from semraft.models.kernel_choice import use_kernels
 from semraft.ops.distance import boundary_distance
 from semraft.ops.labels import separate_own_classes
-from tests.unit.test_metrics import CLASS_NAMES, make_pair
+from tests.unit.scored_pair import CLASS_NAMES, make_pair
 
 
 @pytest.fixture

@@ -240,3 +240,26 @@ def png16(path: Path, red: int, green: int, blue: int, height: int = 5, width: i
 def cut_off(path: Path) -> None:
     """Truncate a file to its first 60 %, as an interrupted download does."""
     path.write_bytes(path.read_bytes()[: path.stat().st_size * 6 // 10])
+
+
+def write_tree(name: str, root: Path) -> None:
+    match name:
+        case "viper":
+            write_viper(root, "train", "001", [10])
+        case "virtual-kitti":
+            archives = ("rgb", "forwardFlow", "backwardFlow", "classSegmentation", "instanceSegmentation")
+            write_virtual_kitti(dict.fromkeys((*archives, "textgt"), root), "Scene01", "clone", 0, 2)
+        case "kitti":
+            write_kitti(root / "training", [3])
+        case "flying-chairs":
+            write_flying_chairs(root, "1")
+        case "flying-things":
+            write_flying_things(root, "TRAIN", "A/0000", [6, 7])
+        case "sintel":
+            write_sintel(root / "training", "alley_1", frames=2)
+        case "flying-things-subset":
+            write_flying_things_subset(root / "train", 0, frames=2)
+        case "hd1k":
+            write_hd1k(root, 0, [10, 11])
+        case "spring":
+            write_spring(root, "0001", frames=2)

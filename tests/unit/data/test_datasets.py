@@ -16,15 +16,9 @@ from tests.unit.data.fake_trees import (
     HEIGHT,
     WIDTH,
     color_image,
-    write_flying_chairs,
-    write_flying_things,
-    write_flying_things_subset,
-    write_hd1k,
     write_kitti,
-    write_sintel,
-    write_spring,
+    write_tree,
     write_viper,
-    write_virtual_kitti,
 )
 
 
@@ -95,29 +89,6 @@ def test_nothing_usable_names_the_files(tmp_path: Path) -> None:
         (tmp_path / "training" / kind / "000003_10.png").unlink()
     with pytest.raises(ValueError, match=r"no file.*named"):
         open_dataset("kitti", tmp_path, "val", WorldConfig())
-
-
-def write_tree(name: str, root: Path) -> None:
-    match name:
-        case "viper":
-            write_viper(root, "train", "001", [10])
-        case "virtual-kitti":
-            archives = ("rgb", "forwardFlow", "backwardFlow", "classSegmentation", "instanceSegmentation")
-            write_virtual_kitti(dict.fromkeys((*archives, "textgt"), root), "Scene01", "clone", 0, 2)
-        case "kitti":
-            write_kitti(root / "training", [3])
-        case "flying-chairs":
-            write_flying_chairs(root, "1")
-        case "flying-things":
-            write_flying_things(root, "TRAIN", "A/0000", [6, 7])
-        case "sintel":
-            write_sintel(root / "training", "alley_1", frames=2)
-        case "flying-things-subset":
-            write_flying_things_subset(root / "train", 0, frames=2)
-        case "hd1k":
-            write_hd1k(root, 0, [10, 11])
-        case "spring":
-            write_spring(root, "0001", frames=2)
 
 
 FILES = (

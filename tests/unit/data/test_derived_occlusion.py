@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 
-import cv2
 import numpy as np
 import pytest
 import torch
@@ -19,26 +18,10 @@ from semraft.ops.warp import match_positions
 from semraft.sample import FlowDataset, FlowSample, Pair, Window
 from semraft.storage.user_code import PluginError
 from tests.helpers import REAL_DATA, needs_real_data
+from tests.unit.data.occluding_box import SIZE, moving_box
 
-SIZE = (80, 112)
 HARSH = AugmentConfig(asymmetric_probability=1.0, eraser_probability=1.0, eraser_size_px=(10, 30))
 DATA = DataConfig(crop=(64, 72), augment=HARSH, workers=0)
-
-
-def moving_box(is_behind: bool = False) -> FlowSample:
-    """A box moves 6 px to the right, in front of a wall or behind it. Only the colors tell which."""
-    noise = np.random.default_rng(0).integers(0, 256, (*SIZE, 3), np.uint8)
-    image1 = cv2.blur(noise, (3, 3))
-    image2 = image1.copy()
-    image2[20:50, 36:66] = image1[20:50, 30:60]
-    flow = np.zeros((*SIZE, 2), np.float32)
-    flow[20:50, 30:60, 0] = 6
-    occluded = np.zeros(SIZE, bool)
-    occluded[20:50, slice(54, 60) if is_behind else slice(60, 66)] = True
-    if is_behind:
-        image2[:, 60:] = image1[:, 60:]
-    arrays = {"image1": image1, "image2": image2, "flow": flow, "occluded1": occluded}
-    return FlowSample(id="box", scene="box", dataset="boxes", valid=np.ones(SIZE, bool), **arrays)
 
 
 def dataset_of(sample: FlowSample) -> FlowDataset:

@@ -11,7 +11,7 @@ from semraft.data.merged_splits import merge_splits
 from semraft.evaluation.training_overlap import scene_records, training_overlap
 from semraft.storage.atomic import append_line
 from tests.unit.data.fake_trees import write_flying_things, write_viper
-from tests.unit.evaluation.test_training_overlap import write_run
+from tests.unit.evaluation.checkpoints import write_run
 
 
 def opened(name, root, split="train"):

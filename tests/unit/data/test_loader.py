@@ -19,11 +19,10 @@ import torch
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils.data._utils.pin_memory import pin_memory
 
-from semraft.config import AugmentConfig, DataConfig, OptimConfig, WorldConfig
+from semraft.config import DataConfig, OptimConfig, WorldConfig
 from semraft.config.data import parse_mixture, parse_roots
 from semraft.data import open_dataset
 from semraft.data.loader import (
-    TrainingBatch,
     _batches_on_device,
     _next_loaded,
     _Steps,
@@ -36,7 +35,6 @@ from semraft.data.subsets import limit_pairs, validation_draw
 from semraft.sample import (
     OPTIONAL_FIELDS,
     DamagedFile,
-    FlowDataset,
     FlowSample,
     Pair,
     WrongSize,
@@ -46,42 +44,11 @@ from semraft.system import IS_WINDOWS
 from tests.helpers import collate, global_numpy, make_sample
 from tests.systems import native
 from tests.unit.data.fake_trees import write_kitti
+from tests.unit.data.memory_dataset import CONFIG, assert_same, make_dataset, read
 
 pytestmark = pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 
-CONFIG = DataConfig(
-    crop=(64, 72), workers=0, augment=AugmentConfig(eraser_size_px=(3, 6), asymmetric_probability=0.5)
-)
 OPTIM = OptimConfig(steps=5, batch=4)
-
-
-def read(pair: Pair) -> FlowSample:
-    if pair.scene == "damaged":
-        raise DamagedFile(pair.files["flow"], "is truncated")
-    sample = make_sample(np.random.default_rng(int(pair.id.split("/")[1])), 70, 90)
-    return dataclasses.replace(sample, id=pair.id)
-
-
-def make_dataset(name: str = "one", length: int = 7, damaged: tuple[int, ...] = ()) -> FlowDataset:
-    pairs = tuple(
-        Pair(
-            id=f"{name}/{number:03d}",
-            scene="damaged" if number in damaged else "sound",
-            files={"flow": Path(f"/data/{name}/{number:03d}.flo")},
-        )
-        for number in range(length)
-    )
-    return FlowDataset(name=name, split="train", pairs=pairs, read=read, provides=frozenset(OPTIONAL_FIELDS))
-
-
-def assert_same(first: TrainingBatch, second: TrainingBatch) -> None:
-    assert first.skipped == second.skipped
-    for field in dataclasses.fields(first.batch):
-        one, other = getattr(first.batch, field.name), getattr(second.batch, field.name)
-        if isinstance(one, torch.Tensor):
-            assert torch.equal(one, other), field.name
-        else:
-            assert one == other
 
 
 # ---- dataset specifications --------------------------------------------------------------------------------

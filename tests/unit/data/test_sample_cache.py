@@ -10,9 +10,9 @@ import pytest
 from semraft.config import OptimConfig
 from semraft.data import loader
 from semraft.data.sample_cache import _size_mb
-from tests.unit.data.test_loader import CONFIG, assert_same, make_dataset, pytestmark, read
+from tests.unit.data.memory_dataset import CONFIG, assert_same, make_dataset, read
 
-__all__ = ["pytestmark"]
+pytestmark = pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 
 
 @pytest.mark.parametrize(("steps", "most_kept"), [(7, 0), (9, 2), (20, 7)])

@@ -27,7 +27,7 @@ from semraft.sample import FlowDataset
 from tests.patience import PATIENCE_S
 from tests.preloaded import start_python, wait_for_exit
 from tests.systems import needs_signals
-from tests.unit.data.test_loader import assert_same
+from tests.unit.data.memory_dataset import assert_same
 
 CONFIG = DataConfig(crop=(64, 72), workers=0, augment=AugmentConfig(eraser_size_px=(3, 6)))
 OPTIM = OptimConfig(steps=3, batch=2)

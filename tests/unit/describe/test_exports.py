@@ -15,21 +15,15 @@ from semraft.data.files.pictures import write_palette
 from semraft.data.labels.public_classes import CAMVID_GROUPS
 from semraft.describe import annotations
 from tests.systems import native
-from tests.unit.data.files.test_orientation import save_photograph
+from tests.unit.data.files.photographs import save_photograph
 from tests.unit.data.streets import COLORS, COMMON, HEIGHT, IDS, WIDTH, frame, labels, save, save_series
-from tests.unit.describe.test_stills import describe
+from tests.unit.describe.tables import MASK, describe, write
 
 NAMES = np.array(["background", "car", "Straße, <alt>"])
-MASK = labels(0, (0, 0, 0, 0, 2, 1, 0))
 VOC = np.uint8([(0, 0, 0), (128, 0, 0), (0, 128, 0)])
 OWN = np.uint8([(0, 0, 0), (50, 50, 83), (51, 221, 255)])
 STEMS = ("flower", "object_1", "label", "depth 2", "x_1", "x_1_2")
 """Names of photographs that suggest other kinds of files, or each other's numbers."""
-
-
-def write(path, *lines):
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text("\r\n".join(lines), encoding="utf-8-sig", newline="")
 
 
 def read_names(root, splits=("train", "val")):

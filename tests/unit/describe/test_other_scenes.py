@@ -8,8 +8,7 @@ import pytest
 from semraft.describe.kinds import Kind
 from semraft.describe.pairing import families_of
 from tests.unit.data.streets import HEIGHT, WIDTH, frame, save
-from tests.unit.describe.test_exports import MASK
-from tests.unit.describe.test_stills import describe
+from tests.unit.describe.tables import MASK, describe
 
 LAYOUTS = "{kind}/{scene}/{k:03}.png", "{scene}/{kind}/{k:03}.png"
 

@@ -17,7 +17,7 @@ from semraft.sample import DamagedFile
 from semraft.training.monitor.gradient_stats import ActivationRanges
 from semraft.training.monitor.mask_samples import MaskSamples
 from tests.helpers import make_sample
-from tests.unit.evaluation.test_evaluate import make_dataset
+from tests.unit.evaluation.samples import make_dataset
 
 
 @pytest.fixture

@@ -1,15 +1,8 @@
 """Checkpoints are ordered by their step, and only the files of one training run form a series."""
 
-from pathlib import Path
-
 import pytest
 
-from semraft.evaluation.checkpoint_series import CheckpointFile, group_series
-
-
-def steps_of(stored):
-    files = [CheckpointFile(name=name, file=Path(name), arch="large", step=stored[name]) for name in stored]
-    return [[checkpoint.step for checkpoint in series] for series in group_series(files)]
+from tests.unit.evaluation.checkpoints import steps_of
 
 
 @pytest.mark.parametrize(

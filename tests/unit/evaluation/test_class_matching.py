@@ -3,7 +3,7 @@
 import pytest
 
 from semraft.evaluation.class_matching import match_classes
-from tests.unit.ops.test_class_lists import named
+from tests.unit.ops.class_lists import named
 
 
 @pytest.mark.parametrize(

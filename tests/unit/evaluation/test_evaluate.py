@@ -5,7 +5,6 @@ import dataclasses
 import json
 import math
 import threading
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Literal
 
@@ -23,20 +22,10 @@ from semraft.evaluation.strata import derive_occlusion, sample_masks
 from semraft.inference.scene.dense import opencv_flow
 from semraft.metrics import STRATA, evaluate_flow, split_metric_name
 from semraft.ops.classes import CLASSES, THINGS
-from semraft.sample import DamagedFile, FlowDataset, FlowSample, Pair
+from semraft.sample import DamagedFile, FlowSample, Pair
 from tests.helpers import REAL_DATA, make_sample, needs_real_data
 from tests.patience import PATIENCE_S
-
-
-def make_dataset(samples: Sequence[FlowSample | DamagedFile], name: str = "made") -> FlowDataset:
-    def read(pair: Pair) -> FlowSample:
-        found = samples[int(pair.id)]
-        if isinstance(found, DamagedFile):
-            raise found
-        return dataclasses.replace(found, id=pair.id, scene=pair.scene, dataset=name)
-
-    pairs = tuple(Pair(id=f"{i:03d}", scene=f"scene{i // 2}", files={}) for i in range(len(samples)))
-    return FlowDataset(name=name, split="val", pairs=pairs, read=read, provides=frozenset())
+from tests.unit.evaluation.samples import make_dataset
 
 
 def shifted(sample: FlowSample) -> list[np.ndarray]:

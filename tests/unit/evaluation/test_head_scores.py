@@ -13,24 +13,7 @@ from semraft.evaluation.score_table import table
 from semraft.metrics import BY_LABELS, COVERED, METRICS, split_metric_name
 from semraft.sample import Estimate, FlowSample
 from tests.helpers import make_sample
-from tests.unit.evaluation.test_evaluate import make_dataset
-
-
-def guess(sample: FlowSample) -> Estimate:
-    """Return deterministic, mostly correct head outputs that include a class without ground-truth pixels."""
-    rng = np.random.default_rng(sample.valid.shape[0])
-    shape = sample.valid.shape
-    labels = [
-        np.where(rng.random(shape) < 0.7, np.where(truth == 255, 1, truth), rng.integers(0, 11, shape))
-        for truth in (sample.labels1, sample.labels2)
-    ]
-    assert sample.occluded1 is not None
-    return Estimate(
-        flows=[sample.flow],
-        occluded1=np.where(rng.random(shape) < 0.7, sample.occluded1, rng.random(shape) < 0.5),
-        labels1=labels[0].astype(np.uint8),
-        labels2=labels[1].astype(np.uint8),
-    )
+from tests.unit.evaluation.samples import guess, make_dataset, perfect
 
 
 def by_hand(samples: list[FlowSample]) -> dict[str, float]:
@@ -86,12 +69,6 @@ def test_a_perfect_head_and_one_without(rng: np.random.Generator) -> None:
     whole = evaluate(perfect, dataset).metrics
     for name in ("miou_pct", "occlusion_f1_pct", "occlusion_f1_pct_covered"):
         assert whole[name] == 100
-
-
-def perfect(sample: FlowSample) -> Estimate:
-    """Return correct head outputs. Ignored pixels get an arbitrary class."""
-    labels = [np.where(truth == 255, 3, truth).astype(np.uint8) for truth in (sample.labels1, sample.labels2)]
-    return Estimate(flows=[sample.flow], occluded1=sample.occluded1, labels1=labels[0], labels2=labels[1])
 
 
 def moving_square(rng: np.random.Generator) -> tuple[FlowSample, np.ndarray]:

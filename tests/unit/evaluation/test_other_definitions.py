@@ -8,7 +8,7 @@ import pytest
 from semraft.evaluation.evaluate import evaluate
 from semraft.metrics import measure, pool
 from tests.helpers import make_sample
-from tests.unit.evaluation.test_evaluate import make_dataset
+from tests.unit.evaluation.samples import make_dataset
 
 
 def record(*errors_px):

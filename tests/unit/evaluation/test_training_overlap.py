@@ -11,22 +11,18 @@ import pytest
 
 import semraft
 from semraft.cli import main
-from semraft.config import RunConfig, WorldConfig, changed, to_json
+from semraft.config import RunConfig, WorldConfig, changed
 from semraft.data import open_dataset
 from semraft.data.synthetic.world.export import synthesize
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.models import correlation
 from semraft.models.raft import raft_tiny
-from semraft.sample import FlowDataset
 from semraft.shipped import public, weights_file
 from semraft.training import loop
 from semraft.training.checks.weight_warnings import weight_warnings
 from tests.unit.data.fake_trees import enlarge_frames, write_sintel
-from tests.unit.training.test_loop import CONFIG
-
-
-def named(name: str, split: str) -> FlowDataset:
-    return replace(open_dataset("world", None, "val", WorldConfig()), name=name, split=split)
+from tests.unit.evaluation.checkpoints import named, write_run
+from tests.unit.training.tiny_run import CONFIG
 
 
 @pytest.mark.parametrize(
@@ -44,13 +40,6 @@ def named(name: str, split: str) -> FlowDataset:
 )
 def test_public_weights(weights: str, dataset: str, split: str, is_flagged: bool) -> None:
     assert bool(training_overlap(weights, named(dataset, split))) == is_flagged
-
-
-def write_run(run: Path, config: RunConfig) -> str:
-    (run / "checkpoints").mkdir(parents=True)
-    (run / "config.json").write_text(to_json(config))
-    (run / "checkpoints" / "last.pt").touch()
-    return str(run / "checkpoints" / "last.pt")
 
 
 def test_a_run_inherits_the_training_data_of_its_start(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from semraft.evaluation.validate import keep_pair, network_predictor
 from semraft.results.analysis.runs import load_pair
 from semraft.sample import Estimate, FlowSample
 from tests.helpers import make_sample
-from tests.unit.evaluation.test_evaluate import make_dataset
+from tests.unit.evaluation.samples import make_dataset
 
 
 @pytest.mark.parametrize("way", ["validation", "prediction"])

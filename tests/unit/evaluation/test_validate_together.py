@@ -19,7 +19,7 @@ from semraft.models.weights import build_model
 from semraft.sample import DamagedFile
 from tests.helpers import make_sample
 from tests.preloaded import START_METHOD
-from tests.unit.evaluation.test_evaluate import make_dataset
+from tests.unit.evaluation.samples import make_dataset
 
 pytestmark = pytest.mark.extended
 

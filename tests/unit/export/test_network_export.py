@@ -28,7 +28,7 @@ from semraft.models.raft import RAFT
 from semraft.models.weights import build_model
 from tests.helpers import REAL_DATA
 from tests.systems import limit_files
-from tests.unit.ops.test_class_lists import named
+from tests.unit.ops.class_lists import named
 
 PARITY_PX = 1e-3
 PUBLIC_SMALL = REAL_DATA / "weights" / "raft-small.pth"

@@ -12,8 +12,8 @@ from semraft.export.submission_record import method_entries
 from semraft.inference.settings import resolve_settings
 from semraft.models.custom import as_network
 from semraft.models.tensor_files import digest_of
-from tests.unit.export.test_submission import FILES, FRAMES, make_frames
-from tests.unit.video.sequence.test_job import Shift, contents
+from tests.unit.export.benchmark_frames import FILES, FRAMES, make_frames
+from tests.unit.video.sequence.jobs import Shift, contents
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*not the complete test set")
 PLUGIN = """

@@ -11,7 +11,7 @@ from semraft.inference import api
 from semraft.inference.conversions import to_flow_arrays, to_images
 from semraft.inference.objects import sources
 from tests.unit.data.frames.clips import frame
-from tests.unit.video.sequence.test_job import Shift
+from tests.unit.video.sequence.jobs import Shift
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*no rigid scene")
 

@@ -6,7 +6,7 @@ import torch
 
 from semraft.losses import boundary_weight, sequence_loss
 from tests.unit.losses.tiny import GAMMA, arrays, gradient_is_right, make, mean, pixels, weighted
-from tests.unit.ops.test_distance import slow_distance
+from tests.unit.ops.plain_distance import slow_distance
 
 
 def test_equals_the_loop(rng: np.random.Generator) -> None:

@@ -10,7 +10,7 @@ from torch import Tensor
 from semraft.config import LossConfig, TermConfig
 from semraft.losses.objective import objective, term_values
 from semraft.losses.reduction import Flows
-from tests.property.test_loss_laws import UPDATES, VARIANTS, make, value
+from tests.property.loss_inputs import UPDATES, VARIANTS, make, value
 
 
 @pytest.mark.parametrize("term", VARIANTS, ids=lambda term: f"{term.name}-{term.where}")

@@ -15,7 +15,7 @@ from torch.utils.checkpoint import checkpoint
 from semraft.models import convnext_update, correlation, encoder, update
 from semraft.models.fast import equations
 from semraft.models.kernel_choice import use_kernels
-from tests.unit.models.test_ordinary_modules import MODES, NETWORKS, assert_same, build, results
+from tests.unit.models.networks import MODES, NETWORKS, assert_same, build, results
 
 EDITS = {
     "ConvGRU._equations": (update, "tiny", "torch.tanh(", "F.relu("),

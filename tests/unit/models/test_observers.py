@@ -6,18 +6,10 @@ import torch
 from torch._subclasses.fake_tensor import FakeTensorMode
 from torch.fx.experimental.proxy_tensor import make_fx
 from torch.overrides import TorchFunctionMode
-from torch.utils.flop_counter import FlopCounterMode
 
 import semraft
 from semraft.models.kernel_choice import prefers_plain
-from tests.unit.models.test_ordinary_modules import NETWORKS, build
-from tests.unit.models.test_transforms import CPU, frames
-
-
-def count_flops(function):
-    with FlopCounterMode(display=False) as counter:
-        function()
-    return counter.get_total_flops()
+from tests.unit.models.networks import CPU, NETWORKS, build, count_flops, frames
 
 
 def unaligned(values):

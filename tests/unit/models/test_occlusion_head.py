@@ -12,7 +12,7 @@ from semraft.losses.objective import term_values
 from semraft.losses.occlusion_head import balanced_occlusion
 from semraft.models.occlusion_head import WarpOcclusionHead
 from semraft.sample import Prediction
-from tests.unit.data.test_derived_occlusion import moving_box
+from tests.unit.data.occluding_box import moving_box
 
 
 @pytest.fixture

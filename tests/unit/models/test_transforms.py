@@ -11,9 +11,8 @@ from torch.func import functional_call
 
 import semraft
 from semraft.models.kernel_choice import prefers_plain, use_kernels
-from tests.unit.models.test_ordinary_modules import NETWORKS, assert_same, build
+from tests.unit.models.networks import CPU, NETWORKS, assert_same, build, frames
 
-CPU = torch.device("cpu")
 pytestmark = pytest.mark.filterwarnings(
     "ignore:.*torch.jit.*(deprecated|not supported)", "ignore:There is a performance drop"
 )
@@ -30,10 +29,6 @@ class Outputs(nn.Module):
     def forward(self, image1, image2):
         prediction = self.model(image1, image2, 1)
         return {name: getattr(prediction, name) for name in ("flow", "segmentation1", "occlusion")}
-
-
-def frames(batch=1, height=64, width=72):
-    return (255 * torch.rand(2, batch, 3, height, width, generator=torch.Generator().manual_seed(0))).unbind()
 
 
 def loss_of(outputs):

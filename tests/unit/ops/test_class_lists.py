@@ -3,18 +3,9 @@
 import pytest
 
 from semraft.ops.class_lists import BLACK, join_lists, training_lookup, with_distinct_colors
-from semraft.ops.classes import CLASSES, class_ids
+from semraft.ops.classes import CLASSES
 from semraft.sample import NamedClass
-
-
-def named(text):
-    """Parse classes in the form NAME or NAME:COMMON."""
-    parts = (word.split(":") for word in text.split())
-    return tuple(NamedClass(name, BLACK, *class_ids(common)) for name, *common in parts)
-
-
-def numbered(start, stop):
-    return named(" ".join(map(str, range(start, stop))))
+from tests.unit.ops.class_lists import named, numbered
 
 
 def test_stated_colors_stay_and_all_others_are_distinct():

@@ -13,6 +13,7 @@ from semraft.ops.distance import (
     squared_by_windows,
 )
 from semraft.ops.labels import segment_ids
+from tests.unit.ops.plain_distance import slow_distance
 
 
 def exact(mask: np.ndarray, radius_px: int) -> np.ndarray:
@@ -63,21 +64,6 @@ def test_no_class_has_no_distances(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr("semraft.ops.distance.has_cpu_kernel", lambda _, found=has_kernel: found)
         none = torch.empty(0, dtype=torch.int64)
         assert distances_by_class(torch.full((2, 5, 6), 255), none, 4).shape == (2, 0, 5, 6)
-
-
-def slow_distance(labels: np.ndarray, ignore: int = 255) -> np.ndarray:
-    """Compute the distance to the nearest boundary pixel with loops."""
-    height, width = labels.shape
-    boundary = []
-    for i in range(height):
-        for j in range(width):
-            for k, m in ((i - 1, j), (i + 1, j), (i, j - 1), (i, j + 1)):
-                if not (0 <= k < height and 0 <= m < width) or ignore in (labels[i, j], labels[k, m]):
-                    continue
-                if labels[i, j] != labels[k, m]:
-                    boundary.append((i, j))
-    rows, columns = np.mgrid[:height, :width]
-    return np.min([np.hypot(rows - i, columns - j) for i, j in boundary], axis=0)
 
 
 def test_boundary_distance_equals_the_definition(rng: np.random.Generator) -> None:

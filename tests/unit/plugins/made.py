@@ -1,5 +1,6 @@
-"""Plugins that tests build in memory."""
+"""Plugins that tests build in memory or write to a file."""
 
+from pathlib import Path
 from types import ModuleType
 
 
@@ -7,3 +8,9 @@ def plugin_of(name="made_plugin", **dicts):
     module = ModuleType(name)
     vars(module).update(dicts)
     return module
+
+
+def write(path, text):
+    Path(path).parent.mkdir(parents=True, exist_ok=True)
+    Path(path).write_text(text, encoding="utf-8")
+    return path

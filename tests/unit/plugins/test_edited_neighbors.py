@@ -13,7 +13,7 @@ from semraft.plugins import folders, loading
 from semraft.plugins.loading import import_plugin
 from semraft.plugins.registry import use_plugins
 from semraft.storage.user_code import changed_files
-from tests.unit.plugins.test_neighbors import write
+from tests.unit.plugins.made import write
 
 pytestmark = pytest.mark.usefixtures("in_own_folder")
 

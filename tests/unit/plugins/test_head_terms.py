@@ -17,7 +17,7 @@ from tests.helpers import collate, make_sample
 from tests.releases.history import ROOT
 from tests.releases.write_files import TINY, run, write_stills
 from tests.unit.plugins.made import plugin_of
-from tests.unit.training.test_head_training import ALONE, with_only
+from tests.unit.training.head_configs import ALONE, with_only
 
 FOCAL = ROOT / "examples" / "focal_loss.py"
 BOTH = ("segmentation1", "segmentation2")

@@ -3,13 +3,13 @@
 import importlib
 import pickle
 import sys
-from pathlib import Path
 
 import pytest
 
 import semraft
 from semraft.plugins.loading import import_plugin, require_distinct_neighbors
 from semraft.storage.user_code import changed_files
+from tests.unit.plugins.made import write
 
 pytestmark = pytest.mark.usefixtures("in_own_folder")
 
@@ -25,12 +25,6 @@ LAYOUTS = {
     "plain folder": ("import beside.inner\nvalue = lambda: beside.inner.VALUE", "beside/inner.py"),
     "added folder": (f"{ADD_CORE}from beside import VALUE\nvalue = lambda: VALUE", "core/beside.py"),
 }
-
-
-def write(path, text):
-    Path(path).parent.mkdir(parents=True, exist_ok=True)
-    Path(path).write_text(text, encoding="utf-8")
-    return path
 
 
 def write_plugin(folder, layout, value):

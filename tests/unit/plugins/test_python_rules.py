@@ -19,7 +19,7 @@ from semraft.plugins import neighbors
 from semraft.plugins.loading import import_plugin
 from semraft.storage.user_code import changed_files
 from tests.patience import PATIENCE_S
-from tests.unit.plugins.test_neighbors import write
+from tests.unit.plugins.made import write
 
 pytestmark = pytest.mark.usefixtures("in_own_folder")
 

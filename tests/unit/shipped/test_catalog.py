@@ -13,7 +13,7 @@ from semraft.evaluation.pair_choice import draw_seeds_of
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.shipped import catalog, public, weights_file, weights_table
 from semraft.storage.hashes import file_sha256
-from tests.unit.evaluation.test_training_overlap import named
+from tests.unit.evaluation.checkpoints import named
 
 
 def test_the_docs_have_the_table_of_the_command() -> None:

@@ -12,18 +12,7 @@ import pytest
 from semraft import SemraftWarning
 from semraft.storage import code_digests, own_code
 from semraft.storage.own_code import OF_NETWORKS, RELEASED_CODE, describe_source, find_edits, read_sources
-
-UPDATE = "models/update.py"
-
-
-def edit_source(patch, file=UPDATE, line="EDITED = True"):
-    """Let semraft see a further line in one of its files, as if it had been there at the start."""
-    if file in read_sources():
-        importlib.import_module(f"semraft.{file.removesuffix('.py').replace('/', '.')}")
-    sources = own_code.IMPORTED_SOURCES
-    sources = sources | {file: sources.get(file, b"") + f"{line}\n".encode()}
-    patch.setattr(own_code, "IMPORTED_SOURCES", sources)
-    patch.setattr(own_code, "read_sources", lambda: sources)
+from tests.unit.storage.edited_source import UPDATE, edit_source
 
 
 def test_the_published_code_is_described():

@@ -25,8 +25,7 @@ from semraft.studies.study import START, override
 from semraft.system.locks import take_inheritable
 from semraft.training.records.release import rules_of_run
 from tests.unit.plugins.made import plugin_of
-from tests.unit.studies.test_preflight import prints
-from tests.unit.studies.test_runner import BASE, FAKE, STUDY
+from tests.unit.studies.fake_study import BASE, FAKE, STUDY, prints
 
 FOLDER = Path("st")
 

@@ -28,7 +28,7 @@ from semraft.studies.job import is_done, is_running, training_command
 from semraft.studies.lock import lock_study
 from semraft.studies.study import override
 from tests.patience import PATIENCE_S
-from tests.unit.studies.test_runner import BASE, STUDY, wait_for
+from tests.unit.studies.fake_study import BASE, STUDY, wait_for
 
 TRAIN = (sys.executable, str(Path(__file__).with_name("pretended_gpus.py")))
 WITH_LARGE = replace(STUDY, variants={"large": STUDY.variants["other"], "base": BASE}, seeds=(0,))

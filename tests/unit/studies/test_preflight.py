@@ -15,6 +15,7 @@ from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.job import Job
 from semraft.studies.preflight import StudyStopped, begun, check_comparable
 from semraft.studies.study import START
+from tests.unit.studies.fake_study import prints
 
 BASE = RunConfig()
 OTHER = replace(BASE, loss=LossConfig(gamma=0.9))
@@ -22,11 +23,6 @@ DATA: dict[str, Any] = {
     "train": [{"name": "viper", "fingerprint": "a"}],
     "validation": {"kitti": {"ids": ["1"], "fingerprint": "k"}},
 }
-
-
-def prints(seed: int, **changed: str) -> dict[str, str]:
-    names = ("initial_weights", "sample_order", "first_batches")
-    return {name: f"{name} {seed}" for name in names} | changed
 
 
 def settled(config: RunConfig) -> RunConfig:

@@ -13,7 +13,7 @@ from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.job import training_command
 from semraft.studies.study import override
 from tests.unit.results.analysis.fake_runs import make_study
-from tests.unit.studies.test_runner import STUDY, engine
+from tests.unit.studies.fake_study import STUDY, engine
 
 
 @pytest.mark.extended

@@ -7,9 +7,7 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from collections import Counter
-from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -17,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from semraft.cli import main, stop
-from semraft.config import LossConfig, OptimConfig, RunConfig, changed, with_terms
+from semraft.config import changed, with_terms
 from semraft.runs.directory import INTERRUPTED
 from semraft.studies import hardware, runner
 from semraft.studies.experiments.catalog import STUDIES
@@ -28,20 +26,7 @@ from semraft.studies.preflight import StudyStopped
 from semraft.studies.status import states
 from semraft.studies.study import Study, override
 from tests.patience import PATIENCE_S
-
-FAKE = (sys.executable, str(Path(__file__).with_name("fake_training.py")))
-BASE = RunConfig(optim=OptimConfig(steps=6))
-STUDY = Study(
-    name="tried",
-    about="",
-    variants={"base": BASE, "other": replace(BASE, loss=LossConfig(gamma=0.9))},
-    base="base",
-    seeds=(0, 1),
-)
-
-
-def engine(jobs: int = 2, gpus: Sequence[str] = ()) -> runner.Engine:
-    return partial(hardware.local_engine, jobs, gpus, {"OMP_NUM_THREADS": "3"}, FAKE)
+from tests.unit.studies.fake_study import FAKE, STUDY, engine, wait_for
 
 
 def lines(job: Job) -> list[dict[str, float]]:
@@ -166,13 +151,6 @@ def start_study(folder: Path, wrong: str) -> subprocess.Popen[bytes]:
     command = [sys.executable, "-c", code, str(folder)]
     root = Path(__file__).parents[3]
     return subprocess.Popen(command, cwd=root, env={**os.environ, "FAKE": wrong}, stderr=subprocess.DEVNULL)
-
-
-def wait_for(condition: Callable[[], bool]) -> None:
-    end = time.monotonic() + PATIENCE_S
-    while not condition():
-        assert time.monotonic() < end, "waited in vain"
-        time.sleep(0.02)
 
 
 @pytest.mark.extended

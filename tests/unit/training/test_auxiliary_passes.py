@@ -15,7 +15,7 @@ from semraft.losses.objective import Objective, objective
 from semraft.sample import FlowBatch, Prediction
 from semraft.training import loop, step
 from semraft.training.auxiliary_passes import UPDATES, add_passes
-from tests.unit.training.test_terms import config_of
+from tests.unit.training.tiny_run import config_of
 
 HEIGHT, WIDTH = 80, 112
 

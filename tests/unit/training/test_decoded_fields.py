@@ -20,7 +20,7 @@ from semraft.training.decoded_fields import for_training
 from semraft.training.read_fields import source_roles
 from semraft.training.state import initial_state
 from semraft.training.step import predict
-from tests.unit.training.test_loop import CONFIG, last
+from tests.unit.training.tiny_run import CONFIG, last
 
 
 @pytest.mark.parametrize(("name", "is_packed"), [("viper", False), ("viper", True), ("virtual-kitti", False)])

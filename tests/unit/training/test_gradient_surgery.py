@@ -12,7 +12,7 @@ from semraft.config import LossConfig, RunConfig, parse_term
 from semraft.distributed import TrainingStopped
 from semraft.losses.objective import Objective, objective
 from semraft.training import gradient_sums, loop, step
-from tests.unit.training.test_loop import CONFIG, last
+from tests.unit.training.tiny_run import CONFIG, last
 
 pytestmark = pytest.mark.extended
 

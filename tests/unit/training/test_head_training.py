@@ -10,7 +10,7 @@ import torch
 
 import semraft
 from semraft.compat.resumed_data import rules_of_release
-from semraft.config import changed, load_config, parse_term
+from semraft.config import changed, load_config
 from semraft.config.recipes import RECIPES
 from semraft.data.still_motion import move_still
 from semraft.distributed import OutOfTime
@@ -25,32 +25,10 @@ from semraft.training.loop import train
 from semraft.training.records.resuming import extend_run
 from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import training_step
-from tests.e2e.test_training import lines, weights
+from tests.e2e.commands import lines, weights
 from tests.helpers import collate, make_sample
 from tests.unit.inference.scene.street import street
-
-CPU = torch.device("cpu")
-ALONE = changed(
-    RECIPES["camvid"].config,
-    data={
-        "train": "world",
-        "validation": ("world",),
-        "validation_pairs": 1,
-        "crop": (64, 96),
-        "world": {"size": (72, 112), "scenes": 24},
-        "workers": 0,
-    },
-    optim={"steps": 3, "batch": 1},
-    num_updates=1,
-    validation_updates=1,
-    saved_pairs=0,
-    device="cpu",
-    precision="float32",
-)
-
-
-def with_only(config, *terms):
-    return changed(config, loss={"terms": tuple(map(parse_term, terms))})
+from tests.unit.training.head_configs import ALONE, CPU, with_only
 
 
 def take_step(config, pairs=2):

@@ -19,7 +19,7 @@ from semraft.training.state import initial_state, resolve_config
 from semraft.training.step import predict
 from tests.helpers import collate, make_sample
 from tests.unit.inference.decoders import random_network
-from tests.unit.training.test_head_training import ALONE, CPU, with_only
+from tests.unit.training.head_configs import ALONE, CPU, with_only
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ import torch
 
 import semraft
 from semraft import distributed
-from semraft.config import DataConfig, ModelConfig, OptimConfig, RunConfig, WorldConfig, load_config
+from semraft.config import load_config
 from semraft.data.loader import TrainingBatch, training_batches
 from semraft.distributed import OutOfTime, Processes, TrainingStopped
 from semraft.evaluation.evaluate import Evaluation
@@ -23,28 +23,7 @@ from semraft.models.weights import build_model
 from semraft.training import loop, session, state, step
 from semraft.training.monitor import step_stats
 from semraft.training.step_result import StepResult
-
-CONFIG = RunConfig(
-    data=DataConfig(crop=(64, 64), workers=0, validation_pairs=1, world=WorldConfig(size=(64, 72), scenes=4)),
-    model=ModelConfig(arch="tiny"),
-    optim=OptimConfig(steps=4, batch=1, learning_rate=1e-3),
-    num_updates=1,
-    validation_updates=1,
-    precision="float32",
-    device="cpu",
-    log_every=3,
-    checkpoint_every=1,
-    saved_pairs=0,
-)
-
-
-class Killed(Exception):
-    pass
-
-
-def last(run: Path) -> dict[str, Any]:
-    saved: dict[str, Any] = torch.load(run / "checkpoints" / "last.pt", weights_only=True)
-    return saved
+from tests.unit.training.tiny_run import CONFIG, Killed, last, validated_at
 
 
 @pytest.mark.usefixtures("scaled")
@@ -118,11 +97,6 @@ def test_a_run_from_given_weights_is_validated_before_its_first_step(tmp_path: P
     assert validated_at(run) == [0, 4, 5]
     loop.train(replace(CONFIG, optim=replace(CONFIG.optim, steps=1)), tmp_path / "from-scratch")
     assert validated_at(tmp_path / "from-scratch") == [1]
-
-
-def validated_at(run: Path) -> list[int]:
-    lines = [json.loads(line) for line in (run / "metrics.jsonl").read_text("utf-8").splitlines()]
-    return [line["step"] for line in lines if line["split"] != "train"]
 
 
 @pytest.mark.extended

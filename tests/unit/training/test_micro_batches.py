@@ -26,7 +26,7 @@ from semraft.training.state import TrainingState, initial_state
 from semraft.training.step import training_step
 from semraft.training.step_result import StepResult
 from tests.helpers import collate, make_sample
-from tests.unit.training.test_loop import CONFIG, Killed, last
+from tests.unit.training.tiny_run import CONFIG, Killed, last
 
 BASE = changed(
     CONFIG, optim={"batch": 6, "clip_norm": 0.0}, model={"recompute": "nothing"}, num_updates=2, log_every=100

@@ -20,9 +20,9 @@ from semraft.training import loop
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.recovery import goes_back, keep_sound, keep_start
 from semraft.training.state import TrainingState, link_checkpoint
-from tests.unit.training import test_loop
-from tests.unit.training.monitor import test_monitor
-from tests.unit.training.monitor.test_monitor import CONFIG, run, state, state_of
+from tests.unit.training import tiny_run
+from tests.unit.training.monitor import monitored
+from tests.unit.training.monitor.monitored import CONFIG, run, state, state_of
 
 pytestmark = pytest.mark.extended
 
@@ -33,7 +33,7 @@ Wish = Literal["go-on", "stop", "lower-rate", "drop-term"]
 
 def monitor_of(run: Path, state: TrainingState, wish: Wish, first_step: int | None = None) -> Monitor:
     """Return the monitor of a run that has been unhealthy since a given step."""
-    monitor = test_monitor.monitor_of(run, state, replace(CONFIG, when_worse=wish))
+    monitor = monitored.monitor_of(run, state, replace(CONFIG, when_worse=wish))
     if first_step is not None:  # Only short runs act on symptoms.
         monitor.config = replace(monitor.config, optim=replace(CONFIG.optim, steps=100))
         cause = Finding(name="spike", first_step=first_step, evidence="it jumped")
@@ -126,10 +126,10 @@ def test_a_best_checkpoint_that_went_wrong_is_replaced_by_the_best_before(
 def test_a_run_goes_on_without_the_terms_that_were_dropped(tmp_path: Path) -> None:
     run, terms = tmp_path / "run", ("occlusion:1", "semantic-v1:1,modulation=uncertainty")
     config = replace(
-        test_loop.CONFIG,
-        model=replace(test_loop.CONFIG.model, heads=("occlusion",)),
+        tiny_run.CONFIG,
+        model=replace(tiny_run.CONFIG.model, heads=("occlusion",)),
         loss=LossConfig(terms=tuple(map(parse_term, terms))),
-        optim=replace(test_loop.CONFIG.optim, steps=3),
+        optim=replace(tiny_run.CONFIG.optim, steps=3),
         when_worse="drop-term",
     )
     with pytest.raises(OutOfTime):
@@ -146,7 +146,7 @@ def test_a_run_goes_on_without_the_terms_that_were_dropped(tmp_path: Path) -> No
 
 
 def test_a_run_that_went_back_to_its_start_is_not_validated_there(tmp_path: Path) -> None:
-    run, config = tmp_path / "run", replace(test_loop.CONFIG, when_worse="lower-rate")
+    run, config = tmp_path / "run", replace(tiny_run.CONFIG, when_worse="lower-rate")
     with pytest.raises(OutOfTime):
         loop.train(config, run, max_minutes=0.0)
     link_checkpoint(run / "checkpoints" / "sound-000000.pt", "last.pt")

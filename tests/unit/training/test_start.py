@@ -26,7 +26,7 @@ from semraft.training import loop, open_session, run_data
 from semraft.training.checks.weight_warnings import weight_warnings
 from tests.systems import needs_symlinks
 from tests.unit.data.fake_trees import write_viper
-from tests.unit.training.test_loop import CONFIG
+from tests.unit.training.tiny_run import CONFIG
 
 TINY = shlex.split(
     "--data.crop 64 64 --data.world.size 64 72 --data.workers 0 --data.validation-pairs 1 --optim.steps 1 "

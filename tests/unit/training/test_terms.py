@@ -8,22 +8,14 @@ from typing import Any
 import pytest
 import torch
 
-from semraft.config import LossConfig, OptimConfig, RunConfig, parse_term
 from semraft.distributed import TrainingStopped
 from semraft.losses.objective import MEASURED_STEPS, Objective, objective
 from semraft.training import gradient_sums, loop, step
-from tests.unit.training.test_loop import CONFIG, last
+from tests.unit.training.tiny_run import config_of, last
 
 pytestmark = pytest.mark.extended
 
 STEPS = MEASURED_STEPS + 2
-
-
-def config_of(*terms: str, steps: int) -> RunConfig:
-    loss = LossConfig(terms=tuple(map(parse_term, terms)))
-    return replace(
-        CONFIG, loss=loss, optim=OptimConfig(steps=steps, batch=1, learning_rate=1e-3), log_every=1
-    )
 
 
 def lines(path: Path) -> list[dict[str, Any]]:

@@ -29,8 +29,8 @@ from semraft.training.monitor import step_stats
 from semraft.training.step_result import StepResult
 from tests.patience import PATIENCE_S
 from tests.systems import limit_files
-from tests.unit.training.test_loop import CONFIG as ONE_CHECKPOINT_A_STEP
-from tests.unit.training.test_loop import last
+from tests.unit.training.tiny_run import CONFIG as ONE_CHECKPOINT_A_STEP
+from tests.unit.training.tiny_run import last
 
 pytestmark = pytest.mark.extended
 

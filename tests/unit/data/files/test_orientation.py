@@ -2,23 +2,14 @@
 
 import numpy as np
 import pytest
-from PIL import Image, ImageOps
+from PIL import Image
 
 import semraft
 from semraft.cli.main import run
 from semraft.data.frames import frame_pairs, single_frames
 from semraft.inference.conversions import to_images
+from tests.unit.data.files.photographs import save_photograph
 from tests.unit.data.streets import FLOW, frame, save
-
-
-def save_photograph(path, orientation):
-    """Write an image, and return it as a viewer shows it."""
-    exif = Image.Exif()
-    exif.endian = "<>"[orientation % 2]
-    exif[274] = orientation
-    Image.fromarray(frame(0)).save(path, exif=exif, lossless=True, subsampling=0)
-    with Image.open(path) as image:
-        return np.array(ImageOps.exif_transpose(image))
 
 
 def open_files(root, table):

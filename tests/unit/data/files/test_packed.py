@@ -13,29 +13,21 @@ import pytest
 import torch
 
 from semraft.cli import main
-from semraft.config import AugmentConfig, DataConfig, OptimConfig, WorldConfig
-from semraft.data import open_dataset
+from semraft.config import AugmentConfig, DataConfig, OptimConfig
 from semraft.data.checks.check import check_dataset
 from semraft.data.checks.requirements import refuse_problems
 from semraft.data.files import packed
 from semraft.data.files.packed_arrays import PackedFile, to_bytes
 from semraft.data.loader import training_batches, training_sample
 from semraft.data.synthetic.world.export import synthesize
-from semraft.sample import DamagedFile, FlowDataset, FlowSample, Pair, Window
+from semraft.sample import DamagedFile, FlowSample, Pair, Window
 from semraft.training.run_data import fingerprint
+from tests.unit.data.files.packs import assert_same, index, make_pack
 
 pytestmark = pytest.mark.extended
 
 LAYOUTS = ("viper", "virtual-kitti", "kitti")
 CONFIG = DataConfig(crop=(64, 72), workers=0, augment=AugmentConfig(eraser_size_px=(3, 9)))
-
-
-def index(name: str, root: Path, split: str = "train") -> FlowDataset:
-    return open_dataset(name, root, split, WorldConfig(), may_be_empty=True)
-
-
-def make_pack(name: str, root: Path, out: Path, **options: Any) -> dict[str, int]:
-    return packed.pack(functools.partial(index, name, root), root, out, ("train",), **options)
 
 
 @pytest.fixture(scope="module")
@@ -60,16 +52,6 @@ def packs(trees: dict[str, Path], tmp_path_factory: pytest.TempPathFactory) -> d
     for name, root in trees.items():
         make_pack(name, root, folder / name)
     return {name: folder / name for name in trees}
-
-
-def assert_same(one: FlowSample, other: FlowSample) -> None:
-    for field in dataclasses.fields(FlowSample):
-        ours, theirs = getattr(one, field.name), getattr(other, field.name)
-        if isinstance(ours, np.ndarray):
-            assert ours.dtype == theirs.dtype, field.name
-            np.testing.assert_array_equal(ours, theirs, field.name)
-        else:
-            assert ours == theirs, field.name
 
 
 @pytest.mark.parametrize("name", LAYOUTS)

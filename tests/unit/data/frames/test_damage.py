@@ -4,7 +4,7 @@ import pytest
 
 from semraft.data.frames import frame_pairs
 from tests.unit.data.frames.clips import write_clip
-from tests.unit.data.frames.test_video import FRAMES, full_range, packet_spans, read
+from tests.unit.data.frames.video_files import FRAMES, full_range, packet_spans, read
 
 
 def encoding(codec, bframes=0):

@@ -9,17 +9,13 @@ import pytest
 
 from semraft.data.frames import Cut, frame_pairs, single_frames, spread_pairs
 from tests.unit.data.frames.clips import FLOW_PX, frame, number_of, write_clip
+from tests.unit.data.frames.video_files import FRAMES, full_range, packet_spans, read
 
-FRAMES = [frame(number) for number in range(24)]
 SHORT_GROUPS = {"x264-params": "keyint=8:min-keyint=8:scenecut=0:bframes=2"}
 
 
 def ten_bits(stream):
     stream.pix_fmt = "yuv420p10le"
-
-
-def full_range(stream):
-    stream.pix_fmt = "yuvj420p"
 
 
 INTACT = {
@@ -40,12 +36,6 @@ INTACT = {
     "variable.mp4": {"times_ms": [33 * n + 900 * (n > 5) + 70 * max(n - 15, 0) for n in range(24)]},
     "variable.mkv": {"times_ms": [33 * n + 900 * (n > 5) + 70 * max(n - 15, 0) for n in range(24)]},
 }
-
-
-def read(path, cut=Cut()):  # noqa: B008
-    """Return the result, and the true numbers of both frames of each pair by the number in its name."""
-    found = frame_pairs([path], cut)
-    return found, {int(p.name[-6:]): (number_of(p.image1), number_of(p.image2)) for p in found.pairs}
 
 
 @pytest.mark.extended
@@ -123,11 +113,6 @@ def test_a_stream_that_starts_between_keyframes_is_read_from_the_next_one(tmp_pa
     assert pairs == {number: (number + 8, number + 9) for number in range(15)}
     assert found.damaged == 0
     assert "5 frames" in found.notices[0]
-
-
-def packet_spans(path):
-    with av.open(str(path)) as container:
-        return [(packet.pos, packet.size) for packet in container.demux() if packet.size]
 
 
 @pytest.mark.extended

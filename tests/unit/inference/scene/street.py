@@ -6,7 +6,8 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.inference.scene import CameraMotion, RoadMotion
+from semraft.inference.scene import CameraMotion, Hints, RoadMotion, SceneOptions
+from semraft.inference.scene.proposals import add_labels, propose
 
 HEIGHT, WIDTH, FOCAL_PX, CAMERA_HEIGHT_M = 160, 384, 260.0, 1.6
 LENS = np.array([[FOCAL_PX, 0, WIDTH / 2], [0, FOCAL_PX, HEIGHT / 2 - 10], [0, 0, 1]])
@@ -109,3 +110,11 @@ def degraded(scene):
     leaves = (x < 0) | (y < 0) | (x > WIDTH - 1) | (y > HEIGHT - 1)
     flow = np.where(leaves[..., None], 0.4 * scene.flow, scene.flow)
     return (cv2.GaussianBlur(flow, (0, 0), 3) + 1.5 * noise).astype(np.float32)
+
+
+def proposals_of(scene, flow, objects=None, hints=Hints()):
+    options = SceneOptions(dis=False)
+    plain, _ = propose(
+        scene.image1, scene.image2, flow, None if objects is None else objects > 0, hints, options
+    )
+    return plain if objects is None else add_labels(plain, objects, hints, options)

@@ -4,20 +4,11 @@ import numpy as np
 import pytest
 
 from semraft.geometry.body import Body
-from semraft.inference.scene import CameraMotion, Hints, RoadMotion, SceneOptions
+from semraft.inference.scene import CameraMotion, Hints, RoadMotion
 from semraft.inference.scene.kernels import scene_numba
 from semraft.inference.scene.matching import HALF, NEUTRAL_COST, dilate, length, prepare_pair
 from semraft.inference.scene.object_motion import search_affine
-from semraft.inference.scene.proposals import add_labels, propose
-from tests.unit.inference.scene.street import CAMERA_HEIGHT_M, CROSSING, LENS, street
-
-
-def proposals_of(scene, flow, objects=None, hints=Hints()):
-    options = SceneOptions(dis=False)
-    plain, _ = propose(
-        scene.image1, scene.image2, flow, None if objects is None else objects > 0, hints, options
-    )
-    return plain if objects is None else add_labels(plain, objects, hints, options)
+from tests.unit.inference.scene.street import CAMERA_HEIGHT_M, CROSSING, LENS, proposals_of, street
 
 
 def test_the_static_scene_is_matched_where_the_flow_is_wrong():

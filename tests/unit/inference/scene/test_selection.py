@@ -8,8 +8,7 @@ from semraft.inference.scene.matching import HALF, dilate
 from semraft.inference.scene.proposals import Candidates
 from semraft.inference.scene.ratings import to_cells
 from semraft.inference.scene.selection import _add_priors
-from tests.unit.inference.scene.street import HEIGHT, WIDTH, street
-from tests.unit.inference.scene.test_proposals import proposals_of
+from tests.unit.inference.scene.street import HEIGHT, WIDTH, proposals_of, street
 
 
 def priors_of(proposals, given_logit=0.0):

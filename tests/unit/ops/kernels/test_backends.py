@@ -6,14 +6,10 @@ import pytest
 import torch
 
 from semraft.ops.kernels.conv2d import autocast, exact_float32
-from tests.test_architecture import run_python
+from tests.systems import run_python
+from tests.torch_state import convolves_in_tf32
 
 CPU = torch.device("cpu")
-
-
-def convolves_in_tf32():
-    cudnn = torch.backends.cudnn
-    return cudnn.conv.fp32_precision == "tf32" if hasattr(cudnn, "conv") else cudnn.allow_tf32
 
 
 def test_tf32_stays_off_until_the_last_of_two_overlapping_passes_ends():

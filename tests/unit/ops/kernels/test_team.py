@@ -3,7 +3,6 @@
 import ctypes
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 
 import pytest
 import torch
@@ -13,16 +12,7 @@ from semraft.models.kernel_choice import use_kernels
 from semraft.ops.kernels import team
 from semraft.system import openmp
 from tests.patience import PATIENCE_S
-
-
-@contextmanager
-def with_threads(count):
-    before = torch.get_num_threads()
-    torch.set_num_threads(count)
-    try:
-        yield
-    finally:
-        torch.set_num_threads(before)
+from tests.torch_state import with_threads
 
 
 @pytest.mark.parametrize("is_forked", [False, True])

@@ -2,7 +2,6 @@
 
 import html
 import json
-import math
 import re
 import shutil
 
@@ -18,39 +17,8 @@ from semraft.results.analysis.wording import HEAD_WORDS, TERM_WORDS, describe_di
 from semraft.results.report.report import write_report
 from semraft.runs.find import find_runs
 from semraft.studies.experiments.catalog import STUDIES
-from tests.unit.results.analysis.fake_runs import make_config, make_environment, make_run, make_study
-
-CENSUS, LABELS = "census:1,where=unsupervised", "signed-distance:1"
-TERMS_OF = {"base": (), "census": (CENSUS,), "both": (CENSUS, LABELS)}
-TERMS_OF |= {"v1": ("semantic-v1:1",), "control": ("semantic-v1:1,labels=none",)}
-NOISE = (0.0, 0.02, -0.02)
-
-
-def plant(folder, start_epe, **effects):
-    """Write a fine-tuning study whose base ends at an EPE of 2.01 px."""
-    configs = {
-        name: with_terms(changed(make_config(), model={"weights": "small"}), *TERMS_OF[name])
-        for name in effects
-    }
-    noisy = {
-        name: [effect + NOISE[(k + n) % 3] for k in range(3)]
-        for n, (name, effect) in enumerate(effects.items())
-    }
-    study = make_study(folder, noisy, scenes=12, configs=configs, validated=(400,))
-    if start_epe:
-        environment = make_environment([f"s/{number:03d}" for number in range(12)], seed=0)
-        path = study / "initial" / "runs" / "base-seed0"
-        hard = [0.4 * math.sin(number) for number in range(12)]
-        make_run(
-            path,
-            epe=start_epe,
-            steps=(),
-            validated=(0,),
-            environment=environment,
-            config=configs["base"],
-            by_scene=hard,
-        )
-    return study
+from tests.unit.results.analysis.fake_runs import make_config, make_run
+from tests.unit.results.analysis.fake_studies import CENSUS, LABELS, plant
 
 
 def report(study):

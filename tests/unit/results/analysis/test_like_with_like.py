@@ -26,7 +26,7 @@ from tests.unit.results.analysis.fake_runs import (
     make_study,
     rewrite,
 )
-from tests.unit.results.analysis.test_initial_and_controls import plant
+from tests.unit.results.analysis.fake_studies import plant
 
 
 @pytest.fixture

@@ -13,7 +13,8 @@ from semraft.metrics import ALL, Record, measure, pair_metrics, pool
 from semraft.results.analysis.runs import load_run
 from semraft.results.analysis.scenes import scene_sums
 from semraft.results.analysis.statistics import pooled
-from tests.unit.evaluation.test_head_scores import guess, make_dataset, make_sample, perfect
+from tests.helpers import make_sample
+from tests.unit.evaluation.samples import guess, make_dataset, perfect
 from tests.unit.results.analysis.fake_runs import SPLIT, make_run
 
 

@@ -1,24 +1,12 @@
 """A study gets its summary wherever it has trained, and whichever weights and steps its variants have."""
 
-import json
-
 import pytest
 
 from semraft.config import changed, to_json
 from semraft.results.analysis.summary import summarize_study
 from semraft.results.report.caveats import caveats
-from tests.unit.results.analysis.fake_runs import make_config, make_run
-
-
-def write_study(folder, configs, **fields):
-    """Write the finished runs of a study, given a configuration for each variant and seed."""
-    for (variant, seed), config in configs.items():
-        steps = (config.optim.steps,)
-        run = folder / "runs" / f"{variant}-seed{seed}"
-        make_run(run, config=changed(config, seed=seed), steps=steps, validated=steps)
-    variants, seeds = (list(dict.fromkeys(values)) for values in zip(*configs, strict=True))
-    study = {"name": "made", "base": "base", "protocol": {}, "variants": variants, "seeds": seeds}
-    (folder / "study.json").write_text(json.dumps(study | fields))
+from tests.unit.results.analysis.fake_runs import make_config
+from tests.unit.results.analysis.fake_studies import write_study
 
 
 def starting_from(weights, recipe="base"):

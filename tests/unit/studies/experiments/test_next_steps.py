@@ -12,7 +12,7 @@ from semraft.results.analysis.summary import summarize_study
 from semraft.studies.experiments.original import VIPER_NEXT
 from semraft.studies.folder import store_study
 from tests.unit.results.analysis.fake_runs import make_config
-from tests.unit.results.analysis.test_study_runs import write_study
+from tests.unit.results.analysis.fake_studies import write_study
 
 GUIDE = Path(__file__).parents[4] / "docs/how-to/run-the-original-study.md"
 

@@ -14,11 +14,11 @@ from semraft.training import loop
 from semraft.training.monitor import backlog, monitor, step_stats
 from semraft.training.step import training_step
 from tests.patience import PATIENCE_S
-from tests.unit.training import test_loop
-from tests.unit.training.test_loop import Killed, last
+from tests.unit.training import tiny_run
+from tests.unit.training.tiny_run import Killed, last
 
 CONFIG = changed(
-    replace(test_loop.CONFIG, log_every=2, health_every=2, checkpoint_every=100),
+    replace(tiny_run.CONFIG, log_every=2, health_every=2, checkpoint_every=100),
     optim={"steps": 6},
     loss={"terms": (parse_term("semantic-v1:0.5"),)},
 )

@@ -9,47 +9,18 @@ from unittest.mock import Mock
 import pytest
 import torch
 
-from semraft.config import LossConfig, ModelConfig, OptimConfig, RunConfig, parse_term, to_json
 from semraft.distributed import StopReason
 from semraft.losses.gradient_surgery import StepGradients
 from semraft.runs import directory
 from semraft.sample import FlowBatch, Prediction
 from semraft.training.monitor.monitor import Monitor, is_judged
-from semraft.training.state import TrainingState, initial_state
+from semraft.training.state import TrainingState
 from tests.helpers import result_of
+from tests.unit.training.monitor.monitored import CONFIG, monitor_of, run, state, state_of
 
-CPU = torch.device("cpu")
-CONFIG = RunConfig(
-    model=ModelConfig(arch="tiny"),
-    loss=LossConfig(terms=(parse_term("matching:0.5"),)),
-    optim=OptimConfig(steps=2000),
-    precision="float32",
-)
+__all__ = ["run", "state"]  # pytest finds imported fixtures by name.
+
 FLOW = torch.zeros(1, 2, 8, 16)
-
-
-@pytest.fixture
-def state() -> TrainingState:
-    return initial_state(CONFIG, CPU)
-
-
-@pytest.fixture
-def run(tmp_path: Path) -> Path:
-    (tmp_path / "checkpoints").mkdir()
-    (tmp_path / "config.json").write_text(to_json(CONFIG))
-    return tmp_path
-
-
-def monitor_of(run: Path, state: TrainingState, config: RunConfig = CONFIG, writes: bool = True) -> Monitor:
-    return Monitor(
-        run=run,
-        config=config,
-        model=state.model,
-        optimizer=state.optimizer,
-        scaler=state.scaler,
-        statistics=state.statistics,
-        tracker=Mock(spec=directory.Tracker) if writes else None,
-    )
 
 
 def observe(monitor: Monitor, step: int, length_px: float, **fields: Any) -> None:
@@ -72,11 +43,6 @@ def separated(state: TrainingState) -> StepGradients:
 
 def lines_of(run: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in (run / "pulse.jsonl").read_text("utf-8").splitlines()]
-
-
-def state_of(run: Path) -> str:
-    verdict: str = json.loads((run / "verdict.json").read_text("utf-8"))["state"]
-    return verdict
 
 
 def test_each_line_is_the_mean_of_its_steps(run: Path, state: TrainingState) -> None:

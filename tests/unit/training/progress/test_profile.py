@@ -19,7 +19,7 @@ from semraft.training.progress import profile
 from semraft.training.progress.profile import APART, BASE, READ, Profile, parts_of
 from semraft.training.state import initial_state
 from semraft.training.step import training_step
-from tests.unit.training.test_loop import CONFIG
+from tests.unit.training.tiny_run import CONFIG
 
 TERMS = (
     "smoothness:0.1",

@@ -21,7 +21,7 @@ from semraft.training.progress.run_timer import Feeding, RunTimer
 from semraft.training.progress.time_estimate import waiting_s
 from semraft.training.state import TrainingState
 from semraft.training.step import training_step
-from tests.unit.training.test_loop import CONFIG
+from tests.unit.training.tiny_run import CONFIG
 
 FILES = FlowDataset(name="viper", split="train", pairs=(), read=Mock())
 FEEDING = Feeding(datasets=[FILES], workers=3, device=torch.device("cuda"), cpu_s=9.0, blocked_s=1.0)

@@ -8,7 +8,7 @@ import pytest
 from semraft.notices import SemraftWarning
 from semraft.training.records.data_changes import find_changes
 from semraft.training.records.data_fingerprints import truth_checksums
-from tests.unit.data.test_loader import make_dataset, read
+from tests.unit.data.memory_dataset import make_dataset, read
 
 
 def shifted(shifts_px):

@@ -15,7 +15,7 @@ from semraft.config import RunConfig, load_config, parse_term
 from semraft.config.run import LossConfig
 from semraft.distributed import OutOfTime
 from semraft.training import loop
-from tests.unit.training.test_loop import CONFIG, last, validated_at
+from tests.unit.training.tiny_run import CONFIG, last, validated_at
 
 pytestmark = pytest.mark.extended
 

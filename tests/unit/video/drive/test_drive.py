@@ -1,13 +1,11 @@
 """Tests of what a drive learns from its frames, on synthetic drives with exact ground truth."""
 
 from dataclasses import replace
-from functools import cache
 from itertools import pairwise
 
 import cv2
 import numpy as np
 import pytest
-from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.data.frames import FramePair
 from semraft.geometry.lens import centered_intrinsics
@@ -19,23 +17,9 @@ from semraft.video.drive.camera.follower import CameraFollower
 from semraft.video.drive.camera.road import road_homography
 from semraft.video.drive.camera.travel import Travel, metric_depth
 from semraft.video.drive.objects.marks import confirm_moving
+from tests.unit.video.drive.dashcam import SIZE, film, observe
 
-SIZE = (180, 320)
 PIXELS = np.indices(SIZE, np.float32)[::-1].transpose(1, 2, 0).copy()
-DASHCAM = Dashcam(hood=True, reflections=0.15, text=True, bars=True, quality=70)
-FOOTAGE = {
-    "flat": Footage(flat_asphalt=True, dashcam=DASHCAM),
-    "turning": Footage(motion=Motion(speed=8.0, turn_rate=0.25)),
-    "rear": Footage(motion=Motion(yaw_deg=180.0), condition="night"),
-    "standing": Footage(motion=Motion(speed=0.0), dashcam=DASHCAM),
-}
-
-
-@cache
-def film(kind):
-    street, frames = (1, 18) if kind == "flat" else (4, 7)
-    pairs = list(drive(1, street, SIZE, "val", frames=frames, footage=FOOTAGE[kind]))
-    return pairs, [pairs[0].sample.image1, *(pair.sample.image2 for pair in pairs)]
 
 
 def to_pairs(frames):
@@ -46,11 +30,6 @@ def warm_up(frames):
     follower = CameraFollower()
     follower.warm_up(to_pairs(frames))
     return follower
-
-
-def observe(frames, learner=None, rate=20):
-    learner = learner or CameraFollower()
-    return [learner.observe(*images, True, 1 / rate) for images in pairwise(frames)]
 
 
 def road_error(step, pair):

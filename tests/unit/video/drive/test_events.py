@@ -8,8 +8,8 @@ import pytest
 
 from semraft.geometry.sizes import scaling
 from semraft.video.drive.camera.follower import CameraFollower
-from tests.unit.video.drive.test_drive import observe
-from tests.unit.video.drive.test_speed import believe, film, follow, follow_film
+from tests.unit.video.drive.dashcam import observe
+from tests.unit.video.drive.known_speeds import believe, film, follow, follow_film
 
 
 @pytest.mark.extended

@@ -17,8 +17,7 @@ from semraft.video.sequence.writers.panels import LINE_PX
 from tests.systems import native
 from tests.unit.inference.decoders import random_network
 from tests.unit.video.sequence.drives import SIZE, drive_frames, write_folder
-from tests.unit.video.sequence.test_classes import stop_at
-from tests.unit.video.sequence.test_job import Shift, contents
+from tests.unit.video.sequence.jobs import Shift, contents, stop_at
 
 
 @pytest.fixture

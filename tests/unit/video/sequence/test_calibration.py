@@ -21,7 +21,7 @@ from semraft.video.sequence.pairs.pinhole import Pinhole
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.systems import needs_symlinks
 from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models
-from tests.unit.video.drive.test_speed import film, follow
+from tests.unit.video.drive.known_speeds import film, follow
 from tests.unit.video.sequence.drives import drive_frames, write_folder
 
 

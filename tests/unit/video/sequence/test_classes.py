@@ -10,7 +10,7 @@ from semraft.video.sequence.pairs import classes, steps
 from semraft.video.sequence.writers.panels import LINE_PX, draw_classes
 from tests.unit.inference.decoders import color_network, random_network
 from tests.unit.video.sequence.drives import SIZE, drive_frames, write_folder
-from tests.unit.video.sequence.test_job import contents
+from tests.unit.video.sequence.jobs import contents, stop_at
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*(no rigid scene|not refined|different scenes)")
 
@@ -18,21 +18,6 @@ pytestmark = pytest.mark.filterwarnings("ignore:.*(no rigid scene|not refined|di
 def follow(model, frames, **options):
     stream = semraft.Stream(model, frames_per_s=10, **options)
     return [stream.push(frame) for frame in frames][1:]
-
-
-def stop_at(name, monkeypatch):
-    """Interrupt the first job that reaches the pair with this name, and return the names of all pairs."""
-    solve = steps.Steps.solve
-    solved = []
-
-    def stop_once(self, task, **options):
-        solved.append(task.pair.name)
-        if task.pair.name == name and solved.count(name) == 1:
-            raise KeyboardInterrupt
-        return solve(self, task, **options)
-
-    monkeypatch.setattr(steps.Steps, "solve", stop_once)
-    return solved
 
 
 def test_scores_follow_an_expanding_flow_and_fade_where_the_colors_differ():

@@ -18,8 +18,8 @@ from semraft.storage.output_folder import OutputFolder
 from semraft.video.sequence.jobs.clips import Clip, find_recordings, find_videos
 from semraft.video.sequence.jobs.job_options import JobOptions
 from tests.unit.data.frames.clips import FLOW_PX, frame, number_of, write_clip
-from tests.unit.data.frames.test_times import FRAMES, REORDERED, assert_times, write_files
-from tests.unit.data.frames.test_video import full_range, packet_spans
+from tests.unit.data.frames.timed_clips import FRAMES, REORDERED, assert_times, write_files
+from tests.unit.data.frames.video_files import full_range, packet_spans
 
 
 def write_image(path, image):

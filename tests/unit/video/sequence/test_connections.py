@@ -11,9 +11,9 @@ from semraft.data.frames import FramePair
 from semraft.video.sequence.pairs import labels, steps
 from semraft.video.sequence.writers.tables import TABLES
 from tests.unit.inference.scene.street import CROSSING, street
-from tests.unit.video.drive.test_speed import film
+from tests.unit.video.drive.known_speeds import film
 from tests.unit.video.sequence.drives import drive_pairs
-from tests.unit.video.sequence.test_measures import facts_of
+from tests.unit.video.sequence.pair_facts import facts_of
 
 pytestmark = pytest.mark.extended
 

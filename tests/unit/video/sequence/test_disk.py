@@ -15,7 +15,7 @@ from semraft.notices import SemraftWarning
 from semraft.video.sequence import lengths
 from tests.unit.data.frames.clips import frame, write_clip
 from tests.unit.video.sequence.drives import write_folder
-from tests.unit.video.sequence.test_job import Shift
+from tests.unit.video.sequence.jobs import Shift
 
 FLOW_BYTES = 8 * frame(0)[..., 0].size
 

@@ -13,7 +13,7 @@ from semraft.video.sequence.jobs.job import Job
 from semraft.video.sequence.scheduling import dispatch, parallel
 from semraft.video.sequence.scheduling.meter import Journal
 from tests.unit.data.frames.clips import frame, write_clip
-from tests.unit.video.sequence.test_job import Shift
+from tests.unit.video.sequence.jobs import Shift
 
 pytestmark = pytest.mark.extended
 

@@ -10,7 +10,7 @@ from semraft.notices import SemraftWarning
 from semraft.video.sequence.jobs import identity
 from semraft.video.sequence.jobs.resume import PROGRESS, SETTINGS
 from tests.unit.data.frames.clips import frame, write_clip
-from tests.unit.video.sequence.test_job import contents
+from tests.unit.video.sequence.jobs import contents
 
 
 @pytest.mark.extended

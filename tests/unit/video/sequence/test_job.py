@@ -2,7 +2,6 @@
 
 import json
 import logging
-import threading
 from contextlib import nullcontext, suppress
 from dataclasses import make_dataclass
 from fractions import Fraction
@@ -33,31 +32,12 @@ from semraft.video.sequence.options import StreamOptions
 from semraft.video.sequence.pairs import steps
 from semraft.video.sequence.writers import outputs, overlay, tables
 from tests.unit.data.frames.clips import FLOW_PX, frame, write_clip
-from tests.unit.storage.test_own_code import edit_source
-from tests.unit.video.drive.test_drive import film
+from tests.unit.storage.edited_source import edit_source
+from tests.unit.video.drive.dashcam import film
 from tests.unit.video.sequence.drives import SIZE, drive_frames, drive_pairs, write_folder
+from tests.unit.video.sequence.jobs import Shift, contents
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*no rigid scene")
-
-
-class Shift(torch.nn.Module):
-    """A network that predicts a constant flow, counts its calls, and must not run twice at once."""
-
-    def __init__(self, px=1.0):
-        super().__init__()
-        self.px, self.calls, self.busy = torch.nn.Parameter(torch.tensor(px)), [], threading.Lock()
-
-    def forward(self, image1, image2, num_updates=1):
-        assert self.busy.acquire(blocking=False)
-        threading.Event().wait(0.002)
-        self.calls.append(1)
-        self.busy.release()
-        return [self.px + 0 * image1[:, :2]]
-
-
-def contents(folder):
-    files = (path for path in folder.rglob("*") if path.is_file())
-    return {path.relative_to(folder).as_posix(): path.read_bytes() for path in files}
 
 
 def visible(folder):

@@ -8,7 +8,7 @@ from semraft.sample import NamedClass
 from semraft.video.sequence.writers import lettering
 from semraft.video.sequence.writers.overlay_layout import _draw_legend
 from semraft.video.sequence.writers.panels import draw_class_legend
-from tests.unit.ops.test_class_lists import numbered
+from tests.unit.ops.class_lists import numbered
 
 
 def legend_of(name):

@@ -19,7 +19,7 @@ from semraft.video.sequence.writers.trajectory import Waypoint, extend_path
 from tests.unit.data.frames.clips import write_clip
 from tests.unit.results.analysis.page import Page
 from tests.unit.video.sequence.drives import drive_frames
-from tests.unit.video.sequence.test_measures import facts_of
+from tests.unit.video.sequence.pair_facts import facts_of
 
 
 def car(number, distance_m, is_moving=True, left=40):

@@ -20,7 +20,7 @@ from semraft.models.weights import build_model
 from semraft.video.sequence.writers.overlay import Overlay, stamp_frames
 from tests.releases.write_files import stopped_after
 from tests.unit.data.frames import clips
-from tests.unit.video.sequence.test_job import Shift
+from tests.unit.video.sequence.jobs import Shift
 
 FRAMES, RATE = 9, 12.0
 

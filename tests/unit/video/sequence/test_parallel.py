@@ -1,9 +1,7 @@
 """Several videos at once: the same files, one bar, and the number of processes."""
 
 import logging
-import os
 import subprocess
-from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -13,52 +11,16 @@ import semraft
 from semraft.cli.main import run
 from semraft.engine import ray_cluster
 from semraft.notices import SemraftWarning
-from semraft.storage.output_folder import RECORD
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.scheduling import dispatch, parallel, workers
 from semraft.video.sequence.scheduling.meter import Journal, PairBar
 from semraft.video.sequence.scheduling.recordings import Method, Recording
-from tests.systems import kill_this_process
-from tests.unit.data.frames.clips import frame, write_clip
-from tests.unit.video.sequence.test_job import Shift, contents
+from tests.unit.video.sequence.jobs import Shift, make_mortal, results_in, videos
+
+__all__ = ["videos"]  # pytest finds imported fixtures by name.
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*no rigid scene")
 FULL_HD = Recording((), pairs=1200, pixels=2_000_000)
-
-
-@pytest.fixture
-def videos(tmp_path):
-    (tmp_path / "videos").mkdir()
-    for name, count in (("a", 4), ("b", 6), ("d", 5)):
-        write_clip(tmp_path / "videos" / f"{name}.mp4", [frame(number + count) for number in range(count)])
-    (tmp_path / "videos" / "c.mp4").write_bytes(b"not a video")
-    return tmp_path / "videos"
-
-
-def results_in(out):
-    """The record lists the files in the order in which they were written."""
-    found = contents(out)
-    return found | {RECORD: sorted(set(found[RECORD].splitlines()))}
-
-
-def make_mortal(mark):
-    """Return a network that kills the first other process in which it gets a third pair."""
-    parent = os.getpid()
-
-    class Mortal(torch.nn.Module):  # Like a class of a script, it cannot be imported.
-        def __init__(self):
-            super().__init__()
-            self.px = torch.nn.Parameter(torch.tensor(0.01))
-            self.calls = []
-
-        def forward(self, image1, image2, num_updates=1):
-            self.calls.append(1)
-            if os.getpid() != parent and len(self.calls) == 3 and not os.path.exists(mark):
-                Path(mark).touch()
-                kill_this_process()
-            return [self.px * (image2 - image1)[:, :2]]
-
-    return Mortal()
 
 
 @pytest.mark.extended

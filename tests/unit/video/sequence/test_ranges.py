@@ -7,7 +7,7 @@ from semraft.data.frames import Cut, frame_pairs, single_frames
 from semraft.notices import SemraftWarning
 from semraft.storage.table_rows import read_table
 from semraft.video.sequence.jobs.job_folder import EARLIER
-from tests.unit.data.frames.test_times import open_clip, write_files
+from tests.unit.data.frames.timed_clips import open_clip, write_files
 from tests.unit.video.sequence.drives import drive_frames, write_folder
 
 

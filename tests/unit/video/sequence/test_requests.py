@@ -17,7 +17,7 @@ from semraft.storage.table_rows import read_table
 from semraft.video.sequence.options import read_fixed_mask
 from tests.unit.data.frames.clips import frame, write_clip
 from tests.unit.video.sequence.drives import write_folder
-from tests.unit.video.sequence.test_job import Shift, contents
+from tests.unit.video.sequence.jobs import Shift, contents
 
 pytestmark = pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
 CELL = """

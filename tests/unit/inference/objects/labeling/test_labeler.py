@@ -23,12 +23,11 @@ from semraft.inference.objects.labeling.box_masks import _decode, _embed_with_sa
 from semraft.inference.objects.labeling.class_names import class_lookup
 from semraft.inference.objects.labeling.fovea import place_fovea
 from semraft.inference.objects.labeling.labeler import Labeler, without_duplicates
-from tests.contract.test_callers_state import default_type
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.patience import PATIENCE_S
+from tests.torch_state import convolves_in_tf32, default_type
 from tests.unit.inference.objects.labeling.tiny_models import save_published_families, save_tiny_models
 from tests.unit.inference.scene.street import street
-from tests.unit.ops.kernels.test_backends import convolves_in_tf32
 
 
 @pytest.fixture(scope="module")

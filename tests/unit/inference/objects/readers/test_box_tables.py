@@ -9,7 +9,7 @@ from semraft.data.files.pictures import write_ids
 from semraft.inference.objects import InputFrames, Tracker, open_objects
 from semraft.sample import DamagedFile
 from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.inference.objects.readers.test_detection_files import MOT, SIZED, YOLO, lines, write
+from tests.unit.inference.objects.readers.detection_forms import MOT, SIZED, YOLO, lines, write
 
 CORNERS = "frame,x1,y1,x2,y2"
 TABLES = {

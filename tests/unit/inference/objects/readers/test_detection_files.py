@@ -15,24 +15,23 @@ from tests.unit.inference.objects.drawn import (
     BOXES,
     CARS,
     FRAME,
-    HEIGHT,
     SIZE,
     WIDTH,
     assert_two_cars,
     open_for_video,
 )
+from tests.unit.inference.objects.readers.detection_forms import (
+    MOT,
+    POLYGONS,
+    SEGMENTS,
+    SIZED,
+    YOLO,
+    coco,
+    lines,
+    write,
+)
 
-SIZED = [[left, top, right - left, bottom - top] for left, top, right, bottom in BOXES.tolist()]
-POLYGONS = [box[[0, 1, 2, 1, 2, 3, 0, 3]] for box in BOXES]
 COMPRESSED = ["XQ9h0X2" + "0" * 77 + "hV2", "\\a1P1P2" + "0" * 77 + "df9"]  # As pycocotools encodes them.
-
-
-def lines(template, rows):
-    return "".join(template.format(*row, id=number + 5) + "\n" for number, row in enumerate(rows))
-
-
-def relative(values):
-    return [" ".join(map(str, row / np.resize((WIDTH, HEIGHT), len(row)))) for row in np.array(values)]
 
 
 def runs(number):
@@ -40,17 +39,6 @@ def runs(number):
     return np.diff([0, *changes, CARS.size]).tolist()
 
 
-def coco(key, values, scale=1):
-    image = {"id": 9, "file_name": "images/00000.jpg", "height": scale * HEIGHT, "width": scale * WIDTH}
-    annotations = [{"image_id": 9, "category_id": 3, key: value} for value in values]
-    annotations.append({"image_id": 9, "category_id": 4, "bbox": [0, 70, 160, 26]})
-    names = [{"id": 3, "name": "car"}, {"id": 4, "name": "road"}]
-    return json.dumps({"images": [image], "annotations": annotations, "categories": names})
-
-
-YOLO = [[text] for text in relative([[x + w / 2, y + h / 2, w, h] for x, y, w, h in SIZED])]
-SEGMENTS = [[text] for text in relative(POLYGONS)]
-MOT = lines("1,{id},{},{},{},{},0.9,-1,-1,-1", SIZED)
 KITTI = "Car 0 0 -1.5 {} {} {} {} 1.5 1.6 3.9 1 2 20 0"
 RESULTS = [{"image_id": 0, "category_id": 3, "bbox": box, "score": 0.9} for box in SIZED]
 SHAPES = [
@@ -122,12 +110,6 @@ FILES = {
         None,
     ),
 }
-
-
-def write(folder, name, text):
-    (folder / name).parent.mkdir(exist_ok=True)
-    (folder / name).write_text(text, "utf-8")
-    return folder
 
 
 @pytest.mark.parametrize("kind", FILES)

@@ -10,7 +10,7 @@ from semraft.inference.objects import to_instances
 from semraft.inference.objects.instances import number_values
 from semraft.storage.output_folder import OutputFolder
 from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.inference.objects.readers.test_masks import OUTLINE, WHITE, jpeg, mots, soft
+from tests.unit.inference.objects.readers.mask_forms import OUTLINE, WHITE, jpeg, mots, soft
 
 pytestmark = pytest.mark.filterwarnings("error")
 

@@ -15,7 +15,8 @@ from semraft.inference.objects import Tracker, to_instances, to_instances_per_pa
 from semraft.inference.objects.sources import objects_of_sample
 from semraft.sample import FlowSample
 from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.inference.objects.readers.test_detection_files import (
+from tests.unit.inference.objects.passing_cars import frame, track_map
+from tests.unit.inference.objects.readers.detection_forms import (
     MOT,
     POLYGONS,
     SEGMENTS,
@@ -25,7 +26,6 @@ from tests.unit.inference.objects.readers.test_detection_files import (
     lines,
     write,
 )
-from tests.unit.inference.objects.test_tracker import frame, track_map
 
 pytestmark = pytest.mark.filterwarnings("error")
 TRACKED = lines("2 {} 0.8 {id}", YOLO)

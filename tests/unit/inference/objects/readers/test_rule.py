@@ -11,11 +11,11 @@ from semraft.inference.objects import InputFrames, KnownTable, open_objects, to_
 from semraft.storage.output_folder import OutputFolder
 from semraft.video.sequence.writers.tables import TABLES
 from tests.unit.inference.objects.drawn import BOXES, CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.inference.objects.readers import test_segmenters
-from tests.unit.inference.objects.readers.test_segmenters import TRAIN_IDS, to_logits
+from tests.unit.inference.objects.readers import segmenter_outputs
+from tests.unit.inference.objects.readers.segmenter_outputs import TRAIN_IDS, to_logits
 
 pytestmark = pytest.mark.filterwarnings("error", "ignore:.*(masks are resized|most of the frame)")
-convert = test_segmenters.convert
+convert = segmenter_outputs.convert
 
 
 @pytest.mark.parametrize("shift", [0, 1])

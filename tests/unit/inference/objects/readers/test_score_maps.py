@@ -7,9 +7,9 @@ import pytest
 from semraft import SemraftWarning
 from semraft.inference.objects import KnownTable, to_instances
 from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.inference.objects.readers import test_segmenters
+from tests.unit.inference.objects.readers import segmenter_outputs
 
-convert = test_segmenters.convert
+convert = segmenter_outputs.convert
 
 MASK = np.float32(CARS > 0)
 MEAN = np.mean([np.roll(MASK, by, (0, 1)) for by in ((0, 0), (2, 4), (-3, -5), (5, -2), (-1, 7))], axis=0)
@@ -80,10 +80,10 @@ def test_a_stream_and_a_folder_keep_a_proven_meaning(meaning, tmp_path):
 
 def test_a_stated_format_makes_ids_of_fractions(tmp_path):
     with pytest.warns(SemraftWarning, match="integers"):
-        found = test_segmenters.read(tmp_path / "0.npy", CARS / 10, objects_format="instances")
+        found = segmenter_outputs.read(tmp_path / "0.npy", CARS / 10, objects_format="instances")
     assert_two_cars(found)
 
 
 def test_the_second_of_two_classes_may_be_the_background(convert):
     with pytest.warns(SemraftWarning, match="class 1"):
-        assert_two_cars(convert(test_segmenters.to_logits(CARS == 0, 2)))
+        assert_two_cars(convert(segmenter_outputs.to_logits(CARS == 0, 2)))

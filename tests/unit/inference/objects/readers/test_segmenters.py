@@ -2,42 +2,28 @@
 
 from contextlib import nullcontext
 
-import cv2
 import numpy as np
 import pytest
-import torch
 
 import semraft
 from semraft import SemraftWarning
 from semraft.inference.objects import KnownTable, to_instances
 from semraft.sample import DamagedFile
-from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
-from tests.unit.inference.objects.readers.test_masks import EXACT, WHITE
+from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars
+from tests.unit.inference.objects.readers.mask_forms import EXACT, WHITE
+from tests.unit.inference.objects.readers.segmenter_outputs import (
+    TRAIN_IDS,
+    convert,
+    draw_train_ids,
+    read,
+    to_logits,
+)
+
+__all__ = ["convert"]  # pytest finds imported fixtures by name.
 
 pytestmark = pytest.mark.filterwarnings("error")
 
 
-def draw_train_ids(rows_of_road=42):
-    """Return the two cars in front of the sky, buildings and the road."""
-    street = np.repeat(np.uint8([10, 2, 0]), [80 - rows_of_road, 16, rows_of_road])
-    return np.where(CARS, np.uint8(13), street[:, None])
-
-
-def to_logits(classes, count=19):
-    noise = np.random.default_rng(0).uniform(-4, -2, (count, *SIZE))
-    return torch.tensor(noise + 8 * (classes == np.arange(count)[:, None, None])).float()
-
-
-def read(path, image, **options):
-    """Save ids or OpenCV's BGR colors, and read their objects."""
-    if path.suffix == ".npy":
-        np.save(path, image[..., ::-1] if image.shape[-1] == 3 else image)
-    else:
-        assert cv2.imwrite(str(path), image)
-    return open_for_video(path, **options).instances(0, FRAME)
-
-
-TRAIN_IDS = draw_train_ids()
 LOGITS = to_logits(TRAIN_IDS)
 SCORES = {
     "logits": LOGITS,
@@ -129,15 +115,6 @@ def test_class_numbers_on_a_background_get_a_remedy(car, person, tmp_path):
     with pytest.warns(SemraftWarning, match=f"number {car} .*objects_format"):
         read(tmp_path / "0.png", classes)
     assert read(tmp_path / "0.png", classes, objects_format="classes").is_region.all()
-
-
-@pytest.fixture(params=["array", "file"])
-def convert(request, tmp_path):
-    def convert(array, table=None):
-        np.save(tmp_path / "0.npy", np.asarray(array))
-        return to_instances(array if request.param == "array" else tmp_path / "0.npy", SIZE, table)
-
-    return convert
 
 
 @pytest.mark.parametrize("shape", [SIZE, (1, 1, *SIZE), (*SIZE, 1)])

@@ -5,7 +5,7 @@ import torch
 from benchmarks.tools.sea_raft_worker import randomize
 
 from semraft.models.convnext_update import ConvNeXtBlock
-from tests.unit.ops.kernels.test_team import with_threads
+from tests.torch_state import with_threads
 
 pytestmark = pytest.mark.extended
 

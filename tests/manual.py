@@ -1,0 +1,51 @@
+"""The pages of the manual, and the files and commands in them."""
+
+import re
+import shlex
+from itertools import takewhile
+from pathlib import Path
+
+from semraft.cli import main
+
+ROOT = Path(__file__).parents[1]
+DOCS = ROOT / "docs"
+PAGES = sorted([*DOCS.rglob("*.md"), ROOT / "README.md", ROOT / "CONTRIBUTING.md"])
+GUIDE = DOCS / "how-to" / "run-the-original-study.md"
+TOY = re.search(r'^TOY="(.*)"$', GUIDE.read_text("utf-8"), re.MULTILINE)[1].split()
+
+
+def files_of(page: Path) -> dict[str, str]:
+    """Return the files that a page asks the reader to write, from blocks marked ```python title="NAME"."""
+    block = r'^```python title="(\S+)"\n(.*?)^```$'
+    return dict(re.findall(block, page.read_text("utf-8"), re.MULTILINE | re.DOTALL))
+
+
+def commands_in(line: str) -> list[list[str]]:
+    """Return the arguments of each `semraft` command in a line of shell code."""
+    lexer = shlex.shlex(line, posix=True, punctuation_chars=True)
+    lexer.whitespace_split = True
+    words = list(lexer)
+    begins = [place + 1 for place, word in enumerate(words) if word == "semraft"]
+    return [list(takewhile(lambda word: not set(word) <= set("();<>|&"), words[begin:])) for begin in begins]
+
+
+def commands_of(page: Path) -> list[list[str]]:
+    """Return the arguments of each `semraft` command in the page's shell blocks."""
+    blocks = re.findall(r"^```([^\n]*)\n(.*?)^```$", page.read_text("utf-8"), re.MULTILINE | re.DOTALL)
+    shell = "".join(text for language, text in blocks if language in ("sh", "console", ""))
+    lines = [line for line in shell.replace("\\\n", " ").splitlines() if "semraft " in line]
+    return [command for line in lines for command in commands_in(line)]
+
+
+def mentioned_in(page: Path) -> list[list[str]]:
+    """Return the arguments of the `semraft` commands in the page's paragraphs and tables."""
+    text = re.sub(r"^```.*?^```$", "", page.read_text("utf-8"), flags=re.MULTILINE | re.DOTALL)
+    codes = [code for code in re.findall(r"`([^`\n]+)`", text) if "semraft " in code]
+    found = [command for code in codes for command in commands_in(code)]
+    return [command for command in found if " ".join(command) not in main.COMMANDS]
+
+
+def commands_in_table(page: Path) -> list[list[str]]:
+    """Return the commands in the table of a page. test_docs.py parses them."""
+    cells = re.findall(r"(?m)\| `(semraft .*)` \|$", page.read_text("utf-8"))
+    return [command for cell in cells for command in commands_in(cell)]

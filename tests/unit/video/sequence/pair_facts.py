@@ -1,0 +1,33 @@
+"""The results of a pair with a known camera motion."""
+
+import cv2
+import numpy as np
+
+from semraft.data.frames import FramePair
+from semraft.geometry.types import CameraMotion, Hints, Scene
+from semraft.video.drive.camera.state import Step
+from semraft.video.drive.camera.travel import Travel
+from semraft.video.sequence.writers.tables import PairFacts
+
+IMAGE, FLOW = np.zeros((40, 60, 3), np.uint8), np.zeros((40, 60, 2), np.float32)
+
+
+def facts_of(number=0, distance_m=2.0, turn_deg=(0, 0, 0), duration_s=0.5, objects=(), **step):
+    """Return a pair in which the camera drives ahead, and turns about its axes right, down and ahead."""
+    rotation = cv2.Rodrigues(np.radians(np.array(turn_deg, float)))[0].T
+    camera = CameraMotion(np.eye(3), rotation, -rotation[:, 2])
+    scene = Scene(
+        flow=FLOW,
+        confidence=FLOW[..., 0],
+        moving=FLOW[..., 0] > 0,
+        status="standing" if step.get("is_repeated") else "driving",
+        reason="",
+        has_road=True,
+        camera=camera,
+        inverse_depth=None,
+        static_flow=FLOW,
+    )
+    time_s = duration_s and number * duration_s
+    pair = FramePair(str(number), IMAGE, IMAGE, str(number + 1), number, time_s, duration_s)
+    travel = Travel(camera=camera, distance_m=distance_m, distance_std_m=0.1, duration_s=duration_s)
+    return PairFacts(pair, number, time_s, Step(Hints(), travel=travel, **step), scene, list(objects))
