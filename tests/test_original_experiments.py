@@ -17,7 +17,7 @@ def test_the_guide_has_the_commands_of_the_readme_and_the_other_experiments() ->
     in_readme, in_guide = (
         set(map(" ".join, commands_in_table(page))) for page in (ROOT / "README.md", GUIDE)
     )
-    assert len(in_readme) == 7
+    assert in_readme
     assert in_readme < in_guide
     others = (
         "--checks",

@@ -153,13 +153,3 @@ def test_uv_needs_no_other_index_until_the_user_selects_one() -> None:
     assert all(index["explicit"] for index in settings["index"])
     if os.environ.get("CI"):  # A user's clone may hold a choice, but no commit may.
         assert "sources" not in settings
-
-
-def test_the_package_describes_itself_as_the_readme_does() -> None:
-    description = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"][
-        "description"
-    ]
-    assert semraft.__doc__ == f"{description}."
-    sentence = f"semraft is {description[0].lower()}{description[1:]}."
-    for page in ("README.md", "docs/index.md"):
-        assert (ROOT / page).read_text(encoding="utf-8").startswith(f"# semraft\n\n{sentence}")

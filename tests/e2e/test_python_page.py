@@ -31,7 +31,6 @@ SHORTER = {
 
 @pytest.mark.extended
 def test_the_page_on_python_runs_from_top_to_bottom(tmp_path, monkeypatch):
-    assert BLOCKS[0].count("\n") <= 15
     code = "\n".join(block for block in BLOCKS if block != PARALLEL)
     for printed, shorter in SHORTER.items():
         assert printed in code

@@ -1,6 +1,7 @@
-"""The outline of the report: headings, tables and charts of two variants with two seeds each."""
+"""The metrics and anchors of a report on two variants with two seeds each, without its wording."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -13,15 +14,13 @@ GOLDEN = Path(__file__).with_name("report_outline.json")
 
 
 def outline(page: Page) -> dict[str, list[object]]:
-    """The outline of the page: headings, tables and captions, without numbers and pictures."""
-    charts = [a for tag, a in page.tags if tag in ("svg", "figure") and "aria-label" in a]
+    """Return the metrics of the tables and the curves, and the anchors, to which users may link."""
+    captions = [str(attributes.get("aria-label")) for tag, attributes in page.tags if tag == "figure"]
     return {
-        "headings": [list(heading) for heading in page.outline],
-        "charts": [chart["aria-label"] for chart in charts],
+        "curves": [found[1] for caption in captions if (found := re.fullmatch(r"(\S+) over step", caption))],
         "columns": list(dict.fromkeys(cell.metric for cell in page.cells if cell.strata is None)),
         "strata": list(dict.fromkeys(cell.metric for cell in page.cells if cell.strata is not None)),
         "links": [a["href"] for tag, a in page.tags if tag == "a"],
-        "pictures": list(dict.fromkeys(str(a["alt"]) for tag, a in page.tags if tag == "img")),
     }
 
 

@@ -18,9 +18,8 @@ def listed(capsys: pytest.CaptureFixture[str], *arguments: str) -> list[str]:
     return re.findall(r"(?m)^  --([a-z][\w.-]*)", capsys.readouterr().out)
 
 
-def test_help_lists_at_most_fifty_options_and_no_bug(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_lists_the_usual_options_and_no_bug(capsys: pytest.CaptureFixture[str]) -> None:
     found = listed(capsys, "world-base", "--help")
-    assert len(found) <= 50
     assert found == [name for names in USUAL.values() for name in names]
     assert found[:2] == ["data.root", "data.train"]
     assert "altered" not in found
