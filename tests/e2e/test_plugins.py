@@ -7,7 +7,6 @@ import re
 import shlex
 import subprocess
 import sys
-import time
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
@@ -25,6 +24,7 @@ from semraft.studies.study import load_study
 from tests.e2e.plugin_folder import EXAMPLES, PLUGIN, SHORT, assert_same_weights, call
 from tests.e2e.ray_cluster import cluster
 from tests.patience import PATIENCE_S
+from tests.preloaded import start_python, wait_for_exit
 from tests.systems import KILLED
 
 __all__ = ["call", "cluster"]  # pytest finds imported fixtures by name.
@@ -35,6 +35,19 @@ TRAIN = (
     f"train world-semantic-v1 {SHORT} --model.arch mynet --loss.terms semantic-v1:0.5 length:0.1,scale=2 "
     "zero-forcing:0.1 --optim.steps 4 --optim.ema 0.9 --health-every 2 --log-every 2 --plugin mine.py"
 )
+KILLED_AFTER_A_CHECKPOINT = """
+import os, sys
+from torch.optim.optimizer import register_optimizer_step_post_hook
+from semraft.cli.main import run
+from tests.systems import kill_this_process
+
+def kill_if_saved(*_):
+    if os.path.exists("killed/checkpoints/last.pt"):
+        kill_this_process()
+
+register_optimizer_step_post_hook(kill_if_saved)
+run(sys.argv[1:])
+"""
 
 
 def test_a_custom_network_is_trained_resumed_evaluated_and_reported(call):
@@ -239,20 +252,14 @@ def test_the_example_of_a_plain_module(call):
     assert torch.load("run/checkpoints/last.pt")["arch"] == arch
 
 
-@pytest.mark.slow
 def test_a_killed_run_resumes_bit_identically(call):
-    command = f"{TRAIN} --optim.steps 60 --checkpoint-every 5"
-    semraft_command = [sys.executable, "-m", "semraft"]
-    subprocess.run(
-        [*semraft_command, *shlex.split(f"{command} --output whole")], check=True, timeout=PATIENCE_S
-    )
-    with subprocess.Popen([*semraft_command, *shlex.split(f"{command} --output killed")]) as process:
-        while not Path("killed/checkpoints/last.pt").exists() and process.poll() is None:
-            time.sleep(0.02)
-        process.kill()
-    assert process.returncode == KILLED
-    resume = ["train", "--resume", "killed", "--plugin", "mine.py"]
-    subprocess.run([*semraft_command, *resume], check=True, timeout=PATIENCE_S)
+    command = f"{TRAIN} --optim.steps 8 --checkpoint-every 3"
+    call(f"{command} --output whole")
+    Path("mortal.py").write_text(KILLED_AFTER_A_CHECKPOINT, "utf-8")
+    process = start_python(["mortal.py", *shlex.split(command), "--output", "killed"], Path("log.txt"), {})
+    assert wait_for_exit(process) == KILLED, Path("log.txt").read_text("utf-8")
+    assert torch.load("killed/checkpoints/last.pt")["step"] < 8
+    call("train --resume killed --plugin mine.py")
     assert_same_weights("whole", "killed")
 
 
