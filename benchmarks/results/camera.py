@@ -23,14 +23,15 @@ import argparse
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
-from itertools import islice, pairwise
+from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 from unittest.mock import patch
 
+from benchmarks.results.real_pairs import read_video
+
 os.environ.setdefault("OMP_NUM_THREADS", "1")
 
-import av
 import cv2
 import numpy as np
 import torch
@@ -137,10 +138,14 @@ def kitti_clips(data: Path) -> Iterator[tuple[str, Clip]]:
         for number, images in enumerate(pairwise(frames)):
             poses.append(poses[-1] @ np.linalg.inv(truth.flow(number, *images).motion))
         yield name, Clip(frames, KITTI_RATE, truth.intrinsics, KITTI_HEIGHT_M, np.array(poses)[:, :3])
+    yield "turn", read_turn(data)
+
+
+def read_turn(data: Path) -> Clip:
     folder = data / "kitti_odometry_01"
     intrinsics = np.loadtxt(folder / "calib.txt", usecols=range(1, 13))[0].reshape(3, 4)[:, :3]
     poses = np.loadtxt(folder / "poses.txt").reshape(-1, 3, 4)
-    yield "turn", Clip(read_folder(folder / "image_0"), KITTI_RATE, intrinsics, KITTI_HEIGHT_M, poses)
+    return Clip(read_folder(folder / "image_0"), KITTI_RATE, intrinsics, KITTI_HEIGHT_M, poses)
 
 
 def score_kitti(data: Path, curves: dict[str, np.ndarray]) -> None:
@@ -218,9 +223,7 @@ def score_dashcams(data: Path, curves: dict[str, np.ndarray]) -> None:
         "half seconds whose marks align, %",
     )
     for path in sorted(data.glob("dashcams/*.mp4")):
-        with av.open(str(path)) as video:
-            rate = float(video.streams.video[0].average_rate)
-            frames = [one.to_ndarray(format="rgb24") for one in islice(video.decode(video=0), DASHCAM_FRAMES)]
+        frames, rate = read_video(path, 0, DASHCAM_FRAMES)
         for first in (0, 398) if path.stem in ("city", "reflections") else (0,):
             steps, half = follow(Clip(frames[first:], rate)), round(rate / 2)
             speeds, name = speeds_of(steps)[0], path.stem + (f" from frame {first}" if first else "")

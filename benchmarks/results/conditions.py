@@ -17,12 +17,12 @@ from itertools import islice
 from pathlib import Path
 from textwrap import fill
 
-import av
 import cv2
 import numpy as np
 import torch
 from benchmarks.results.accuracy import PUBLIC
 from benchmarks.results.history import FRAMES_PER_S, read_kitti_clips
+from benchmarks.results.real_pairs import read_video
 from benchmarks.results.tables import (
     STORED,
     Cell,
@@ -137,19 +137,20 @@ def score_streams(options: argparse.Namespace) -> Table:
     return Table(columns | {"a clip's largest loss against its pair": "+.1f"}, rows)
 
 
+def measure_lane(name: str, flow: Flow) -> float:
+    """Return the downward flow of a dashcam's lane."""
+    height, width = flow.shape[:2]
+    top, bottom = (round(height * frac) for frac in LANES[name])
+    return float(np.median(flow[top:bottom, round(0.45 * width) : round(0.55 * width), 1]))
+
+
 def check_dashcam(model: torch.nn.Module, file: Path) -> list[Cell]:
-    with av.open(str(file)) as video:
-        stream = semraft.Stream(model, frames_per_s=float(video.streams.video[0].average_rate))
-        decoded = islice(video.decode(video=0), LEARNING_FRAMES + SCORED_FRAMES)
-        frames = [frame.to_ndarray(format="rgb24") for frame in decoded]
-    height, width = frames[0].shape[:2]
-    top, bottom = (round(height * frac) for frac in LANES[file.stem])
-    lane = np.s_[top:bottom, round(0.45 * width) : round(0.55 * width), 1]
+    frames, rate = read_video(file, 0, LEARNING_FRAMES + SCORED_FRAMES)
+    stream = semraft.Stream(model, frames_per_s=rate)
     results = [one for one in islice(map(stream.push, frames), LEARNING_FRAMES, None) if not one.is_repeated]
-    of_stream = np.array([np.median(one.flow[lane]) for one in results])
-    of_pairs = np.array(
-        [np.median(semraft.predict(model, *frames[one.frame : one.frame + 2])[lane]) for one in results[::2]]
-    )
+    of_stream = np.array([measure_lane(file.stem, one.flow) for one in results])
+    flows = (semraft.predict(model, *frames[one.frame : one.frame + 2]) for one in results[::2])
+    of_pairs = np.array([measure_lane(file.stem, flow) for flow in flows])
     usual_px = np.median(of_stream)
     flowing = [100 * np.mean(flow_px > max(usual_px / 2, 1)) for flow_px in (of_stream, of_pairs)]
     return [file.stem, usual_px, *flowing, 100 * np.mean([one.scene.moving.mean() for one in results])]

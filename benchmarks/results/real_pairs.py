@@ -1,7 +1,7 @@
 """Find the real pairs with ground truth under a folder."""
 
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from itertools import islice, pairwise
 from pathlib import Path
 
 import av
@@ -11,7 +11,14 @@ from semraft.data.datasets import kitti
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_image
 from semraft.geometry.sizes import resize
-from semraft.sample import FlowSample
+from semraft.sample import FlowSample, Image
+
+
+def read_video(file: Path, start: int, stop: int) -> tuple[list[Image], float]:
+    """Return a range of a video's frames, and its frame rate."""
+    with av.open(str(file)) as video:
+        frames = [frame.to_ndarray(format="rgb24") for frame in islice(video.decode(video=0), start, stop)]
+        return frames, float(video.streams.video[0].average_rate)
 
 
 def real_pairs(folder: Path, wanted: Sequence[str]) -> list[FlowSample]:

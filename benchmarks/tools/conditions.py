@@ -37,12 +37,14 @@ class MatchedClip(NamedTuple):
     def size(self) -> tuple[int, ...]:
         return self.frames[0].shape[:2]
 
+    def measure_errors(self, flow: Flow) -> np.ndarray:
+        """Return the distance by which a flow misses each match, in pixels."""
+        columns, rows = self.starts.round().astype(int).T
+        return np.hypot(*(self.starts + np.asarray(flow)[rows, columns] - self.ends).T)
+
     def find_outliers(self, flow: Flow) -> np.ndarray:
         """Mark the matches that a flow misses by more than 3 px and 5 %."""
-        columns, rows = self.starts.round().astype(int).T
-        flow_gt = self.ends - self.starts
-        error_px = np.hypot(*(np.asarray(flow)[rows, columns] - flow_gt).T)
-        return error_px > np.maximum(3, 0.05 * np.hypot(*flow_gt.T))
+        return self.measure_errors(flow) > np.maximum(3, 0.05 * np.hypot(*(self.ends - self.starts).T))
 
     def score(self, flow: Flow) -> float:
         """Return the Fl of a flow, in percent."""

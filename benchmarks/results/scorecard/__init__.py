@@ -1,0 +1,1 @@
+"""The scorecard, which guards the flow on real frames."""

@@ -1,0 +1,217 @@
+"""The cases of the scorecard. Each function scores one case through the public interface."""
+
+import tempfile
+import warnings
+from collections.abc import Callable, Sequence
+from functools import cache, partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import cv2
+import numpy as np
+from benchmarks.results import camera, conditions, drives, fixed_cameras, history, night
+from benchmarks.results.real_pairs import highway_pairs, read_video, real_pairs
+from benchmarks.results.scene_geometry import kitti_samples
+from benchmarks.tools.conditions import simulate
+
+import semraft
+from semraft import runtime
+from semraft.data.frames import Cut
+from semraft.geometry.sizes import resize_flow, resize_mask
+from semraft.inference.objects.sources import instances_of_sample
+from semraft.sample import Flow, Image, Mask
+from semraft.video.sequence.stream import StreamResult
+
+SUBFOLDERS = (
+    *("cameras", "dashcams", "fixed_cameras", "jam", "middlebury", "night_highway"),
+    *("kitti2012", "kitti2012_rebuilt", "kitti2015_pairs", "kitti_history", "kitti_odometry_01"),
+    "kitti_unrectified",
+)
+CHANGED_FRAC = 0.01
+DASHCAM_FRAMES = 36
+Measures = dict[str, float]
+
+load_model = cache(semraft.load)
+
+
+class Frames(NamedTuple):
+    """The folder of real data, and the seed that changes the lowest bit of some pixels."""
+
+    data: Path
+    seed: int
+
+    def disturb(self, images: Sequence[Image]) -> list[Image]:
+        if not self.seed:
+            return list(images)
+        rng = np.random.default_rng(self.seed)
+        return [image ^ (rng.random((*image.shape[:2], 1), np.float32) < CHANGED_FRAC) for image in images]
+
+    def estimate(self, images: Sequence[Image], **options: Any) -> semraft.Scene:
+        return semraft.estimate(load_model(), *self.disturb(images), keep="last", **options).scene
+
+    def stream(self, images: Sequence[Image], rate: float, **options: Any) -> list[StreamResult]:
+        stream = semraft.Stream(load_model(), frames_per_s=rate, **options)
+        return list(map(stream.push, self.disturb(images)))[1:]
+
+
+def prepare_worker() -> None:
+    warnings.simplefilter("ignore", semraft.SemraftWarning)
+    cv2.setNumThreads(1)
+    runtime.keep_freed_memory()
+
+
+def score_flow(flow: Flow, flow_gt: Flow, valid: Mask, objects: Mask | None = None) -> Measures:
+    scores = semraft.evaluate_flow(flow, flow_gt, valid)
+    measures = {"Fl, %": scores["fl"], "EPE, px": scores["epe"]}
+    if objects is not None and objects.any():
+        measures["Fl of objects, %"] = semraft.evaluate_flow(flow, flow_gt, valid & objects)["fl"]
+    return measures
+
+
+def score_street(
+    frames: Frames,
+    index: int,
+    folder: str = "kitti2012_rebuilt",
+    condition: str = "clean",
+    fast: bool = False,
+) -> Measures:
+    (pair,) = conditions.read_pairs(frames.data / folder, slice(index, index + 1))
+    clip = simulate(pair, condition, int(pair.name))
+    scene = frames.estimate(clip.frames, fast=fast)
+    return {"Fl, %": clip.score(scene.flow), "EPE, px": clip.measure_errors(scene.flow).mean()}
+
+
+def score_traffic(frames: Frames, index: int, labels: str = "none") -> Measures:
+    sample = kitti_samples(frames.data)[index]
+    masks = instances_of_sample(sample)
+    on_object = masks.ids > 0
+    objects = {"none": None, "masks": masks, "boxes": masks.boxes, "one mask": on_object}[labels]
+    scene = frames.estimate([sample.image1, sample.image2], objects=objects)
+    return score_flow(scene.flow, sample.flow, sample.valid, on_object) | {
+        "background marked as moving, %": 100 * scene.moving[~on_object].mean(),
+        "usual share of moving objects, %": 100 * scene.moving[on_object].mean(),
+    }
+
+
+def score_ddad(frames: Frames, name: str) -> Measures:
+    """Predict at the full size. The ground truth has half of it."""
+    folder = frames.data / "cameras" / f"ddad_{name}"
+    scene = frames.estimate(camera.read_folder(folder)[:2])
+    flow_gt, valid = semraft.read_flow(min(folder.glob("flow/*.png")), encoding="kitti")
+    measures = score_flow(2 * resize_flow(scene.flow, valid.shape), 2 * flow_gt, valid)
+    if "standing" in name:
+        on_cars = drives.read_mask(min(folder.glob("moving/*.png")), valid.shape)
+        measures["crossing cars missed, %"] = 100 * np.mean(~resize_mask(scene.moving, valid.shape)[on_cars])
+    return measures
+
+
+def score_middlebury(frames: Frames, name: str) -> Measures:
+    (sample,) = real_pairs(frames.data / "middlebury" / name, [name])
+    return score_flow(frames.estimate([sample.image1, sample.image2]).flow, sample.flow, sample.valid)
+
+
+def score_stream(frames: Frames, name: str, fast: bool = False) -> Measures:
+    year, number = name.split("/")
+    clip = next(clip for clip in history.read_kitti_clips(frames.data, year) if clip.name == number)
+    last = frames.stream(clip.frames, history.FRAMES_PER_S, fast=fast)[-1]
+    return score_flow(last.flow, clip.flow, clip.valid, clip.objects)
+
+
+def score_highway(frames: Frames, method: str) -> Measures:
+    """Score blank asphalt as single pairs, or as a short range of a job."""
+    truths = list(highway_pairs(frames.data))
+    if method == "pairs":
+        flows = [frames.estimate([one.image1, one.image2]).flow for one in truths]
+    else:
+        first = int(truths[0].scene)
+        images, rate = read_video(next(frames.data.glob("cameras/udacity_highway/*.mp4")), first, first + 20)
+        with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryDirectory() as out:
+            for number, image in enumerate(frames.disturb(images)):
+                cv2.imwrite(f"{folder}/{number:02d}.bmp", image[..., ::-1])
+            options = {"cut": Cut(0, len(truths)), "frames_per_s": rate, "formats": ["npy"]}
+            semraft.predict_files(load_model(), folder, out, **options)
+            flows = [np.load(file) for file in sorted(Path(out).glob("*.npy"))]
+    errors_px = [
+        drives.mean_length(flow - one.flow, one.valid) for flow, one in zip(flows, truths, strict=True)
+    ]
+    return {f"EPE of the {method}, px": np.mean(errors_px)}
+
+
+def score_dashcam(frames: Frames, name: str) -> Measures:
+    images, rate = read_video(frames.data / f"dashcams/{name}.mp4", 0, DASHCAM_FRAMES)
+    results = frames.stream(images, rate, fast=True)[conditions.LEARNING_FRAMES :]
+    results = [one for one in results if not one.is_repeated]
+    lane_px = np.array([conditions.measure_lane(name, one.flow) for one in results])
+    speeds = [one.speed_m_s for one in results if one.speed_m_s is not None]
+    measures = {
+        "usual flow of the lane, px": np.median(lane_px),
+        "usual flow of the lowest rows, px": np.median([np.abs(one.flow[-15:]).mean() for one in results]),
+        "lane at rest, pairs": np.count_nonzero(lane_px < 1),
+        "no speed, pairs": len(results) - len(speeds),
+        "marked as moving, %": 100 * np.mean([one.scene.moving.mean() for one in results]),
+    }
+    return measures | ({"usual speed, m/s": np.median(speeds)} if speeds else {})
+
+
+def score_speed(frames: Frames, name: str) -> Measures:
+    """Score a turn against its poses, and a stop in a traffic jam."""
+    if name == "stop":
+        images = camera.read_folder(frames.data / "jam/frames")[54:60]
+        results = frames.stream(images, camera.KITTI_RATE, fast=True)
+        return {"not stopped, pairs": sum(one.speed_m_s != 0 for one in results)}
+    clip = camera.read_turn(frames.data)
+    stated = {"intrinsics": clip.intrinsics, "camera_height": clip.height_m}
+    results = frames.stream(clip.frames[:14], clip.rate, fast=True, **stated)[3:]
+    truth = clip.rate * np.linalg.norm(np.diff(clip.poses[:, :, 3], axis=0), axis=1)
+    errors = [abs((one.speed_m_s or 0) - truth[one.frame]) for one in results]
+    return {"error of the speed, m/s": np.mean(errors)}
+
+
+def score_night(frames: Frames, method: str) -> Measures:
+    images = camera.read_folder(frames.data / "night_highway/frames")
+    return night.score_results(frames.data, frames.stream(images, night.RATE, fast=method == "fast"))
+
+
+def score_fixed_camera(frames: Frames, name: str) -> Measures:
+    video, number, method = name.split()
+    view = fixed_cameras.read_view(frames.data / f"fixed_cameras/{video}.mp4", int(number))
+    if method == "stream":
+        return view.score(frames.stream(view.frames, fixed_cameras.RATE, fast=True)[-1].flow)
+    return view.score(frames.estimate(view.frames[-2:]).flow)
+
+
+class Group(NamedTuple):
+    """Cases whose mean is guarded too, because it has less noise."""
+
+    score: Callable[[Frames, Any], Measures]
+    cases: Sequence[str | int]
+
+
+CLIPS = ["2012/000027", "2012/000151", "2015/000002", "2015/000003", "2015/000010"]
+DDAD = ["front", "front_left", "front_right", "rear", "rear_left", "rear_right", "standing_front_left"]
+VIEWS = ["30 pair", "60 pair", "90 pair", "75 stream"]
+GROUPS = {
+    "night": Group(score_night, ["default", "fast"]),
+    "traffic-masks": Group(partial(score_traffic, labels="masks"), range(6)),
+    "traffic-boxes": Group(partial(score_traffic, labels="boxes"), range(0, 6, 2)),
+    "traffic-one-mask": Group(partial(score_traffic, labels="one mask"), range(2, 5)),
+    "traffic": Group(score_traffic, range(6)),
+    "dashcams": Group(score_dashcam, list(conditions.LANES)),
+    "speeds": Group(score_speed, ["turn", "stop"]),
+    "highway": Group(score_highway, ["pairs", "job"]),
+    "streams": Group(score_stream, CLIPS),
+    "streams-fast": Group(partial(score_stream, fast=True), CLIPS),
+    "ddad": Group(score_ddad, DDAD),
+    "real-lens": Group(partial(score_street, folder="kitti_unrectified"), range(2)),
+    "fixed-cameras": Group(
+        score_fixed_camera, [f"{name} {view}" for name in ("road", "crowd") for view in VIEWS]
+    ),
+    "middlebury": Group(score_middlebury, ["Dimetrodon", "Grove2", "Hydrangea", "Urban2", "Urban3"]),
+    **{
+        condition: Group(partial(score_street, condition=condition, fast=True), range(4, 64, 16))
+        for condition in ("haze", "dusk", "shutter1", "codec")
+    },
+    "streets": Group(score_street, range(0, 64, 4)),
+    "streets-fast": Group(partial(score_street, fast=True), range(2, 64, 8)),
+}
+"""The long cases come first, so that the workers end together."""

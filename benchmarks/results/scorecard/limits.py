@@ -1,0 +1,88 @@
+"""The stored runs of the scorecard, and the limits that their scatter gives."""
+
+import json
+from collections import defaultdict
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+Key = tuple[str, str, str]
+"""The group, the measure and the case."""
+Scores = dict[Key, float]
+Runs = dict[Key, list[float]]
+
+STORED = Path(__file__).with_name("stored.json")
+STORED_RUNS = 6
+CASE_DEVIATIONS, MEAN_DEVIATIONS = 6, 4
+"""The noise in standard deviations. There are many cases, and a rare choice can move one of them far."""
+CASE_FRAC, MEAN_FRAC = 0.05, 0.01
+"""The fraction of a score that is added to its noise, because a few runs may agree by chance."""
+RESOLUTIONS = {"%": 0.1, "px": 0.01, "m/s": 0.1, "pairs": 1.0}
+"""The smallest change that counts, by the unit with which the name of a measure ends."""
+WITHOUT_GROUND_TRUTH = "usual "
+"""A measure whose name starts with this may change in neither direction. For all others, lower is better."""
+MEAN = "the mean"
+
+
+class Line(NamedTuple):
+    """A score beside the mean of the stored runs."""
+
+    key: Key
+    score: float
+    stored: float
+    noise: float
+
+    @property
+    def verdict(self) -> str:
+        if np.isnan(self.stored):
+            return "NOT STORED"
+        if not np.isfinite(self.score):
+            return "NOT MEASURED"
+        if abs(self.score - self.stored) <= self.noise:
+            return ""
+        if self.key[1].startswith(WITHOUT_GROUND_TRUTH):
+            return "CHANGED"
+        return "WORSE" if self.score > self.stored else "better"
+
+    @property
+    def has_failed(self) -> bool:
+        return self.verdict not in ("", "better")
+
+
+def compare(scores: Scores, runs: Runs) -> list[Line]:
+    """Return a line for each case of the scored groups, and one for each mean over a group's cases."""
+    groups = {group for group, _, _ in scores}
+    by_measure = defaultdict(list)
+    for key in runs:
+        if key[0] in groups:
+            by_measure[key[:2]].append(key)
+    lines = [Line(key, score, np.nan, np.nan) for key, score in scores.items() if key not in runs]
+    for (group, measure), keys in by_measure.items():
+        found = np.array([scores.get(key, np.nan) for key in keys])
+        stored = np.mean([runs[key] for key in keys], axis=1)
+        variances = np.var([runs[key] for key in keys], axis=1, ddof=1)
+        resolution = RESOLUTIONS[measure.rpartition(", ")[2]]
+        # A few runs underrate the scatter of some cases, so none counts as steadier than its group.
+        deviations = np.sqrt(np.maximum(variances, variances.mean()))
+        noise = CASE_DEVIATIONS * deviations + CASE_FRAC * np.abs(stored) + resolution
+        lines += map(Line, keys, found, stored, noise)
+        if len(keys) > 1:
+            deviation = np.sqrt(variances.mean() / len(keys))
+            noise = MEAN_DEVIATIONS * deviation + MEAN_FRAC * abs(stored.mean()) + resolution
+            lines.append(Line((group, measure, MEAN), found.mean(), stored.mean(), noise))
+    return lines
+
+
+def load_runs() -> Runs:
+    rows = json.loads(STORED.read_text("utf-8"))
+    return {(group, measure, case): scores for group, measure, case, scores in rows}
+
+
+def store_runs(new: list[Scores]) -> None:
+    """Replace the stored runs of the groups that were scored."""
+    groups = {group for group, _, _ in new[0]}
+    runs = {key: scores for key, scores in load_runs().items() if key[0] not in groups}
+    runs |= {key: [round(run[key], 3) for run in new] for key in new[0]}
+    rows = (json.dumps([*key, scores], allow_nan=False) for key, scores in sorted(runs.items()))
+    STORED.write_text("[\n" + ",\n".join(rows) + "\n]\n", "utf-8")
