@@ -43,8 +43,8 @@ from semraft.data.datasets.kitti_raw import RawDrive
 from semraft.data.files.pictures import write_image
 from semraft.data.frames import Cut
 from semraft.geometry.sizes import resize, scaling
+from semraft.inference.optics.camera_file import read_camera, write_camera
 from semraft.sample import Image
-from semraft.video.drive.camera_parameters.camera_file import read_camera, write_camera
 from semraft.video.sequence.jobs import job
 
 WHEELBASE_M, STEERING_RATIO = 2.85, 14.8

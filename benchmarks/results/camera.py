@@ -92,10 +92,10 @@ STEPS = {
     },
     "road behind reflections": {"semraft.video.drive.camera.state.find_veiled_road": lambda *_: None},
     "depth propagation": {
-        "semraft.video.sequence.pairs.steps.use_known_depth": lambda _, scene, *__: (scene, None)
+        "semraft.video.sequence.pairs.known_drive.use_known_depth": lambda _, scene, *__: (scene, None)
     },
     "confirmation of moving regions": {
-        "semraft.video.sequence.pairs.steps.confirm_moving": lambda _, scene, *__: scene
+        "semraft.video.sequence.pairs.known_drive.confirm_moving": lambda _, scene, *__: scene
     },
 }
 """What replaces a function to turn each step off."""

@@ -32,8 +32,9 @@ from scipy import stats
 
 import semraft
 from semraft import SceneOptions, runtime
-from semraft.inference.finishing import run_network, run_short_pass
+from semraft.inference.network_passes import run_network, run_short_pass
 from semraft.inference.objects.sources import instances_of_sample
+from semraft.inference.pair_inputs import PairInputs, Request
 from semraft.inference.scene.dense import opencv_flow
 from semraft.inference.settings import resolve_settings
 from semraft.sample import FlowSample
@@ -109,7 +110,9 @@ def network_flow(weights: str, sample: FlowSample) -> np.ndarray:
     settings = resolve_settings(model, finish="rigid")
     padding = "none" if sample.dataset == "kitti" else "half"
     run_pass = run_short_pass if settings.short_pass else run_network
-    return run_pass(model, sample.image1, sample.image2, settings, top_padding=padding).flows[-1]
+    return run_pass(
+        model, PairInputs(sample.image1, sample.image2), settings, Request(top_padding=padding)
+    ).flows[-1]
 
 
 def kitti(options: argparse.Namespace) -> None:

@@ -18,6 +18,7 @@ from semraft.data.labels.label_images import ClassGuess
 from semraft.evaluation.head_scores import score_heads
 from semraft.inference.finishing import apply_finish
 from semraft.inference.network import carried_forward
+from semraft.inference.pair_inputs import PairInputs
 from semraft.inference.settings import Finish, resolve_finish
 from semraft.metrics import Ratio
 from semraft.models.network import FlowNetwork
@@ -97,7 +98,9 @@ def finished(
     model: FlowNetwork, image1: Image, image2: Image, found: Estimate, early: Flow, finish: Finish
 ) -> Estimate:
     """Resolve `finish` for a network's weights, and post-process the estimate with `apply_finish`."""
-    return apply_finish(image1, image2, found, early, resolve_finish(finish, model.validation_finish))
+    return apply_finish(
+        PairInputs(image1, image2), found, early, resolve_finish(finish, model.validation_finish)
+    )
 
 
 def unwrapped(

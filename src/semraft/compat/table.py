@@ -117,6 +117,10 @@ MOVED_MODULES: dict[str, str] = {
     "semraft.video.drive.objects.verdict": "semraft.video.drive.objects.motion_verdict",
     "semraft.results.analysis.verdict": "semraft.results.analysis.study_verdict",
     "semraft.video.drive.robust": "semraft.inference.scene.robust",
+    "semraft.video.drive.camera_parameters.camera_entries": "semraft.inference.optics.camera_entries",
+    "semraft.video.drive.camera_parameters.camera_file": "semraft.inference.optics.camera_file",
+    "semraft.video.drive.camera_parameters.camera_syntax": "semraft.inference.optics.camera_syntax",
+    "semraft.video.sequence.pairs.pinhole": "semraft.inference.optics.pinhole",
     # Paths of the first release.
     "semraft.recipes": "semraft.compat.recipes",
     "semraft.cli.__main__": "semraft.__main__",

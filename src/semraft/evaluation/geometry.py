@@ -11,12 +11,12 @@ import torch
 
 from semraft.config.label_models import warn_of_untracked, warn_of_unused
 from semraft.evaluation.evaluate import Evaluation, Predict
-from semraft.geometry.types import SceneOptions
 from semraft.inference.decoder_objects import DecoderSource
-from semraft.inference.finishing import apply_finish, split_objects
 from semraft.inference.objects import InputFrames, Instances, ObjectOptions, ObjectSource, open_objects
 from semraft.inference.objects.sources import instances_of_sample
-from semraft.inference.settings import Finish, Settings, resolve_finish
+from semraft.inference.pair import estimate_pair
+from semraft.inference.pair_inputs import PairInputs, Request, split_objects
+from semraft.inference.settings import Finish, Settings, resolve_finish, settings_without_network
 from semraft.models.network import FlowNetwork
 from semraft.notices import option
 from semraft.sample import Estimate, FlowDataset, FlowSample
@@ -130,10 +130,8 @@ def score_other_method(
         known = np.isfinite(flow).all(axis=2, keepdims=True)
         complete = np.where(known, flow, np.float32(0))
         ids, hints = split_objects(objects and objects.objects_of(sample))
-        options = SceneOptions(car_shape=car_shape)
-        found = apply_finish(
-            sample.image1, sample.image2, Estimate(flows=[complete]), complete, chosen, ids, hints, options
-        )
+        pair = PairInputs(sample.image1, sample.image2, ids, hints, flow=complete)
+        found = estimate_pair(None, pair, settings_without_network(chosen, car_shape), Request())
         # A pixel without flow in its file still counts as an error.
         return replace(found, flows=[np.where(known, found.flows[-1], flow)])
 

@@ -16,10 +16,17 @@ from semraft.distributed import Processes, all_gather_objects, by_all, process_c
 from semraft.evaluation.batches import BATCH_PIXELS, BatchPredictor, accepts_batches
 from semraft.evaluation.evaluate import Evaluation, Scores, pair_rows, pooled, score_pairs, write_per_sample
 from semraft.evaluation.geometry import SampleObjects
-from semraft.inference.finishing import estimate_pair, split_objects
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, PairInput, run_batch, select_pair, to_estimate
+from semraft.inference.pair import estimate_pair
+from semraft.inference.pair_inputs import PairInputs, Request, split_objects
 from semraft.inference.segmentation import has_decoder, is_segmented_unchanged, segment_frame
-from semraft.inference.settings import Finish, Settings, Start, TopPadding, resolve_settings
+from semraft.inference.settings import (
+    Finish,
+    Settings,
+    Start,
+    TopPadding,
+    resolve_settings,
+)
 from semraft.models.network import FlowNetwork, get_class_list
 from semraft.notices import option
 from semraft.ops.class_lists import has_other_ids
@@ -111,18 +118,9 @@ def _predict_processed(
     objects: SampleObjects | None,
 ) -> Estimate:
     ids, hints = split_objects(objects and objects.objects_of(sample))
-    return estimate_pair(
-        model,
-        sample.image1,
-        sample.image2,
-        settings,
-        objects=ids,
-        hints=hints,
-        keep="last" if settings.fast else "all",
-        top_padding=_top_padding(sample),
-        labels=(sample.labels1, sample.labels2),
-        outputs=outputs,
-    )
+    pair = PairInputs(sample.image1, sample.image2, ids, hints, (sample.labels1, sample.labels2))
+    request = Request("last" if settings.fast else "all", top_padding=_top_padding(sample), outputs=outputs)
+    return estimate_pair(model, pair, settings, request)
 
 
 def _predict_plain(

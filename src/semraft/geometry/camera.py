@@ -158,11 +158,18 @@ def scale_focal_length(camera: Camera, factor: float) -> Camera:
     """Multiply the focal length. A bending that was measured without it stays the same in the image."""
     intrinsics = camera.intrinsics.copy()
     intrinsics[[0, 1], [0, 1]] *= factor
-    distortion = camera.distortion
-    if has_only_bending(camera) and camera.model == "rational_polynomial":
-        powers = 2, 4, 1, 1, 6, 2, 4, 6
-        distortion = tuple(value * factor**power for value, power in zip(distortion, powers, strict=True))
-    return replace(camera, intrinsics=intrinsics, distortion=distortion)
+    return replace(
+        scale_bending(camera, factor) if has_only_bending(camera) else camera, intrinsics=intrinsics
+    )
+
+
+def scale_bending(camera: Camera, factor: float) -> Camera:
+    """Convert the coefficients of a measured bending for a focal length that is multiplied by a factor."""
+    powers = 2, 4, 1, 1, 6, 2, 4, 6
+    if camera.model != "rational_polynomial" or len(camera.distortion) != len(powers):
+        return camera
+    terms = zip(camera.distortion, powers, strict=True)
+    return replace(camera, distortion=tuple(float(value * factor**power) for value, power in terms))
 
 
 def describe_certainty(certainty: Certainty) -> str:

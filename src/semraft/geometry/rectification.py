@@ -1,11 +1,15 @@
 """Rectification: the maps between distorted frames and the images of an ideal pinhole camera."""
 
+from copy import deepcopy
 from dataclasses import replace
+from functools import cached_property
 from typing import Any
 
 import cv2
 import numpy as np
+import torch
 from jaxtyping import Float32
+from torch.nn import functional as F
 
 from semraft.geometry.camera import Camera, has_only_bending
 from semraft.geometry.derived import once_per_frame
@@ -54,11 +58,7 @@ class Rectifier:
         self._is_seen = _is_inside(self._from_frame, camera.size, 0.5)
         self.unseen = cv2.dilate(self._is_seen.view(np.uint8), rim) == 0
 
-        reach_px = REACH_FRAC * max(self.size)
-        whole = self.size[0] + 2 * reach_px, self.size[1] + 2 * reach_px
-        scale = min(MAX_TABLE_PX / max(whole), 1.0)
-        self._to_table = np.array([[scale, 0, scale * reach_px], [0, scale, scale * reach_px], [0, 0, 1]])
-        table_size = round(scale * whole[0]), round(scale * whole[1])
+        table_size, self._to_table = _lay_out_table(self.size)
         self._table = _project_grid(camera, self._to_table @ self.intrinsics, table_size)
         self._starts = self._project(self._from_pinhole)
 
@@ -99,12 +99,22 @@ class Rectifier:
     def flow_to_frame(self, flow: Field) -> Field:
         """Convert a flow of the pinhole's images. Zero flow stays exactly zero."""
         ends = self._from_pinhole + _sample(flow, self._from_pinhole)
-        return np.asarray(self._project(ends) - self._starts)
+        converted = np.asarray(self._project(ends) - self._starts)
+        is_finite = np.isfinite(ends)  # A diverged network must not seem to work.
+        return converted if is_finite.all() else np.where(is_finite, converted, ends)
 
     def flow_to_pinhole(self, flow: Field) -> Field:
-        """Convert a flow of the frames. Flow that leaves the frame ends at its border."""
+        """Convert a flow of the frames."""
+        table, to_table = self._inverse_table
         ends = self._from_frame + _sample(flow, self._from_frame)
-        return np.asarray(_sample(self._from_pinhole, ends) - _sample(self._from_pinhole, self._from_frame))
+        return np.asarray(_look_up(table, to_table, ends) - _look_up(table, to_table, self._from_frame))
+
+    @cached_property
+    def _inverse_table(self) -> tuple[Field, Matrix]:
+        """The pinhole's positions of a grid in and around the frame, and the map from the frame to it."""
+        size, to_table = _lay_out_table(self.beyond.shape)
+        rays = _rays_of_pixels(self.camera.warped(to_table, size), size)
+        return cv2.transform(rays, self.intrinsics[:2]), to_table
 
     def motion_to_frame(self, motion: CameraMotion | None) -> CameraMotion | None:
         """Give a motion the matrix K of the frames, which holds near their center."""
@@ -129,6 +139,7 @@ class Rectifier:
             flow=flow,
             moving=convert(scene.moving),
             camera=self.motion_to_frame(scene.camera),
+            lens=deepcopy(self.camera),
             inverse_depth=None,
             static_flow=flow,
         )
@@ -140,7 +151,26 @@ class Rectifier:
         return converted
 
     def _project(self, positions: Field) -> Field:
-        return _sample(self._table, cv2.transform(positions, self._to_table[:2]))
+        return _look_up(self._table, self._to_table, positions)
+
+
+def _lay_out_table(size: tuple[int, ...]) -> tuple[tuple[int, int], Matrix]:
+    """Return the size of a table that covers the ends of an image's flow, and the map from pixels to it."""
+    reach_px = REACH_FRAC * max(size)
+    whole = size[0] + 2 * reach_px, size[1] + 2 * reach_px
+    scale = min(MAX_TABLE_PX / max(whole), 1.0)
+    to_table = np.array([[scale, 0, scale * reach_px], [0, scale, scale * reach_px], [0, 0, 1]])
+    return (round(scale * whole[0]), round(scale * whole[1])), to_table
+
+
+def _look_up(table: Field, to_table: Matrix, positions: Field) -> Field:
+    """Interpolate a table of positions. OpenCV would round to 1/32 of a cell, which spoils a slow flow."""
+    height, width = table.shape[:2]
+    to_grid = np.array([[2 / (width - 1), 0, -1], [0, 2 / (height - 1), -1]]) @ to_table
+    grid = torch.from_numpy(cv2.transform(positions, to_grid))
+    planes = torch.from_numpy(table).permute(2, 0, 1)
+    found = F.grid_sample(planes[None], grid[None], padding_mode="border", align_corners=True)
+    return np.asarray(cv2.merge(list(found[0].numpy())))
 
 
 @once_per_frame

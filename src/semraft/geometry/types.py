@@ -8,6 +8,7 @@ import numpy as np
 from jaxtyping import Bool, Float, Float32
 
 from semraft.geometry.body import Body
+from semraft.geometry.camera import Camera
 from semraft.geometry.deferred import Deferring
 from semraft.geometry.lens import FIELD_OF_VIEW_DEG
 from semraft.geometry.levels import Levels
@@ -201,6 +202,11 @@ class Scene(Deferring):
     """
     static_flow: Float32[np.ndarray, "_ _ 2"]
     """The flow that each pixel would have if it were static. It equals `flow` for a rejected pair."""
+    lens: Camera | None = None
+    """The stated or measured lens if it has a distortion, and otherwise None.
+
+    Its `to_rays` and `to_pixels` then replace `camera.intrinsics`, which holds only near the center.
+    """
 
     @property
     def is_rejected(self) -> bool:
@@ -239,6 +245,7 @@ class Scene(Deferring):
             flow=convert(self.flow),
             moving=convert(self.moving * np.uint8(255)) > 127,
             camera=self.camera and self.camera.warped(scaling(self.moving.shape, size)),
+            lens=self.lens and self.lens.warped(scaling(self.moving.shape, size), size),
         )
         scene._defer(
             confidence=lambda: convert(self.confidence, on_fixed=1),

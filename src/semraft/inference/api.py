@@ -11,6 +11,7 @@ from torch import nn
 
 from semraft.config import Precision
 from semraft.config.data import IdTable
+from semraft.geometry.camera import Camera
 from semraft.geometry.types import Hints, Scene, SceneOptions
 from semraft.inference.conversions import (
     AnyImage,
@@ -18,11 +19,9 @@ from semraft.inference.conversions import (
     to_flow_arrays,
     to_image_pairs,
     to_images,
-    to_matrix,
     to_tensor_like,
 )
 from semraft.inference.decoder_objects import open_network_objects
-from semraft.inference.finishing import Keep, estimate_pair, split_objects
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
 from semraft.inference.objects import (
     AnyObjects,
@@ -31,14 +30,27 @@ from semraft.inference.objects import (
     to_instances,
     to_instances_per_pair,
 )
-from semraft.inference.scene.pipeline import refine_scene
+from semraft.inference.optics.frames import FrameShape
+from semraft.inference.optics.pinhole import Pinhole
+from semraft.inference.optics.stated_lens import StatedLens
+from semraft.inference.pair import estimate_pair
+from semraft.inference.pair_inputs import Keep, PairInputs, Request, split_objects
 from semraft.inference.segmentation import class_probabilities, require_decoder, to_labels, to_probabilities
-from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, require_one_of, resolve_settings
+from semraft.inference.settings import (
+    Finish,
+    NamedStart,
+    Start,
+    TopPadding,
+    require_one_of,
+    resolve_settings,
+    settings_without_network,
+)
 from semraft.models.custom import as_network
 from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import get_class_list
 from semraft.notices import warn
-from semraft.sample import Estimate, Image
+from semraft.sample import Estimate, Image, Mask, required
+from semraft.storage.paths import PathName
 
 ASPECT_TOLERANCE = 0.05
 """The relative difference of aspect ratios that rounding the sides of a reduced image can explain."""
@@ -59,6 +71,10 @@ def predict(
     max_side: int | None = None,
     car_shape: bool = True,
     label_table: IdTable | None = None,
+    camera: PathName | Camera | None = None,
+    intrinsics: ArrayLike | None = None,
+    field_of_view: float | None = None,
+    fisheye: bool = False,
 ) -> Any:
     """Predict the flow from image1 to image2, in pixels.
 
@@ -91,6 +107,11 @@ def predict(
         max_side: Reduce larger images to this longer side, in pixels. The flow is scaled back to their size.
         car_shape: Give each near car among the objects the flow of a car's shape.
         label_table: The table of the classes in `objects`, as for `refine_flow`.
+        camera: A camera file or the result of `calibrate`. A stated lens implies the finish "rigid". Without
+            one, that finish corrects a distortion that the pair clearly shows.
+        intrinsics: The matrix K (3, 3) or (fx, fy, cx, cy) of a lens without distortion, in pixels.
+        field_of_view: The horizontal field of view of such a lens in degrees, in place of `intrinsics`.
+        fisheye: `field_of_view` or `intrinsics` describes an equidistant fisheye lens.
 
     Returns:
         A float32 array (H, W, 2). If image1 is a tensor, a tensor (2, H, W) or (B, 2, H, W) on its device.
@@ -133,6 +154,10 @@ def predict(
             max_side=max_side,
             outputs=(),
             car_shape=car_shape,
+            camera=camera,
+            intrinsics=intrinsics,
+            field_of_view=field_of_view,
+            fisheye=fisheye,
         ).flows[0]
         for images, initial, ids in zip(pairs, starts, per_pair, strict=True)
     ]
@@ -207,10 +232,15 @@ def refine_flow(
     *,
     car_shape: bool = True,
     label_table: IdTable | None = None,
+    camera: PathName | Camera | None = None,
+    intrinsics: ArrayLike | None = None,
+    field_of_view: float | None = None,
+    fisheye: bool = False,
 ) -> Any:
     """Improve the flow of any method with the geometry of a driving scene and the motions of its objects.
 
-    This returns the flow of `estimate_scene`, also for batches. It runs on the CPU.
+    This runs the method of `estimate_scene` on the CPU, also for batches. Like `predict`, it corrects a
+    distortion that a pair clearly shows, unless a lens is stated.
 
     Args:
         image1: The first image, as for `predict`.
@@ -224,6 +254,10 @@ def refine_flow(
         car_shape: Give each near car among the objects the flow of a car's shape.
         label_table: The table of a segmenter's class map or scores in `objects`, such as "train-ids" for
             Cityscapes' 19 classes. By default it is recognized, which needs a typical street with a car.
+        camera: A camera file or a `Camera`, as for `predict`.
+        intrinsics: The camera's matrix, as for `predict`.
+        field_of_view: The horizontal field of view, as for `predict`.
+        fisheye: The lens is an equidistant fisheye, as for `predict`.
 
     Returns:
         The refined flow in float32, of the same kind and shape as `flow`.
@@ -242,8 +276,10 @@ def refine_flow(
     pairs = to_image_pairs(image1, image2)
     flows = to_flow_arrays("flow", flow, len(pairs))
     per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs], label_table)
+    lens = StatedLens.of(camera, intrinsics, field_of_view, fisheye)
+    request = Request(options=SceneOptions(car_shape=car_shape))
     refined = [
-        estimate_scene(*images, given, ids, options=SceneOptions(car_shape=car_shape)).flow
+        _refine_pair(PairInputs(*images, *split_objects(ids)), given, lens, request).flow
         for images, given, ids in zip(pairs, flows, per_pair, strict=True)
     ]
     if isinstance(flow, torch.Tensor):
@@ -263,12 +299,16 @@ def estimate_scene(
     fixed: ArrayLike | None = None,
     options: SceneOptions = SceneOptions(),
     label_table: IdTable | None = None,
+    camera: PathName | Camera | None = None,
+    field_of_view: float | None = None,
+    fisheye: bool = False,
 ) -> Scene:
     """Refine the flow of one image pair, and estimate the camera's motion, the depth and what moves.
 
     The camera's motion is estimated from the flow. A small network then chooses for each pixel among the
     given flow, OpenCV's DIS, the static scene, the road and the motions of objects. A pair that shows no
-    rigid scene gets only the choice between the first two, and a `SemraftWarning`.
+    rigid scene gets only the choice between the first two, and a `SemraftWarning`. The camera is a pinhole
+    unless a lens with a distortion is stated, which the scene then reports as `lens`.
 
     Args:
         image1: The first image, as for `predict`.
@@ -281,6 +321,9 @@ def estimate_scene(
             text. These pixels get zero flow.
         options: The stages to run, and their thresholds.
         label_table: The table of the classes in `objects`, as for `refine_flow`.
+        camera: A camera file or a `Camera`, as for `predict`.
+        field_of_view: The horizontal field of view, as for `predict`.
+        fisheye: The lens is an equidistant fisheye, as for `predict`.
 
     Raises:
         ValueError: An argument has a wrong type or size, the flow holds NaN or Inf, or the images are smaller
@@ -294,24 +337,37 @@ def estimate_scene(
     """
     first, second = _to_one_pair(image1, image2)
     _warn_of_unused_table(objects, label_table)
-    given = None if flow is None else np.array(to_flow_arrays("flow", flow, 1)[0].clip(-1e9, 1e9), np.float32)
-    if given is not None and (size := given.shape[:2]) != first.shape[:2]:
-        raise ValueError(f"flow has height and width {size}, but the images have {first.shape[:2]}")
+    given = None if flow is None else to_flow_arrays("flow", flow, 1)[0]
     instances = None if objects is None else to_instances(objects, first.shape, KnownTable(label_table))
-    ids, hints = split_objects(instances, to_hints(intrinsics, fixed, first.shape))
-    scene = refine_scene(first, second, given, ids, options, hints)
+    ids, hints = split_objects(instances, Hints(fixed=_to_fixed_mask(fixed, first.shape)))
+    lens = StatedLens.of(camera, intrinsics, field_of_view, fisheye)
+    request = Request(options=options, measures_lens=False)
+    return _refine_pair(PairInputs(first, second, ids, hints), given, lens, request)
+
+
+def _refine_pair(pair: PairInputs, flow: np.ndarray | None, lens: StatedLens, request: Request) -> Scene:
+    _require_pair(pair.image1, pair.image2)
+    if flow is not None:
+        if flow.shape[:2] != (size := pair.image1.shape[:2]):
+            raise ValueError(f"flow has height and width {flow.shape[:2]}, but the images have {size}")
+        pair = pair._replace(flow=np.array(flow.clip(-1e9, 1e9), np.float32, order="C"))
+    settings = settings_without_network("rigid", request.options.car_shape)
+    scene = required(estimate_pair(None, pair, settings, request, _state_pinhole(lens, pair.image1)).scene)
     _warn_if_rejected(scene)
     return scene
 
 
-def to_hints(intrinsics: ArrayLike | None, fixed: ArrayLike | None, size: tuple[int, ...]) -> Hints:
-    """Check a camera matrix and a mask of fixed pixels for images of a height and width."""
+def _state_pinhole(lens: StatedLens, image: Image) -> Pinhole | None:
+    return Pinhole(lens.for_frames(FrameShape.of(image))) if lens.options else None
+
+
+def _to_fixed_mask(fixed: ArrayLike | None, size: tuple[int, ...]) -> Mask | None:
     mask = None if fixed is None else np.ascontiguousarray(np.asarray(fixed) != 0)
     if mask is not None and mask.shape != size[:2]:
         raise ValueError(
             f"fixed: expected a mask of the images' height and width {size[:2]}, got {mask.shape}"
         )
-    return Hints(intrinsics=to_matrix(intrinsics), fixed=mask)
+    return mask
 
 
 def _warn_if_rejected(scene: Scene | None) -> None:
@@ -338,6 +394,10 @@ def estimate(
     probabilities: bool = False,
     car_shape: bool = True,
     label_table: IdTable | None = None,
+    camera: PathName | Camera | None = None,
+    intrinsics: ArrayLike | None = None,
+    field_of_view: float | None = None,
+    fisheye: bool = False,
 ) -> Estimate:
     """Predict one pair of images, and return the flow together with the classes and the occlusion.
 
@@ -375,7 +435,8 @@ def estimate(
     first, second = _to_one_pair(image1, image2)
     if not isinstance(start, str):
         start = _to_initial_flow(start, first.shape)
-    implying = "" if objects is None else "objects"
+    lens = StatedLens.of(camera, intrinsics, field_of_view, fisheye)
+    implying = next(iter(lens.options), "") if objects is None else "objects"
     settings = resolve_settings(
         network,
         num_updates,
@@ -391,19 +452,9 @@ def estimate(
     if _names_model(objects):
         objects = open_network_objects(network, settings, objects, None, ObjectOptions()).instances(0, first)
     instances = None if objects is None else to_instances(objects, first.shape, KnownTable(label_table))
-    ids, hints = split_objects(instances)
-    found = estimate_pair(
-        network,
-        first,
-        second,
-        settings,
-        objects=ids,
-        hints=hints,
-        keep=keep,
-        backward=backward,
-        top_padding=top_padding,
-        outputs=outputs,
-    )
+    pair = PairInputs(first, second, *split_objects(instances))
+    request = Request(keep, backward, top_padding, outputs)
+    found = estimate_pair(network, pair, settings, request, _state_pinhole(lens, first))
     _warn_if_rejected(found.scene)
     if not probabilities:
         return found

@@ -9,8 +9,6 @@ import torch
 from torch import Tensor
 
 from semraft.data.files.pictures import encode, read_image
-from semraft.geometry.sizes import Matrix
-from semraft.notices import option
 from semraft.ops.color import flow_to_color
 from semraft.ops.image_range import describe_range, normalized_range
 from semraft.sample import Flow, Image
@@ -135,20 +133,3 @@ def to_tensor_like(flows: Sequence[Flow], image: Tensor) -> Tensor:
     """Stack flows on the device of `image`, which decides whether a single flow has a batch axis."""
     batch = torch.from_numpy(np.stack(flows)).permute(0, 3, 1, 2).contiguous().to(image.device)
     return batch if image.ndim == 4 or len(batch) > 1 else batch[0]
-
-
-def to_matrix(intrinsics: object) -> Matrix | None:
-    """Convert a camera matrix, or the four numbers fx, fy, cx and cy."""
-    if intrinsics is None:
-        return None
-    values = np.array(intrinsics, np.float64)
-    if values.shape == (4,):
-        fx, fy, cx, cy = values
-        values = np.array([[fx, 0, cx], [0, fy, cy], [0, 0, 1]])
-    is_matrix = values.shape == (3, 3) and np.allclose([values[1, 0], *values[2]], [0, 0, 0, 1])
-    if not (is_matrix and np.isfinite(values).all() and min(values[0, 0], values[1, 1]) >= 2):
-        raise ValueError(
-            f"{option('intrinsics')}: expected fx, fy, cx and cy in pixels, or their matrix K, "
-            f"got {np.asarray(intrinsics).tolist()}"
-        )
-    return values

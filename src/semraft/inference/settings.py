@@ -111,6 +111,11 @@ def resolve_settings(
     )
 
 
+def settings_without_network(finish: Finish, car_shape: bool) -> Settings:
+    """Return the settings that post-process the flow of another method."""
+    return Settings(num_updates=0, precision="float32", start="zero", finish=finish, car_shape=car_shape)
+
+
 def working_size(size: tuple[int, ...], settings: Settings) -> tuple[int, ...]:
     """Return the height and width at which images of this size are processed."""
     if settings.max_side is None:

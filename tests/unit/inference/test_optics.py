@@ -13,8 +13,8 @@ from semraft.geometry.rectification import Rectifier
 from semraft.geometry.types import Hints
 from semraft.inference.finishing import _find_rectifier
 from semraft.inference.optics.bending import CORNER_ANGLES, Evidence, examine_pair, with_bending
+from semraft.inference.optics.camera_file import read_camera
 from semraft.inference.optics.frames import FrameShape, assume_camera
-from semraft.video.drive.camera_parameters.camera_file import read_camera
 from semraft.video.sequence.jobs.publisher import Publisher
 from semraft.video.sequence.pairs.live_lens import LiveLens
 from tests.unit.inference.corridor import SIZE, corridor

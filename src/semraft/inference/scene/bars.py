@@ -1,8 +1,9 @@
-"""Detection of the black bars of a letterboxed or pillarboxed video, and the picture between them."""
+"""Detection of black bars and of a circular fisheye's black corners, and the picture between them."""
 
 from dataclasses import astuple
 from functools import reduce
 
+import cv2
 import numpy as np
 
 from semraft.geometry.derived import once_per_frame, once_per_pair, to_gray
@@ -16,6 +17,8 @@ MAX_BAR_STD = 1.5
 """The largest standard deviation of the levels along a bar, without its noise."""
 MIN_BAR_PX = 4
 MIN_PICTURE_PX = 64
+MIN_LIT_RIM_FRAC = 0.6
+"""This fraction of the rim of a fisheye's circle is lit, unlike the surroundings of lamps at night."""
 
 
 @once_per_pair
@@ -37,6 +40,28 @@ def mark_bars(image1: Image, image2: Image, fixed: Mask | None = None) -> Mask |
     marked = np.ones(image1.shape[:2], bool)
     marked[picture] = False if fixed is None else fixed[picture]
     return marked
+
+
+def mark_black_corners(image1: Image, image2: Image, fixed: Mask | None) -> Mask | None:
+    """Add the pixels around the picture of a circular fisheye to a mask of fixed pixels."""
+    at_corners = np.ix_([0, -1], [0, -1])
+    if max(image1[at_corners].max(), image2[at_corners].max()) > BLACK_LEVEL:
+        return fixed
+    step = max(min(image1.shape[:2]) // 200, 1)
+    is_lit = _brightest(image1[::step, ::step], image2[::step, ::step]) > BLACK_LEVEL
+    outlines, _ = cv2.findContours(is_lit.view(np.uint8), cv2.RETR_EXTERNAL, cv2.CHAIN_APPROX_SIMPLE)
+    if not outlines:
+        return fixed
+    (x, y), radius = cv2.minEnclosingCircle(max(outlines, key=cv2.contourArea))
+    rows, columns = np.ogrid[: is_lit.shape[0], : is_lit.shape[1]]
+    radii = np.hypot(columns - x, rows - y) / max(radius, 1)
+    rim = is_lit[(radii > 0.94) & (radii < 0.98)]
+    is_large = 3 * radius > min(is_lit.shape)
+    if not is_large or radii[at_corners].min() < 1.05 or rim.sum() <= MIN_LIT_RIM_FRAC * len(rim):
+        return fixed
+    outside = np.ones(image1.shape[:2], np.uint8)
+    cv2.circle(outside, (round(step * x), round(step * y)), round(step * (radius + 1)), (0,), cv2.FILLED)
+    return outside.view(bool) | (False if fixed is None else fixed)
 
 
 @once_per_pair

@@ -5,7 +5,7 @@ An option is defined by its field here. `Stream`, `predict_files` and the comman
 
 import os
 from collections.abc import Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, fields
 from typing import Literal, TypedDict
 
 import numpy as np
@@ -14,22 +14,18 @@ from semraft.data.files.pictures import read_full_depth
 from semraft.geometry.camera import Camera
 from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.geometry.sizes import Matrix, resize_mask
-from semraft.inference.conversions import to_matrix
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput
 from semraft.inference.objects import ObjectOptions
+from semraft.inference.optics.stated_lens import StatedLens, require_range, to_camera, to_matrix
 from semraft.inference.settings import Finish, NamedStart, Settings, resolve_settings
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
-from semraft.sample import Mask, required
+from semraft.sample import Mask
 from semraft.storage.paths import user_path
-from semraft.video.drive.camera_parameters.camera_entries import normalize_name
-from semraft.video.drive.camera_parameters.camera_file import COEFFICIENTS, MODELS, read_camera
 
 Intrinsics = np.ndarray | Sequence[float] | Sequence[Sequence[float]]
 MAX_FIXED_FRAC = 0.6
 """A mask that covers more of the frame is probably inverted."""
-RANGES = {"field_of_view": (5, 170, "degrees"), "camera_height": (*HEIGHT_RANGE_M, "meters")}
-"""A value outside its range has another unit."""
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -64,19 +60,13 @@ class StreamOptions:
             elif field.type == float | None:  # A job is recognized by its options, so 10 must equal 10.0.
                 object.__setattr__(self, field.name, float(value))
         require_positive("frames_per_s", self.frames_per_s)
-        for name, (low, high, unit) in RANGES.items():
-            if (value := getattr(self, name)) is not None and not low <= value <= high:
-                raise ValueError(f"{option(name)} is {value}: expected {low:g} to {high:g} {unit}")
-        lenses = self.stated_lenses
-        if self.fisheye and self.camera is not None:
-            lenses.append("fisheye")
-        if len(lenses) > 1:
-            raise ValueError(f"{option(lenses[0])} and {option(lenses[1])} both describe the lens: omit one")
+        require_range("camera_height", self.camera_height, HEIGHT_RANGE_M, "meters")
+        self.lens.check()
 
     @property
-    def stated_lenses(self) -> list[str]:
-        """The names of the given options that state a focal length."""
-        return [name for name in ("camera", "intrinsics", "field_of_view") if getattr(self, name) is not None]
+    def lens(self) -> StatedLens:
+        """The options that describe the lens."""
+        return StatedLens(self.camera, self.intrinsics, self.field_of_view, self.fisheye)
 
     @property
     def head_outputs(self) -> tuple[HeadOutput, ...]:
@@ -103,11 +93,8 @@ class StreamOptions:
                 f"({option('model.conditioning', 'truth')}), which frames do not have: score it with "
                 "`semraft evaluate` on a dataset with labels"
             )
-        given = [
-            name for name in ("mask", "camera", "intrinsics", *RANGES) if getattr(self, name) is not None
-        ]
-        if self.fisheye:
-            given.append("fisheye")
+        given = [name for name in ("mask", "camera_height") if getattr(self, name) is not None]
+        given += self.lens.options
         implying = [option(name) for name in (["objects"] if self.objects else given)]
         return resolve_settings(
             network,
@@ -158,39 +145,6 @@ def read_fixed_mask(mask: object) -> Mask | None:
             "white on the hood and other fixed parts, and black on the scene"
         )
     return fixed
-
-
-def to_camera(camera: object) -> Camera | None:
-    """Check a camera, or read it from its file."""
-    if camera is None:
-        return None
-    if isinstance(camera, Camera):
-        return _checked_camera(camera)
-    if not isinstance(camera, str | os.PathLike):
-        raise ValueError(
-            "camera: expected a camera file or the result of calibrate. Pass a matrix as intrinsics"
-        )
-    return read_camera(user_path(camera))
-
-
-def _checked_camera(camera: Camera) -> Camera:
-    """Convert and check the values that a program has put into a camera, such as OpenCV's arrays."""
-    matrix = required(to_matrix(camera.intrinsics))
-    if (model := MODELS.get(normalize_name(camera.model))) is None:
-        warn(
-            f"camera: the unknown model {camera.model!r} is read as plumb_bob: use {', '.join(COEFFICIENTS)}"
-        )
-        model = "plumb_bob"
-    distortion = tuple(np.ravel(camera.distortion).tolist())
-    if model == "equidistant":
-        if any(distortion[4:]):
-            raise ValueError(f"camera: the model equidistant has 4 coefficients, but got {len(distortion)}")
-        distortion = (*distortion, 0.0, 0.0, 0.0, 0.0)[:4]
-    if not HEIGHT_RANGE_M[0] <= camera.height_m <= HEIGHT_RANGE_M[1]:
-        warn(f"camera: height_m is {camera.height_m:g}: check that it is in meters")
-    if getattr(camera.intrinsics, "shape", ()) == matrix.shape:  # Its data type is part of a job's key.
-        matrix = camera.intrinsics
-    return replace(camera, intrinsics=matrix, model=model, distortion=distortion)
 
 
 def require_positive(name: str, value: float | None) -> None:

@@ -20,10 +20,10 @@ from semraft.config.recipes import RECIPES, Recipe, retaining_start
 from semraft.data.files.pictures import read_ids, write_ids, write_mask
 from semraft.data.frames import FramePairs, frame_pairs
 from semraft.data.labels.class_table import COMMON
+from semraft.inference.optics.camera_file import write_camera
 from semraft.storage.spreadsheet import format_csv
 from semraft.video.adaptation import adapt as module
 from semraft.video.adaptation import frames, targets
-from semraft.video.drive.camera_parameters.camera_file import write_camera
 from semraft.video.sequence.jobs.clips import Clip
 from semraft.video.sequence.jobs.job_options import JobOptions
 from semraft.video.sequence.pairs.steps import Steps

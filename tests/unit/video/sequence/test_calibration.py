@@ -14,10 +14,10 @@ from semraft.cli.main import run
 from semraft.data.frames import Cut, FramePair
 from semraft.geometry.camera import Certainty
 from semraft.geometry.rectification import Rectifier
-from semraft.video.drive.camera_parameters.camera_file import read_camera, write_camera
+from semraft.inference.optics.camera_file import read_camera, write_camera
+from semraft.inference.optics.pinhole import Pinhole
 from semraft.video.sequence.jobs import job
 from semraft.video.sequence.jobs.publisher import Publisher
-from semraft.video.sequence.pairs.pinhole import Pinhole
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.systems import needs_symlinks
 from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models

@@ -14,7 +14,7 @@ import numpy as np
 from semraft.geometry.rectification import Rectifier
 from semraft.geometry.types import CameraMotion, RoadMotion
 from semraft.inference.scene.corners import GrayPair
-from semraft.inference.scene.matching import Gray, Map, Region, dilate, local_mean, sample
+from semraft.inference.scene.matching import Gray, Map, Positions, Region, dilate, local_mean, sample
 from semraft.video.drive.camera.road import road_homography
 from semraft.video.drive.drive_numba import trace_path
 
@@ -94,6 +94,20 @@ def expose(before: Exposure | None, gray: Gray) -> Exposure:
     mean, squares, gradients = (_blend(old, new, frames) for old, new in pairs)
     recent = _blend(before.recent, image, min(frames, RECENT_FRAMES))
     return Exposure(mean, recent, squares, gradients, before.agreement, frames)
+
+
+def warp_exposure(exposure: Exposure, sources: Positions) -> Exposure:
+    """Resample the means. That blurs the mean image, so the squares keep only their excess over it."""
+    gray = sample(exposure.gray, sources)
+    old_kept, new_kept = (np.square(_gradient(image)).sum(axis=0) for image in (exposure.gray, gray))
+    return Exposure(
+        gray=gray,
+        recent=sample(exposure.recent, sources),
+        squares=gray**2 + sample(exposure.squares - exposure.gray**2, sources),
+        gradients=new_kept + sample(exposure.gradients - old_kept, sources),
+        agreement=sample(exposure.agreement, sources),
+        frames=exposure.frames,
+    )
 
 
 def add_agreement(exposure: Exposure, grays: list[Gray], road: RoadMotion) -> Map:

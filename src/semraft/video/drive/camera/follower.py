@@ -15,6 +15,7 @@ from semraft.geometry.levels import Levels, standardize
 from semraft.geometry.rectification import Rectifier
 from semraft.geometry.sizes import Matrix, reduced_size, resize_mask, scaling, shrink
 from semraft.geometry.types import Hints, Region
+from semraft.inference.optics.pinhole import Pinhole
 from semraft.inference.scene.corners import MIN_SIDE_PX, WORKING_PIXELS, GrayPair, track_corners
 from semraft.inference.scene.matching import Gray
 from semraft.sample import Image
@@ -55,6 +56,21 @@ class CameraFollower:
     rectifier: Rectifier | None = None
     levels: Levels = Levels()
 
+    @classmethod
+    def of(
+        cls, pinhole: Pinhole, state: DriveState | None = None, max_side: int | None = None
+    ) -> "CameraFollower":
+        """Return a follower of the camera's motion in a pinhole's images."""
+        hints = pinhole.hints
+        return cls(hints.fixed, hints.intrinsics, state, pinhole.camera.height_m, max_side, pinhole.rectifier)
+
+    def working_size(self, full: tuple[int, ...]) -> tuple[int, int]:
+        """Return the height and width at which images of this size are followed."""
+        pixels: float = WORKING_PIXELS
+        if self.max_side is not None and self.max_side < max(full):
+            pixels = (0.75 * self.max_side) ** 2 * min(full) / max(full)
+        return reduced_size(full, np.clip(pixels, WORKING_PIXELS / 2, WORKING_PIXELS), MIN_SIDE_PX)
+
     def observe(
         self, image1: Image, image2: Image, follows: bool = True, duration_s: float | None = None
     ) -> Step:
@@ -79,12 +95,32 @@ class CameraFollower:
             travel = replace(travel, duration_s=None)
         return step._replace(hints=replace(hints, intrinsics=self.intrinsics), travel=travel)
 
-    def warm_up(self, pairs: Iterable[FramePair]) -> None:
+    def warm_up(self, pairs: Iterable[FramePair], earlier: Iterable[FramePair] = ()) -> None:
         """Look ahead at the first pairs of a clip, up to a cut, and set the state to start the clip with.
 
         A forward pass estimates the heading and the fixed parts. A backward pass propagates the speed to the
-        first pair.
+        first pair. The `earlier` pairs, which lead up to the first, are read only if too few pairs follow.
         """
+        seen = self._look_ahead(pairs)
+        belief = speed.Belief()
+        if 0 < len(seen) < ENOUGH_PAIRS and (state := self._follow_all(earlier)) is not None:
+            for pair, _ in seen:
+                state, _ = update_state(state, pair)
+            self.state = state
+            belief = state.belief
+        if self.state is None:
+            return
+        back = replace(self.state, belief=belief)
+        for pair, frozen_s in reversed(seen):
+            back = replace(back, odometry=None, repeats=Repeats(frozen_s=frozen_s))
+            back, _ = find_road(*update_speed(back, pair))
+        # The clip may begin with a repeat, which is recognized by the change of the pairs around it.
+        change = measure_change(*seen[0][0].grays) if seen else 0.0
+        repeats = replace(self.state.repeats, frozen_s=0.0, change=change)
+        self.state = replace(back, odometry=None, repeats=repeats)
+
+    def _look_ahead(self, pairs: Iterable[FramePair]) -> list[tuple[GrayPair, float]]:
+        """Learn from pairs until the speed is known. Return each with the time of the repeats before it."""
         self.state = None
         seen = []
         for frames in islice(pairs, WARM_UP_PAIRS):
@@ -99,26 +135,22 @@ class CameraFollower:
                 seen.append((pair, before.repeats.frozen_s))
             if len(seen) >= ENOUGH_PAIRS and step.travel.distance_m is not None:
                 break
-        if self.state is None:
-            return
-        back = replace(self.state, belief=speed.Belief())
-        for pair, frozen_s in reversed(seen):
-            back = replace(back, odometry=None, repeats=Repeats(frozen_s=frozen_s))
-            back, _ = find_road(*update_speed(back, pair))
-        # The clip may begin with a repeat, which is recognized by the change of the pairs around it.
-        change = measure_change(*seen[0][0].grays) if seen else 0.0
-        repeats = replace(self.state.repeats, frozen_s=0.0, change=change)
-        self.state = replace(back, odometry=None, repeats=repeats)
+        return seen
+
+    def _follow_all(self, pairs: Iterable[FramePair]) -> DriveState | None:
+        follower = replace(self, state=None)
+        name = None
+        for pair in pairs:
+            follower.observe(pair.image1, pair.image2, pair.name == name, pair.duration_s)
+            name = pair.name2
+        return follower.state
 
     def _track(
         self, image1: Image, image2: Image, follows: bool, duration_s: float | None
     ) -> tuple[DriveState, GrayPair]:
         """Return the state that a pair starts from, and the reduced pair with its tracked corners."""
         full = image1.shape[:2]
-        pixels: float = WORKING_PIXELS
-        if self.max_side is not None and self.max_side < max(full):
-            pixels = (0.75 * self.max_side) ** 2 * min(full) / max(full)
-        size = reduced_size(full, np.clip(pixels, WORKING_PIXELS / 2, WORKING_PIXELS), MIN_SIDE_PX)
+        size = self.working_size(full)
         levels = self.levels.without_amplified_artifacts().scaled(size[1] / full[1])
         grays = [standardize(shrink(to_gray(image), size), levels) for image in (image1, image2)]
 

@@ -1,4 +1,4 @@
-"""Self-calibration of a camera from a drive, and the reading and writing of camera files.
+"""Self-calibration of a camera from a drive.
 
 A bundle adjustment fits the focal length and one distortion coefficient to the corners that are tracked
 through each turn. The principal point is assumed to be the image center. The results of all turns are

@@ -7,6 +7,7 @@ from semraft.geometry.camera import Camera
 from semraft.inference.objects import ObjectSource
 from semraft.inference.optics.frames import FrameShape
 from semraft.notices import inform
+from semraft.video.drive.camera.follower import WARM_UP_PAIRS
 from semraft.video.drive.camera_parameters.height import with_measured_height
 from semraft.video.sequence.calibration.bending_search import measure_bending
 from semraft.video.sequence.calibration.footage import Footage
@@ -52,13 +53,13 @@ def find_camera(
     sequence = clip.sequence_of(first)
     if options.camera is not None and sequence == clip.sequences[0]:
         inform(f"camera of {clip.name}: {describe_stated(options.camera, camera)}")
-    if not is_drive or options.camera is not None or len(sequence) == 1:
+    footage = Footage.of(clip, sequence, beyond_cut=is_drive)
+    if not is_drive or options.camera is not None or len(footage.available) == 1:
         return camera
 
-    footage = Footage.of(clip, sequence, beyond_cut=True)
     fixed = options.mask_for(shape.size)
     if not is_calibrated(camera, sequence, options, is_drive):
-        return measure_bending(camera, [footage], fixed, clip.name)
+        return measure_bending(camera, [footage.widened(WARM_UP_PAIRS)], fixed, clip.name)
     effort = Effort(
         scanned=min(SCANNED_PER_PAIR * len(sequence), MAX_EFFORT.scanned),
         turns=min(1 + len(sequence) // PAIRS_PER_TURN, MAX_EFFORT.turns),
@@ -67,7 +68,7 @@ def find_camera(
     if lens.camera is not None:
         camera = lens.camera
         inform(f"camera of {clip.name}, from its turns: {'; '.join(camera.describe()[:2])}")
-    camera = measure_bending(camera, [footage], fixed, clip.name)
+    camera = measure_bending(camera, [footage.widened(WARM_UP_PAIRS)], fixed, clip.name)
 
     frames = min(len(sequence) // PAIRS_PER_CAR_FRAME, CAR_FRAMES[1])
     if source is not None and camera.height_certainty.source == "assumed" and frames >= CAR_FRAMES[0]:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
-from itertools import islice
+from itertools import accumulate, islice, pairwise
 from typing import NamedTuple
 
 import numpy as np
@@ -29,15 +29,48 @@ class Footage(NamedTuple):
 
     @classmethod
     def of(cls, clip: Clip, sequence: range, beyond_cut: bool) -> "Footage":
-        """Open a sequence of a clip. With `beyond_cut`, a video's other frames are available too."""
+        """Open a sequence of a clip. With `beyond_cut`, the frames around it are available too."""
         step_s = 1 / clip.frames_per_s if clip.frames_per_s else ASSUMED_STEP_S
-        if clip.found.video is None or not beyond_cut:
-            return cls(clip.found, clip.cut, sequence, sequence, step_s)
+        selected = cls(clip.found, clip.cut, sequence, sequence, step_s)
+        if not beyond_cut or not sequence:
+            return selected
+        if clip.found.video is None:
+            return selected._within(clip.whole_folder)
         before, first = divmod(clip.cut.first, clip.cut.every)
         frames = len(range(first, clip.found.video.frames, clip.cut.every))
         chosen = range(before + sequence.start, before + sequence.stop)
         whole = Cut(first, None, clip.cut.every)
         return cls(replace(clip.found, frames=frames), whole, range(frames - 1), chosen, step_s)
+
+    def _within(self, folder: FramePairs) -> "Footage":
+        """Find the selected pairs among all pairs of their folder."""
+        first = self.found.files[self.chosen.start]
+        if folder is self.found or first not in folder.files:
+            return self
+        start = folder.files.index(first)
+        sequences = (range(*ends) for ends in pairwise(accumulate(folder.lengths, initial=0)))
+        available = next(sequence for sequence in sequences if start in sequence)
+        return self._replace(found=folder, available=available, chosen=range(start, start + len(self.chosen)))
+
+    def widened(self, count: int) -> "Footage":
+        """Choose at least this many pairs, by adding the following pairs and then the preceding ones."""
+        stop = min(max(self.chosen.stop, self.chosen.start + count), self.available.stop)
+        start = max(min(self.chosen.start, stop - count), self.available.start)
+        return self._replace(chosen=range(start, stop))
+
+    def read_consecutive(self, start: int, count: int) -> Iterator[FramePair]:
+        """Read at most `count` pairs from an index on, up to the next gap."""
+        name = None
+        for pair in self.read_pairs(start, count):
+            if name not in (None, pair.name):
+                return
+            name = pair.name2
+            yield pair
+
+    def read_earlier(self, stop: int, count: int) -> Iterator[FramePair]:
+        """Read at most `count` pairs before an index."""
+        if (start := max(stop - count, self.available.start)) < stop:
+            yield from self.read_pairs(start, stop - start)
 
     def list_times(self) -> np.ndarray | None:
         """Return the start of each available pair and the end of the last, or None if they are not known."""

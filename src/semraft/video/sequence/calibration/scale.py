@@ -9,12 +9,12 @@ from semraft.geometry.camera import Camera
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import CameraMotion, Hints
 from semraft.inference.objects import ObjectSource
+from semraft.inference.optics.pinhole import Pinhole
 from semraft.sample import Mask
 from semraft.video.drive.camera.follower import WARM_UP_PAIRS, CameraFollower
 from semraft.video.drive.camera.road import ground_axes
 from semraft.video.drive.camera_parameters.height import SPEEDOMETER_STD, measure_heights, with_known_scale
 from semraft.video.sequence.calibration.footage import Footage
-from semraft.video.sequence.pairs.pinhole import Pinhole
 
 MAX_HEADING_STD = 0.012
 """The horizon is known if the heading has at most this standard deviation, in radians."""
@@ -26,7 +26,7 @@ MAX_ROUNDS = 3
 
 
 def _warm_up(pinhole: Pinhole, footage: Footage, start: int) -> CameraFollower:
-    follower = pinhole.create_follower()
+    follower = CameraFollower.of(pinhole)
     follower.warm_up(map(pinhole.rectify_pair, footage.read_pairs(start, WARM_UP_PAIRS)))
     return follower
 

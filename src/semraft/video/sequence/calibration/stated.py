@@ -6,18 +6,11 @@ from pathlib import Path
 from semraft.geometry.camera import STATED, WEAK_STD, Camera, describe_certainty, scale_focal_length
 from semraft.inference.optics.frames import (
     FrameShape,
-    as_fisheye,
-    assume_camera,
-    camera_with_angle,
-    check_principal_point,
     scale_camera,
 )
 from semraft.notices import inform, option, warn
 from semraft.video.drive.camera_parameters.kitti import find_kitti_camera
 from semraft.video.sequence.options import StreamOptions
-
-MAX_PINHOLE_DEG = 95.0
-"""Wider lenses on vehicles are seldom free of distortion."""
 
 
 def state_camera(options: StreamOptions, shape: FrameShape, file: Path | None = None) -> Camera:
@@ -29,39 +22,11 @@ def state_camera(options: StreamOptions, shape: FrameShape, file: Path | None = 
     Raises:
         ValueError: The camera file is for frames of another aspect ratio.
     """
-    if options.camera is not None:
-        camera = _from_file(options.camera, shape)
-    elif options.intrinsics is not None:
-        camera = Camera(size=shape.size, intrinsics=options.intrinsics)
-        check_principal_point(camera, option("intrinsics"), "scale the values to this size")
-        if options.fisheye:
-            camera = as_fisheye(camera)
-    elif options.field_of_view is not None:
-        camera = camera_with_angle(shape, options.field_of_view, options.fisheye)
-        if options.field_of_view > MAX_PINHOLE_DEG and not options.fisheye:
-            warn(
-                f"{option('field_of_view', options.field_of_view)} assumes a lens without distortion: "
-                f"if straight lines look bent, add {option('fisheye')}, or the speeds will be far too low"
-            )
-    else:
-        camera = _from_kitti(file, shape) or assume_camera(shape, options.fisheye)
+    of_kitti = None if options.lens.focal_options else _from_kitti(file, shape)
+    camera = of_kitti or options.lens.for_frames(shape)
     if options.camera_height is None:
         return camera
     return _with_height(camera, options.camera_height)
-
-
-def _from_file(stated: Camera, shape: FrameShape) -> Camera:
-    camera = scale_camera(stated, shape)
-    if camera is None:
-        assert stated.size is not None
-        raise ValueError(
-            f"{option('camera')} is for frames of {stated.size[1]}x{stated.size[0]} pixels (width x height), "
-            f"but the input has another aspect ratio at {shape.size[1]}x{shape.size[0]}: pass the file "
-            "of this video mode, or measure one with `semraft calibrate`"
-        )
-    if stated.size is None:
-        check_principal_point(camera, option("camera"), "add image_width and image_height to the file")
-    return camera
 
 
 def _from_kitti(file: Path | None, shape: FrameShape) -> Camera | None:

@@ -13,7 +13,8 @@ import numpy as np
 
 from semraft.config.formats import FORMATS
 from semraft.data.file_names import in_order
-from semraft.data.frames import VIDEOS, WHOLE, FramePair, files_below
+from semraft.data.frames import VIDEOS, WHOLE, Cut, FramePair, FramePairs, files_below
+from semraft.data.frames.image_files import folder_pairs
 from semraft.data.frames.reading import is_video, name_selected, open_pairs, pairs_at
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.times import describe_unusual_rate
@@ -53,6 +54,7 @@ class Clip:
     def __init__(self, inputs: Sequence[Path], options: JobOptions, name: str = "") -> None:
         self.inputs = inputs
         self.cut = options.cut
+        self._stated_rate = options.frames_per_s
         self.found = found = open_pairs(
             inputs, options.cut, options.track, options.frames_per_s, options.chapters
         )
@@ -85,6 +87,14 @@ class Clip:
             inform(f"reading {self.name} once, to recognize it when the job is resumed")
         return digest_files(self.files)
 
+    @cached_property
+    def whole_folder(self) -> FramePairs:
+        """The pairs of a folder without the limits of the selected range."""
+        if self.cut.first == 0 and self.cut.last is None:
+            return self.found
+        every = self.cut.every
+        return folder_pairs(self.inputs[0], self._stated_rate, Cut(self.cut.first % every, None, every))
+
     def _report_timing(self, writes_seconds: bool) -> None:
         rate, source = self.found.timing
         path = self.inputs[0]
@@ -99,24 +109,16 @@ class Clip:
                 f"state it with {option('frames_per_s')}"
             )
 
-    def _index_of(self, pair: FramePair) -> int:
+    def index_of(self, pair: FramePair) -> int:
+        """Return the position of a pair among the selected pairs."""
         if isinstance(pair.source, Path):
             return self._pairs[pair.source]
         return (pair.source - self.cut.first) // self.cut.every
 
     def sequence_of(self, pair: FramePair) -> range:
         """Return the indices of the pairs that come from the same camera as this pair."""
-        after = bisect_right(self.sequences, self._index_of(pair), key=lambda one: one.start)
+        after = bisect_right(self.sequences, self.index_of(pair), key=lambda one: one.start)
         return self.sequences[max(after - 1, 0)]
-
-    def consecutive(self, first: FramePair, most: int) -> Iterator[FramePair]:
-        """Read at most this many pairs from a pair on, up to the next gap."""
-        name = None
-        for pair in pairs_at(self.found, self.cut, self._index_of(first), most):
-            if name not in (None, pair.name):
-                return
-            name = pair.name2
-            yield pair
 
     def position(self, pair: FramePair) -> tuple[int, float | None]:
         """Return the number of a pair's first frame in the input, and its time in seconds if it is known."""

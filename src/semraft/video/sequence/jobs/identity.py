@@ -67,7 +67,7 @@ def describe_job(
         "every": options.cut.every,
         "track": None if clip.found.video is None else clip.found.video.track,
     }
-    calibration = "" if options.stated_lenses else digest_calibration(clip)
+    calibration = "" if options.lens.focal_options else digest_calibration(clip)
     others = {USER_PARTS: identity.user_parts, "calibration": calibration, EDITS: dict(identity.edits)}
     request = {
         **frames,

@@ -21,8 +21,9 @@ from semraft.inference.settings import Settings
 from semraft.models.custom import require_warm_start
 from semraft.models.network import FlowNetwork, evaluation_mode
 from semraft.notices import inform, option, warn
-from semraft.video.drive.camera.follower import WARM_UP_PAIRS
+from semraft.video.drive.camera.follower import ENOUGH_PAIRS, WARM_UP_PAIRS
 from semraft.video.sequence.calibration.automatic import find_camera
+from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.calibration.stated import describe_assumed
 from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.clips import Clip
@@ -69,7 +70,8 @@ class Job:
         self.identity = identity
         self.meter = meter
         self.against = against
-        self._is_drive = settings.finish == "rigid" and not options.independent and clip.found.count > 1
+        has_neighbors = clip.found.count > 1 or not self._is_alone(clip.sequences[0])
+        self._is_drive = settings.finish == "rigid" and not options.independent and has_neighbors
         self.source: ObjectSource | None = None
 
     def run(self) -> JobResult:
@@ -295,9 +297,18 @@ class Job:
                 for steps in chains:
                     steps.use_camera(camera)
                     if steps.uses_sequence:
-                        ahead = clip.consecutive(pair, WARM_UP_PAIRS) if len(sequence) > 1 else ()
-                        steps.warm_up(ahead, pair.image1)
-            yield [steps.prepare(pair, is_alone=len(sequence) == 1) for steps in chains]
+                        self._warm_up(steps, pair, sequence)
+            yield [steps.prepare(pair, is_alone=self._is_alone(sequence)) for steps in chains]
+
+    def _is_alone(self, sequence: range) -> bool:
+        """Return whether a sequence has no second pair, also outside the selected frames."""
+        return len(sequence) <= 1 and len(Footage.of(self.clip, sequence, beyond_cut=True).available) <= 1
+
+    def _warm_up(self, steps: Steps, first: FramePair, sequence: range) -> None:
+        footage = Footage.of(self.clip, sequence, beyond_cut=True)
+        start = footage.chosen.start + self.clip.index_of(first) - sequence.start
+        ahead = () if self._is_alone(sequence) else footage.read_consecutive(start, WARM_UP_PAIRS)
+        steps.warm_up(ahead, first.image1, footage.read_earlier(start, ENOUGH_PAIRS))
 
     def _find_camera(self, first: FramePair) -> Camera:
         """Return the camera of a new sequence, and report what is assumed about the first."""

@@ -6,10 +6,11 @@ from semraft.data.frames import FramePair
 from semraft.geometry.camera import Camera
 from semraft.geometry.derived import share
 from semraft.geometry.levels import Levels
-from semraft.inference.optics.bending import describe_bending, examine_pair, is_bending_unknown, with_bending
+from semraft.inference.optics.bending import describe_bending, is_bending_unknown
+from semraft.inference.optics.pinhole import Pinhole, measure_pinhole
 from semraft.inference.scene.bars import measure_picture
 from semraft.notices import inform
-from semraft.video.sequence.pairs.pinhole import Pinhole
+from semraft.sample import required
 
 
 @dataclass
@@ -33,15 +34,13 @@ class Conditions:
         """Return the pinhole of a pair without a sequence, which may show its own lens."""
         if not self.may_measure_bending(assumed.camera):
             return assumed
-        fixed = assumed.hints.fixed
-        candidate = examine_pair(assumed.camera, pair.image1, pair.image2, fixed).choose()
-        if not candidate:
-            return assumed
-        camera = with_bending(assumed.camera, candidate)
-        if not self.has_reported_lens:
+        found = measure_pinhole(
+            assumed.camera, pair.image1, pair.image2, assumed.fixed, required(self.levels)
+        )
+        if found is not None and not self.has_reported_lens:
             self.has_reported_lens = True
-            inform(f"camera of pair {pair.name}, {describe_bending(camera)}")
-        return Pinhole(camera, fixed)
+            inform(f"camera of pair {pair.name}, {describe_bending(found.camera)}")
+        return found or assumed
 
     def find_levels(self, pair: FramePair, follows: bool) -> Levels:
         """Return the levels of the next pair, which change slowly if it follows the latest pair."""

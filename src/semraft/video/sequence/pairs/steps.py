@@ -14,30 +14,29 @@ import numpy as np
 from semraft.data.frames import FramePair
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.geometry.camera import Camera
-from semraft.geometry.levels import Levels, standardize
-from semraft.geometry.sizes import resize_mask, shrink
-from semraft.geometry.types import Region, Scene
+from semraft.geometry.levels import Levels
+from semraft.geometry.sizes import shrink
+from semraft.geometry.types import Hints, Scene
 from semraft.inference.decoder_objects import DecoderSource
-from semraft.inference.finishing import Keep, estimate_rectified, split_objects, to_full_size, with_scene
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, carried_forward
 from semraft.inference.objects import Instances, ObjectSource, Tracker, moving_regions
 from semraft.inference.optics.frames import FrameShape, scale_camera
-from semraft.inference.scene.bars import find_picture, measure_picture
+from semraft.inference.optics.pinhole import Pinhole
+from semraft.inference.pair import estimate_pair
+from semraft.inference.pair_inputs import PairInputs, Request, split_objects
+from semraft.inference.scene.bars import measure_picture
 from semraft.inference.scene.pipeline import precompute
 from semraft.inference.segmentation import has_decoder
 from semraft.inference.settings import Settings, working_size
 from semraft.models.network import FlowNetwork
 from semraft.notices import option, warn
 from semraft.ops.kernels.side_tasks import SideTask, count_spare_threads, joining_side_tasks
-from semraft.sample import Estimate, Image, Mask, required
-from semraft.video.drive.camera.agreement import adopt_travel
-from semraft.video.drive.camera.depth import use_known_depth
+from semraft.sample import Estimate, Image, required
 from semraft.video.drive.camera.follower import CameraFollower
+from semraft.video.drive.camera.lenses import convert_state, restore_step
 from semraft.video.drive.camera.mounting import REMEDIES
 from semraft.video.drive.camera.state import Step
-from semraft.video.drive.depth_map import DepthSources, keep_measured_depth
 from semraft.video.drive.objects.facts import CameraFacts
-from semraft.video.drive.objects.marks import confirm_moving, mark_moving, useful_labels
 from semraft.video.drive.objects.motions import ObjectMotion, describe_objects
 from semraft.video.drive.objects.reading import Reading
 from semraft.video.drive.objects.tracks import ObjectTracks, follow_objects
@@ -45,9 +44,9 @@ from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.options import StreamOptions
 from semraft.video.sequence.pairs.classes import ClassFollower
 from semraft.video.sequence.pairs.conditions import Conditions
+from semraft.video.sequence.pairs.known_drive import KnownDrive
 from semraft.video.sequence.pairs.labels import LabelFollower
-from semraft.video.sequence.pairs.pinhole import Pinhole
-from semraft.video.sequence.pairs.tasks import Handover, Link, Rectified, StepsState, Task, TaskMemory
+from semraft.video.sequence.pairs.tasks import Link, Rectified, StepsState, Task, TaskMemory
 
 LARGE_PIXELS = 4_000_000
 """Frames with more pixels get a notice that names the option for the working size."""
@@ -103,7 +102,7 @@ class Steps:
         """Take the following frames to come from this camera, which has their size."""
         assert camera.size is not None
         self._pinhole = Pinhole(camera, self.options.mask_for(camera.size))
-        self._follower = self._pinhole.create_follower(self._follower.state, self.options.max_side)
+        self._follower = CameraFollower.of(self._pinhole, self._follower.state, self.options.max_side)
         height, width = camera.size
         if height * width > LARGE_PIXELS and self.options.max_side is None:
             warn(
@@ -112,9 +111,12 @@ class Steps:
             )
 
     def change_lens(self, camera: Camera) -> None:
-        """Continue with another lens. What was learned in the earlier pinhole's pixels is forgotten."""
-        self.forget_camera()
+        """Continue with another bending. The drive is converted, but the depth and the tracks start again."""
+        old = required(self._pinhole)
         self.use_camera(camera)
+        new = required(self._pinhole)
+        if (state := self._follower.state) is not None:
+            self._follower.state = convert_state(state, old, new, self._follower.working_size(new.size))
         self._was_cut = True
 
     def _find_levels(self, pair: FramePair) -> Levels:
@@ -129,12 +131,13 @@ class Steps:
             self.use_camera(scaled or state_camera(self.options, shape))
         return required(self._pinhole)
 
-    def warm_up(self, pairs: Iterable[FramePair], first: Image) -> None:
-        """Start a new sequence with what its first pairs show, which `prepare` then gets again."""
+    def warm_up(self, pairs: Iterable[FramePair], first: Image, earlier: Iterable[FramePair] = ()) -> None:
+        """Start a sequence with what its first pairs show, and if they are few, the pairs before them."""
         pinhole = self.pinhole_for(first)
         alike = takewhile(lambda pair: pair.image1.shape == first.shape, pairs)
         self._follower.levels = measure_picture(first, first)
-        self._follower.warm_up(map(pinhole.rectify_pair, alike))
+        before = (pair for pair in earlier if pair.image1.shape == first.shape)
+        self._follower.warm_up(map(pinhole.rectify_pair, alike), map(pinhole.rectify_pair, before))
         self._is_warm = True
 
     def forget_camera(self) -> None:
@@ -186,7 +189,7 @@ class Steps:
             pinhole = self.conditions.find_pinhole(pair, pinhole)
         flat = pinhole.rectify_pair(pair)
         step = self._observe(flat, pinhole, is_consecutive, is_alone, is_stamped)
-        restored = pinhole.restore_step(step)
+        restored = restore_step(pinhole, step)
         facts = _camera_facts(pinhole, flat, step)
         in_frames = facts._replace(
             travel=restored.travel, intrinsics=pinhole.camera.intrinsics, fixed=restored.hints.fixed
@@ -207,7 +210,6 @@ class Steps:
             self._labels.tracks = {}
         memory = TaskMemory(self._last if follows and self.uses_sequence else Link().close(), flat_objects)
         _, hints = split_objects(flat_objects, step.hints)
-        hints = replace(pinhole.complete_hints(hints, pair), levels=self.conditions.levels)
         readings: list[Reading] = []
         if self.uses_sequence and not (is_alone or step.is_cut):
             hints = replace(hints, memory=None if step.is_repeated else memory)
@@ -252,54 +254,15 @@ class Steps:
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
         """Predict a pair. This waits for the preceding task, which must have been started before."""
         try:
-            found = self._solve_rectified(task, keeps_all, backward)
-            found = task.rectified.pinhole.restore_estimate(found, task.pair)
+            pinhole = task.rectified.pinhole
+            hints = Hints(fixed=pinhole.fixed, levels=task.state.levels)
+            frames = PairInputs(task.pair.image1, task.pair.image2, hints=hints)
+            request = Request("all" if keeps_all else "last", backward, outputs=self._pair_outputs)
+            drive = KnownDrive(task, self._labels.read_second(task) if backward else None)
+            found = estimate_pair(self.network, frames, task.settings, request, pinhole, drive)
             return found if task.classes is None else required(self._classes).solve(task.classes, found)
         finally:
             task.release()
-
-    def _solve_rectified(self, task: Task, keeps_all: bool, backward: bool) -> Estimate:
-        """Take a pair through its stages, in the order that docs/design.md shows."""
-        _, pair, step, objects = task.rectified
-        images = pair.image1, pair.image2
-        size = images[0].shape
-        working = working_size(images[0].shape, task.settings)
-        ids = useful_labels(objects, task.readings)
-        hints = replace(step.hints, dropped=None if objects is None or ids is None else objects.ids != ids)
-        keep: Keep = "all" if keeps_all else "last"
-        found = estimate_rectified(
-            self.network,
-            *images,
-            task.settings,
-            ids,
-            hints,
-            keep,
-            backward,
-            outputs=self._pair_outputs,
-            objects2=self._labels.read_second(task) if backward else None,
-        )
-        memory = task.memory
-        before = memory.incoming.handover.result()
-        if step.is_repeated:
-            memory.outgoing.close(memory.incoming.objects.result(), before)
-        if found.scene is None:
-            return to_full_size(found, size, hints)
-        scene = mark_moving(found.scene, objects, task.readings, working, hints.fixed)
-        if hints.memory is not None:
-            first, second = (shrink(image, working) for image in images)
-            fixed, on_object = _find_foreground(first, second, hints.fixed, required(memory.on_object))
-            fixed = resize_mask(fixed, scene.moving.shape)
-            levels = required(hints.levels).without_amplified_artifacts().scaled(working[1] / size[1])
-            first, second = (standardize(image, levels) for image in (first, second))
-            scene, depth = use_known_depth(before.depth, scene, first, second, fixed, on_object)
-            # The caller may change the arrays of the result.
-            copy = replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy())
-            memory.outgoing.close(handover=Handover(copy, depth, memory.cars_by_track))
-            scene = confirm_moving(before.scene, scene, ids)
-            scene = adopt_travel(scene, step.travel.resized(size, scene.moving.shape), fixed)
-            sources = DepthSources(first, fixed, hints.road, step.travel.distance_m, objects, task.readings)
-            scene = keep_measured_depth(scene, sources)
-        return to_full_size(with_scene(found, scene), size, hints)
 
     def conclude(self, task: Task, found: Estimate, regions: Instances | None) -> list[ObjectMotion]:
         """Advance `state`. Given the result of `discover`, return the motions of all objects."""
@@ -311,7 +274,7 @@ class Steps:
             motions, tracks = self._describe(task, found.scene, regions, tracks)
         start = None
         if self.options.start == "previous" and not task.step.is_cut:
-            start = carried_forward(task.rectified.pinhole.rectify_flow(found.flows[-1]))
+            start = carried_forward(found.flows[-1])
         self.state = replace(
             task.state,
             discovered=self._discovered.state(),
@@ -372,15 +335,3 @@ def _camera_facts(pinhole: Pinhole, pair: FramePair, step: Step) -> CameraFacts:
 def discover(task: Task, found: Estimate) -> Instances | None:
     """Return the moving regions that no label covers. Like `solve`, this may run in any thread."""
     return None if found.scene is None else moving_regions(found.scene.moving, task.objects)
-
-
-def _find_foreground(
-    image1: Image, image2: Image, known: Mask | None, objects: Region
-) -> tuple[Region, Region]:
-    """Return the fixed pixels with the black bars, and the mask of the objects between those bars."""
-    picture = find_picture(image1, image2)
-    fixed = np.ones(image1.shape[:2], bool)
-    fixed[picture] = False if known is None else resize_mask(known, fixed.shape)[picture]
-    on_object = np.zeros_like(fixed)
-    on_object[picture] = resize_mask(objects, fixed[picture].shape)
-    return fixed, on_object

@@ -14,13 +14,13 @@ from semraft.geometry.memory import KnownObject
 from semraft.geometry.types import Scene
 from semraft.inference.objects import FIRST_DISCOVERED_ID, Instances, Tracker
 from semraft.inference.objects.traffic import KeyFrames
+from semraft.inference.optics.pinhole import Pinhole
 from semraft.inference.settings import Settings
 from semraft.video.drive.camera.depth import KnownDepth
 from semraft.video.drive.camera.state import DriveState, Step
 from semraft.video.drive.objects.reading import Reading
 from semraft.video.drive.objects.tracks import ObjectTracks
 from semraft.video.sequence.pairs.classes import ClassTask, FrameClasses
-from semraft.video.sequence.pairs.pinhole import Pinhole
 
 
 @dataclass(frozen=True)

@@ -2,8 +2,8 @@
 
 import numpy as np
 
+from semraft.inference.optics.camera_file import read_camera
 from semraft.inference.optics.frames import FrameShape
-from semraft.video.drive.camera_parameters.camera_file import read_camera
 from semraft.video.sequence.calibration.stated import state_camera
 from semraft.video.sequence.options import StreamOptions, to_camera, to_matrix
 

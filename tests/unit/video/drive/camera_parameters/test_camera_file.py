@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 
 from semraft import Camera, SemraftWarning
+from semraft.inference.optics.camera_file import format_camera, read_camera, write_camera
 from semraft.inference.optics.frames import FrameShape, assume_camera
-from semraft.video.drive.camera_parameters.camera_file import format_camera, read_camera, write_camera
 from semraft.video.drive.camera_parameters.height import with_known_scale
 from tests.unit.video.drive.camera_parameters.camera_files import DISTORTION, ROS, K, camera_for, read
 

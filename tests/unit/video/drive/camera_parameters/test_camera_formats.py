@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from semraft import SemraftWarning
-from semraft.video.drive.camera_parameters.camera_file import read_camera
+from semraft.inference.optics.camera_file import read_camera
 from tests.unit.video.drive.camera_parameters.camera_files import DISTORTION, ROS, K, camera_for, read
 
 pytestmark = pytest.mark.filterwarnings("error::semraft.SemraftWarning")

@@ -9,18 +9,26 @@ from typing import Any, get_args
 import numpy as np
 import yaml
 
-from semraft.geometry.camera import ASSUMED_DISTORTION, STATED, Camera, Certainty, LensModel, Source
+from semraft.geometry.camera import (
+    ASSUMED_DISTORTION,
+    STATED,
+    Camera,
+    Certainty,
+    LensModel,
+    Source,
+    scale_bending,
+)
 from semraft.geometry.lens import HEIGHT_RANGE_M
 from semraft.geometry.sizes import scaling
-from semraft.inference.optics.frames import check_principal_point
-from semraft.notices import inform, option, warn
-from semraft.storage.atomic import write_text
-from semraft.video.drive.camera_parameters.camera_entries import find_entries, normalize_name, read_numbers
-from semraft.video.drive.camera_parameters.camera_syntax import (
+from semraft.inference.optics.camera_entries import find_entries, normalize_name, read_numbers
+from semraft.inference.optics.camera_syntax import (
     parse_document,
     read_text,
     reject_unsupported_format,
 )
+from semraft.inference.optics.frames import check_principal_point
+from semraft.notices import inform, option, warn
+from semraft.storage.atomic import write_text
 
 MODELS: dict[str, LensModel] = {
     "plumbbob": "plumb_bob",
@@ -249,10 +257,18 @@ def _with_certainties(camera: Camera, notes: object) -> Camera:
 
     focal_px = camera.intrinsics[0, 0]
     scale = noted("scale", focal_px * camera.height_m)
+    focal = noted("focal_length", focal_px)
+    distortion = noted("distortion", camera.distortion[0]) or STATED
+    earlier = notes.get("focal_length")
+    was_assumed = isinstance(earlier, dict) and earlier.get("source") == "assumed"
+    if focal is None and was_assumed and distortion.source == "measured":
+        # The coefficients are relative to the focal length that the user has replaced.
+        earlier_px = float(read_numbers(notes["focal_length"], "value", 1)[0])
+        camera = scale_bending(camera, focal_px / max(earlier_px, 1))
     return replace(
         camera,
-        focal_certainty=noted("focal_length", focal_px) or STATED,
-        distortion_certainty=noted("distortion", camera.distortion[0]) or STATED,
+        focal_certainty=focal or STATED,
+        distortion_certainty=distortion,
         height_certainty=noted("height", camera.height_m) or camera.height_certainty,
         measured_scale_std=None if scale is None else scale.std,
     )

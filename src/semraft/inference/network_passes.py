@@ -1,0 +1,101 @@
+"""The short and the full pass of a network over one pair."""
+
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+
+from semraft.geometry.derived import to_gray
+from semraft.geometry.sizes import interpolate, reduced_size, resize, resize_flow, resize_mask
+from semraft.inference.network import (
+    EARLY_UPDATES,
+    network_turn,
+    run_model,
+    to_estimate,
+)
+from semraft.inference.pair_inputs import PairInputs, Request
+from semraft.inference.scene.bars import find_picture
+from semraft.inference.scene.dense import dense_inverse_search
+from semraft.inference.settings import (
+    SHORT_PASS_PIXELS,
+    SHORT_PASS_UPDATES,
+    Settings,
+)
+from semraft.models.network import FlowNetwork
+from semraft.sample import Estimate
+
+
+def run_short_pass(network: FlowNetwork, pair: PairInputs, settings: Settings, request: Request) -> Estimate:
+    """Run a few iterations on small images, starting from a rough DIS. The heads do not run.
+
+    The skipped iterations repeat the last flow, so that all pairs have the same number of flows.
+    """
+    short = replace(
+        settings,
+        num_updates=min(SHORT_PASS_UPDATES, settings.num_updates),
+        start=dense_inverse_search(to_gray(pair.image1), to_gray(pair.image2), is_rough=True),
+        network_pixels=SHORT_PASS_PIXELS,
+    )
+    found = run_network(network, pair, short, request._replace(backward=False, outputs=()))
+    if request.keep == "all":
+        skipped = [found.flows[-1].copy() for _ in range(short.num_updates, settings.num_updates)]
+        found = replace(found, flows=[*found.flows, *skipped])
+    if request.backward:
+        back = run_short_pass(
+            network, PairInputs(pair.image2, pair.image1), settings, Request(top_padding=request.top_padding)
+        )
+        found = replace(found, backward_flow=back.flows[-1])
+    return found
+
+
+def run_network(network: FlowNetwork, pair: PairInputs, settings: Settings, request: Request) -> Estimate:
+    """Run the network. With `network_pixels`, it gets reduced images without their black bars."""
+    image1, image2 = pair.image1, pair.image2
+    size = image1.shape[:2]
+    start = settings.start
+    box, small = (slice(0, size[0]), slice(0, size[1])), size
+    if settings.network_pixels is not None:
+        box = find_picture(image1, image2)
+        small = reduced_size(image1[box].shape, settings.network_pixels)
+    picture = image1[box].shape[:2]
+    if isinstance(start, np.ndarray) and small != size:  # A start may have any resolution.
+        start = resize_flow(resize(np.ascontiguousarray(start, np.float32), size)[box], small)
+    labels1, labels2 = (None if one is None else resize_mask(one[box], small) for one in pair.labels)
+    if picture != size:  # A view, even of the whole frame, shares no work with other pairs.
+        image1, image2 = image1[box], image2[box]
+    with network_turn(network):
+        prediction = run_model(
+            network,
+            resize(image1, small),
+            resize(image2, small),
+            settings.num_updates,
+            precision=settings.precision,
+            keep=EARLY_UPDATES if request.keep == "last" and settings.finish == "fused" else request.keep,
+            top_padding=request.top_padding,
+            backward=request.backward,
+            labels1=labels1,
+            labels2=labels2,
+            start=start,
+            outputs=request.outputs,
+        )
+        found = to_estimate(prediction)
+    margins = [(part.start, side - part.stop) for part, side in zip(box, size, strict=True)]
+    return resize_estimate(found, picture, margins if picture != size else None)
+
+
+def resize_estimate(
+    found: Estimate, size: tuple[int, ...], margins: list[tuple[int, int]] | None = None
+) -> Estimate:
+    """Resize all outputs to a height and width, and then pad them with zeros."""
+
+    def convert(values: np.ndarray) -> np.ndarray:
+        resized = resize_flow(values, size) if values.ndim == 3 else resize_mask(values, size)
+        return resized if margins is None else np.pad(resized, [*margins, (0, 0)][: values.ndim])
+
+    names = "backward_flow", "occluded1", "labels1", "labels2"
+    others: dict[str, Any] = {
+        name: convert(one) for name in names if (one := getattr(found, name)) is not None
+    }
+    if (uncertainty := found.uncertainty) is not None:
+        others["uncertainty"] = convert(interpolate(uncertainty, size) * (size[1] / uncertainty.shape[1]))
+    return replace(found, flows=[convert(flow) for flow in found.flows], **others)

@@ -1,0 +1,126 @@
+"""The way of every pair: it is rectified, predicted and refined, and restored to the pixels of its frames."""
+
+from dataclasses import replace
+from typing import Protocol, runtime_checkable
+
+import numpy as np
+
+from semraft.geometry.sizes import resize
+from semraft.geometry.types import Hints
+from semraft.inference.finishing import apply_finish, predict_and_finish, refine_classical, with_scene
+from semraft.inference.network_passes import resize_estimate
+from semraft.inference.optics.frames import FrameShape, assume_camera
+from semraft.inference.optics.pinhole import Pinhole, measure_pinhole
+from semraft.inference.optics.restoring import restore_estimate
+from semraft.inference.pair_inputs import PairInputs, Request
+from semraft.inference.scene.bars import mark_bars, mark_black_corners, measure_picture
+from semraft.inference.segmentation import (
+    has_decoder,
+    is_segmented_unchanged,
+    segment_frame,
+)
+from semraft.inference.settings import (
+    Settings,
+    working_size,
+)
+from semraft.models.network import FlowNetwork, get_class_list
+from semraft.sample import Estimate, Image
+
+
+@runtime_checkable
+class Drive(Protocol):
+    """What a sequence knows about one of its pairs, in the pixels of the pinhole."""
+
+    def add_knowledge(self, pair: PairInputs) -> PairInputs:
+        """Add the road, the fixed parts and the tracked objects to a rectified pair."""
+
+    def reconcile(self, pair: PairInputs, found: Estimate) -> Estimate:
+        """Correct the estimate of that pair with the earlier pairs. It may be smaller than the images."""
+
+
+def estimate_pair(
+    network: FlowNetwork | None,
+    frames: PairInputs,
+    settings: Settings,
+    request: Request,
+    pinhole: Pinhole | None = None,
+    drive: Drive | None = None,
+) -> Estimate:
+    """Predict one pair without checking the arguments and without warnings. See `estimate` for both.
+
+    Args:
+        network: None refines the flow of `frames`, or DIS if they have none.
+        pinhole: The known lens. Without it, the finish "rigid" corrects a lens that the pair clearly shows.
+    """
+    images = frames.image1, frames.image2
+    hints = frames.hints
+    if settings.finish == "rigid":
+        levels = hints.levels or measure_picture(*images)
+        if pinhole is None and request.measures_lens:
+            assumed = assume_camera(FrameShape.of(frames.image1), is_fisheye=False)
+            pinhole = measure_pinhole(assumed, *images, hints.fixed, levels)
+        intrinsics = None if pinhole is None else pinhole.hints.intrinsics
+        hints = replace(
+            hints, levels=levels, intrinsics=intrinsics, fixed=mark_black_corners(*images, hints.fixed)
+        )
+    rectifier = None if pinhole is None else pinhole.rectifier
+    segmenter = None
+    if network is not None and "labels" in request.outputs and has_decoder(network):
+        segmenter = network if rectifier or _needs_own_pass(network, *images, settings) else None
+    if segmenter is not None:
+        request = request._replace(outputs=[name for name in request.outputs if name != "labels"])
+
+    pair = frames._replace(hints=hints)
+    if rectifier is None:
+        found = _estimate_straight(network, pair, settings, request, drive)
+    else:
+        fixed = mark_bars(*images, hints.fixed)
+        if isinstance(settings.start, np.ndarray):
+            start = resize(np.ascontiguousarray(settings.start, np.float32), frames.image1.shape)
+            settings = replace(settings, start=rectifier.flow_to_pinhole(start))
+        found = _estimate_straight(network, pair.rectified(rectifier, fixed), settings, request, drive)
+        found = restore_estimate(rectifier, found, *images, fixed, frames.flow)
+
+    if segmenter is not None:
+        labels1, labels2 = (segment_frame(segmenter, image, settings) for image in images)
+        found = replace(found, labels1=labels1, labels2=labels2, classes=get_class_list(segmenter))
+    return found
+
+
+def _estimate_straight(
+    network: FlowNetwork | None, pair: PairInputs, settings: Settings, request: Request, drive: Drive | None
+) -> Estimate:
+    """Predict the pair of a pinhole at the working size, and enlarge the result."""
+    if drive is not None:
+        pair = drive.add_knowledge(pair)
+    request = request._replace(options=replace(request.options, car_shape=settings.car_shape))
+    size = pair.image1.shape[:2]
+    if network is not None:
+        working = working_size(size, settings)
+        if isinstance(settings.start, np.ndarray) and working != size:
+            factors = np.array([working[1] / size[1], working[0] / size[0]], np.float32)
+            settings = replace(settings, start=settings.start * factors)
+        found = predict_and_finish(network, pair.reduced(working), settings, request)
+    elif pair.flow is not None:
+        found = apply_finish(pair, Estimate(flows=[pair.flow]), pair.flow, settings.finish, request.options)
+    else:
+        found = refine_classical(pair, request)
+    if drive is not None:
+        found = drive.reconcile(pair, found)
+    return _to_full_size(found, size, pair.hints)
+
+
+def _needs_own_pass(network: FlowNetwork, image1: Image, image2: Image, settings: Settings) -> bool:
+    """Return whether the network's decoder needs other images than the flow is predicted from."""
+    if settings.fast or settings.network_pixels is not None:
+        return True
+    return not all(is_segmented_unchanged(network, image, settings) for image in (image1, image2))
+
+
+def _to_full_size(found: Estimate, size: tuple[int, ...], hints: Hints) -> Estimate:
+    """Resize an estimate to the height and width of the images."""
+    if found.flows[-1].shape[:2] == size[:2]:
+        return found
+    if found.scene is not None:
+        found = with_scene(found, found.scene.resized(size[:2], hints.fixed, on_demand=True))
+    return resize_estimate(found, size[:2])

@@ -1,0 +1,84 @@
+"""What the earlier pairs of a drive add to a pair, before and after its own estimate."""
+
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from semraft.geometry.levels import standardize
+from semraft.geometry.sizes import resize_mask, shrink
+from semraft.geometry.types import Region
+from semraft.inference.finishing import with_scene
+from semraft.inference.objects import Instances
+from semraft.inference.pair_inputs import PairInputs
+from semraft.inference.scene.bars import find_picture
+from semraft.inference.settings import working_size
+from semraft.sample import Estimate, Image, Mask, required
+from semraft.video.drive.camera.agreement import adopt_travel
+from semraft.video.drive.camera.depth import use_known_depth
+from semraft.video.drive.depth_map import DepthSources, keep_measured_depth
+from semraft.video.drive.objects.marks import confirm_moving, mark_moving, useful_labels
+from semraft.video.sequence.pairs.tasks import Handover, Task
+
+
+class KnownDrive(NamedTuple):
+    """The `Drive` of one task. `objects2` are the rectified objects of its second image."""
+
+    task: Task
+    objects2: Instances | None
+
+    def add_knowledge(self, pair: PairInputs) -> PairInputs:
+        _, _, step, objects = self.task.rectified
+        ids = useful_labels(objects, self.task.readings)
+        masks = [mask for mask in (step.hints.fixed, pair.hints.fixed) if mask is not None]
+        hints = replace(
+            step.hints,
+            fixed=masks[0] | masks[-1] if masks else None,
+            unseen=pair.hints.unseen,
+            levels=pair.hints.levels,
+            dropped=None if objects is None or ids is None else objects.ids != ids,
+        )
+        return pair._replace(objects=ids, hints=hints, objects2=self.objects2)
+
+    def reconcile(self, pair: PairInputs, found: Estimate) -> Estimate:
+        """Take an estimate through the stages of a sequence, in the order that docs/design.md shows."""
+        task = self.task
+        _, _, step, objects = task.rectified
+        memory = task.memory
+        before = memory.incoming.handover.result()
+        if step.is_repeated:
+            memory.outgoing.close(memory.incoming.objects.result(), before)
+        if found.scene is None:
+            return found
+        hints = pair.hints
+        size = pair.image1.shape
+        working = working_size(size, task.settings)
+        scene = mark_moving(found.scene, objects, task.readings, working, hints.fixed)
+        if hints.memory is None:
+            return with_scene(found, scene)
+
+        first, second = (shrink(image, working) for image in (pair.image1, pair.image2))
+        fixed, on_object = _find_foreground(first, second, hints.fixed, required(memory.on_object))
+        fixed = resize_mask(fixed, scene.moving.shape)
+        levels = required(hints.levels).without_amplified_artifacts().scaled(working[1] / size[1])
+        first, second = (standardize(image, levels) for image in (first, second))
+        scene, depth = use_known_depth(before.depth, scene, first, second, fixed, on_object)
+        # The caller may change the arrays of the result.
+        copy = replace(scene, flow=scene.flow.copy(), moving=scene.moving.copy())
+        memory.outgoing.close(handover=Handover(copy, depth, memory.cars_by_track))
+        scene = confirm_moving(before.scene, scene, pair.objects)
+        scene = adopt_travel(scene, step.travel.resized(size, scene.moving.shape), fixed)
+        sources = DepthSources(first, fixed, hints.road, step.travel.distance_m, objects, task.readings)
+        return with_scene(found, keep_measured_depth(scene, sources))
+
+
+def _find_foreground(
+    image1: Image, image2: Image, known: Mask | None, objects: Region
+) -> tuple[Region, Region]:
+    """Return the fixed pixels with the black bars, and the mask of the objects between those bars."""
+    picture = find_picture(image1, image2)
+    fixed = np.ones(image1.shape[:2], bool)
+    fixed[picture] = False if known is None else resize_mask(known, fixed.shape)[picture]
+    on_object = np.zeros_like(fixed)
+    on_object[picture] = resize_mask(objects, fixed[picture].shape)
+    return fixed, on_object
