@@ -17,6 +17,7 @@ from semraft.sample import Flow, Image, Mask
 
 HAZE_LEVEL = 130
 DUSK_NOISE = 2.0
+NIGHT_LEVEL = 20
 
 
 class MatchedClip(NamedTuple):
@@ -132,6 +133,25 @@ def expose(
     return clip._replace(frames=frames)
 
 
+def darken_to_night(clip: MatchedClip, noise: float, rng: np.random.Generator) -> MatchedClip:
+    """Light the near road, and add noise that is coarser than a pixel and depends on the brightness.
+
+    Each clip draws the noise's strength, its grain, and how much weaker it is where the scene is lit.
+    """
+    noise *= rng.uniform(0.6, 1.4)
+    grain_px = rng.uniform(0.5, 1.5)
+    lit_frac = rng.uniform(0.15, 0.8)
+    gains = np.interp(np.linspace(0, 1, clip.size[0]), [0.4, 0.8], [rng.uniform(0.15, 0.35), 0.7])
+    frames = []
+    for frame in reversed(clip.frames):
+        levels = NIGHT_LEVEL + gains[:, None, None] * frame
+        grain = cv2.GaussianBlur(rng.normal(size=clip.size), (0, 0), grain_px)
+        strength = noise * np.interp(levels.mean(axis=2), [40, 110], [1, lit_frac])
+        levels += (strength * grain / grain.std())[..., None]
+        frames.insert(0, levels.round().clip(0, 255).astype(np.uint8))
+    return clip._replace(frames=frames)
+
+
 def _apply(clip: MatchedClip, kind: str, strength: float | None, rng: np.random.Generator) -> MatchedClip:
     match kind:
         case "clean":
@@ -148,6 +168,8 @@ def _apply(clip: MatchedClip, kind: str, strength: float | None, rng: np.random.
             return expose(clip, rng, 1 / (strength or 4), HAZE_LEVEL)
         case "dusk":
             return expose(clip, rng, 1 / (strength or 3), noise=DUSK_NOISE)
+        case "night":
+            return darken_to_night(clip, strength or 6, rng)
         case "noise":
             return expose(clip, rng, noise=strength or 8)
         case "backlight":  # The sky keeps its brightness above a dark road.

@@ -14,6 +14,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from semraft.inference.scene.quality import measure_picture
+
 os.environ.setdefault("OMP_NUM_THREADS", "1")
 
 import cv2
@@ -28,7 +30,6 @@ import semraft
 from semraft import runtime
 from semraft.geometry.levels import standardize
 from semraft.geometry.types import SceneOptions
-from semraft.inference.scene.bars import measure_picture
 from semraft.inference.scene.evidence import (
     CHANNELS,
     COUNT,

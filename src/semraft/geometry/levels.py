@@ -3,12 +3,14 @@
 The thresholds of the matching assume a well-exposed image. Its gray levels are called standard levels.
 """
 
-from dataclasses import astuple, dataclass, replace
+from dataclasses import dataclass, replace
 
 import cv2
 import numpy as np
 
+from semraft.geometry.copying import BLOCK_PX
 from semraft.geometry.derived import once_per_frame
+from semraft.geometry.noise import Noise
 
 BLACK, WHITE = 8.0, 248.0
 """The standard levels of a frame's black and white."""
@@ -18,22 +20,20 @@ OUTER_GAIN = 0.4
 """The levels beyond the ground's range, as in the sky or on a dark car, keep at least this gain."""
 SCENE_ROWS, GROUND_ROWS = (0.1, 0.78), (0.5, 0.88)
 """The parts of the height that give the black and the ground's white. They omit text and a dark hood."""
-BLUR_PER_NOISE = 0.16
-"""The blur in pixels for each standard level of noise. It leaves about the noise of a well-lit frame."""
-MIN_BLUR_PX, MAX_BLUR_PX = 0.55, 2.0
-BANDING_GAIN = 2.5
-"""A higher gain turns the steps between the levels into edges, which the smallest blur removes."""
-MAX_NOISE_FRAC = 0.12
-"""A grain above this fraction of the range is the content of the image, which a blur would erase."""
+BANDING_GAIN, BANDING_PX = 2.5, 0.6
+"""A higher gain turns the steps between the levels into edges, which this blur removes."""
 ERASED_GRAIN = 0.22
 """Rounding alone gives a grain of 0.29 levels, so a block with less has been smoothed by an encoder."""
 MIN_BLOCK_STD = 0.6
 """A flatter block has no grain from rounding either."""
 ERASED_FRACS = 0.025, 0.08
 """The fractions of such blocks at which the compression is rated 0 and 1."""
+MIN_COPYING = 0.6
+"""Still images reach this fraction of the evidence that proves a video."""
 FOLLOWING_RATE = 0.1
 """The weight of each new frame in the mean levels of a sequence."""
-_BLOCK_PX = 8
+COMPARED_RATE = 0.25
+"""The same for the noise and the copying, which only some pairs measure."""
 _MAX_STRIPS = 20
 _MIN_BLOCKS = 20
 
@@ -46,12 +46,26 @@ class Levels:
     white: float = WHITE
     ground_white: float = WHITE
     """The white of the frame's lower half."""
-    noise: float = 0.0
-    """The standard deviation of the noise."""
     compression: float = 0.0
     """The degree, from 0 to 1, to which an encoder has replaced the faint texture."""
     darkest: float = BLACK
     """The level of the darkest small things, which may lie below `black`."""
+    copying: float = 1.0
+    """The result of `rate_copying`."""
+    sensor_noise: Noise | None = None
+    """It is None if the frames were not compared."""
+    pairs: int = 1
+    """The number of pairs of a sequence that these levels have followed."""
+
+    @property
+    def noisiness(self) -> float:
+        """The degree, from 0 to 1, to which noise must be removed."""
+        return 0.0 if self.sensor_noise is None else self.sensor_noise.degree
+
+    @property
+    def copied_texture(self) -> float:
+        """The degree, from 0 to 1, to which an encoder has copied faint texture from the preceding frame."""
+        return self.compression * float(np.interp(self.copying, (MIN_COPYING, 1), (0, 1)))
 
     @property
     def gain(self) -> float:
@@ -67,18 +81,6 @@ class Levels:
         """The factor by which the gain has raised the gradients that compression can cause."""
         return 1 + self.compression * (self.gain - 1)
 
-    @property
-    def blur_px(self) -> float:
-        """The standard deviation of the blur that the noise needs."""
-        blur_px = min(BLUR_PER_NOISE * self.gain * self.noise, MAX_BLUR_PX)
-        if blur_px < MIN_BLUR_PX:
-            return MIN_BLUR_PX if self.gain > BANDING_GAIN else 0.0
-        return blur_px
-
-    def scaled(self, factor: float) -> "Levels":
-        """Return the levels of a frame whose sides are reduced by a factor, which averages its noise."""
-        return replace(self, noise=self.noise * factor)
-
     def covering(self, other: "Levels") -> "Levels":
         """Widen the range, so that no gain clips the other frame."""
         return replace(
@@ -90,13 +92,21 @@ class Levels:
         )
 
     def moved_toward(self, other: "Levels", rate: float) -> "Levels":
-        """Interpolate all values, from these at a rate of 0 to the others at 1."""
-        both = zip(astuple(self), astuple(other), strict=True)
-        return Levels(*(old + rate * (new - old) for old, new in both))
+        """Interpolate the range and the compression, from these at a rate of 0 to the others at 1."""
+        names = "black", "white", "ground_white", "compression", "darkest"
+        moved = {
+            name: getattr(self, name) + rate * (getattr(other, name) - getattr(self, name)) for name in names
+        }
+        return replace(self, **moved)
 
     def followed_by(self, other: "Levels") -> "Levels":
         """Add a pair to the running mean of a sequence. Only a wider range is followed at once."""
-        return self.moved_toward(other, FOLLOWING_RATE).covering(other)
+        mean = replace(self.moved_toward(other, FOLLOWING_RATE).covering(other), pairs=self.pairs + 1)
+        if other.sensor_noise is None:
+            return mean
+        rate = 1.0 if self.sensor_noise is None else max(COMPARED_RATE, 1 / mean.pairs)
+        noise = (self.sensor_noise or other.sensor_noise).moved_toward(other.sensor_noise, rate)
+        return replace(mean, sensor_noise=noise, copying=self.copying + rate * (other.copying - self.copying))
 
     def without_amplified_artifacts(self) -> "Levels":
         """Give up the gain to the degree of the compression, for tests that rely on the faintest texture."""
@@ -108,7 +118,7 @@ def measure_levels(gray: np.ndarray) -> Levels:
     step = max(round((gray.size / 20_000) ** 0.5), 1)
     some = gray[::step, ::step]
     darkest, white = np.percentile(some, [0.1, 99.9]).tolist()
-    if min(some.shape) < 2 * _BLOCK_PX or white == darkest:
+    if min(some.shape) < 2 * BLOCK_PX or white == darkest:
         return Levels()
     scene, ground = (
         some[int(top * len(some)) : int(end * len(some))] for top, end in (SCENE_ROWS, GROUND_ROWS)
@@ -121,25 +131,21 @@ def measure_levels(gray: np.ndarray) -> Levels:
     if len(grain) < _MIN_BLOCKS:
         return levels
     compression = np.interp(np.mean(grain < ERASED_GRAIN), ERASED_FRACS, (0, 1))
-    # Texture adds to the grain, so the quietest blocks show the noise. They lie 14 % below its mean.
-    noise = np.percentile(grain, 10) / 0.86
-    if noise > MAX_NOISE_FRAC * (white - black):
-        return Levels()
-    return replace(levels, noise=float(noise), compression=float(compression))
+    return replace(levels, compression=float(compression))
 
 
 def _describe_blocks(gray: np.ndarray) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
     """Return the mean, the standard deviation and the grain (Immerkaer, 1996) of some strips of blocks."""
-    rows, columns = (side // _BLOCK_PX for side in gray.shape)
-    tops = _BLOCK_PX * np.arange(0, rows, -(-rows // _MAX_STRIPS))
-    with_margins = (tops[:, None] + np.arange(-1, _BLOCK_PX + 1)).clip(0, len(gray) - 1)
-    values = gray[with_margins.ravel(), : columns * _BLOCK_PX].astype(np.float32)
+    rows, columns = (side // BLOCK_PX for side in gray.shape)
+    tops = BLOCK_PX * np.arange(0, rows, -(-rows // _MAX_STRIPS))
+    with_margins = (tops[:, None] + np.arange(-1, BLOCK_PX + 1)).clip(0, len(gray) - 1)
+    values = gray[with_margins.ravel(), : columns * BLOCK_PX].astype(np.float32)
     curvature = np.array([1, -2, 1], np.float32)
     detail = cv2.sepFilter2D(values, -1, curvature / 6, curvature)
 
     def average(strips: np.ndarray) -> np.ndarray:
         lines = strips.reshape(*with_margins.shape, -1)[:, 1:-1].mean(axis=1)
-        return np.asarray(lines.reshape(-1, _BLOCK_PX).mean(axis=1))
+        return np.asarray(lines.reshape(-1, BLOCK_PX).mean(axis=1))
 
     mean = average(values)
     return mean, np.sqrt(np.abs(average(values * values) - mean * mean)), np.sqrt(average(detail * detail))
@@ -152,7 +158,7 @@ def standardize(image: np.ndarray, levels: Levels) -> np.ndarray:
         knots = levels.darkest - 8, levels.black - 2, levels.ground_white + 2, levels.white + 8
         gain = 1.05 ** int(np.log(levels.gain) / np.log(1.05))
         image = _stretch(image, tuple(4 * round(level / 4) for level in knots), gain)
-    return _blur(image, round(levels.blur_px, 1)) if levels.blur_px else image
+    return _blur(image, BANDING_PX) if levels.gain > BANDING_GAIN else image
 
 
 @once_per_frame

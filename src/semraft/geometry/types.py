@@ -170,7 +170,6 @@ class Hints:
             unseen=None if self.unseen is None else warp(self.unseen),
             veiled=None if self.veiled is None else warp(self.veiled),
             dropped=None if self.dropped is None else warp(self.dropped),
-            levels=self.levels and self.levels.scaled(float(pixel_map[0, 0])),
             road=self.road and replace(self.road, camera=self.road.camera.warped(pixel_map)),
             bodies=tuple(one and one._replace(intrinsics=pixel_map @ one.intrinsics) for one in self.bodies),
         )

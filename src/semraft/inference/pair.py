@@ -5,6 +5,7 @@ from typing import Protocol, runtime_checkable
 
 import numpy as np
 
+from semraft.geometry.derived import cache_of, share
 from semraft.geometry.sizes import resize
 from semraft.geometry.types import Hints
 from semraft.inference.finishing import apply_finish, predict_and_finish, refine_classical, with_scene
@@ -13,7 +14,8 @@ from semraft.inference.optics.frames import FrameShape, assume_camera
 from semraft.inference.optics.pinhole import Pinhole, measure_pinhole
 from semraft.inference.optics.restoring import restore_estimate
 from semraft.inference.pair_inputs import PairInputs, Request
-from semraft.inference.scene.bars import mark_bars, mark_black_corners, measure_picture
+from semraft.inference.scene.bars import mark_bars, mark_black_corners
+from semraft.inference.scene.quality import denoise_pair, measure_picture
 from semraft.inference.segmentation import (
     has_decoder,
     is_segmented_unchanged,
@@ -53,38 +55,54 @@ def estimate_pair(
         pinhole: The known lens. Without it, the finish "rigid" corrects a lens that the pair clearly shows.
     """
     images = frames.image1, frames.image2
-    hints = frames.hints
+    pair = frames
     if settings.finish == "rigid":
-        levels = hints.levels or measure_picture(*images)
-        if pinhole is None and request.measures_lens:
-            assumed = assume_camera(FrameShape.of(frames.image1), is_fisheye=False)
-            pinhole = measure_pinhole(assumed, *images, hints.fixed, levels)
-        intrinsics = None if pinhole is None else pinhole.hints.intrinsics
-        hints = replace(
-            hints, levels=levels, intrinsics=intrinsics, fixed=mark_black_corners(*images, hints.fixed)
-        )
+        pair, pinhole = _examine(frames, pinhole, request.measures_lens)
     rectifier = None if pinhole is None else pinhole.rectifier
     segmenter = None
     if network is not None and "labels" in request.outputs and has_decoder(network):
-        segmenter = network if rectifier or _needs_own_pass(network, *images, settings) else None
+        is_changed = rectifier is not None or (
+            pair.hints.levels is not None and pair.hints.levels.noisiness > 0
+        )
+        segmenter = network if is_changed or _needs_own_pass(network, *images, settings) else None
     if segmenter is not None:
         request = request._replace(outputs=[name for name in request.outputs if name != "labels"])
 
-    pair = frames._replace(hints=hints)
     if rectifier is None:
         found = _estimate_straight(network, pair, settings, request, drive)
     else:
-        fixed = mark_bars(*images, hints.fixed)
+        fixed = mark_bars(*images, pair.hints.fixed)
         if isinstance(settings.start, np.ndarray):
             start = resize(np.ascontiguousarray(settings.start, np.float32), frames.image1.shape)
             settings = replace(settings, start=rectifier.flow_to_pinhole(start))
         found = _estimate_straight(network, pair.rectified(rectifier, fixed), settings, request, drive)
-        found = restore_estimate(rectifier, found, *images, fixed, frames.flow)
+        found = restore_estimate(rectifier, found, pair.image1, pair.image2, fixed, frames.flow)
 
     if segmenter is not None:
         labels1, labels2 = (segment_frame(segmenter, image, settings) for image in images)
         found = replace(found, labels1=labels1, labels2=labels2, classes=get_class_list(segmenter))
     return found
+
+
+def _examine(
+    frames: PairInputs, pinhole: Pinhole | None, measures_lens: bool
+) -> tuple[PairInputs, Pinhole | None]:
+    """Measure what is not known of the frames' levels and lens, and remove their noise."""
+    # The caller may change its arrays later, so the stages share their work through views.
+    image1, image2 = (image if cache_of(image) is not None else image.view() for image in frames[:2])
+    share(image1, image2)
+    levels = frames.hints.levels or measure_picture(image1, image2)
+    if pinhole is None and measures_lens:
+        assumed = assume_camera(FrameShape.of(frames.image1), is_fisheye=False)
+        pinhole = measure_pinhole(assumed, image1, image2, frames.hints.fixed, levels)
+    hints = replace(
+        frames.hints,
+        levels=levels,
+        intrinsics=None if pinhole is None else pinhole.hints.intrinsics,
+        fixed=mark_black_corners(image1, image2, frames.hints.fixed),
+    )
+    image1, image2 = denoise_pair(image1, image2, levels)
+    return frames._replace(image1=image1, image2=image2, hints=hints), pinhole
 
 
 def _estimate_straight(

@@ -13,7 +13,7 @@ from jaxtyping import Float
 from semraft.geometry.camera import Camera, Certainty
 from semraft.geometry.levels import Levels
 from semraft.inference.optics.edges import Edges, find_edges
-from semraft.inference.scene.bars import measure_picture
+from semraft.inference.scene.quality import denoise_pair, measure_picture
 from semraft.inference.scene.robust import geman_mcclure_weight
 from semraft.sample import Image, Mask, required
 
@@ -74,6 +74,7 @@ def examine_pair(
 ) -> Evidence:
     """Gather the evidence of two consecutive frames of a camera that is assumed to have no distortion."""
     levels = levels or measure_picture(image1, image2)
+    image1, image2 = denoise_pair(image1, image2, levels)
     evidence = _rate_lenses(camera, find_edges(image2, image1, levels, fixed))
     if evidence.gains[MIN_CANDIDATE:].max() < PROMISING_GAIN:
         return evidence

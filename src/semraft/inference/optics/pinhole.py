@@ -13,6 +13,7 @@ from semraft.geometry.sizes import resize_flow
 from semraft.geometry.types import CameraMotion, Hints
 from semraft.inference.objects import Instances
 from semraft.inference.optics.bending import examine_pair, with_bending
+from semraft.inference.scene.quality import denoise_pair, measure_picture
 from semraft.sample import Image, Mask, required
 
 
@@ -36,13 +37,15 @@ class Pinhole:
         if self.rectifier is not None:
             self.hints = self.rectifier.complete_hints(Hints(), fixed)
 
-    def rectify_pair(self, pair: FramePair) -> FramePair:
-        """Return the pair with the pinhole's images."""
+    def rectify_pair(self, pair: FramePair, levels: Levels | None = None) -> FramePair:
+        """Return the pair with the pinhole's images, without their noise. By default, that is measured."""
         share(pair.image1, pair.image2)
-        if self.rectifier is None:
-            return pair
-        image1, image2 = map(self.rectifier.image_to_pinhole, (pair.image1, pair.image2))
-        return replace(pair, image1=image1, image2=image2)
+        image1, image2 = denoise_pair(
+            pair.image1, pair.image2, levels or measure_picture(pair.image1, pair.image2)
+        )
+        if self.rectifier is not None:
+            image1, image2 = map(self.rectifier.image_to_pinhole, (image1, image2))
+        return pair if image1 is pair.image1 else replace(pair, image1=image1, image2=image2)
 
     def rectify_objects(self, objects: Instances) -> Instances:
         """Return the objects in the pinhole's image. An object beyond it keeps one pixel at the border."""

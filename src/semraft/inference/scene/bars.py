@@ -1,13 +1,11 @@
 """Detection of black bars and of a circular fisheye's black corners, and the picture between them."""
 
-from dataclasses import astuple
 from functools import reduce
 
 import cv2
 import numpy as np
 
-from semraft.geometry.derived import once_per_frame, once_per_pair, to_gray
-from semraft.geometry.levels import Levels, measure_levels
+from semraft.geometry.derived import once_per_frame, once_per_pair
 from semraft.inference.scene.matching import Box
 from semraft.sample import Image, Mask
 
@@ -62,20 +60,6 @@ def mark_black_corners(image1: Image, image2: Image, fixed: Mask | None) -> Mask
     outside = np.ones(image1.shape[:2], np.uint8)
     cv2.circle(outside, (round(step * x), round(step * y)), round(step * (radius + 1)), (0,), cv2.FILLED)
     return outside.view(bool) | (False if fixed is None else fixed)
-
-
-@once_per_pair
-def measure_picture(image1: Image, image2: Image) -> Levels:
-    """Measure the levels of two images between their black bars."""
-    ranges = [(part.start, part.stop) for part in find_picture(image1, image2)]
-    first, second = (Levels(*_measure_frame(image, *ranges).tolist()) for image in (image1, image2))
-    return first.moved_toward(second, 0.5).covering(first).covering(second)
-
-
-@once_per_frame
-def _measure_frame(image: Image, rows: tuple[int, int], columns: tuple[int, int]) -> np.ndarray:
-    """Return the levels as an array, which the frame's two pairs can share."""
-    return np.array(astuple(measure_levels(to_gray(image)[slice(*rows), slice(*columns)])))
 
 
 @once_per_frame

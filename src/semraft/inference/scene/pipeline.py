@@ -9,7 +9,7 @@ from semraft.geometry.derived import to_gray
 from semraft.geometry.levels import Levels, standardize
 from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask, scaling
 from semraft.geometry.types import Hints, Scene, SceneOptions
-from semraft.inference.scene.bars import crop, find_picture, measure_picture
+from semraft.inference.scene.bars import crop, find_picture
 from semraft.inference.scene.cars.stage import shape_cars, shapes_cars
 from semraft.inference.scene.consistency import is_lagging, is_not_static
 from semraft.inference.scene.dense import refine_variationally, search_roughly
@@ -27,6 +27,7 @@ from semraft.inference.scene.matching import (
 )
 from semraft.inference.scene.moving import find_moving, static_parallax
 from semraft.inference.scene.proposals import Proposals, propose
+from semraft.inference.scene.quality import measure_picture
 from semraft.inference.scene.selection import Selection, select
 from semraft.inference.scene.traffic.stage import add_traffic
 from semraft.inference.scene.unlabeled import halve_brightness
@@ -73,7 +74,6 @@ def precompute(image1: Image, image2: Image, levels: Levels, with_rough_flow: bo
     """Cache what `refine_scene` derives from two shared frames and their levels."""
     _, first, second = _without_bars(image1, image2)
     small = reduced_size(first.shape, SceneOptions().max_pixels)
-    levels = levels.scaled(small[1] / first.shape[1])
     first, second = (standardize(resize(image, small), levels) for image in (first, second))
     gray1, gray2 = to_gray(first), to_gray(second)
     smooth_colors(first)

@@ -93,7 +93,7 @@ def sweep(
 
     bands = map_side_by_side(rate_band, split_rows(len(known)))
     costs = bands[0] if len(bands) == 1 else np.concatenate(bands)
-    jump_cost = JUMP_COST + COMPRESSED_JUMP_COST * pair.levels.compression
+    jump_cost = JUMP_COST + COMPRESSED_JUMP_COST * pair.levels.copied_texture
     jumps = (((STEP_COST + (jump_cost - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities)
     best = sweep_numba.semi_global_levels(costs, (*jumps, *_step_costs(pair, camera.epipole)))
 

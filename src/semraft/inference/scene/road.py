@@ -113,7 +113,7 @@ def _is_acceptable(samples: _Samples, plane: Plane, pair: ImagePair) -> bool:
         return False
     points, parallax, px_per_unit = samples
     on_plane = np.abs(points @ plane - parallax) < 1 / px_per_unit + CAMBER_FRAC * parallax
-    if on_plane.mean() < MIN_ROAD_FRAC * (1 - ERASED_ROAD_FRAC * pair.levels.compression):
+    if on_plane.mean() < MIN_ROAD_FRAC * (1 - ERASED_ROAD_FRAC * pair.levels.copied_texture):
         return False
     return bool(np.median((parallax * px_per_unit)[on_plane]) > MIN_ROAD_PX)
 

@@ -170,7 +170,7 @@ def _rate_raised_ground(proposals: Proposals, road: Map) -> Map:
     is_measured = is_raised & proposals.matched & (proposals.pair.texture > RAISED_TEXTURE)
     support = np.minimum(4 * local_mean(to_cells(is_measured), RAISED_SIDE), 1)
     if not proposals.is_road_known:  # An encoder erases that evidence, and one pair's road is no better.
-        support = np.maximum(support, proposals.pair.levels.compression)
+        support = np.maximum(support, proposals.pair.levels.copied_texture)
     return np.asarray(support * to_cells(is_raised))
 
 

@@ -65,7 +65,7 @@ def solve_static_scene(
     known = reliable & matches.usable
     targets = camera.targets(parallax)
     measured = known & (length(targets - pair.pixels) > 1)
-    copied_slope = COPIED_SLOPE * pair.levels.compression
+    copied_slope = COPIED_SLOPE * pair.levels.copied_texture
     known &= slope >= copied_slope * (KNOWN_ROAD_FACTOR if is_road_known else 1)
     if search_road:
         voters = measured & matches.textured & (slope >= ROAD_SEARCH_FACTOR * copied_slope)

@@ -25,6 +25,7 @@ from semraft.inference.scene.camera import (
 from semraft.inference.scene.epipolar import HYPOTHESES, LINE_PX, fit_fundamental
 from semraft.inference.scene.known_road import Ground, choose_road
 from semraft.inference.scene.matching import ImagePair, Map, Positions, Region, length, transform
+from semraft.inference.scene.pan import fit_pan
 from semraft.inference.scene.resting import is_background_at_rest
 from semraft.inference.scene.road import find_road, static_matches
 from semraft.inference.scene.shutter import fit_row_shift, row_terms
@@ -51,6 +52,8 @@ STILL_PX = 0.5
 """The flow below which a match may be fixed to the camera."""
 MIN_FLOWING_FRAC = 0.15
 """The fraction of the matches that must have more flow in a drive."""
+MAX_PAN_COSINE = 0.2
+"""A pan imitates only a drive at a right angle to the optical axis."""
 
 
 class TwoView(NamedTuple):
@@ -108,6 +111,9 @@ def estimate_two_view(
     if may_rest and is_background_at_rest(pair, direction, _find_street(pair, found, matches, flowing)):
         stationary = _fit_stationary(matched, resting)
         return stationary._replace(reason="the texture beside the moving things is motionless")
+    is_sideways = direction is not None and abs(direction[2]) < MAX_PAN_COSINE
+    if is_sideways and (pan := fit_pan(*matched.sample(voters), pair.size)) is not None:
+        return _from_homography(matched, pan, "the camera pans after a subject")
     return found
 
 
@@ -143,7 +149,6 @@ def _fit_majority(matched: _Matched, voters: Region, flowing: Region, options: S
 
 def _fit_stationary(matched: _Matched, use: Region, tolerance_px: float = RESTING_PX) -> TwoView:
     """Fit a camera that only rotates."""
-    pair, _, intrinsics = matched
     first, second = matched.sample(use)
     plane_frac = 0.0
     homography: Matrix = np.eye(3)
@@ -155,11 +160,16 @@ def _fit_stationary(matched: _Matched, use: Region, tolerance_px: float = RESTIN
             still_frac = np.mean(length((second - first).T) < tolerance_px)
             if tolerance_px > RESTING_PX or still_frac < STATIONARY_FRAC * plane_frac:
                 homography = found
+    reason = f"{plane_frac:.0%} of the matches fit one homography"
+    return _from_homography(matched, homography, reason)._replace(fit_frac=plane_frac)
+
+
+def _from_homography(matched: _Matched, homography: Matrix, reason: str) -> TwoView:
+    pair, _, intrinsics = matched
     rotation = nearest_rotation(np.linalg.solve(intrinsics, homography @ intrinsics))
     camera = ParallaxModel(transform(homography, pair.pixels), np.zeros(3, np.float32))
-    reason = f"{plane_frac:.0%} of the matches fit one homography"
     motion = CameraMotion(intrinsics, rotation, np.zeros(3))
-    return TwoView("standing", reason, camera, motion, fit_frac=plane_frac)
+    return TwoView("standing", reason, camera, motion)
 
 
 def _fit_drive(matched: _Matched, use: Region, start: CameraMotion | None = None) -> TwoView | None:

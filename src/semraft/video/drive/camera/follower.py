@@ -151,7 +151,7 @@ class CameraFollower:
         """Return the state that a pair starts from, and the reduced pair with its tracked corners."""
         full = image1.shape[:2]
         size = self.working_size(full)
-        levels = self.levels.without_amplified_artifacts().scaled(size[1] / full[1])
+        levels = self.levels.without_amplified_artifacts()
         grays = [standardize(shrink(to_gray(image), size), levels) for image in (image1, image2)]
 
         state = self.state

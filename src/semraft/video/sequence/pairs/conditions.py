@@ -8,9 +8,13 @@ from semraft.geometry.derived import share
 from semraft.geometry.levels import Levels
 from semraft.inference.optics.bending import describe_bending, is_bending_unknown
 from semraft.inference.optics.pinhole import Pinhole, measure_pinhole
-from semraft.inference.scene.bars import measure_picture
+from semraft.inference.scene.quality import measure_apart, measure_picture
 from semraft.notices import inform
 from semraft.sample import required
+
+FIRST_PAIRS = 3
+COMPARED_EVERY = 7
+"""After the first pairs, one in this many measures the noise. It is no divisor of an encoder's periods."""
 
 
 @dataclass
@@ -45,5 +49,8 @@ class Conditions:
     def find_levels(self, pair: FramePair, follows: bool) -> Levels:
         """Return the levels of the next pair, which change slowly if it follows the latest pair."""
         share(pair.image1, pair.image2)
-        own = measure_picture(pair.image1, pair.image2)
-        return self.levels.followed_by(own) if follows and self.levels else own
+        if not follows or self.levels is None:
+            return measure_picture(pair.image1, pair.image2)
+        is_compared = self.levels.pairs < FIRST_PAIRS or self.levels.pairs % COMPARED_EVERY == 0
+        measure = measure_picture if is_compared else measure_apart
+        return self.levels.followed_by(measure(pair.image1, pair.image2))

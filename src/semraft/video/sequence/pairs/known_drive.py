@@ -60,7 +60,7 @@ class KnownDrive(NamedTuple):
         first, second = (shrink(image, working) for image in (pair.image1, pair.image2))
         fixed, on_object = _find_foreground(first, second, hints.fixed, required(memory.on_object))
         fixed = resize_mask(fixed, scene.moving.shape)
-        levels = required(hints.levels).without_amplified_artifacts().scaled(working[1] / size[1])
+        levels = required(hints.levels).without_amplified_artifacts()
         first, second = (standardize(image, levels) for image in (first, second))
         scene, depth = use_known_depth(before.depth, scene, first, second, fixed, on_object)
         # The caller may change the arrays of the result.

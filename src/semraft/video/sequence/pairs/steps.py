@@ -24,8 +24,8 @@ from semraft.inference.optics.frames import FrameShape, scale_camera
 from semraft.inference.optics.pinhole import Pinhole
 from semraft.inference.pair import estimate_pair
 from semraft.inference.pair_inputs import PairInputs, Request, split_objects
-from semraft.inference.scene.bars import measure_picture
 from semraft.inference.scene.pipeline import precompute
+from semraft.inference.scene.quality import measure_apart
 from semraft.inference.segmentation import has_decoder
 from semraft.inference.settings import Settings, working_size
 from semraft.models.network import FlowNetwork
@@ -34,7 +34,6 @@ from semraft.ops.kernels.side_tasks import SideTask, count_spare_threads, joinin
 from semraft.sample import Estimate, Image, required
 from semraft.video.drive.camera.follower import CameraFollower
 from semraft.video.drive.camera.lenses import convert_state, restore_step
-from semraft.video.drive.camera.mounting import REMEDIES
 from semraft.video.drive.camera.state import Step
 from semraft.video.drive.objects.facts import CameraFacts
 from semraft.video.drive.objects.motions import ObjectMotion, describe_objects
@@ -46,6 +45,7 @@ from semraft.video.sequence.pairs.classes import ClassFollower
 from semraft.video.sequence.pairs.conditions import Conditions
 from semraft.video.sequence.pairs.known_drive import KnownDrive
 from semraft.video.sequence.pairs.labels import LabelFollower
+from semraft.video.sequence.pairs.speed_notice import SpeedNotice
 from semraft.video.sequence.pairs.tasks import Link, Rectified, StepsState, Task, TaskMemory
 
 LARGE_PIXELS = 4_000_000
@@ -86,7 +86,7 @@ class Steps:
         self._last = Link().close(state.objects, state.handover)
         self.conditions = Conditions(settings.finish == "rigid" and options.camera is None, state.levels)
         self._is_warm = False
-        self._has_reported_fault = False
+        self._speed_notice = SpeedNotice()
         self._pinhole: Pinhole | None = None
         self._pair_outputs = [name for name in outputs if name != "labels"]
         self._classes = None
@@ -135,7 +135,7 @@ class Steps:
         """Start a sequence with what its first pairs show, and if they are few, the pairs before them."""
         pinhole = self.pinhole_for(first)
         alike = takewhile(lambda pair: pair.image1.shape == first.shape, pairs)
-        self._follower.levels = measure_picture(first, first)
+        self._follower.levels = measure_apart(first, first)
         before = (pair for pair in earlier if pair.image1.shape == first.shape)
         self._follower.warm_up(map(pinhole.rectify_pair, alike), map(pinhole.rectify_pair, before))
         self._is_warm = True
@@ -154,11 +154,11 @@ class Steps:
         if self.settings.finish != "rigid" or not count_spare_threads():
             yield
             return
-        flat = self.pinhole_for(pair.image1).rectify_pair(pair)
+        levels = self._find_levels(pair)
+        flat = self.pinhole_for(pair.image1).rectify_pair(pair, levels)
         working = working_size(flat.image1.shape, self.settings)
         first, second = (shrink(image, working) for image in (flat.image1, flat.image2))
         needs_rough_flow = self.settings.short_pass or (self.settings.fast and expects_road)
-        levels = self._find_levels(pair).scaled(working[1] / flat.image1.shape[1])
         with joining_side_tasks():
             work = SideTask(precompute, first, second, levels, needs_rough_flow)
             yield
@@ -187,7 +187,7 @@ class Steps:
         camera = pinhole.camera
         if is_alone or not self.uses_sequence:
             pinhole = self.conditions.find_pinhole(pair, pinhole)
-        flat = pinhole.rectify_pair(pair)
+        flat = pinhole.rectify_pair(pair, self.conditions.levels or Levels())
         step = self._observe(flat, pinhole, is_consecutive, is_alone, is_stamped)
         restored = restore_step(pinhole, step)
         facts = _camera_facts(pinhole, flat, step)
@@ -246,9 +246,7 @@ class Steps:
         step = self._follower.observe(pair.image1, pair.image2, follows, pair.duration_s)
         if step.is_repeated and not is_stamped:
             self._follower.state = before
-        if step.fault is not None and not self._has_reported_fault:
-            self._has_reported_fault = True
-            warn(f"pair {pair.name} and those like it have no speed, because {REMEDIES[step.fault]}")
+        self._speed_notice.observe(pair.name, step, self._follower.levels)
         return step._replace(travel=replace(step.travel, scale_std=pinhole.camera.scale_std))
 
     def solve(self, task: Task, keeps_all: bool = False, backward: bool = False) -> Estimate:
