@@ -26,7 +26,7 @@ import semraft
 
 WAITING = (
     "semraft.inference.scene.pipeline.add_traffic",
-    "semraft.video.sequence.pairs.steps.use_known_depth",
+    "semraft.video.sequence.pairs.known_drive.use_known_depth",
 )
 PREPARE = "semraft.video.sequence.pairs.steps.Steps.prepare"
 WARM_UP_FRAMES = 4

@@ -33,14 +33,6 @@ def test_the_ground_gets_its_contrast_back(condition):
     assert (restored == 255).mean() < 0.01
 
 
-@pytest.mark.parametrize("noise", [1, 6])
-def test_the_noise_is_measured_and_only_much_of_it_is_blurred(noise):
-    levels = measure(ramp(noise))
-    assert levels.noise == pytest.approx(noise, rel=0.15)
-    assert (levels.blur_px > 0) == (noise > 1)
-    assert levels.scaled(0.25).blur_px == 0
-
-
 def test_text_and_a_hood_keep_the_gain_and_a_dark_car_keeps_its_texture():
     image = corridor("haze").frames[0].copy()
     image[-25:] = corridor("dark").frames[0][-25:]

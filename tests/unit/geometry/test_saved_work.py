@@ -42,9 +42,7 @@ def test_a_stream_computes_the_features_of_each_frame_once_with_the_same_result(
     monkeypatch.setattr(matching, "normalize_contrast", lambda *given: calls.append(1) or normalize(*given))
 
     # A frame is converted again if the gain changes.
-    monkeypatch.setattr(
-        "semraft.video.sequence.pairs.conditions.measure_picture", lambda *_: Levels(0, 110, 110)
-    )
+    monkeypatch.setattr("semraft.inference.scene.quality.measure_levels", lambda _: Levels(0, 110, 110))
 
     def last_flow():
         stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0)
@@ -52,8 +50,13 @@ def test_a_stream_computes_the_features_of_each_frame_once_with_the_same_result(
 
     flow = last_flow()
     assert len(calls) == 4
-    for module in ("pairs.pinhole", "pairs.conditions", "stream"):
-        monkeypatch.setattr(f"semraft.video.sequence.{module}.share", lambda *_: None)
+    for module in (
+        "inference.pair",
+        "inference.optics.pinhole",
+        "video.sequence.pairs.conditions",
+        "video.sequence.stream",
+    ):
+        monkeypatch.setattr(f"semraft.{module}.share", lambda *_: None)
     np.testing.assert_array_equal(last_flow(), flow)
     assert len(calls) == 4 + 6
 

@@ -55,9 +55,9 @@ def test_predict_detects_the_objects_of_each_first_image(monkeypatch):
         def find_objects(self, image):
             return semraft.Instances((image[..., 0] > 200).astype(np.int32))
 
-    def record(*arguments, objects, **options):
-        used.append(objects)
-        return estimate_pair(*arguments, objects=objects, **options)
+    def record(network, pair, *others):
+        used.append(pair.objects)
+        return estimate_pair(network, pair, *others)
 
     used = []
     estimate_pair = api.estimate_pair

@@ -1,20 +1,20 @@
 """An unknown lens is measured from upright edges, in pairs, streams and jobs."""
 
 import logging
-from unittest.mock import patch
 
 import cv2
 import numpy as np
 import pytest
+import yaml
 
 import semraft
 from semraft.geometry.camera import scale_focal_length
 from semraft.geometry.rectification import Rectifier
-from semraft.geometry.types import Hints
-from semraft.inference.finishing import _find_rectifier
 from semraft.inference.optics.bending import CORNER_ANGLES, Evidence, examine_pair, with_bending
-from semraft.inference.optics.camera_file import read_camera
+from semraft.inference.optics.camera_file import format_camera, read_camera
 from semraft.inference.optics.frames import FrameShape, assume_camera
+from semraft.inference.scene.bars import mark_black_corners
+from semraft.inference.scene.dense import opencv_flow
 from semraft.video.sequence.jobs.publisher import Publisher
 from semraft.video.sequence.pairs.live_lens import LiveLens
 from tests.unit.inference.corridor import SIZE, corridor
@@ -72,16 +72,93 @@ def test_the_bending_leaves_the_focal_length_assumed_and_survives_its_correction
         )
 
 
-@pytest.mark.parametrize("options", [None, {}, {"independent": True}, {"field_of_view": 80}])
-def test_a_pair_and_a_stream_correct_the_lens_unless_one_is_stated(options):
-    clip, model = corridor("lens130"), semraft.load()
-    with patch.object(Rectifier, "flow_to_frame", autospec=True, side_effect=Rectifier.flow_to_frame) as back:
-        if options is None:
-            flow = semraft.predict(model, *clip.frames, fast=True)
-        else:
-            flow = list(map(semraft.Stream(model, fast=True, **options).push, clip.frames))[-1].flow
-    assert back.called == (options != {"field_of_view": 80})
-    assert clip.score(flow) < 5
+def push_both(frames, **options):
+    return list(map(semraft.Stream(semraft.load(), fast=True, **options).push, frames))[-1].flow
+
+
+ENTRY_POINTS = {
+    "predict": lambda frames, **lens: semraft.predict(semraft.load(), *frames, fast=True, **lens),
+    "refine_flow": lambda frames, **lens: semraft.refine_flow(*frames, opencv_flow(*frames), **lens),
+    "a stream": push_both,
+    "independent pairs": lambda frames, **lens: push_both(frames, independent=True, **lens),
+}
+
+
+@pytest.mark.parametrize("name", ENTRY_POINTS)
+def test_the_measured_lens_beats_a_stated_straight_one(name):
+    clip = corridor("lens130")
+    measured, straight = (ENTRY_POINTS[name](clip.frames, **lens) for lens in ({}, {"field_of_view": 80}))
+    assert clip.score(measured) < 5
+    assert clip.measure_errors(measured).mean() < 0.8 * clip.measure_errors(straight).mean()
+
+
+def test_evaluation_refines_a_baseline_as_refine_flow_does(tmp_path):
+    frames = corridor("lens130").frames
+    root = tmp_path / "training"
+    for folder in ("image_2", "flow_occ"):
+        (root / folder).mkdir(parents=True)
+    for number, frame in enumerate(frames, 10):
+        cv2.imwrite(str(root / f"image_2/000000_{number}.png"), frame)
+    semraft.write_flow(root / "flow_occ/000000_10.png", ENTRY_POINTS["refine_flow"](frames))
+    dataset = semraft.open_dataset("kitti", tmp_path, "val")
+    assert semraft.evaluate("dis", dataset, finish="rigid").metrics["epe"] < 1 / 64
+
+
+def test_a_scene_reports_the_lens_that_gives_its_static_flow():
+    frames = corridor("lens130").frames
+    measured = semraft.estimate(semraft.load(), *frames, fast=True).scene
+    stated = semraft.estimate_scene(*frames, None, camera=measured.lens)
+    for scene in (measured, stated, measured.resized((95, 224))):
+        pixels = np.argwhere(scene.inverse_depth.T > 0)[::7]
+        x, y = pixels.T
+        rays = np.c_[scene.lens.to_rays(pixels.astype(float)), np.ones(len(pixels))]
+        points = rays @ scene.camera.rotation.T + scene.inverse_depth[y, x, None] * scene.camera.translation
+        flow = scene.lens.to_pixels(points[:, :2] / points[:, 2:]) - pixels
+        assert np.quantile(np.abs(flow - scene.static_flow[y, x]), 0.9) < 0.5
+
+
+def test_estimate_scene_and_intrinsics_keep_the_pinhole():
+    frames = corridor("lens130").frames
+    assert semraft.estimate_scene(*frames, None).lens is None
+    scene = semraft.estimate(semraft.load(), *frames, fast=True, intrinsics=(300, 300, 224, 95)).scene
+    assert scene.lens is None
+    assert scene.camera.intrinsics[0, 0] == pytest.approx(300)
+    with pytest.raises(ValueError, match="field_of_view"):
+        semraft.predict(semraft.load(), *frames, field_of_view=80, finish="none")
+
+
+@pytest.mark.parametrize(("flow_px", "tolerance_px"), [(0.3, 0.002), (40, 0.1)])
+def test_slow_flow_and_flow_that_leaves_the_frame_are_converted_both_ways(flow_px, tolerance_px):
+    camera = with_bending(assumed(corridor().frames[0]), 15)
+    rectifier = Rectifier(camera)
+    flow = rectifier.flow_to_frame(np.full((*rectifier.size, 2), flow_px, np.float32))
+    pixels = np.argwhere(~rectifier.beyond.T)[::97]
+    ends = camera.to_pixels(camera.to_rays(pixels.astype(float)) + flow_px / rectifier.intrinsics[0, 0])
+    assert np.abs(pixels + flow[*pixels.T[::-1]] - ends).mean() < tolerance_px
+    assert np.abs(rectifier.flow_to_pinhole(flow) - flow_px)[~rectifier.unseen].mean() < tolerance_px
+
+
+def test_a_typed_focal_length_keeps_the_measured_bending(tmp_path):
+    measured = with_bending(assumed(corridor().frames[0]), 15)
+    entries = yaml.safe_load(format_camera(measured))
+    entries["camera_matrix"]["data"][0] = entries["camera_matrix"]["data"][4] = 340
+    (tmp_path / "camera.yaml").write_text(yaml.safe_dump(entries), "utf-8")
+    corner = np.zeros((1, 2))
+    expected = measured.to_rays(corner) * measured.intrinsics[0, 0]
+    np.testing.assert_allclose(
+        read_camera(tmp_path / "camera.yaml").to_rays(corner) * 340, expected, atol=0.1
+    )
+
+
+def test_the_black_corners_of_a_fisheye_rest_but_a_dark_sky_does_not():
+    rows, columns = np.indices(SIZE)
+    radii = np.hypot(rows - 96, columns - 224)
+    frames = [frame * (radii < 190)[..., None] for frame in corridor().frames]
+    flow = semraft.predict(semraft.load(), *frames, fast=True)
+    assert not flow[radii > 194].any()
+    assert np.abs(flow[radii < 180]).mean() > 2
+    in_headlights = (rows > 110) & (abs(columns - 224) < 2 * (rows - 100))
+    assert mark_black_corners(*(frame * in_headlights[..., None] for frame in frames), None) is None
 
 
 def test_all_outputs_keep_the_pixels_of_bent_frames_between_bars():
@@ -100,7 +177,7 @@ def test_all_outputs_keep_the_pixels_of_bent_frames_between_bars():
 
 def test_wide_bars_do_not_change_the_lens():
     def straighten(frames):
-        camera = _find_rectifier(*frames, Hints()).camera
+        camera = with_bending(assumed(frames[0]), examine(frames).choose())
         return camera.to_rays(camera.intrinsics[None, :2, 2] + (200, 0))[0, 0] * camera.intrinsics[0, 0]
 
     frames = corridor("lens120").frames

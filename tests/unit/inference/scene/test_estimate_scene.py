@@ -7,7 +7,7 @@ import torch
 
 import semraft
 from semraft import SceneOptions, SemraftWarning
-from semraft.inference import estimate, finishing, settings
+from semraft.inference import estimate, network_passes, settings
 from semraft.inference.scene import CameraMotion, Hints, RoadMotion
 from semraft.inference.scene.pipeline import refine_scene
 from semraft.inference.settings import resolve_settings
@@ -163,13 +163,13 @@ def test_predict_refines_as_refine_flow_does_and_objects_imply_it():
 
 @pytest.fixture
 def network_sizes(monkeypatch):
-    sizes, run_model = [], finishing.run_model
+    sizes, run_model = [], network_passes.run_model
 
     def recorded(model, image1, *arguments, **options):
         sizes.append(image1.shape[:2])
         return run_model(model, image1, *arguments, **options)
 
-    monkeypatch.setattr(finishing, "run_model", recorded)
+    monkeypatch.setattr(network_passes, "run_model", recorded)
     return sizes
 
 
@@ -200,13 +200,13 @@ def test_fast_runs_the_network_only_where_the_scene_is_not_rigid(network_sizes, 
 @pytest.mark.extended
 def test_the_default_runs_all_iterations_only_on_request_or_if_the_scene_is_not_rigid(monkeypatch, rng):
     counts = []
-    run_model = finishing.run_model
+    run_model = network_passes.run_model
 
     def counted(model, image1, image2, num_updates, **options):
         counts.append(num_updates)
         return run_model(model, image1, image2, num_updates, **options)
 
-    monkeypatch.setattr(finishing, "run_model", counted)
+    monkeypatch.setattr(network_passes, "run_model", counted)
     model = semraft.load()
     found = estimate(model, *street()[:2], backward=True)
     assert (counts, len(found.flows)) == ([3, 3], 12)

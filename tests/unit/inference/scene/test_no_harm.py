@@ -5,6 +5,7 @@ from functools import cache
 import cv2
 import numpy as np
 import pytest
+from benchmarks.results.scorecard.cases import Frames
 from benchmarks.tools.rendered_car import Thing, render_street
 
 import semraft
@@ -18,8 +19,6 @@ pytestmark = pytest.mark.extended  # The kernels of the fit take seconds to comp
 SIZE = 208, 560
 HARM_POINTS = 8
 """The rise of a region's Fl that counts as harm. The faults that this law guards against add 20 to 60."""
-LOOSE_HARM_POINTS = 16
-"""Beside a loose box, noise in the lowest bit of the images moves the trailer's Fl between 3 and 16."""
 MIN_PIXELS = 1000
 BLUE = 70, 110, 170
 
@@ -81,9 +80,10 @@ def to_loose_boxes(ids, names):
 
 
 @cache
-def score_regions(things, names=None, form=None):
-    """Return the Fl of the background and of each large thing."""
+def score_regions(things, names=None, form=None, seed=0):
+    """Return the Fl of the background and of each large thing. A seed changes some pixels' lowest bit."""
     (image1, truth, ids), (image2, _, _) = (render_street(frame, things, SIZE) for frame in (0, 1))
+    image1, image2 = Frames(None, seed).disturb([image1, image2])
     flow = semraft.estimate_scene(image1, image2, None, form and form(ids, names)).flow
     large = np.flatnonzero(np.bincount(ids.ravel()) >= MIN_PIXELS)
     return {int(number): semraft.evaluate_flow(flow, truth, ids == number)["fl"] for number in large}
@@ -93,9 +93,11 @@ def score_regions(things, names=None, form=None):
 @pytest.mark.parametrize("name", ["rows", "truck and trailer", "barrier and cyclist"])
 def test_labels_harm_no_region(name, form):
     things, names = zip(*build_street(name).items(), strict=True)
-    plain, labeled = score_regions(things), score_regions(things, names, form)
-    limit = LOOSE_HARM_POINTS if (name, form) == ("truck and trailer", to_loose_boxes) else HARM_POINTS
-    assert {number: (plain[number], fl) for number, fl in labeled.items() if fl > plain[number] + limit} == {}
+    # Beside a loose box, rounding moves the trailer's Fl between 3 and 16, so its usual value counts.
+    seeds = range(7 if (name, form) == ("truck and trailer", to_loose_boxes) else 1)
+    runs = [score_regions(things, names, form, seed) for seed in seeds]
+    for number, plain in score_regions(things).items():
+        assert np.median([run[number] for run in runs]) <= plain + HARM_POINTS, number
 
 
 @pytest.mark.parametrize("form", [to_class_map, to_binary_mask])

@@ -44,6 +44,17 @@ def test_traffic_that_fits_one_translation_does_not_move_the_camera(sway_px):
     assert scene.moving[~flow.any(axis=2)].mean() < 0.1
 
 
+def test_a_pan_after_a_subject_is_no_drive():
+    frames = [np.roll(wall(8), shift, axis=1) for shift in (0, 9)]
+    for frame in frames:
+        frame[110:] = 200 + frame[110:] // 40
+        frame[20:140, 150:230] = wall(9)[20:140, :80]
+    scene = semraft.estimate_scene(*frames, None)
+    assert scene.status == "standing"
+    assert np.abs(scene.flow[115:, 20:120] - (9, 0)).mean() < 0.5
+    assert np.abs(scene.flow[30:130, 160:220]).mean() < 0.5
+
+
 def film_crowd(time):
     """Look down on people who walk over a floor with faint texture."""
     image = 150 + wall(8) // 14

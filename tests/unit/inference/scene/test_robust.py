@@ -101,7 +101,7 @@ def test_a_bouncing_bus_is_rarely_taken_for_a_rolling_shutter():
         rigid = fit_fundamental(first, second, TOLERANCE)
         _, shift = fit_row_shift(first, second, row_terms(200 * first[1] + 60, 120), 200.0, rigid)
         mistakes += shift is not None
-    assert mistakes <= 10
+    assert mistakes <= 4
 
 
 def test_the_epipole_of_a_body():

@@ -8,7 +8,7 @@ import pytest
 
 import semraft
 from semraft.data.frames import FramePair
-from semraft.video.sequence.pairs import labels, steps
+from semraft.video.sequence.pairs import known_drive, labels, steps
 from semraft.video.sequence.writers.tables import TABLES
 from tests.unit.inference.scene.street import CROSSING, street
 from tests.unit.video.drive.known_speeds import film
@@ -51,8 +51,8 @@ def test_a_stream_beats_independent_pairs_on_pixels_that_leave_the_image(monkeyp
     assert mean_error(results, leaving) < 0.6 * mean_error(alone, leaving)
     for result, pair in list(zip(results, turn(), strict=True))[2:]:
         np.testing.assert_allclose(result.scene.camera.rotation, pair.rotation, atol=2e-3)
-    monkeypatch.setattr(steps, "use_known_depth", lambda known, scene, *images: (scene, None))
-    assert mean_error(results, leaving) < 0.98 * mean_error(push_all(turn()), leaving)
+    monkeypatch.setattr(known_drive, "use_known_depth", lambda known, scene, *images: (scene, None))
+    assert mean_error(results, leaving) < 0.95 * mean_error(push_all(turn()), leaving)
 
 
 @pytest.mark.parametrize("stage", ["confirm_moving", "mark_moving"])
@@ -61,8 +61,8 @@ def test_the_stages_that_correct_the_moving_pixels_decide_the_result(stage, monk
         scene = original(*arguments)
         return replace(scene, moving=np.ones_like(scene.moving))
 
-    original = getattr(steps, stage)
-    monkeypatch.setattr(steps, stage, mark_all)
+    original = getattr(known_drive, stage)
+    monkeypatch.setattr(known_drive, stage, mark_all)
     sample, last = drive_pairs()[1].sample, push_all(drive_pairs()[:2], has_labels=True)[-1]
     assert last.scene.moving[sample.instances1 > 0].all()
 

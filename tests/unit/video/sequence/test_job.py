@@ -18,6 +18,7 @@ from semraft.config.formats import FORMATS
 from semraft.data.files.formats import read_flow
 from semraft.data.files.pictures import read_ids, read_image, write_ids, write_mask
 from semraft.data.frames import Cut, pictures_of
+from semraft.inference import finishing
 from semraft.inference.identity.networks import identify_network
 from semraft.notices import SemraftWarning
 from semraft.results.report.drive_index import read_summary
@@ -454,13 +455,13 @@ def test_every_format_is_written_documented_and_never_read_as_a_frame(tmp_path, 
 
 @pytest.mark.extended
 def test_the_first_pair_has_the_road_that_the_later_pairs_show(tmp_path, monkeypatch):
-    roads, estimate = [], steps.estimate_rectified
+    roads, estimate = [], finishing.predict_and_finish
 
-    def record(network, image1, image2, settings, objects, hints, *others, **options):
-        roads.append(hints.road)
-        return estimate(network, image1, image2, settings, objects, hints, *others, **options)
+    def record(network, inputs, *others):
+        roads.append(inputs.hints.road)
+        return estimate(network, inputs, *others)
 
-    monkeypatch.setattr(steps, "estimate_rectified", record)
+    monkeypatch.setattr("semraft.inference.pair.predict_and_finish", record)
     folder = write_folder(tmp_path / "frames", film("turning")[1])
     semraft.predict_files(semraft.load(), folder, tmp_path / "out", fast=True, workers=1)
     assert [road is not None for road in roads] == 6 * [True]
