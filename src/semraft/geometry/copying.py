@@ -9,28 +9,38 @@ import numpy as np
 from semraft.geometry.patches import PATCH_PX, Patches, blur_patches
 
 BLOCK_PX = 8
-FAINT_LEVELS = 0.5, 2.0
-"""The range of a faint block's detail, as a standard deviation."""
+FAINT_LEVELS = {2: (0.5, 2.0), 1: (0.3, 1.0)}
+"""The range of a faint block's detail as a standard deviation, by the blur that defines the detail."""
 MAX_COPY_ERROR = 0.8
 """A copy differs from its source by this fraction of its detail. Independent detail differs by 1.4."""
-VIDEO_FRAC, VIDEO_FRAC_OF_JPEG = 0.07, 0.14
-"""The fraction of copies that proves a video. Two JPEG images also round some blocks alike."""
-JPEG_STEPS = 1.15, 1.25
-"""From the first to the second ratio, the steps between blocks over those within them show a JPEG image."""
+VIDEO_FRAC = 0.07
+"""The fraction of copies that proves a video."""
+JPEG_VIDEO_FRAC = 0.2
+"""The same for the coarser detail of JPEG images, which round some of it alike."""
+JPEG_STEPS = 1.2
+"""In a JPEG image, the steps between blocks exceed the steps within them by this factor."""
 MAX_EVIDENCE = 2.0
 
 
 def rate_copying(patches: Patches, gray2: np.ndarray) -> float:
     """Return the fraction of copies among the faint blocks, divided by the fraction that proves a video."""
-    detail, error = map(_measure_blocks, (patches.later, patches.later - patches.earlier))
-    is_faint = (detail > FAINT_LEVELS[0]) & (detail < FAINT_LEVELS[1])
-    copied_frac = np.count_nonzero(is_faint & (error < MAX_COPY_ERROR * detail)) / max(is_faint.sum(), 1)
-    needed_frac = np.interp(_rate_block_edges(gray2), JPEG_STEPS, (VIDEO_FRAC, VIDEO_FRAC_OF_JPEG))
-    return min(float(copied_frac / needed_frac), MAX_EVIDENCE)
+    coarse_frac = _count_copies(patches, 2)
+    if _rate_block_edges(gray2) < JPEG_STEPS:
+        return min(coarse_frac / VIDEO_FRAC, MAX_EVIDENCE)
+    return min(max(coarse_frac / JPEG_VIDEO_FRAC, _count_copies(patches, 1) / VIDEO_FRAC), MAX_EVIDENCE)
 
 
-def _measure_blocks(patches: np.ndarray) -> np.ndarray:
-    detail = (patches - blur_patches(patches, 2)).reshape(-1, PATCH_PX)
+def _count_copies(patches: Patches, blur_px: int) -> float:
+    detail, error = (
+        _measure_blocks(one, blur_px) for one in (patches.later, patches.later - patches.earlier)
+    )
+    low, high = FAINT_LEVELS[blur_px]
+    is_faint = (detail > low) & (detail < high)
+    return float(np.sum(is_faint & (error < MAX_COPY_ERROR * detail)) / max(is_faint.sum(), 1))
+
+
+def _measure_blocks(patches: np.ndarray, blur_px: int) -> np.ndarray:
+    detail = (patches - blur_patches(patches, blur_px)).reshape(-1, PATCH_PX)
     size = PATCH_PX // BLOCK_PX, len(detail) // BLOCK_PX
     mean, squares = (cv2.resize(one, size, interpolation=cv2.INTER_AREA) for one in (detail, detail * detail))
     return np.asarray(np.sqrt(np.abs(squares - mean * mean)))

@@ -16,7 +16,7 @@ from semraft.geometry.derived import share, to_gray
 from semraft.geometry.levels import Levels
 from semraft.geometry.sizes import resize, shrink
 from semraft.inference.scene import matching
-from semraft.video.sequence.pairs import steps
+from semraft.video.sequence.pairs import known_drive
 from tests.unit.video.sequence.drives import SIZE, drive_pairs, turning_pairs
 
 
@@ -124,7 +124,7 @@ def test_a_user_may_draw_on_the_frame_of_a_detector_and_change_the_camera_of_a_r
 
 @pytest.mark.extended
 def test_the_mask_stays_fixed_if_the_only_label_is_too_small_to_be_used(monkeypatch):
-    monkeypatch.setattr(steps, "useful_labels", lambda *_: None)
+    monkeypatch.setattr(known_drive, "useful_labels", lambda *_: None)
     mask = np.indices(SIZE).sum(axis=0) > 220
     stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0, mask=mask)
     for pair in islice(drive_pairs(), 4):

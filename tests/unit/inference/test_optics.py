@@ -99,7 +99,7 @@ def test_evaluation_refines_a_baseline_as_refine_flow_does(tmp_path):
         (root / folder).mkdir(parents=True)
     for number, frame in enumerate(frames, 10):
         cv2.imwrite(str(root / f"image_2/000000_{number}.png"), frame)
-    semraft.write_flow(root / "flow_occ/000000_10.png", ENTRY_POINTS["refine_flow"](frames))
+    semraft.write_flow(root / "flow_occ/000000_10.png", ENTRY_POINTS["refine_flow"](frames), encoding="kitti")
     dataset = semraft.open_dataset("kitti", tmp_path, "val")
     assert semraft.evaluate("dis", dataset, finish="rigid").metrics["epe"] < 1 / 64
 

@@ -11,9 +11,8 @@ import numpy as np
 
 from semraft.geometry.sizes import resize_flow, resize_mask
 from semraft.geometry.types import Hints, SceneOptions
-from semraft.inference.scene.cars.fit import GLASS_WEIGHT
 from semraft.inference.scene.cars.splitting import split_regions
-from semraft.inference.scene.cars.stage import may_be_car, shapes_cars
+from semraft.inference.scene.cars.stage import shapes_cars
 from semraft.inference.scene.contradiction import find_contradicted, rate_label
 from semraft.inference.scene.matches import ObjectIds
 from semraft.inference.scene.matching import HALF, Positions, Region, dilate, from_half_grid
@@ -24,8 +23,6 @@ from semraft.sample import Flow
 
 REACH_FRAC = 0.6
 """A label may change the flow up to this fraction of its box's longer side beyond that box."""
-CABIN_FRAC = 0.45
-"""The upper part of a car's mask that is mostly glass."""
 
 
 def apply_labels(
@@ -76,16 +73,13 @@ def _find_accepted(proposals: Proposals, claimed: Positions, earlier: Positions,
         is_near[box] = True
         is_box = bool(proposals.boxed[tight][mask].any())
         own = ids[box] == number
-        weights = np.ones(own.shape, np.float32)
         is_instance = number not in hints.regions
-        if is_instance and may_be_car(number, hints) and not is_box:  # Otherwise the next car may lie there.
-            weights[: tight[0].start - rows.start + round(CABIN_FRAC * len(mask))] = GLASS_WEIGHT
         # A track has followed the object's motion over many pairs, so only a clear majority overrules it.
         is_tracked = is_instance and number <= len(hints.bodies) and hints.bodies[number - 1] is not None
         is_misplaced = proposals.on_object[tight].any()  # A confirmed object extends beyond the label.
         credit = np.inf if is_tracked and not is_misplaced else rate_label(mask, is_box)
         flows = claimed[:, *box], earlier[:, *box]
-        is_contradicted[box] |= find_contradicted(proposals.pair, box, own, *flows, credit, weights)
+        is_contradicted[box] |= find_contradicted(proposals.pair, box, own, *flows, credit)
         is_contradicted[box] |= find_contradicted(proposals.pair, box, ids[box] == 0, *flows, credit)
     # Without the dilation, a seam of background would follow the edge of a label across its object.
     return np.asarray(is_near & ~is_contradicted & ~dilate(proposals.on_object, 3))

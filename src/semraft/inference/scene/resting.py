@@ -9,7 +9,6 @@ import numpy as np
 from jaxtyping import Bool
 
 from semraft.geometry.sizes import reduced_size, resize_mask, shrink
-from semraft.inference.scene.camera import is_across
 from semraft.inference.scene.corners import (
     MIN_SIDE_PX,
     STILL_PX,
@@ -41,7 +40,7 @@ MIN_BESIDE_FRAC = 0.2
 """The same limit for the regions that are level with a flow that looks like a drive."""
 FAINT_STILL_PX = 0.45
 """The noise of the track of a faint corner, as on a floor or in a dim or enlarged image."""
-ALONG_FRAC, ACROSS_FRAC, STEEP_FRAC = 0.85, 0.65, 0.3
+LEVEL_FRAC, STEEP_FRAC = 0.85, 0.3
 """The fraction of the regions that must rest in each third of the image, by the rival drive's direction.
 
 The less that direction suits a vehicle, the less evidence is needed. Reflections in a windshield reach 0.75.
@@ -64,11 +63,8 @@ def is_background_at_rest(pair: ImagePair, direction: Values | None, on_road: Re
     fixed = np.zeros(size, bool) if pair.is_open is None else resize_mask(pair.is_open, size) == 0
     if _rests_at_sides(gray1, gray2, fixed, on_road):
         return True
-    needed_frac = ALONG_FRAC  # Without a direction, a better flow may still show a usual drive.
-    if direction is not None and abs(direction[1]) > STEEP_SINE:
-        needed_frac = STEEP_FRAC
-    elif direction is not None and is_across(direction):
-        needed_frac = ACROSS_FRAC
+    is_steep = direction is not None and abs(direction[1]) > STEEP_SINE
+    needed_frac = STEEP_FRAC if is_steep else LEVEL_FRAC
     return rate_resting(track_corners(gray1, gray2, fixed), size) >= needed_frac
 
 

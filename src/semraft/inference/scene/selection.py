@@ -17,7 +17,6 @@ import torch
 from jaxtyping import Float32
 
 from semraft.geometry.sizes import scaling
-from semraft.inference.scene.affinities import tie_objects
 from semraft.inference.scene.evidence import COUNT, collect_evidence, describe_pair
 from semraft.inference.scene.kernels import scene_numba
 from semraft.inference.scene.matches import ObjectIds
@@ -37,10 +36,6 @@ The geometry fails more often on the synthetic scenes than on real streets, so t
 """
 KNOWN_ROAD_PRIOR = 2.5
 """Added to the logit of a road from a sequence, which is more reliable than one pair's matches."""
-OBJECT_PRIOR = 2.0
-"""Subtracted from the road's logit on a moving object of a sequence."""
-LEAVING_PRIOR = 5.0
-"""Added to the logit of that object's motion where it leaves the image, and no match can decide."""
 RAISED_PRIOR = 4.0
 """Subtracted from the road's logit where the static scene was matched above it, as on a sidewalk."""
 RAISED_PX = 0.5
@@ -59,8 +54,6 @@ EVEN_RECORD = 0.25
 """The fraction of those points that the given flow must win to keep its logit."""
 COST_WEIGHT = 8.0
 """The selector sees cells of 4 x 4 pixels. A point's own matching cost, times this, decides their borders."""
-OBJECT_AFFINITY = 0.95
-"""The minimum affinity of neighbors in a labeled object, which propagates the choice to its edge."""
 
 
 class Selection(NamedTuple):
@@ -135,8 +128,7 @@ def _weigh_points(proposals: Proposals, cells: Weights, fits: Weights, costs: li
         favor_agreement(weights, proposals, costs)
     elif proposals.geometry.road is not None and not proposals.is_road_known:  # A sequence learns its hood.
         favor_hood(weights, proposals)
-    affinities = tie_objects(proposals.affinities, proposals.objects, OBJECT_AFFINITY)
-    scene_numba.spread_along_links(weights, *affinities, (0,) * scene_numba.LANES)
+    scene_numba.spread_along_links(weights, *proposals.affinities, (0,) * scene_numba.LANES)
     if is_stationary:
         favor_better_matches(weights, proposals, costs)
     return weights
@@ -145,19 +137,13 @@ def _weigh_points(proposals: Proposals, cells: Weights, fits: Weights, costs: li
 def _add_priors(logits: Float32[np.ndarray, "proposals h w"], proposals: Proposals) -> None:
     """Add to the selector's logits what synthetic scenes do not show, in place."""
     geometry = proposals.geometry
-    on_object = to_cells(proposals.on_object)
-    given, _, _, road, affine, _ = logits
-    if on_object.any():
-        leaves = to_cells(~proposals.pair.contains(proposals.candidates.affine))
-        road -= OBJECT_PRIOR * on_object
-        affine += LEAVING_PRIOR * on_object * leaves
+    given, _, _, road, _, _ = logits
     if geometry.road is None:
         return
     logits += np.array(ROAD_PRIOR, np.float32)[:, None, None]
-    for_road = -RAISED_PRIOR * _rate_raised_ground(proposals, geometry.road)
+    road -= RAISED_PRIOR * _rate_raised_ground(proposals, geometry.road)
     if proposals.is_road_known:  # Above the horizon, this proposal is only a guess of infinite depth.
-        for_road += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0) * (1 - on_object)
-    road += for_road
+        road += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0) * (1 - to_cells(proposals.on_object))
     rating = _rate_given_flow(proposals, _softmax(logits)[0])
     # A flow that beats the static scene may still miss a labeled object, so it gains nothing there.
     given += GIVEN_PRIOR * np.minimum(rating, to_cells(proposals.objects == 0))

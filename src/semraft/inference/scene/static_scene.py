@@ -18,8 +18,6 @@ BELOW_ROAD_FRAC = 0.05
 """How far a static point may lie below the road, as a fraction of the road's parallax. 1 px is added."""
 MAX_SWEPT_BELOW_FRAC = 1 / 3
 """The sweep has few false matches, so a plane with more of them below it is a bank beside the road."""
-OBJECT_RELIEF_PX = 2.0
-"""A match on an object that is farther than this from the local plane is treated as a reflection."""
 MIN_KNOWN_POINTS = 50
 FLAT_SLOPE = 0.4
 """The gradient along the epipolar lines, in gray levels per pixel, below which a region is flat. Compression
@@ -104,14 +102,12 @@ def refill_static_scene(
         return static, matched
     parallax, px_per_unit = camera.parallax(static)
     background = matches.objects == 0
-    wanted = ~(known & background)
     filled = fit_local_planes(
-        parallax, known, px_per_unit, matches.affinities, camera.epipole, geometry.road, wanted
+        parallax, known, px_per_unit, matches.affinities, camera.epipole, geometry.road, ~known
     )
     filled = filled.clip(parallax.min(), parallax.max())
     if geometry.road is not None:
         filled = np.where(background, np.maximum(filled, np.minimum(parallax, geometry.road)), filled)
-    known &= background | (np.abs(filled - parallax) * px_per_unit < OBJECT_RELIEF_PX)
     return camera.targets(cv2.medianBlur(np.where(known, parallax, filled), 5)), known
 
 

@@ -14,7 +14,6 @@ from semraft.inference.scene.labels import _find_accepted
 from semraft.inference.scene.overrides import favor_agreement
 from semraft.inference.scene.pipeline import refine_scene
 from semraft.inference.scene.proposals import propose
-from semraft.inference.scene.selection import _add_priors
 from semraft.inference.scene.traffic.seeds import to_seed
 from tests.unit.inference.scene.street import CROSSING, LENS, PIXELS, ROAD, street, texture
 
@@ -168,20 +167,6 @@ def test_the_part_of_a_car_that_drives_behind_a_sign_keeps_its_motion(is_labeled
     found = refine_scene(*images, given, np.int32(car) if is_labeled else None, NO_SEARCH, hints)
     assert (scene.errors(found.flow)[hidden] > 3).mean() < 0.2
     assert (abs(found.flow[sign]) > 3).mean() < 0.05
-
-
-def test_an_object_loses_the_roads_flow_and_keeps_its_own_where_it_leaves_the_image():
-    scene = street("standing")
-    found, _ = propose(*scene[:2], scene.flow, None, Hints(is_stationary=True), NO_SEARCH)
-    rightward = found.pair.pixels + np.float32([40, 0])[:, None, None]
-    found = found._replace(
-        candidates=found.candidates._replace(affine=rightward), on_object=found.pair.pixels[0] > 200
-    )
-    # The selector slightly prefers the road, and then DIS.
-    logits = np.tile(np.float32([0, 2, 0, 3, 0, 0])[:, None, None], (1, 40, 96))
-    _add_priors(logits, found)
-    winners = [found.candidates._fields[logits[:, 20, x].argmax()] for x in (20, 60, 92)]
-    assert winners == ["road", "dis", "affine"]
 
 
 def test_a_remembered_object_turns_with_the_camera():

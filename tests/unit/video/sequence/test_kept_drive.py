@@ -18,7 +18,9 @@ HOOD = np.s_[-20:, 60:-60]
 
 
 def film_with_hood():
-    return [np.vstack([frame[:-28], 150 + frame[-28:] // 8]) for frame in corridor("clean", 11).frames]
+    return [
+        np.vstack([frame[:-28], np.full_like(frame[-28:], 240)]) for frame in corridor("clean", 17).frames
+    ]
 
 
 def test_a_stream_keeps_its_speed_and_its_hood_when_it_finds_a_lens(monkeypatch):
@@ -32,7 +34,7 @@ def test_a_stream_keeps_its_speed_and_its_hood_when_it_finds_a_lens(monkeypatch)
     assert not after.flow[HOOD].any()
 
 
-@pytest.mark.parametrize("first", [0, 9])
+@pytest.mark.parametrize("first", [0, 15])
 def test_one_pair_at_either_end_of_a_folder_has_its_speed_and_its_hood(tmp_path, first):
     folder = write_folder(tmp_path / "in", film_with_hood())
     options = {"formats": ["npy", "pairs"], "fast": True, "frames_per_s": 20, "camera_height": 1.5}

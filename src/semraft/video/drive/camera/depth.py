@@ -21,7 +21,7 @@ from semraft.video.drive.camera.depth_alignment import align_depth
 MIN_GRID_PIXELS, GRID_PIXELS = 20_000, 52_000
 """Within these limits, the depth is propagated on a grid of every third pixel."""
 STATIC_PX = 1.5
-"""Flow is static within this distance of the static flow."""
+"""Two depths agree if their flows lie within this distance."""
 STATIC_FRAC = 0.05
 """This fraction of the static flow's length is added to that distance."""
 MIN_TRUST = 0.05
@@ -35,8 +35,6 @@ FADING = 0.9
 """The factor on the trust for each pair that a depth is propagated."""
 UNSEEN = 0.1
 """The factor on the trust in a flow that leaves the image."""
-NOT_STATIC = 0.3
-"""The factor on the trust in a flow that is off its epipolar line."""
 LEAVING = 3.0
 """The factor in favor of a propagated depth that leaves the image, where any match of the pair is false."""
 
@@ -76,7 +74,6 @@ def use_known_depth(
     grays = shrinking.result()
     trust = now.confidence * usable * _rate_match(grays, targets, is_fixed, MISMATCH, UNSEEN)
     tolerance_px = static_px + STATIC_FRAC * length(static - pixels)
-    is_static = length(targets - static) < tolerance_px
 
     pasted = None
     if known is not None and known.trust.shape == size:
@@ -96,8 +93,6 @@ def use_known_depth(
             trust = np.where(better, FADING * known.trust * np.minimum(rating, 1), trust)
             depth = np.where(better, expected, depth)
             static = np.where(better, proposed, static)
-            is_static |= better
-    trust = np.where(is_static, trust, NOT_STATIC * trust)
     carried = _carry_forward(depth / _depth_ratio(camera, pixels, depth), trust, static)
     return scene if pasted is None else pasted.result(), carried
 
