@@ -45,12 +45,13 @@ CONDITIONS = {
     "haze": "haze",
     "backlight": "dark road, bright sky",
     "dusk": "dark and noisy",
+    "night": "night",
     "lens120": "wide lens",
     "shutter1": "rolling shutter",
     "codec": "H.264",
     "lens120+shutter1+codec": "lens, shutter and H.264",
 }
-OF_STREAMS = ["clean", "dusk", "lens120", "shutter1", "codec"]
+OF_STREAMS = ["clean", "dusk", "night", "lens120", "shutter1", "codec"]
 METHODS = ["DIS", "`raft-small.pth`", "`--fast`", "the default"]
 CLIP_FRAMES = 5
 RAW_PAIRS = {"0009": [24, 40], "0013": [50, 70, 120]}

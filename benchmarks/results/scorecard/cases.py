@@ -208,8 +208,10 @@ GROUPS = {
     ),
     "middlebury": Group(score_middlebury, ["Dimetrodon", "Grove2", "Hydrangea", "Urban2", "Urban3"]),
     **{
-        condition: Group(partial(score_street, condition=condition, fast=True), range(4, 64, 16))
-        for condition in ("haze", "dusk", "shutter1", "codec")
+        f"simulated-{condition}": Group(
+            partial(score_street, condition=condition, fast=True), range(4, 64, 16)
+        )
+        for condition in ("haze", "dusk", "night", "shutter1", "codec")
     },
     "streets": Group(score_street, range(0, 64, 4)),
     "streets-fast": Group(partial(score_street, fast=True), range(2, 64, 8)),

@@ -25,6 +25,7 @@ from semraft.inference.scene.overrides import Weights, favor_agreement, favor_be
 from semraft.inference.scene.proposals import Candidates, Proposals, rate_candidates
 from semraft.inference.scene.ratings import to_cells
 from semraft.inference.scene.selector import CONFIDENCE, MOVING, load_selector
+from semraft.inference.scene.static_scene import REMNANT_TEXTURE
 from semraft.ops.kernels.backends import isolated_inference
 from semraft.ops.kernels.side_tasks import SideTask, map_side_by_side, split_rows
 from semraft.sample import Flow
@@ -36,6 +37,8 @@ The geometry fails more often on the synthetic scenes than on real streets, so t
 """
 KNOWN_ROAD_PRIOR = 2.5
 """Added to the logit of a road from a sequence, which is more reliable than one pair's matches."""
+NOISY_SKY_PRIOR = 3.0
+"""Added to the logit of infinite depth where a wide region above the horizon has shown only noise."""
 RAISED_PRIOR = 4.0
 """Subtracted from the road's logit where the static scene was matched above it, as on a sidewalk."""
 RAISED_PX = 0.5
@@ -144,6 +147,9 @@ def _add_priors(logits: Float32[np.ndarray, "proposals h w"], proposals: Proposa
     road -= RAISED_PRIOR * _rate_raised_ground(proposals, geometry.road)
     if proposals.is_road_known:  # Above the horizon, this proposal is only a guess of infinite depth.
         road += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0) * (1 - to_cells(proposals.on_object))
+    if noisiness := proposals.pair.levels.noisiness:
+        is_blank = local_mean(proposals.pair.texture, 15) < REMNANT_TEXTURE
+        road += NOISY_SKY_PRIOR * noisiness * to_cells(is_blank & (geometry.road <= 0))
     rating = _rate_given_flow(proposals, _softmax(logits)[0])
     # A flow that beats the static scene may still miss a labeled object, so it gains nothing there.
     given += GIVEN_PRIOR * np.minimum(rating, to_cells(proposals.objects == 0))

@@ -30,6 +30,8 @@ COPIED_SLOPE = 0.5
 """An encoder copies fainter texture from anywhere in the preceding frame, so its matches are arbitrary."""
 ROAD_SEARCH_FACTOR, KNOWN_ROAD_FACTOR = 1.5, 0.5
 """The factors on that gradient in the search for the road, and where a known road bounds the matches."""
+REMNANT_TEXTURE = 0.7
+"""The standard deviation of the gray levels that removed noise leaves in a blank region."""
 MARK_SLOPE = 3.0
 """The gradient above which a point can confirm the road by itself."""
 
@@ -60,7 +62,7 @@ def solve_static_scene(
 
     is_road_known = road is not None and not search_road
     parallax, reliable = sweep(pair, camera, given, px_per_unit, known, lowest, affinities, is_road_known)
-    known = reliable & matches.usable
+    known = reliable & matches.usable & (pair.texture >= REMNANT_TEXTURE * pair.levels.noisiness)
     targets = camera.targets(parallax)
     measured = known & (length(targets - pair.pixels) > 1)
     copied_slope = COPIED_SLOPE * pair.levels.copied_texture
