@@ -31,7 +31,7 @@ from semraft.data.frames import Cut
 from semraft.evaluation.validate import PADDED_BELOW
 from semraft.inference.objects.sources import instances_of_sample
 from semraft.inference.revision import METHOD_REVISION
-from semraft.inference.scene.dense import opencv_flow
+from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.sample import Flow, FlowSample
 
 PUBLIC = "weights/raft-small.pth"

@@ -36,7 +36,7 @@ from benchmarks.tools.conditions import MatchedClip, simulate
 
 import semraft
 from semraft import runtime
-from semraft.inference.scene.dense import opencv_flow
+from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.sample import Flow
 
 CONDITIONS = {

@@ -28,8 +28,8 @@ from semraft.cli.main import run
 from semraft.inference.objects.sources import objects_of_sample
 from semraft.inference.scene import Hints, SceneOptions
 from semraft.inference.scene.cars import stage
-from semraft.inference.scene.dense import opencv_flow
-from semraft.inference.scene.proposals import add_labels, propose
+from semraft.inference.scene.choice.proposals import add_labels, propose
+from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.sample import FlowSample
 
 PICTURES = Path(__file__).parents[2] / "docs" / "pictures"

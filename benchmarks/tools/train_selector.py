@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from semraft.inference.scene.quality import measure_picture
+from semraft.inference.scene.picture.quality import measure_picture
 
 os.environ.setdefault("OMP_NUM_THREADS", "1")
 
@@ -30,17 +30,17 @@ import semraft
 from semraft import runtime
 from semraft.geometry.levels import standardize
 from semraft.geometry.types import SceneOptions
-from semraft.inference.scene.evidence import (
+from semraft.inference.scene.choice.evidence import (
     CHANNELS,
     COUNT,
     PER_PROPOSAL,
     collect_evidence,
     describe_pair,
 )
-from semraft.inference.scene.matching import HALF, length
-from semraft.inference.scene.proposals import add_labels, propose, rate_candidates
-from semraft.inference.scene.ratings import to_cells
-from semraft.inference.scene.selector import CONFIDENCE, MOVING, WEIGHTS, Selector
+from semraft.inference.scene.choice.proposals import add_labels, propose, rate_candidates
+from semraft.inference.scene.choice.ratings import to_cells
+from semraft.inference.scene.choice.selector import CONFIDENCE, MOVING, WEIGHTS, Selector
+from semraft.inference.scene.correspondence.matching import HALF, length
 
 BATCH, CROP = 4, (56, 136)
 STAGES = "dis", "road", "near_objects", "unlabeled_objects", "static_scene"

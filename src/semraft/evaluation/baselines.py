@@ -7,7 +7,7 @@ import numpy as np
 from jaxtyping import Float32
 
 from semraft.evaluation.evaluate import Predict, readable
-from semraft.inference.scene.dense import opencv_flow
+from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.sample import FlowDataset, FlowSample
 
 BASELINES = ("zero", "constant", "farneback", "dis")

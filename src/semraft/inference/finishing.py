@@ -12,7 +12,7 @@ from semraft.inference.network import (
 )
 from semraft.inference.network_passes import run_network, run_short_pass
 from semraft.inference.pair_inputs import PairInputs, Request, split_objects
-from semraft.inference.scene.carried_labels import carry_labels
+from semraft.inference.scene.foreground.carried_labels import carry_labels
 from semraft.inference.scene.pipeline import refine_scene
 from semraft.inference.segmentation import (
     has_occlusion_head,

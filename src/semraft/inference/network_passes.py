@@ -14,8 +14,8 @@ from semraft.inference.network import (
     to_estimate,
 )
 from semraft.inference.pair_inputs import PairInputs, Request
-from semraft.inference.scene.bars import find_picture
-from semraft.inference.scene.dense import dense_inverse_search
+from semraft.inference.scene.correspondence.dense import dense_inverse_search
+from semraft.inference.scene.picture.bars import find_picture
 from semraft.inference.settings import (
     SHORT_PASS_PIXELS,
     SHORT_PASS_UPDATES,

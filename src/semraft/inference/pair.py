@@ -14,8 +14,8 @@ from semraft.inference.optics.frames import FrameShape, assume_camera
 from semraft.inference.optics.pinhole import Pinhole, measure_pinhole
 from semraft.inference.optics.restoring import restore_estimate
 from semraft.inference.pair_inputs import PairInputs, Request
-from semraft.inference.scene.bars import mark_bars, mark_black_corners
-from semraft.inference.scene.quality import denoise_pair, measure_picture
+from semraft.inference.scene.picture.bars import mark_bars, mark_black_corners
+from semraft.inference.scene.picture.quality import denoise_pair, measure_picture
 from semraft.inference.segmentation import (
     has_decoder,
     is_segmented_unchanged,

@@ -14,7 +14,7 @@ from semraft.inference.network import (
     HeadOutput,
 )
 from semraft.inference.objects.instances import Instances
-from semraft.inference.scene.matches import ObjectIds
+from semraft.inference.scene.correspondence.matches import ObjectIds
 from semraft.inference.settings import (
     TopPadding,
 )

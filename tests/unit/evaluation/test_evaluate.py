@@ -19,7 +19,7 @@ from semraft.evaluation.baselines import BASELINES, baseline, best_constant
 from semraft.evaluation.evaluate import evaluate, write_per_sample
 from semraft.evaluation.score_table import table
 from semraft.evaluation.strata import derive_occlusion, sample_masks
-from semraft.inference.scene.dense import opencv_flow
+from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.metrics import STRATA, evaluate_flow, split_metric_name
 from semraft.ops.classes import CLASSES, THINGS
 from semraft.sample import DamagedFile, FlowSample, Pair

@@ -5,8 +5,8 @@ import pytest
 from benchmarks.tools.conditions import compress_video
 
 from semraft.geometry.levels import Levels, standardize
-from semraft.inference.scene.bars import find_picture
-from semraft.inference.scene.quality import measure_picture
+from semraft.inference.scene.picture.bars import find_picture
+from semraft.inference.scene.picture.quality import measure_picture
 from tests.unit.inference.corridor import corridor
 
 

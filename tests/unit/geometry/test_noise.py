@@ -12,7 +12,7 @@ import semraft
 from semraft.geometry.levels import Levels
 from semraft.geometry.noise import BRIGHTNESSES
 from semraft.geometry.types import Hints
-from semraft.inference.scene.quality import denoise_pair, measure_picture
+from semraft.inference.scene.picture.quality import denoise_pair, measure_picture
 from semraft.video.drive.camera.state import Step
 from semraft.video.sequence.pairs.speed_notice import LEARNING_PAIRS, SpeedNotice
 from tests.helpers import REAL_DATA, needs_real_data

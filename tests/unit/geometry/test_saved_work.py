@@ -15,7 +15,7 @@ from semraft.geometry import types
 from semraft.geometry.derived import share, to_gray
 from semraft.geometry.levels import Levels
 from semraft.geometry.sizes import resize, shrink
-from semraft.inference.scene import matching
+from semraft.inference.scene.correspondence import matching
 from semraft.video.sequence.pairs import known_drive
 from tests.unit.video.sequence.drives import SIZE, drive_pairs, turning_pairs
 
@@ -42,7 +42,9 @@ def test_a_stream_computes_the_features_of_each_frame_once_with_the_same_result(
     monkeypatch.setattr(matching, "normalize_contrast", lambda *given: calls.append(1) or normalize(*given))
 
     # A frame is converted again if the gain changes.
-    monkeypatch.setattr("semraft.inference.scene.quality.measure_levels", lambda _: Levels(0, 110, 110))
+    monkeypatch.setattr(
+        "semraft.inference.scene.picture.quality.measure_levels", lambda _: Levels(0, 110, 110)
+    )
 
     def last_flow():
         stream = semraft.Stream(semraft.load(), fast=True, frames_per_s=10.0)

@@ -13,8 +13,8 @@ from semraft.geometry.rectification import Rectifier
 from semraft.inference.optics.bending import CORNER_ANGLES, Evidence, examine_pair, with_bending
 from semraft.inference.optics.camera_file import format_camera, read_camera
 from semraft.inference.optics.frames import FrameShape, assume_camera
-from semraft.inference.scene.bars import mark_black_corners
-from semraft.inference.scene.dense import opencv_flow
+from semraft.inference.scene.correspondence.dense import opencv_flow
+from semraft.inference.scene.picture.bars import mark_black_corners
 from semraft.video.sequence.jobs.publisher import Publisher
 from semraft.video.sequence.pairs.live_lens import LiveLens
 from tests.unit.inference.corridor import SIZE, corridor

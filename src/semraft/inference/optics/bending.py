@@ -13,8 +13,8 @@ from jaxtyping import Float
 from semraft.geometry.camera import Camera, Certainty
 from semraft.geometry.levels import Levels
 from semraft.inference.optics.edges import Edges, find_edges
-from semraft.inference.scene.quality import denoise_pair, measure_picture
-from semraft.inference.scene.robust import geman_mcclure_weight
+from semraft.inference.scene.ego_motion.robust import geman_mcclure_weight
+from semraft.inference.scene.picture.quality import denoise_pair, measure_picture
 from semraft.sample import Image, Mask, required
 
 CORNER_ANGLES = np.radians(78) * np.sqrt(np.linspace(1e-9, 1, 33))

@@ -13,7 +13,7 @@ from semraft.geometry.sizes import resize_flow
 from semraft.geometry.types import CameraMotion, Hints
 from semraft.inference.objects import Instances
 from semraft.inference.optics.bending import examine_pair, with_bending
-from semraft.inference.scene.quality import denoise_pair, measure_picture
+from semraft.inference.scene.picture.quality import denoise_pair, measure_picture
 from semraft.sample import Image, Mask, required
 
 

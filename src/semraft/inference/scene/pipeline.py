@@ -9,14 +9,15 @@ from semraft.geometry.derived import to_gray
 from semraft.geometry.levels import Levels, standardize
 from semraft.geometry.sizes import reduced_size, resize, resize_flow, resize_mask, scaling
 from semraft.geometry.types import Hints, Scene, SceneOptions
-from semraft.inference.scene.bars import crop, find_picture
 from semraft.inference.scene.cars.stage import shape_cars, shapes_cars
-from semraft.inference.scene.consistency import is_lagging, is_not_static
-from semraft.inference.scene.dense import refine_variationally, search_roughly
-from semraft.inference.scene.hidden_parts import find_hidden_parts
-from semraft.inference.scene.labels import apply_labels
-from semraft.inference.scene.matches import ObjectIds, can_distinguish, smooth_colors
-from semraft.inference.scene.matching import (
+from semraft.inference.scene.choice.proposals import Proposals, propose
+from semraft.inference.scene.choice.selection import Selection, select
+from semraft.inference.scene.corrections.hidden_parts import find_hidden_parts
+from semraft.inference.scene.corrections.labels import apply_labels
+from semraft.inference.scene.corrections.moving import find_moving, static_parallax
+from semraft.inference.scene.correspondence.dense import refine_variationally, search_roughly
+from semraft.inference.scene.correspondence.matches import ObjectIds, can_distinguish, smooth_colors
+from semraft.inference.scene.correspondence.matching import (
     Box,
     ImagePair,
     Positions,
@@ -25,12 +26,11 @@ from semraft.inference.scene.matching import (
     local_mean,
     sharp_features,
 )
-from semraft.inference.scene.moving import find_moving, static_parallax
-from semraft.inference.scene.proposals import Proposals, propose
-from semraft.inference.scene.quality import measure_picture
-from semraft.inference.scene.selection import Selection, select
+from semraft.inference.scene.ego_motion.consistency import is_lagging, is_not_static
+from semraft.inference.scene.foreground.unlabeled import halve_brightness
+from semraft.inference.scene.picture.bars import crop, find_picture
+from semraft.inference.scene.picture.quality import measure_picture
 from semraft.inference.scene.traffic.stage import add_traffic
-from semraft.inference.scene.unlabeled import halve_brightness
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks, without_spare_threads
 from semraft.sample import Flow, Image, required
 from semraft.system.memory import raise_trim_threshold

@@ -16,10 +16,18 @@ from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import interpolate, reduced_size, resize_mask, scaling, shrink
 from semraft.geometry.types import CameraMotion, RoadMotion, Scene, SceneOptions
 from semraft.inference.objects import Instances
-from semraft.inference.scene.boxes import rate_boxes
-from semraft.inference.scene.consistency import MOVING_PX
-from semraft.inference.scene.matching import Map, Positions, Region, dilate, length, local_mean, transform
-from semraft.inference.scene.objects import object_masks
+from semraft.inference.scene.correspondence.matching import (
+    Map,
+    Positions,
+    Region,
+    dilate,
+    length,
+    local_mean,
+    transform,
+)
+from semraft.inference.scene.ego_motion.consistency import MOVING_PX
+from semraft.inference.scene.foreground.boxes import rate_boxes
+from semraft.inference.scene.foreground.objects import object_masks
 from semraft.sample import Image, required
 from semraft.video.drive.objects.reading import Reading
 

@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 
 from semraft.inference.scene import CameraMotion, Hints, RoadMotion, SceneOptions
-from semraft.inference.scene.proposals import add_labels, propose
+from semraft.inference.scene.choice.proposals import add_labels, propose
 
 HEIGHT, WIDTH, FOCAL_PX, CAMERA_HEIGHT_M = 160, 384, 260.0, 1.6
 LENS = np.array([[FOCAL_PX, 0, WIDTH / 2], [0, FOCAL_PX, HEIGHT / 2 - 10], [0, 0, 1]])

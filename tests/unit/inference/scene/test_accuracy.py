@@ -11,7 +11,7 @@ import semraft
 from semraft import SceneOptions
 from semraft.data.synthetic.world.driving_scene import scene as render
 from semraft.inference.objects.sources import objects_of_sample
-from semraft.inference.scene.dense import opencv_flow
+from semraft.inference.scene.correspondence.dense import opencv_flow
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.inference.scene.street import CROSSING, HEIGHT, MOTIONS, WIDTH, degraded, street
 

@@ -18,11 +18,11 @@ from semraft.geometry.types import CameraMotion
 from semraft.inference.identity.digests import from_array
 from semraft.inference.objects import to_instances
 from semraft.inference.objects.sources import instances_of_sample
-from semraft.inference.scene.boxes import rate_boxes
-from semraft.inference.scene.carried_labels import carry_labels
 from semraft.inference.scene.cars import fit, stage
 from semraft.inference.scene.cars.shape import build_faces, build_solids
 from semraft.inference.scene.cars.view import find_view
+from semraft.inference.scene.foreground.boxes import rate_boxes
+from semraft.inference.scene.foreground.carried_labels import carry_labels
 from semraft.inference.scene.kernels.car_view_numba import measure_gaps, place_car
 from semraft.video.sequence.jobs.resume import _to_array
 from semraft.video.sequence.pairs.tasks import Handover

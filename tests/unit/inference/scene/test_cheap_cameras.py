@@ -12,9 +12,9 @@ from benchmarks.tools.footage import Dashcam, Footage, drive
 import semraft
 from semraft.geometry.levels import Levels
 from semraft.inference.scene import Hints, SceneOptions
-from semraft.inference.scene.matching import length
-from semraft.inference.scene.proposals import propose
-from semraft.inference.scene.selection import _rate_raised_ground
+from semraft.inference.scene.choice.proposals import propose
+from semraft.inference.scene.choice.selection import _rate_raised_ground
+from semraft.inference.scene.correspondence.matching import length
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.inference.corridor import corridor
 from tests.unit.inference.scene.street import PIXELS, ROAD, street

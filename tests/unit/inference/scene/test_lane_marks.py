@@ -4,9 +4,9 @@ import cv2
 import numpy as np
 import pytest
 
-from semraft.inference.scene.camera import to_parallax_model
-from semraft.inference.scene.lane_marks import find_marked_road
-from semraft.inference.scene.matching import HALF, length, prepare_pair
+from semraft.inference.scene.background.lane_marks import find_marked_road
+from semraft.inference.scene.correspondence.matching import HALF, length, prepare_pair
+from semraft.inference.scene.ego_motion.camera import to_parallax_model
 from tests.unit.inference.scene.street import CAMERA_HEIGHT_M, HEIGHT, LENS, WIDTH, texture
 
 AHEAD = np.array([0.0, 0.0, -1.0])

@@ -9,7 +9,7 @@ import pytest
 import semraft
 from semraft.data.frames.scene_change import is_scene_change
 from semraft.geometry.types import Hints
-from semraft.inference.scene.proposals import propose
+from semraft.inference.scene.choice.proposals import propose
 from semraft.video.drive.camera import speed
 from semraft.video.drive.camera.follower import CameraFollower
 from tests.unit.inference.scene.street import HEIGHT, WIDTH, street, texture

@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from semraft.inference.scene.matching import prepare_pair
-from semraft.inference.scene.plane_sweep import _step_costs
+from semraft.inference.scene.background.plane_sweep import _step_costs
+from semraft.inference.scene.correspondence.matching import prepare_pair
 from tests.unit.inference.scene.street import street
 
 

@@ -5,9 +5,9 @@ import pytest
 
 from semraft.geometry.body import Body
 from semraft.inference.scene import CameraMotion, Hints, RoadMotion
+from semraft.inference.scene.correspondence.matching import HALF, NEUTRAL_COST, dilate, length, prepare_pair
+from semraft.inference.scene.foreground.object_motion import search_affine
 from semraft.inference.scene.kernels import scene_numba
-from semraft.inference.scene.matching import HALF, NEUTRAL_COST, dilate, length, prepare_pair
-from semraft.inference.scene.object_motion import search_affine
 from tests.unit.inference.scene.street import CAMERA_HEIGHT_M, CROSSING, LENS, proposals_of, street
 
 

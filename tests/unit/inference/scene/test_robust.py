@@ -5,13 +5,13 @@ import numpy as np
 import pytest
 
 from semraft.geometry.camera import to_homogeneous
-from semraft.inference.scene.camera import decompose, to_parallax_model
-from semraft.inference.scene.epipolar import fit_fundamental, sampson_distances
-from semraft.inference.scene.matching import prepare_pair
-from semraft.inference.scene.rigid_body import _fit_epipole
-from semraft.inference.scene.road import find_road
-from semraft.inference.scene.robust import cauchy_weight, geman_mcclure_weight
-from semraft.inference.scene.shutter import fit_row_shift, row_terms
+from semraft.inference.scene.correspondence.matching import prepare_pair
+from semraft.inference.scene.ego_motion.camera import decompose, to_parallax_model
+from semraft.inference.scene.ego_motion.epipolar import fit_fundamental, sampson_distances
+from semraft.inference.scene.ego_motion.road import find_road
+from semraft.inference.scene.ego_motion.robust import cauchy_weight, geman_mcclure_weight
+from semraft.inference.scene.ego_motion.shutter import fit_row_shift, row_terms
+from semraft.inference.scene.foreground.rigid_body import _fit_epipole
 
 INTRINSICS = np.array([[200.0, 0, 160], [0, 200, 60], [0, 0, 1]])
 ROTATION = cv2.Rodrigues(np.array([0.004, -0.02, 0.002]))[0]

@@ -3,11 +3,11 @@
 import numpy as np
 import pytest
 
-from semraft.inference.scene.evidence import COUNT
-from semraft.inference.scene.matching import HALF, dilate
-from semraft.inference.scene.proposals import Candidates
-from semraft.inference.scene.ratings import to_cells
-from semraft.inference.scene.selection import _add_priors
+from semraft.inference.scene.choice.evidence import COUNT
+from semraft.inference.scene.choice.proposals import Candidates
+from semraft.inference.scene.choice.ratings import to_cells
+from semraft.inference.scene.choice.selection import _add_priors
+from semraft.inference.scene.correspondence.matching import HALF, dilate
 from tests.unit.inference.scene.street import HEIGHT, WIDTH, proposals_of, street
 
 

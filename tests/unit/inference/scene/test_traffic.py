@@ -9,11 +9,11 @@ import pytest
 from semraft.geometry.body import Body
 from semraft.geometry.memory import KnownObject
 from semraft.inference.scene import Hints, SceneOptions
-from semraft.inference.scene.consistency import is_lagging
-from semraft.inference.scene.labels import _find_accepted
-from semraft.inference.scene.overrides import favor_agreement
+from semraft.inference.scene.choice.overrides import favor_agreement
+from semraft.inference.scene.choice.proposals import propose
+from semraft.inference.scene.corrections.labels import _find_accepted
+from semraft.inference.scene.ego_motion.consistency import is_lagging
 from semraft.inference.scene.pipeline import refine_scene
-from semraft.inference.scene.proposals import propose
 from semraft.inference.scene.traffic.seeds import to_seed
 from tests.unit.inference.scene.street import CROSSING, LENS, PIXELS, ROAD, street, texture
 

@@ -5,8 +5,8 @@ import numpy as np
 import pytest
 
 from semraft.inference.scene import Hints, SceneOptions
-from semraft.inference.scene.matching import HALF, length, prepare_pair
-from semraft.inference.scene.two_view import estimate_two_view
+from semraft.inference.scene.correspondence.matching import HALF, length, prepare_pair
+from semraft.inference.scene.ego_motion.two_view import estimate_two_view
 from tests.unit.inference.scene.street import HEIGHT, LENS, MOTIONS, WIDTH, street
 
 EVERYWHERE = np.ones((HEIGHT // 2, WIDTH // 2), bool)

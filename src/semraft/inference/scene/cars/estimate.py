@@ -11,7 +11,7 @@ from semraft.inference.scene.cars.patch import Patch, PointMatches, cut_patch, m
 from semraft.inference.scene.cars.speed import search_speed, start_motions
 from semraft.inference.scene.cars.summary import CarFlow, summarize_fit
 from semraft.inference.scene.cars.view import RoadView
-from semraft.inference.scene.matching import ImagePair, Positions
+from semraft.inference.scene.correspondence.matching import ImagePair, Positions
 
 MAX_MISFIT = 2.5
 """The limit on the outline's misfit for an object that is labeled as a car."""

@@ -17,8 +17,8 @@ from semraft.inference.scene.cars.outline import Label, trace_outline
 from semraft.inference.scene.cars.patch import PointMatches
 from semraft.inference.scene.cars.shape import build_faces
 from semraft.inference.scene.cars.view import Rays, RoadView
+from semraft.inference.scene.correspondence.matching import ImagePair
 from semraft.inference.scene.kernels.car_fit_numba import fit_state
-from semraft.inference.scene.matching import ImagePair
 
 OUTLINE_STD_M = 0.03
 """How far a car's outline differs from the shape's. A pixel is added for the label's error."""

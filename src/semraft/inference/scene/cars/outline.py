@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 from jaxtyping import Bool, Float32
 
-from semraft.inference.scene.matching import Box, ImagePair, Region
+from semraft.inference.scene.correspondence.matching import Box, ImagePair, Region
 
 POINTS = 48
 REACH_PX = 4

@@ -11,15 +11,15 @@ from semraft.inference.scene.cars.fit import OUTLINE_STD_M
 from semraft.inference.scene.cars.shape import DIMENSIONS_M, HALF_WIDTH_M
 from semraft.inference.scene.cars.summary import CarFlow
 from semraft.inference.scene.cars.view import RoadView
-from semraft.inference.scene.contradiction import (
+from semraft.inference.scene.choice.proposals import Proposals
+from semraft.inference.scene.correspondence.matches import ObjectIds
+from semraft.inference.scene.correspondence.matching import Box, Map, Positions, Region, length, local_mean
+from semraft.inference.scene.foreground.contradiction import (
     find_contradicted,
     find_contradicted_parts,
     outlier_limit,
     rate_label,
 )
-from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.matching import Box, Map, Positions, Region, length, local_mean
-from semraft.inference.scene.proposals import Proposals
 from semraft.sample import Flow
 
 KEPT_STDS = 0.5

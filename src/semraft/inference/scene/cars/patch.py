@@ -8,9 +8,16 @@ from jaxtyping import Float, Float32
 
 from semraft.inference.scene.cars.outline import Label
 from semraft.inference.scene.cars.view import Pixels
-from semraft.inference.scene.corners import strongest_in_cells
-from semraft.inference.scene.matching import Box, Gray, ImagePair, Positions, local_mean, sample
-from semraft.inference.scene.patch_tracking import sample_patch, track_corners
+from semraft.inference.scene.correspondence.corners import strongest_in_cells
+from semraft.inference.scene.correspondence.matching import (
+    Box,
+    Gray,
+    ImagePair,
+    Positions,
+    local_mean,
+    sample,
+)
+from semraft.inference.scene.correspondence.patch_tracking import sample_patch, track_corners
 
 MAX_PIXELS = 50_000
 """A larger patch is reduced."""

@@ -7,7 +7,7 @@ from semraft.geometry.car_state import State
 from semraft.inference.scene.cars.hypotheses import MOVING_STD, Hypothesis, with_entry
 from semraft.inference.scene.cars.patch import Patch, PointMatches
 from semraft.inference.scene.cars.view import RoadView
-from semraft.inference.scene.matching import sample
+from semraft.inference.scene.correspondence.matching import sample
 
 PARKED_STDS, MOVING_STDS = 2.0, 7.0
 """A car is only tried as parked if its matches are this near to a parked car's, and as moving if this far."""

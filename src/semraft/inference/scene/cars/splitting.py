@@ -20,11 +20,11 @@ from semraft.inference.scene.cars.hypotheses import Hypothesis, propose_poses
 from semraft.inference.scene.cars.outline import Label
 from semraft.inference.scene.cars.stage import MAX_CARS, MIN_PIXELS, is_named_car, may_be_car
 from semraft.inference.scene.cars.view import RoadView, find_view
-from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.matching import HALF, Box, ImagePair, Positions, Region, fill_hull
-from semraft.inference.scene.objects import object_masks
-from semraft.inference.scene.proposals import Proposals
-from semraft.inference.scene.segments import segment_flow
+from semraft.inference.scene.choice.proposals import Proposals
+from semraft.inference.scene.correspondence.matches import ObjectIds
+from semraft.inference.scene.correspondence.matching import HALF, Box, ImagePair, Positions, Region, fill_hull
+from semraft.inference.scene.foreground.objects import object_masks
+from semraft.inference.scene.foreground.segments import segment_flow
 
 SIZE_BONUS = 0.2
 """A part of a car fits more easily, so a misfit is lowered by this times the logarithm of the area."""

@@ -14,11 +14,11 @@ from semraft.inference.scene.cars.outline import Label
 from semraft.inference.scene.cars.painting import Canvas, paint_car, paint_shadow
 from semraft.inference.scene.cars.summary import CarFlow
 from semraft.inference.scene.cars.view import find_view
-from semraft.inference.scene.matches import ObjectIds
-from semraft.inference.scene.matching import HALF, Positions, length
-from semraft.inference.scene.objects import object_masks
-from semraft.inference.scene.proposals import Proposals
-from semraft.inference.scene.selection import Selection
+from semraft.inference.scene.choice.proposals import Proposals
+from semraft.inference.scene.choice.selection import Selection
+from semraft.inference.scene.correspondence.matches import ObjectIds
+from semraft.inference.scene.correspondence.matching import HALF, Positions, length
+from semraft.inference.scene.foreground.objects import object_masks
 from semraft.sample import IGNORE_LABEL, Flow
 
 MIN_PIXELS = 3500

@@ -11,9 +11,9 @@ from semraft.inference.scene.cars.hypotheses import Hypothesis
 from semraft.inference.scene.cars.outline import Label
 from semraft.inference.scene.cars.patch import Patch, resize_planes
 from semraft.inference.scene.cars.view import RoadView
-from semraft.inference.scene.contradiction import outlier_limit
-from semraft.inference.scene.matching import Box, Map, Positions
-from semraft.inference.scene.robust import cauchy_weight, geman_mcclure_weight
+from semraft.inference.scene.correspondence.matching import Box, Map, Positions
+from semraft.inference.scene.ego_motion.robust import cauchy_weight, geman_mcclure_weight
+from semraft.inference.scene.foreground.contradiction import outlier_limit
 
 TEMPERATURE = 2.0
 """The costs are divided by this, because the errors of neighboring matches are not independent."""

@@ -10,8 +10,8 @@ from semraft.geometry.car_state import State
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion
 from semraft.inference.scene.cars.shape import build_faces
+from semraft.inference.scene.correspondence.matching import Map
 from semraft.inference.scene.kernels.car_view_numba import move_surface, place_car
-from semraft.inference.scene.matching import Map
 
 Pixels = Float[np.ndarray, "2 _"]
 Rays = Float32[np.ndarray, "3 _"]

@@ -9,11 +9,11 @@ from typing import NamedTuple
 import cv2
 import numpy as np
 
-from semraft.inference.scene.affinities import find_affinities, spread
-from semraft.inference.scene.camera import is_across, to_pixels
-from semraft.inference.scene.consistency import is_lagging, is_not_static
-from semraft.inference.scene.matches import MIN_SINE, smooth_colors
-from semraft.inference.scene.matching import (
+from semraft.inference.scene.choice.proposals import Proposals
+from semraft.inference.scene.choice.ratings import CELL_PX, Cells, Match, Rating, compare_images
+from semraft.inference.scene.correspondence.affinities import find_affinities, spread
+from semraft.inference.scene.correspondence.matches import MIN_SINE, smooth_colors
+from semraft.inference.scene.correspondence.matching import (
     Box,
     Map,
     Positions,
@@ -24,9 +24,9 @@ from semraft.inference.scene.matching import (
     length,
     local_mean,
 )
-from semraft.inference.scene.object_motion import Motion, Points
-from semraft.inference.scene.proposals import Proposals
-from semraft.inference.scene.ratings import CELL_PX, Cells, Match, Rating, compare_images
+from semraft.inference.scene.ego_motion.camera import is_across, to_pixels
+from semraft.inference.scene.ego_motion.consistency import is_lagging, is_not_static
+from semraft.inference.scene.foreground.object_motion import Motion, Points
 from semraft.sample import required
 
 REACH_FRAC, REACH_CELLS = 0.4, 10

@@ -7,14 +7,21 @@ import cv2
 import numpy as np
 
 from semraft.geometry.memory import KnownObject
-from semraft.inference.scene.camera import to_pixels
-from semraft.inference.scene.consistency import MOVING_PX, is_not_static
-from semraft.inference.scene.matching import NEUTRAL_COST, Positions, Region, dilate, length, local_mean
-from semraft.inference.scene.object_motion import Points
-from semraft.inference.scene.proposals import Proposals
-from semraft.inference.scene.ratings import Cells
+from semraft.inference.scene.choice.proposals import Proposals
+from semraft.inference.scene.choice.ratings import Cells
+from semraft.inference.scene.correspondence.matching import (
+    NEUTRAL_COST,
+    Positions,
+    Region,
+    dilate,
+    length,
+    local_mean,
+)
+from semraft.inference.scene.ego_motion.camera import to_pixels
+from semraft.inference.scene.ego_motion.consistency import MOVING_PX, is_not_static
+from semraft.inference.scene.foreground.object_motion import Points
+from semraft.inference.scene.foreground.unlabeled import Discovery
 from semraft.inference.scene.traffic.outline import APART_PX, MIN_GAIN, ONCOMING_RATIOS, Background
-from semraft.inference.scene.unlabeled import Discovery
 from semraft.ops.bounds import in_frame
 
 MIN_SEED_CELLS = 6

@@ -3,15 +3,22 @@
 import numpy as np
 
 from semraft.geometry.memory import Memory
-from semraft.inference.scene.matches import compute_gradient
-from semraft.inference.scene.matching import close_gaps, dilate, fill_hull, length, local_mean, sample
-from semraft.inference.scene.object_motion import Motion, align, fit_affine, thin_out, to_motion
-from semraft.inference.scene.objects import LEAVING_BONUS, mean_cost
-from semraft.inference.scene.proposals import Proposals, add_discoveries
-from semraft.inference.scene.ratings import CELL_PX, find_cells, to_cells
+from semraft.inference.scene.choice.proposals import Proposals, add_discoveries
+from semraft.inference.scene.choice.ratings import CELL_PX, find_cells, to_cells
+from semraft.inference.scene.correspondence.matches import compute_gradient
+from semraft.inference.scene.correspondence.matching import (
+    close_gaps,
+    dilate,
+    fill_hull,
+    length,
+    local_mean,
+    sample,
+)
+from semraft.inference.scene.foreground.object_motion import Motion, align, fit_affine, thin_out, to_motion
+from semraft.inference.scene.foreground.objects import LEAVING_BONUS, mean_cost
+from semraft.inference.scene.foreground.unlabeled import AGREE_PX, MAX_PROPOSALS, Discovery
 from semraft.inference.scene.traffic.outline import Background, Outline, find_outline, mark_cells, to_points
 from semraft.inference.scene.traffic.seeds import MIN_SEED_CELLS, Seed, extrapolate, find_seeds, to_seed
-from semraft.inference.scene.unlabeled import AGREE_PX, MAX_PROPOSALS, Discovery
 
 MIN_TEXTURE = 1.0
 """The standard deviation of the gray levels that a witness needs."""

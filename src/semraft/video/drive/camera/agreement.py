@@ -5,8 +5,8 @@ from dataclasses import replace
 import numpy as np
 
 from semraft.geometry.types import CameraMotion, Scene
-from semraft.inference.scene.camera import to_parallax_model
-from semraft.inference.scene.matching import Map, Region
+from semraft.inference.scene.correspondence.matching import Map, Region
+from semraft.inference.scene.ego_motion.camera import to_parallax_model
 from semraft.sample import required
 from semraft.video.drive.camera.travel import Travel
 

@@ -12,8 +12,16 @@ import numpy as np
 from semraft.geometry.derived import to_gray
 from semraft.geometry.sizes import interpolate, reduced_size, resize_flow, resize_mask, shrink
 from semraft.geometry.types import CameraMotion, Scene
-from semraft.inference.scene.matching import Map, Positions, Region, length, local_mean, sample, transform
-from semraft.inference.scene.robust import cauchy_weight
+from semraft.inference.scene.correspondence.matching import (
+    Map,
+    Positions,
+    Region,
+    length,
+    local_mean,
+    sample,
+    transform,
+)
+from semraft.inference.scene.ego_motion.robust import cauchy_weight
 from semraft.ops.kernels.side_tasks import SideTask, joining_side_tasks
 from semraft.sample import Image, required
 from semraft.video.drive.camera.depth_alignment import align_depth

@@ -8,8 +8,8 @@ for that, if it fits clearly better.
 import numpy as np
 from jaxtyping import Float
 
-from semraft.inference.scene.matching import Map, Positions, Region
-from semraft.inference.scene.robust import RobustLoss, fit_robustly
+from semraft.inference.scene.correspondence.matching import Map, Positions, Region
+from semraft.inference.scene.ego_motion.robust import RobustLoss, fit_robustly
 
 MIN_AGREEING_FRAC = 0.6
 """The minimum fraction of the points matched in both pairs whose depths agree."""

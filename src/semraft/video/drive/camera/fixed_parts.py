@@ -13,8 +13,16 @@ import numpy as np
 
 from semraft.geometry.rectification import Rectifier
 from semraft.geometry.types import CameraMotion, RoadMotion
-from semraft.inference.scene.corners import GrayPair
-from semraft.inference.scene.matching import Gray, Map, Positions, Region, dilate, local_mean, sample
+from semraft.inference.scene.correspondence.corners import GrayPair
+from semraft.inference.scene.correspondence.matching import (
+    Gray,
+    Map,
+    Positions,
+    Region,
+    dilate,
+    local_mean,
+    sample,
+)
 from semraft.video.drive.camera.road import road_homography
 from semraft.video.drive.drive_numba import trace_path
 

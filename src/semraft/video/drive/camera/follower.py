@@ -16,8 +16,13 @@ from semraft.geometry.rectification import Rectifier
 from semraft.geometry.sizes import Matrix, reduced_size, resize_mask, scaling, shrink
 from semraft.geometry.types import Hints, Region
 from semraft.inference.optics.pinhole import Pinhole
-from semraft.inference.scene.corners import MIN_SIDE_PX, WORKING_PIXELS, GrayPair, track_corners
-from semraft.inference.scene.matching import Gray
+from semraft.inference.scene.correspondence.corners import (
+    MIN_SIDE_PX,
+    WORKING_PIXELS,
+    GrayPair,
+    track_corners,
+)
+from semraft.inference.scene.correspondence.matching import Gray
 from semraft.sample import Image
 from semraft.video.drive.camera import speed
 from semraft.video.drive.camera.fixed_parts import FixedParts

@@ -7,8 +7,8 @@ import numpy as np
 from jaxtyping import Float
 
 from semraft.geometry.sizes import Matrix
-from semraft.inference.scene.corners import GrayPair, Values
-from semraft.inference.scene.matching import Gray
+from semraft.inference.scene.correspondence.corners import GrayPair, Values
+from semraft.inference.scene.correspondence.matching import Gray
 from semraft.video.drive.camera.odometry import Odometry, mounted_heading, search_odometry
 
 KEPT_BEARINGS = 96

@@ -7,7 +7,7 @@ import numpy as np
 from semraft.geometry.sizes import interpolate, scaling
 from semraft.geometry.types import Hints
 from semraft.inference.optics.pinhole import Pinhole
-from semraft.inference.scene.matching import Positions, sample, transform
+from semraft.inference.scene.correspondence.matching import Positions, sample, transform
 from semraft.video.drive.camera.fixed_parts import FixedParts, warp_exposure
 from semraft.video.drive.camera.state import DriveState, Step
 

@@ -6,8 +6,8 @@ import cv2
 import numpy as np
 
 from semraft.geometry.types import CameraMotion
-from semraft.inference.scene.corners import GrayPair, Values
-from semraft.inference.scene.matching import Map
+from semraft.inference.scene.correspondence.corners import GrayPair, Values
+from semraft.inference.scene.correspondence.matching import Map
 from semraft.video.drive.camera import speed
 from semraft.video.drive.camera.fixed_parts import Exposure
 from semraft.video.drive.camera.odometry import UNKNOWN_STD, Odometry, Prior, fit_odometry

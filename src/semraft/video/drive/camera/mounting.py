@@ -10,7 +10,7 @@ from typing import Literal
 import numpy as np
 
 from semraft.geometry.camera import to_homogeneous
-from semraft.inference.scene.corners import CornerTracks, GrayPair, Values
+from semraft.inference.scene.correspondence.corners import CornerTracks, GrayPair, Values
 from semraft.video.drive.camera.heading import Heading
 from semraft.video.drive.camera.odometry import Odometry
 from semraft.video.drive.camera.road import Tilt, ground_axes

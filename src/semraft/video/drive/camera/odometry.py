@@ -9,7 +9,14 @@ import numpy as np
 from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion
-from semraft.inference.scene.corners import REGION_COLUMNS, REGION_ROWS, GrayPair, Points, Values, to_regions
+from semraft.inference.scene.correspondence.corners import (
+    REGION_COLUMNS,
+    REGION_ROWS,
+    GrayPair,
+    Points,
+    Values,
+    to_regions,
+)
 from semraft.inference.scene.kernels.fitting_numba import fit_epipolar
 
 CLEAR_PX = 0.4

@@ -5,8 +5,8 @@ from dataclasses import dataclass, replace
 import cv2
 import numpy as np
 
-from semraft.inference.scene.corners import GrayPair
-from semraft.inference.scene.matching import Gray
+from semraft.inference.scene.correspondence.corners import GrayPair
+from semraft.inference.scene.correspondence.matching import Gray
 
 ASSUMED_STEP_S = 1 / 15
 """The duration that is assumed for a pair without timestamps. It only scales the allowed accelerations."""

@@ -17,9 +17,9 @@ from jaxtyping import Float
 from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion, RoadMotion
-from semraft.inference.scene.corners import GrayPair, Values
-from semraft.inference.scene.matching import Map, dilate, sample
-from semraft.inference.scene.robust import cauchy_weight
+from semraft.inference.scene.correspondence.corners import GrayPair, Values
+from semraft.inference.scene.correspondence.matching import Map, dilate, sample
+from semraft.inference.scene.ego_motion.robust import cauchy_weight
 from semraft.video.drive.drive_numba import match_patches, smooth_rows
 
 LEVEL_STEP = 0.02

@@ -31,7 +31,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float
 
-from semraft.inference.scene.corners import Values
+from semraft.inference.scene.correspondence.corners import Values
 
 # The state.
 SPEEDS = np.expm1(np.linspace(0, np.log(101), 280))  # m/s. The range allows for a wrong lens, height or rate.

@@ -6,7 +6,7 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.geometry.types import Hints, RoadMotion
-from semraft.inference.scene.corners import GrayPair
+from semraft.inference.scene.correspondence.corners import GrayPair
 from semraft.video.drive.camera import speed
 from semraft.video.drive.camera.fixed_parts import Exposure, FixedParts, find_veiled_road, learn_fixed_parts
 from semraft.video.drive.camera.heading import Heading, observe_heading

@@ -9,10 +9,16 @@ import cv2
 import numpy as np
 
 from semraft.geometry.sizes import Matrix
-from semraft.inference.scene.camera import is_across
-from semraft.inference.scene.corners import STILL_PX, UPPER_REGIONS, GrayPair, Values, to_regions
-from semraft.inference.scene.resting import rate_resting
-from semraft.inference.scene.robust import RobustLoss, fit_robustly
+from semraft.inference.scene.correspondence.corners import (
+    STILL_PX,
+    UPPER_REGIONS,
+    GrayPair,
+    Values,
+    to_regions,
+)
+from semraft.inference.scene.ego_motion.camera import is_across
+from semraft.inference.scene.ego_motion.resting import rate_resting
+from semraft.inference.scene.ego_motion.robust import RobustLoss, fit_robustly
 from semraft.video.drive.camera.fixed_parts import MIN_FRAMES, Exposure
 from semraft.video.drive.camera.odometry import MIN_TRACKS, UNKNOWN_STD, Prior, fit_odometry
 

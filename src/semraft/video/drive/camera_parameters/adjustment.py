@@ -16,8 +16,8 @@ from scipy import linalg, sparse
 from scipy.spatial.transform import Rotation
 
 from semraft.geometry.camera import to_homogeneous
-from semraft.inference.scene.corners import Points, Values
-from semraft.inference.scene.robust import RobustLoss, fit_robustly, geman_mcclure_weight
+from semraft.inference.scene.correspondence.corners import Points, Values
+from semraft.inference.scene.ego_motion.robust import RobustLoss, fit_robustly, geman_mcclure_weight
 from semraft.video.drive.camera_parameters.corner_tracks import Observations
 
 SPAN = 12

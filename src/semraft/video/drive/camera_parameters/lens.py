@@ -6,7 +6,7 @@ from dataclasses import replace
 import numpy as np
 
 from semraft.geometry.camera import Camera, Certainty
-from semraft.inference.scene.robust import cauchy_weight
+from semraft.inference.scene.ego_motion.robust import cauchy_weight
 from semraft.video.drive.camera_parameters.adjustment import LensFit
 
 INFLATION = 3.0

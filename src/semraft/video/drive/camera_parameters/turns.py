@@ -5,8 +5,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from semraft.inference.scene.corners import Values, follow_both_ways
-from semraft.inference.scene.matching import Gray
+from semraft.inference.scene.correspondence.corners import Values, follow_both_ways
+from semraft.inference.scene.correspondence.matching import Gray
 from semraft.video.drive.camera_parameters.corner_tracks import find_corners
 
 SCAN_PIXELS = 30_000

@@ -17,8 +17,8 @@ import numpy as np
 from semraft.geometry.sizes import resize_mask
 from semraft.geometry.types import Region, Scene
 from semraft.inference.objects.instances import Instances, Size, number_parts
-from semraft.inference.scene.carried_labels import draw_points
-from semraft.inference.scene.matches import ObjectIds
+from semraft.inference.scene.correspondence.matches import ObjectIds
+from semraft.inference.scene.foreground.carried_labels import draw_points
 from semraft.video.drive.objects.facts import CameraFacts
 from semraft.video.drive.objects.reading import Reading
 

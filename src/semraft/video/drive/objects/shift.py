@@ -13,10 +13,10 @@ import numpy as np
 from semraft.geometry.body import Body, Vector
 from semraft.geometry.camera import to_homogeneous
 from semraft.geometry.sizes import Matrix
-from semraft.inference.scene.corners import Points
-from semraft.inference.scene.object_motion import search_affine
-from semraft.inference.scene.patch_tracking import NOTHING, sample_patch, track_corners
-from semraft.inference.scene.robust import RobustLoss, fit_robustly, geman_mcclure_weight
+from semraft.inference.scene.correspondence.corners import Points
+from semraft.inference.scene.correspondence.patch_tracking import NOTHING, sample_patch, track_corners
+from semraft.inference.scene.ego_motion.robust import RobustLoss, fit_robustly, geman_mcclure_weight
+from semraft.inference.scene.foreground.object_motion import search_affine
 from semraft.sample import Flow, Mask
 
 PATCH_PX = 80

@@ -20,7 +20,7 @@ from semraft.data.frames.scene_change import is_scene_change
 from semraft.data.frames.times import describe_unusual_rate
 from semraft.geometry.sizes import reduced_size, resize
 from semraft.inference.objects import InputFrames
-from semraft.inference.scene.dense import opencv_flow
+from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.notices import inform, option, warn
 from semraft.storage.hashes import digest_files
 from semraft.storage.paths import absolute_path, below_common_folder

@@ -8,7 +8,7 @@ from semraft.geometry.derived import share
 from semraft.geometry.levels import Levels
 from semraft.inference.optics.bending import describe_bending, is_bending_unknown
 from semraft.inference.optics.pinhole import Pinhole, measure_pinhole
-from semraft.inference.scene.quality import measure_apart, measure_picture
+from semraft.inference.scene.picture.quality import measure_apart, measure_picture
 from semraft.notices import inform
 from semraft.sample import required
 

@@ -11,7 +11,7 @@ from semraft.geometry.types import Region
 from semraft.inference.finishing import with_scene
 from semraft.inference.objects import Instances
 from semraft.inference.pair_inputs import PairInputs
-from semraft.inference.scene.bars import find_picture
+from semraft.inference.scene.picture.bars import find_picture
 from semraft.inference.settings import working_size
 from semraft.sample import Estimate, Image, Mask, required
 from semraft.video.drive.camera.agreement import adopt_travel

@@ -24,8 +24,8 @@ from semraft.inference.optics.frames import FrameShape, scale_camera
 from semraft.inference.optics.pinhole import Pinhole
 from semraft.inference.pair import estimate_pair
 from semraft.inference.pair_inputs import PairInputs, Request, split_objects
+from semraft.inference.scene.picture.quality import measure_apart
 from semraft.inference.scene.pipeline import precompute
-from semraft.inference.scene.quality import measure_apart
 from semraft.inference.segmentation import has_decoder
 from semraft.inference.settings import Settings, working_size
 from semraft.models.network import FlowNetwork

@@ -5,8 +5,13 @@ import numpy as np
 import pytest
 from scipy import ndimage
 
+from semraft.inference.scene.ego_motion.robust import (
+    RobustLoss,
+    cauchy_weight,
+    fit_robustly,
+    geman_mcclure_weight,
+)
 from semraft.inference.scene.kernels import fitting_numba
-from semraft.inference.scene.robust import RobustLoss, cauchy_weight, fit_robustly, geman_mcclure_weight
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,1 @@
+"""The flow of the static scene, which `static_scene` estimates."""

@@ -1,0 +1,1 @@
+"""The candidate flows, and the choice among them."""

@@ -1,0 +1,1 @@
+"""The motions of labeled and unlabeled objects."""
