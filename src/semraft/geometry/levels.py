@@ -50,8 +50,8 @@ class Levels:
     """The degree, from 0 to 1, to which an encoder has replaced the faint texture."""
     darkest: float = BLACK
     """The level of the darkest small things, which may lie below `black`."""
-    copying: float = 1.0
-    """The result of `rate_copying`."""
+    copying: float | None = None
+    """The result of `rate_copying`, or None if no compressed frames were compared."""
     sensor_noise: Noise | None = None
     """It is None if the frames were not compared."""
     pairs: int = 1
@@ -65,6 +65,8 @@ class Levels:
     @property
     def copied_texture(self) -> float:
         """The degree, from 0 to 1, to which an encoder has copied faint texture from the preceding frame."""
+        if self.copying is None:
+            return self.compression
         return self.compression * float(np.interp(self.copying, (MIN_COPYING, 1), (0, 1)))
 
     @property
@@ -102,11 +104,13 @@ class Levels:
     def followed_by(self, other: "Levels") -> "Levels":
         """Add a pair to the running mean of a sequence. Only a wider range is followed at once."""
         mean = replace(self.moved_toward(other, FOLLOWING_RATE).covering(other), pairs=self.pairs + 1)
-        if other.sensor_noise is None:
-            return mean
-        rate = 1.0 if self.sensor_noise is None else max(COMPARED_RATE, 1 / mean.pairs)
-        noise = (self.sensor_noise or other.sensor_noise).moved_toward(other.sensor_noise, rate)
-        return replace(mean, sensor_noise=noise, copying=self.copying + rate * (other.copying - self.copying))
+        rate = max(COMPARED_RATE, 1 / mean.pairs)
+        if (noise := other.sensor_noise) is not None:
+            mean = replace(mean, sensor_noise=(self.sensor_noise or noise).moved_toward(noise, rate))
+        if other.copying is not None:
+            before = other.copying if self.copying is None else self.copying
+            mean = replace(mean, copying=before + rate * (other.copying - before))
+        return mean
 
     def without_amplified_artifacts(self) -> "Levels":
         """Give up the gain to the degree of the compression, for tests that rely on the faintest texture."""

@@ -291,7 +291,9 @@ class Stream:
             and steps.conditions.may_measure_bending(pinhole.camera)
         ):
             self._lens = LiveLens(pinhole.camera, pinhole.hints.fixed)
-        if self._lens is not None and (camera := self._lens.observe(pair.image1, pair.image2)):
+        if self._lens is not None and (
+            camera := self._lens.observe(pair.image1, pair.image2, steps.find_levels(pair))
+        ):
             steps.change_lens(camera)
             found = "without distortion" if camera.is_pinhole else describe_bending(camera)
             inform(f"camera since frame {pair.name}, {found}")

@@ -19,7 +19,7 @@ FASTER_RATIO, MAX_FASTER_FRAC = 1.15, 0.04
 _SCALES_PX = 4.0, 2.0, 1.0, 1.0, 0.5, 0.5
 
 
-def fit_pan(starts: Points, ends: Points, size: tuple[int, int]) -> Matrix | None:
+def fit_pan(size: tuple[int, int], starts: Points, ends: Points) -> Matrix | None:
     """Return the homography of a pan that the matches of an image show, or None."""
     flow = (ends - starts).astype(float)
     flow_px = np.hypot(*flow.T)

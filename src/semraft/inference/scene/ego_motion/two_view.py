@@ -119,7 +119,7 @@ def estimate_two_view(
         stationary = _fit_stationary(matched, resting)
         return stationary._replace(reason="the texture beside the moving things is motionless")
     is_sideways = direction is not None and abs(direction[2]) < MAX_PAN_COSINE
-    if is_sideways and (pan := fit_pan(*matched.sample(voters), pair.size)) is not None:
+    if is_sideways and (pan := fit_pan(pair.size, *matched.sample(voters))) is not None:
         return _from_homography(matched, pan, "the camera pans after a subject")
     return found
 

@@ -22,9 +22,9 @@ def measure_picture(image1: Image, image2: Image) -> Levels:
     if min(gray1.shape) < MIN_PICTURE_PX or np.array_equal(gray1, gray2):
         return levels
     patches = match_patches(gray1, gray2)
-    return replace(
-        levels, sensor_noise=measure_noise(patches, levels.gain), copying=rate_copying(patches, gray2)
-    )
+    if levels.compression:
+        levels = replace(levels, copying=rate_copying(patches, gray2))
+    return replace(levels, sensor_noise=measure_noise(patches, levels.gain))
 
 
 @once_per_pair

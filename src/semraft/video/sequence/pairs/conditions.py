@@ -52,5 +52,7 @@ class Conditions:
         if not follows or self.levels is None:
             return measure_picture(pair.image1, pair.image2)
         is_compared = self.levels.pairs < FIRST_PAIRS or self.levels.pairs % COMPARED_EVERY == 0
-        measure = measure_picture if is_compared else measure_apart
-        return self.levels.followed_by(measure(pair.image1, pair.image2))
+        own = measure_apart(pair.image1, pair.image2)
+        if is_compared or (own.compression and self.levels.copying is None):
+            own = measure_picture(pair.image1, pair.image2)
+        return self.levels.followed_by(own)

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from semraft.geometry.camera import Camera
+from semraft.geometry.levels import Levels
 from semraft.inference.optics.bending import Evidence, examine_pair, with_bending
 from semraft.sample import Image, Mask
 
@@ -23,12 +24,12 @@ class LiveLens:
     candidate: int = 0
     pairs: int = 0
 
-    def observe(self, image1: Image, image2: Image) -> Camera | None:
+    def observe(self, image1: Image, image2: Image, levels: Levels | None = None) -> Camera | None:
         """Count a pair, and return the new camera if another lens has become clearly better."""
         self.pairs += 1
         if self.pairs > FIRST_PAIRS and self.pairs % LATER_STEP:
             return None
-        found = examine_pair(self.assumed, image1, image2, self.fixed)
+        found = examine_pair(self.assumed, image1, image2, self.fixed, levels)
         if found.frames:  # A long stop must not erase the evidence.
             self.evidence = self.evidence.plus(found, KEPT_FRAC)
         before = self.candidate

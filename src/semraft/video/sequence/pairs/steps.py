@@ -119,7 +119,8 @@ class Steps:
             self._follower.state = convert_state(state, old, new, self._follower.working_size(new.size))
         self._was_cut = True
 
-    def _find_levels(self, pair: FramePair) -> Levels:
+    def find_levels(self, pair: FramePair) -> Levels:
+        """Return the levels of the next pair, without changing the state."""
         follows = self.uses_sequence and pair.name == self._next_name and not self._was_cut
         return self.conditions.find_levels(pair, follows)
 
@@ -154,7 +155,7 @@ class Steps:
         if self.settings.finish != "rigid" or not count_spare_threads():
             yield
             return
-        levels = self._find_levels(pair)
+        levels = self.find_levels(pair)
         flat = self.pinhole_for(pair.image1).rectify_pair(pair, levels)
         working = working_size(flat.image1.shape, self.settings)
         first, second = (shrink(image, working) for image in (flat.image1, flat.image2))
@@ -182,7 +183,7 @@ class Steps:
         """
         is_consecutive = pair.name == self._next_name
         if self.settings.finish == "rigid":
-            self.conditions.levels = self._find_levels(pair)
+            self.conditions.levels = self.find_levels(pair)
         pinhole = self.pinhole_for(pair.image1)
         camera = pinhole.camera
         if is_alone or not self.uses_sequence:
