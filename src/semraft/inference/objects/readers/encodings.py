@@ -24,6 +24,8 @@ from semraft.inference.objects.labeling.class_names import name_objects
 from semraft.inference.objects.readers.class_numbers import describe_class_numbers
 from semraft.inference.objects.readers.masks import (
     COLOR,
+    SOFT_NOTICE,
+    VOC_VOID,
     Blending,
     fill_from_nearest,
     find_meaning,
@@ -31,6 +33,7 @@ from semraft.inference.objects.readers.masks import (
     read_pixels,
     to_values,
 )
+from semraft.inference.objects.readers.nesting import are_small_ids, has_void
 from semraft.inference.objects.readers.public_labels import (
     MIN_BACKGROUND_FRAC,
     MOTS_CLASSES,
@@ -52,7 +55,6 @@ MIN_PART_PIXELS = 100
 OUTLINE_FRAC = 0.01
 """Half the width of the widest void outline, as a fraction of the image."""
 _WHITE = (255, 65535, -1)
-_VOC_VOID = COLOR | 0xE0E0C0
 _TABLE_NEEDS = "it needs class ids from 0 to 255 as in a PNG, without lossy compression or interpolation"
 _STATE_THE_ARRAY = (
     "Pass `objects=array > 0` for classes, or `objects=semraft.Instances(array)` if each number is one object"
@@ -120,9 +122,9 @@ def recognize_values(
                 )
     values = counts.keys() - {background}
     void = outlines = tuple[int, ...]()
-    for value in _void_candidates(values):
+    for value in _void_candidates(values, images):
         shapes = {_void_shape(image, value, background) for image in images}
-        is_void = stated == "classes" or value == _VOC_VOID or bool(shapes - {None})
+        is_void = stated == "classes" or value == VOC_VOID or bool(shapes - {None})
         void, outlines = void + (value,) * is_void, outlines + (value,) * ("outline" in shapes)
         warn(
             f"{name}: {spell_value(value)} looks like pixels to ignore, so it is read as the background. "
@@ -147,12 +149,12 @@ def recognize_values(
     return encoding._replace(description=encoding.description + (f" ({', '.join(notes)})" if notes else ""))
 
 
-def _void_candidates(values: set[int]) -> list[int]:
+def _void_candidates(values: set[int], images: Sequence[np.ndarray]) -> list[int]:
     """Return the values that datasets use for pixels to ignore, unless they continue the objects' numbers."""
-    others = values - {*_WHITE, _VOC_VOID, MOTS_IGNORE}
+    others = values - {*_WHITE, VOC_VOID, MOTS_IGNORE}
     top = max(others, default=0)
-    void = {-1, 65535, _VOC_VOID} if others else set()
-    if others and top < 200 and (top < 50 or len(others) > top / 4):  # Not gray levels such as 85, 170, 255.
+    void = {-1, 65535, VOC_VOID} if others else set()
+    if 255 in values and (are_small_ids(others) or any(map(has_void, images))):
         void.add(255)
     if top < MOTS_IGNORE / 2:
         void.add(MOTS_IGNORE)
@@ -207,7 +209,7 @@ def decode_array(array: np.ndarray, table: KnownTable) -> Instances:
     table.keep_meaning(proven)
     values, is_soft = to_values(array, "none" if table.stated else "levels")
     if is_soft and array.dtype.kind != "f":
-        warn("objects: the values are blended along the edges, so they are read as a soft mask, not as ids")
+        warn(SOFT_NOTICE)
     if not (is_soft or array.dtype == bool) and (decode := table.find_decoder([values])):
         return decode(values)
     if table.stated:

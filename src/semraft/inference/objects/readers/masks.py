@@ -14,13 +14,15 @@ from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
 from semraft.inference.objects.checks import check_edges
 from semraft.inference.objects.instances import Instances, number_values, split_into_parts
 from semraft.inference.objects.readers.class_scores import as_stack, without_batch_axes
-from semraft.inference.objects.readers.nesting import holds_8_bit_scores
+from semraft.inference.objects.readers.nesting import has_void, holds_8_bit_scores
 from semraft.inference.objects.readers.score_maps import Meaning, cut_score_map, interpret_floats
+from semraft.notices import warn
 from semraft.storage.npz import ANY_SHAPE, read_npy
 from semraft.storage.records import read_bytes
 
 COLOR = 1 << 24
 """The offset that marks a packed RGB color. Gray pixels keep their level, also in color images."""
+VOC_VOID = COLOR | 0xE0E0C0
 LEVEL_TOLERANCE = 40
 """In a soft or compressed image, colors that differ by less than this in each channel are the same."""
 MAX_LEVELS = 128
@@ -30,6 +32,7 @@ MIN_BLENDED_FRAC = 0.15
 """Edges are soft if this fraction of their pixels has a value that fills no area anywhere."""
 MIN_FILL_FRAC = 0.3
 """An object fills this fraction of its box, however small it is. A blended value forms rings or specks."""
+SOFT_NOTICE = "objects: the values are blended along the edges, so they are read as a soft mask, not as ids"
 Blending = Literal["none", "levels", "any"]
 """What may have been blended: nothing, the gray levels or colors of a mask, or also small object numbers."""
 _SQUARE = np.ones((3, 3), np.uint8)
@@ -111,7 +114,10 @@ def to_values(pixels: np.ndarray, blending: Blending = "any") -> tuple[np.ndarra
         pixels = _without_alpha(pixels if pixels.max() <= 255 else pixels >> 8)
     values = _pack(pixels) if pixels.ndim == 3 else pixels.astype(np.int64)
     top = int(values.max())
+    if blending != "none" and has_void(values, (255, 65535, VOC_VOID)):
+        blending = "none"
     if blending != "none" and has_8_bits and holds_8_bit_scores(values):
+        warn(SOFT_NOTICE)
         return 255 * (values > 127), True
     has_levels = top in range(64, 256) if has_8_bits else pixels.dtype == np.uint16 and top >= 60000
     if blending != "none" and (pixels.ndim == 3 or has_levels) and _is_soft(values):

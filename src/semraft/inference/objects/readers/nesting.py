@@ -63,6 +63,22 @@ def _are_blocks(regions: np.ndarray) -> bool:
     return bool(1 < stride <= MAX_STRIDE and np.median(areas) <= 2 * stride**2)
 
 
+def has_void(values: np.ndarray, voids: tuple[int, ...] = (255,)) -> bool:
+    """Return whether an image holds exact ids and a void value, which is not the peak of a soft mask."""
+    if values.max() == 255 and are_small_ids(set(np.unique(values[values > 0]).tolist()) - {255}):
+        return True
+    # A soft mask has its lower levels next to the background, whereas an outline keeps the ids away from it.
+    lower, higher = _values_at_edges(values)
+    outer = np.unique(higher[lower == 0]).tolist()
+    return len(outer) == 1 and outer[0] in voids and bool(np.mean(values[values > 0] == outer[0]) < 0.5)
+
+
+def are_small_ids(values: set[int]) -> bool:
+    """Return whether some values count objects and end far below 255, unlike the gray levels 85 and 170."""
+    top = max(values, default=255)
+    return top < 200 and (top < 50 or len(values) > top / 4)
+
+
 def holds_8_bit_scores(image: np.ndarray) -> bool:
     """Return whether the integers (H, W) are an averaged or pooled mask that was multiplied by 255."""
     if not MIN_8_BIT_PEAK <= image.max() <= 255 or image.min() < 0 or np.mean(image == 0) < 0.5:

@@ -7,7 +7,7 @@ import numpy as np
 
 from semraft.data.labels.label_levels import MAX_SCALED_IDS, find_plateaus, is_interpolated, snap_to_plateaus
 from semraft.data.labels.label_tables import IdCounts, count_by_thirds, recognize_table
-from semraft.inference.objects.readers.nesting import measure_nesting
+from semraft.inference.objects.readers.nesting import has_void, measure_nesting
 
 MAX_OVERSHOOT = 0.5
 """Interpolation takes probabilities at most this far below 0 or above 1."""
@@ -63,7 +63,7 @@ def _judge_layout(ids: np.ndarray, levels: np.ndarray, scale: float | None) -> t
     if scale in FULL_RANGES or levels[-1] >= 1 + MAX_OVERSHOOT:
         # Few scores have such values, so it takes more than a row of cars to outweigh them.
         is_nested = nesting.are_blocks or (nesting.is_clear and len(levels) > 2)
-        return not is_nested, len(levels) <= MAX_SCALED_IDS
+        return not is_nested or has_void(ids), len(levels) <= MAX_SCALED_IDS
     are_counted = len(levels) >= MIN_USED_FRAC * ids.max() and np.isclose(levels[-1], 1)
     max_rims = MAX_RIMS_PER_ID * (len(levels) - 1) if are_counted else 0
     wide = np.unique(ids[cv2.morphologyEx(ids.astype(np.float32), cv2.MORPH_GRADIENT, _SQUARE) == 0])

@@ -73,6 +73,22 @@ def test_void_is_background_with_a_notice(number, where):
         assert_two_cars(to_instances(ids, SIZE), 0.99)
 
 
+@pytest.mark.parametrize(("step", "void"), [(1, np.uint8(255)), (40, np.uint8(255)), (1, np.uint16(65535))])
+def test_objects_that_touch_inside_a_void_outline_are_not_scores(step, void, tmp_path):
+    ids = np.zeros(SIZE, np.uint8)
+    for number, left in enumerate((10, 50, 90, 130, 134, 138), 1):
+        ids[30:80, left:142] = step * number
+    is_edge = cv2.morphologyEx(ids, cv2.MORPH_GRADIENT, np.ones((3, 3))) > 0
+    outlined = np.where(is_edge, void, ids)
+    cv2.imwrite(str(tmp_path / "0.png"), outlined)
+    for objects in (outlined, tmp_path / "0.png"):
+        with pytest.warns(SemraftWarning, match=f"{void} .*background"):
+            assert_same_objects(to_instances(objects, SIZE), ids)
+    if step == 1 and void == 255:
+        with pytest.warns(SemraftWarning, match="background"), pytest.warns(match="integers"):
+            assert_same_objects(to_instances(outlined / 255, SIZE), ids)
+
+
 def test_a_region_that_mots_ignores_is_background():
     ids = mots()
     ids[:, 30:][ids[:, 30:] == 10000] = 0

@@ -44,9 +44,10 @@ def test_scores_give_the_objects_of_their_cut_without_a_warning(kind, convert):
     np.testing.assert_array_equal(convert(scores).ids, to_instances(scores > cut, SIZE).ids)
 
 
-@pytest.mark.filterwarnings("ignore:.*soft mask")
 def test_a_pooled_mask_in_8_bits_is_a_mask(convert):
-    np.testing.assert_array_equal(convert(np.uint8(255 * POOLED)).ids, convert(POOLED > 0.5).ids)
+    with pytest.warns(SemraftWarning, match="soft mask"):
+        found = convert(np.uint8(255 * POOLED))
+    np.testing.assert_array_equal(found.ids, convert(POOLED > 0.5).ids)
 
 
 def test_a_mask_with_a_low_score_is_left_out_and_reported(convert):
