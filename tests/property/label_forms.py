@@ -120,6 +120,18 @@ def row_of_cars(street, choices):
     return Labels(np.float32(ids / choices.pick(1, 255, 65535, count)), ids=ids)
 
 
+def outlined_row(street, choices):
+    """Return ids that touch, with a void outline as in Pascal VOC."""
+    ids = np.zeros(SIZE, np.uint8)
+    count = choices.pick(1, 2, 3, 5)
+    top, bottom = choices.rng.integers((30, 66), (42, 80))
+    numbers = (choices.rng.permutation(count) + 1) * choices.pick(1, 1, 7, 45)
+    ids[top:bottom, 8 : 8 + 24 * count] = np.repeat(numbers, 24)
+    is_edge = cv2.morphologyEx(ids, cv2.MORPH_GRADIENT, np.ones((3, 3))) > 0
+    image = np.where(is_edge, 255, ids).astype(choices.pick("uint8", "uint8", "int64", "float32"))
+    return Labels(image, ids=ids.astype(np.int64))
+
+
 def colors(street, choices):
     palette = np.array([[0, 0, 0], [220, 20, 60], [0, 0, 142], [30, 200, 40], [250, 170, 30]])
     image = process(palette[street.ids].transpose(2, 0, 1), choices.pick).transpose(1, 2, 0)
@@ -320,6 +332,24 @@ def box_table(street, choices):
     return Labels({"0.csv": "\n".join(mark.join(map(str, row)) for row in (header, *rows))}, None, True)
 
 
+def boxes_with_points(street, choices):
+    """Return boxes beside their centroids or two keypoints, whose titles may also form a box."""
+    titles, shape = choices.pick(
+        ("left top width height", box_forms.sized),
+        ("bb_left bb_top bb_width bb_height", box_forms.sized),
+        ("left top right bottom", list),
+        ("xmin ymin xmax ymax", list),
+        ("x y w h", box_forms.sized),
+    )
+    points = choices.pick("x1 y1 x2 y2", "cx cy", "center_x center_y").split()
+    choices.mark("rival columns", titles[0] == "x" and "cx" not in points)
+    lines = [[*titles.split(), *points]]
+    for box in street.boxes:
+        inside = box + choices.rng.uniform(3, 5, 4).round(1) * [1, 1, -1, -1]
+        lines.append([*shape(box), *inside[: len(points)]])
+    return Labels({"0.csv": "\n".join(",".join(map(str, line)) for line in lines)})
+
+
 def change_units(street, choices):
     """Return the boxes in pixels, or with a mistake that must be reported."""
     boxes = street.boxes * 1.0
@@ -371,12 +401,14 @@ FORMS = (
     class_scores,
     foreground_scores,
     row_of_cars,
+    outlined_row,
     probabilities,
     logits,
     mean_of_masks,
     pooled_mask,
     masks_times_scores,
     box_table,
+    boxes_with_points,
     box_files,
     box_array,
 )

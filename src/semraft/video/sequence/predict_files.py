@@ -103,7 +103,7 @@ def predict_files(
         out: The folder to write to. It is created if necessary.
         formats: The files to write. Default: flo, kitti and color; for one pair also sheet.
         overlay: A video file that shows the flow over the frames. Several videos add their names to it.
-        cut: The frames to use. A folder takes only `every`.
+        cut: The frames of a video or the files of a folder to use.
         num_updates: Number of flow update iterations. Default: the value stored with the weights.
         precision: The precision of the network. Default: the value stored with the weights.
         start: The initial flow as for `predict`, or "previous" for the flow of the preceding pair.

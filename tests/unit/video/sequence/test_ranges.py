@@ -58,3 +58,22 @@ def test_no_range_deletes_the_rows_of_another(tmp_path):
     kept = {file.parent.name: [int(row["frame"]) for row in read_table(file)] for file in out.rglob("*.csv")}
     assert kept == {"frames-0-2": [0, 1], "frames": [4], "frames-0-2_2": [0, 1], "out": [2, 3, 4]}
     assert {file.parent.name for file in out.rglob("*.html")} == {"frames-0-2_2", "out"}
+
+
+@pytest.mark.extended
+@pytest.mark.filterwarnings("ignore::semraft.SemraftWarning")
+def test_ranges_with_labels_add_up_until_a_label_changes(tmp_path):
+    def count_flows(cut, first_left):
+        rows = [f"{number},{left},30,70,60" for number, left in enumerate((first_left, 21, 22, 23, 24))]
+        (tmp_path / "boxes.csv").write_text("\n".join(["frame,x1,y1,x2,y2", *rows]), "utf-8")
+        options = {"formats": ["npy"], "fast": True, "independent": True}
+        semraft.predict_files(
+            network, frames, tmp_path / "out", cut=cut, objects=tmp_path / "boxes.csv", **options
+        )
+        return len(list((tmp_path / "out").glob("*.npy")))
+
+    network = semraft.load()
+    frames = write_folder(tmp_path / "in", drive_frames()[:5])
+    assert count_flows(Cut(0, 2), 20) == 2
+    assert count_flows(Cut(2, 4), 20) == 4
+    assert count_flows(Cut(2, 4), 10) == 2

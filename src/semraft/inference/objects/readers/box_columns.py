@@ -35,6 +35,25 @@ STARTS = ("left", "top"), ("center_x", "center_y"), ("x", "y")
 SIZES = ("right", "bottom"), ("width", "height")
 COORDINATES = [name for pair in (*STARTS, *SIZES) for name in pair]
 DETAILS = "name", "number", "score", "track"
+_SIZE = "(bb(ox)?width bb(ox)?height|width height|w h)"
+_FAMILIES = (
+    f"bb(ox)?left bb(ox)?top (bboxright bboxbottom|{_SIZE})",
+    f"left top (right bottom|{_SIZE})",
+    "x1 y1 x2 y2",
+    "xmin ymin xmax ymax",
+    f"(x1 y1|xmin ymin) {_SIZE}",
+    rf"x?cent\w+ y?cent\w+ {_SIZE}",
+    f"x y (right bottom|{_SIZE})",
+    f"(cx cy|xc yc) {_SIZE}",
+)
+"""The titles that a program writes together for a box, in order of preference."""
+MIXED = len(_FAMILIES)
+
+
+def find_family(titles: Iterable[str]) -> int:
+    """Return the rank of the family of a box's four titles, or `MIXED` if they belong to several."""
+    words = " ".join(keyword(title.strip("<>")) for title in titles)
+    return next((rank for rank, family in enumerate(_FAMILIES) if re.fullmatch(family, words)), MIXED)
 
 
 def rank_titles(name: str, titles: Iterable[str]) -> dict[str, int]:

@@ -13,7 +13,7 @@ from semraft.config.formats import IMAGES
 from semraft.inference.objects.detections import Detection, DetectionFile, FrameDetections, box_around
 from semraft.inference.objects.readers.box_columns import KNOWN_TITLES, NUMBER, find_columns
 from semraft.inference.objects.readers.box_rows import has_box, located, parse_row, parse_whole, with_point
-from semraft.inference.objects.readers.column_choice import Columns
+from semraft.inference.objects.readers.column_choice import ROUNDING_PX, Columns
 from semraft.inference.objects.readers.mixed_sequences import SourcedRow, check_one_sequence
 from semraft.storage.table_rows import (
     DELIMITERS,
@@ -114,13 +114,13 @@ def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str, header: lis
                 track = -1
                 if has_box(cells, columns):
                     box = parse_row(cells, columns)[1]._replace(is_tight=choice.is_own)
-                    found.append(_with_outline(box, row))
+                    found.append(_with_outline(box, row, choice.of_box))
                     track = box.track
                 if choice.is_own:
                     names[frame] = str(row["name"])
                 if source:
                     sourced.append(SourcedRow(place, source, frame, track))
-        warning = "; ".join(filter(None, (choice.warning, check_one_sequence(sourced))))
+        warning = "; ".join(filter(None, (*choice.notices, check_one_sequence(sourced))))
     if not frames and not choice.is_own:
         return DetectionFile("", {None: []})
     unknown = (title.strip() for title in titles if keyword(title) not in (*KNOWN_TITLES, *_NESTED))
@@ -129,10 +129,10 @@ def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str, header: lis
         kind,
         frames,
         first_number=0 if choice.is_own else None,
-        has_plain_xy=columns.keys() >= {"x", "width"},
+        has_plain_xy=columns.keys() >= {"x", "width"} and not choice.has_proven_corner,
         unused=unused,
         warning=warning,
-        frame_names=names,
+        frame_names=names if choice.is_own else None,
     )
 
 
@@ -193,8 +193,8 @@ def _frame_of(cells: Sequence[str], columns: dict[str, int]) -> int | str | None
     return name
 
 
-def _with_outline(found: Detection, row: dict[str, Any]) -> Detection:
-    """Add the polygon of a segment, or the corners of an oriented box."""
+def _with_outline(found: Detection, row: dict[str, Any], of_box: Sequence[str]) -> Detection:
+    """Add the polygon of a segment, or the corners of an oriented box. Keypoints leave the box as it is."""
     if isinstance(outline := row.get("segments"), dict) and outline:
         xs, ys = outline["x"], outline["y"]
     elif "x4" in row:
@@ -204,4 +204,7 @@ def _with_outline(found: Detection, row: dict[str, Any]) -> Detection:
     if len(xs) < 3 or None in xs or "" in xs:
         return found
     points = np.array([xs, ys], float).T.reshape(-1, 2)
-    return found._replace(box=box_around(points), outline=[points])
+    box = box_around(points)
+    before, after = np.subtract(box, found.box).reshape(2, 2)
+    is_turned_box = np.abs(before + after).max() <= ROUNDING_PX and (before - after).sum() <= 2 * ROUNDING_PX
+    return found._replace(box=box, outline=[points]) if outline or "x1" in of_box or is_turned_box else found

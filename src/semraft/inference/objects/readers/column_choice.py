@@ -3,11 +3,8 @@
 A column whose values do not fit that meaning is ignored. Among the others, the more explicit title wins.
 """
 
-import re
 from collections.abc import Iterator, Sequence
-from enum import IntEnum
 from itertools import product
-from typing import NamedTuple
 
 import numpy as np
 
@@ -15,10 +12,12 @@ from semraft.inference.objects.checks import MAX_METERS
 from semraft.inference.objects.labeling.class_names import common_class
 from semraft.inference.objects.readers.box_columns import (
     COORDINATES,
+    MIXED,
     NUMBER,
     SIZES,
     STARTS,
     find_columns,
+    find_family,
     rank_titles,
 )
 from semraft.ops.classes import THINGS
@@ -28,8 +27,6 @@ ROUNDING_PX = 1.5
 """Two descriptions of one box differ by at most this much."""
 _OWN_TITLES = {"name", "frame", "time_s", "source", "class"}
 _COARSE_CLASSES = {"vehicle", "animal", "twowheeler", "largevehicle"}
-_FAMILIES = "bb.*", "[xy][12]", "[xy]m(in|ax)", "[wh]", "c[xy]", "[xy]c", ".*"
-"""The titles that a program writes together match the same of these patterns first."""
 Cells = dict[str, list[str]]
 """The cells of some rows, by the titles of their columns."""
 
@@ -43,23 +40,20 @@ class Columns:
         self._cells = cells
         self._rejected = set[tuple[str, str]]()
         self._doubts: list[str] = []
-        self._notices: list[str] = []
-        of_box = self._choose_box()
+        self.notices: list[str] = []
+        self.has_proven_corner = False
+        """Whether other titles than `x` and `y` show where the boxes start."""
+        self.of_box = self._choose_box()
         for name in ("frame", "track", "score"):
             self._choose_numbers(name)
         self._take("name", ["class"] if self.is_own else _find_classes(cells))
         for name in ("image_width", "image_height"):
             titles = list(rank_titles(name, cells))
-            if titles and (titles[0] in of_box or not _may_describe_images(cells, titles[0])):
+            if titles and (titles[0] in self.of_box or not _may_describe_images(cells, titles[0])):
                 self._rejected.update((name, title) for title in titles)
-
-    @property
-    def warning(self) -> str:
-        """The choices that the values do not prove, or an empty string."""
-        if not self._doubts:
-            return "; ".join(self._notices)
-        finding = f"several columns have one meaning, and semraft uses {', '.join(self._doubts)}"
-        return "; ".join([f"{finding}: rename the wrong ones", *self._notices])
+        if self._doubts:
+            finding = f"several columns have one meaning, and semraft uses {', '.join(self._doubts)}"
+            self.notices.insert(0, f"{finding}: rename the wrong ones")
 
     def find(self, titles: tuple[str, ...], named: int | None) -> dict[str, int]:
         """Find the columns of a row. The column `named` holds the name of an image, whatever its title."""
@@ -88,15 +82,17 @@ class Columns:
         if filled and not fitting and name != "frame":  # Rows without their frames would be merged.
             self._rejected.update((name, title) for title in filled)
             kind = "numbers" if name == "score" else "integers"
-            self._notices.append(f"the column {filled[0]!r} is ignored: to use it, fill it with {kind}")
+            self.notices.append(f"the column {filled[0]!r} is ignored: to use it, fill it with {kind}")
 
     def _choose_box(self) -> list[str]:
-        """Use the four columns that fit a box best, and return their titles."""
+        """Use the first family of titles that gives boxes in pixels, and return its titles."""
         options = sorted(_list_boxes(self._cells), key=lambda option: option.rank)
         if not options:
             return []
         best = options[0]
         self._rejected.update(set(product(COORDINATES, self._cells)) - best.titles.items())
+        corners = (option.corner for option in options if "x" not in option.titles)
+        self.has_proven_corner = any(_agree(corner, best.corner) for corner in corners)
         if rival := next((option for option in options[1:] if _are_rivals(best, option)), None):
             for taken, other in zip(best.titles.values(), rival.titles.values(), strict=True):
                 if taken != other:
@@ -104,119 +100,61 @@ class Columns:
         return list(best.titles.values())
 
 
-class _SizeFit(IntEnum):
-    """How well two columns fit the size of a box, from best to worst."""
+class _Boxes:
+    """The boxes that four columns (4, N) would give. `titles` has the title of each coordinate."""
 
-    USUAL = 0
-    TINY = 1
-    LIKE_IMAGE = 2
+    def __init__(self, titles: dict[str, str], values: np.ndarray) -> None:
+        self.titles = titles
+        self.family = find_family(titles.values())
+        self.start, end = values[:2], values[2:]
+        has_corners = "right" in titles
+        has_center = "center_x" in titles
+        self.size = (end - self.start) * (2 if has_center else 1) if has_corners else end
+        self.corner = self.start - self.size / 2 if has_center else self.start
+        self.center = self.corner + self.size / 2
 
-
-class _Rank(NamedTuple):
-    """The criteria for the columns of a box, from the most important one on. Lower values are better."""
-
-    lacks_pixels: bool
-    missing_rows: int
-    mixed_families: int
-    start: tuple[int, int]
-    """The place of the first two columns in `STARTS`, and the rank of their titles."""
-    starts_in_meters: int
-    size_fit: _SizeFit
-    lacks_corners: bool
-    size_title: int
-    mean_size: float
-
-
-class _BoxColumns(NamedTuple):
-    """Four columns that may hold the boxes."""
-
-    titles: dict[str, str]
-    boxes: np.ndarray
-    """The left, top, width and height (4, N)."""
-    rank: _Rank
+        is_filled = np.isfinite(values).all(axis=0)
+        start, size = self.start[:, is_filled], self.size[:, is_filled]
+        lengths = [start + size] if has_corners else [start, *size]
+        self.are_pixels = np.mean((size > 0).all(axis=0)) >= 0.5 and not any(map(_may_be_meters, lengths))
+        self.has_vague_size = not has_corners and bool(rank_titles("width", titles.values())[titles["width"]])
+        """Whether the size has titles that also suit the image, or the object in meters."""
+        self.is_tiny = self.has_vague_size and size.max(axis=1).min() < MAX_METERS
+        self.is_like_image = self.has_vague_size and (size > start).all() and (size == size[:, :1]).all()
+        within_family = sum(map(_may_be_meters, start)), self.is_like_image, self.is_tiny, self.has_vague_size
+        self.rank = not self.are_pixels, np.sum(~is_filled), self.family, within_family, size.mean()
 
 
-def _list_boxes(cells: Cells) -> Iterator[_BoxColumns]:
+def _list_boxes(cells: Cells) -> Iterator[_Boxes]:
     """Yield each way to form a box from the columns."""
-    ranks = {name: rank_titles(name, cells) for name in COORDINATES}
-    numbers = {title: _to_numbers(cells[title]) for name in COORDINATES for title in ranks[name]}
+    known = {name: rank_titles(name, cells) for name in COORDINATES}
+    numbers = {title: _to_numbers(cells[title]) for name in COORDINATES for title in known[name]}
     for start, size in product(STARTS, SIZES):
         names = (*start, *size)
-        for titles in product(*(ranks[name] for name in names)):
+        for titles in product(*(known[name] for name in names)):
             values = np.array([numbers[title] for title in titles])
-            boxes = _to_boxes(values, names)
-            is_filled = np.isfinite(values).all(axis=0)
-            if not is_filled.any():
-                continue
-            starts, sizes = values[:2, is_filled], boxes[2:, is_filled]
-            has_corners = "right" in names
-            size_title = ranks[size[0]][titles[2]]
-            rank = _Rank(
-                lacks_pixels=not _are_pixels(starts, sizes, has_corners),
-                missing_rows=int(np.sum(~is_filled)),
-                mixed_families=_count_mixed_families(titles, has_corners),
-                start=(STARTS.index(start), ranks[start[0]][titles[0]]),
-                starts_in_meters=sum(map(_may_be_meters, starts)),
-                size_fit=_SizeFit.USUAL if has_corners or not size_title else _rate_size(starts, sizes),
-                lacks_corners=not has_corners,
-                size_title=size_title,
-                mean_size=0 if has_corners else float(sizes.mean()),
-            )
-            yield _BoxColumns(dict(zip(names, titles, strict=True)), boxes, rank)
-
-
-def _to_boxes(values: np.ndarray, names: Sequence[str]) -> np.ndarray:
-    """Convert four columns (4, N) to the left, top, width and height."""
-    starts, sizes = values[:2], values[2:]
-    are_centers = "center_x" in names
-    if "right" in names:
-        sizes = (sizes - starts) * (2 if are_centers else 1)
-    return np.vstack([starts - sizes / 2 if are_centers else starts, sizes])
-
-
-def _are_pixels(starts: np.ndarray, sizes: np.ndarray, has_corners: bool) -> bool:
-    """Return whether boxes have an area, and are given neither in meters nor in fractions of the frame."""
-    if np.mean((sizes > 0).all(axis=0)) < 0.5:
-        return False
-    parts = [starts + sizes] if has_corners else [starts, *sizes]
-    return not any(map(_may_be_meters, parts))
+            if np.isfinite(values).all(axis=0).any():
+                yield _Boxes(dict(zip(names, titles, strict=True)), values)
 
 
 def _may_be_meters(values: np.ndarray) -> bool:
     return bool(values.max() < MAX_METERS and (values % 1).any())
 
 
-def _rate_size(starts: np.ndarray, sizes: np.ndarray) -> _SizeFit:
-    if (sizes > starts).all() and (sizes == sizes[:, :1]).all():
-        return _SizeFit.LIKE_IMAGE
-    return _SizeFit.TINY if sizes.max(axis=1).min() < MAX_METERS else _SizeFit.USUAL
+def _agree(one: np.ndarray, other: np.ndarray) -> bool:
+    return not (np.abs(one - other) > ROUNDING_PX).any()
 
 
-def _count_mixed_families(titles: Sequence[str], has_corners: bool) -> int:
-    """Count the pairs of a box's titles that belong together, but are spelled in different ways."""
-    x, y, x_end, y_end = map(_family_of, titles)
-    return (x != y) + (x_end != y_end) + (has_corners and x != x_end)
-
-
-def _family_of(title: str) -> str:
-    return next(family for family in _FAMILIES if re.fullmatch(family, keyword(title.strip("<>"))))
-
-
-def _are_rivals(best: _BoxColumns, other: _BoxColumns) -> bool:
+def _are_rivals(best: _Boxes, other: _Boxes) -> bool:
     """Return whether other columns give other boxes, although neither titles nor values rule them out."""
-    if other.rank.start != best.rank.start or other.rank.mixed_families > best.rank.mixed_families:
-        return False
-    if not (np.abs(best.boxes - other.boxes) > ROUNDING_PX).any():
-        return False
-    if best.rank.size_fit != _SizeFit.USUAL:
-        return True
-    if other.rank.lacks_pixels or other.rank.size_fit == _SizeFit.TINY:
-        return False
-    if other.rank.lacks_corners != best.rank.lacks_corners:
-        return other.rank.size_title < best.rank.size_title
-    holds_centers = (other.boxes[2:] >= best.boxes[:2] + best.boxes[2:] / 2).all()
-    is_image_size = other.rank.lacks_corners and holds_centers
-    return other.rank.size_title <= best.rank.size_title and not is_image_size
+    is_mixed = best.family < other.family == MIXED
+    if not (_agree(other.start, best.corner) or _agree(other.start, best.center)):
+        borrows_corner = other.family != best.family and other.titles.get("right") in best.titles.values()
+        return bool(other.are_pixels) and not (is_mixed or borrows_corner)
+    is_less_explicit = other.family == best.family and other.has_vague_size > best.has_vague_size
+    is_image_size = other.has_vague_size and not (other.size < best.center).any()
+    is_plausible = other.are_pixels and not (is_mixed or is_less_explicit or is_image_size or other.is_tiny)
+    return bool(is_plausible or best.is_tiny or best.is_like_image) and not _agree(other.size, best.size)
 
 
 def _may_describe_images(cells: Cells, title: str) -> bool:

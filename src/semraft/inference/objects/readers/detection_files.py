@@ -24,8 +24,7 @@ from semraft.inference.objects.instances import Instances, Size
 from semraft.inference.objects.readers.box_rows import MOT_TRUTHS
 from semraft.inference.objects.readers.box_tables import LIST, TABLE
 from semraft.inference.objects.readers.json_files import read_json_file
-from semraft.inference.objects.readers.label_folders import find_named_files
-from semraft.inference.objects.readers.matching import FrameKey, InputFrames, LabelNames
+from semraft.inference.objects.readers.matching import FrameKey, InputFrames, LabelNames, find_named_labels
 from semraft.inference.objects.readers.text_files import find_yolo_layout, read_text_file, read_user_text
 from semraft.notices import option, warn
 from semraft.sample import DamagedFile, spread
@@ -57,7 +56,7 @@ class DetectionFiles:
         self.found_classes = Counter[str]()
         self.images: set[str] = set()
         """The names that stand for images which a file lists, and not for the file itself."""
-        by_frame: dict[str, list[str]] = {}
+        own_tables = {}
         empty: list[str] = []
         tally = Counter[str]()
         are_rows, first_number, plain = False, None, []
@@ -66,6 +65,8 @@ class DetectionFiles:
             self.formats[content.format] = None
             if content.warning:
                 warn(f"{file}: {content.warning}")
+            if content.frame_names is not None:
+                own_tables[stem] = {name: f"{stem}/{key}" for key, name in content.frame_names.items()}
             # Among files of one image each, the file's own name is more reliable than a copied column.
             is_of_one = len(files) > 1 and len(content.frames) == 1 and content.format in (TABLE, LIST)
             for key, found in content.frames.items():
@@ -77,8 +78,6 @@ class DetectionFiles:
                 elif isinstance(key, int):
                     name = f"{stem}/{key}"
                     are_rows, first_number = True, content.first_number
-                if content.frame_names:
-                    by_frame.setdefault(content.frame_names[key], []).append(name)
                 if len(found) > MAX_OBJECTS:
                     raise DamagedFile(
                         file, f"frame {key or stem} has {len(found)} objects, but the limit is {MAX_OBJECTS}"
@@ -98,7 +97,7 @@ class DetectionFiles:
                 plain += [one.box for one in kept if content.has_plain_xy]
                 if key is not None:
                     self.held[name] = kept
-        self.names = LabelNames(list(self.files), are_rows, first_number, by_frame=by_frame)
+        self.names = LabelNames(list(self.files), are_rows, first_number, own_tables=own_tables)
         require_ordered(tally["reversed"], total := self.found_classes.total())
         self.are_centers = bool(plain) and _are_centers(np.array(plain), frames.size, options, files[0])
         self.has_scores = tally["scored"] > 0
@@ -111,8 +110,11 @@ class DetectionFiles:
 
     def _choose_tables(self, folder: Path, files: list[Path], frames: InputFrames) -> list[Path]:
         """Leave out the tables of other drives, whose frames may have the same names and numbers."""
-        named = find_named_files(folder, files, frames)
-        if len(named) == len(files):
+        names = {file: file.relative_to(folder).with_suffix("").as_posix() for file in files}
+        of_drives = find_named_labels(frames, names.values()).values()
+        chosen = frozenset[str]().union(*of_drives)
+        named = [file for file in files if names[file] in chosen]
+        if len(named) in (0, len(files)) or not all(of_drives):
             return files
         content = self._read(named[0])
         if len(content.frames) != 1 or content.frame_names:

@@ -3,6 +3,7 @@
 import hashlib
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, suppress
+from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
 
@@ -104,14 +105,14 @@ class FileSource:
         self._table = table or KnownTable(options.label_table or None)
         self._numbering = options.objects_start, options.objects_step
         with _naming(path), warn_once(self._table.notices):
-            folder, files = list_label_files(path, frames, options.objects_format)
-            self.inputs = list(files)
+            self._folder, self._listed = list_label_files(path, frames, options.objects_format)
+            self.inputs = list(self._listed)
             """The files that are read."""
             self.files: MaskFiles | DetectionFiles
-            if files[0].suffix.lower() in MASK_SUFFIXES:
-                self.files = MaskFiles(folder, files, options, self._table)
+            if self._listed[0].suffix.lower() in MASK_SUFFIXES:
+                self.files = MaskFiles(self._folder, self._listed, options, self._table)
             else:
-                self.files = DetectionFiles(folder, files, options, frames)
+                self.files = DetectionFiles(self._folder, self._listed, options, frames)
                 self.inputs += filter(None, [self.files.class_list])
             self.labels, how, self.skipped = self._match(path, frames)
         sample, encoding = self.files.prepare(self.labels)
@@ -121,7 +122,7 @@ class FileSource:
         if isinstance(self.files, DetectionFiles):
             with _naming(path):
                 check_units([(self.files.detections(names[0]), size) for names, size in sampled])
-        found = [self._read(names, size) for names, size in sampled]
+        found = [self._read(names, size, self.files) for names, size in sampled]
         if options.object_classes and any(one.count and one.classes is None for one in found):
             warn(f"{option('object_classes')} has no effect, because the images in {path} name no classes")
         if options.min_score is not None and not self.files.has_scores:
@@ -140,18 +141,12 @@ class FileSource:
 
     def digest_labels(self, options: object = None) -> str:
         """Return a hash of the files of each frame, and of the options with which they are read."""
-        return self._digest(self.labels, options)
+        return _digest(self.files, self.labels, options)
 
-    def digest_last_labels(self) -> str:
-        """Return a hash of the files that only `read_second` uses."""
-        return self._digest(self._labels_of_last, None)
-
-    def _digest(self, labels: dict[FrameKey, list[str]], options: object) -> str:
-        settings = options, list(labels.values()), getattr(self.files, "classes", 0)
-        digest = hashlib.sha256(repr(settings).encode())
-        for file in dict.fromkeys(self.files.files[name] for names in labels.values() for name in names):
-            digest.update(file.read_bytes())
-        return digest.hexdigest()
+    def digest_all_labels(self, without: FrameKey | None = None) -> str:
+        """Return a hash that all ranges of an input share. It may leave out one unused frame."""
+        files, labels = self._whole_input
+        return _digest(files, {key: labels[key] for key in labels if key != without} | self.labels, None)
 
     def _match(self, path: Path, frames: InputFrames) -> Match:
         names = self.files.names
@@ -181,7 +176,7 @@ class FileSource:
                 f"{next(iter(missing), 'none')}. Name them after the frames, give each row a `frame`, "
                 f"or pass {option('objects_start')}"
             )
-        if len(missing) > (len(labels) if names.are_rows else 0) and not names.by_frame:
+        if len(missing) > (len(labels) if names.are_rows else 0) and not names.own_tables:
             warn(
                 f"{path} has no labels for {len(missing)} of {len(frames.used)} frames, such as frame "
                 f"{missing[0]}: they are assumed to have no objects"
@@ -191,29 +186,40 @@ class FileSource:
     def instances(self, frame: FrameKey, image: np.ndarray) -> Instances:
         """Return the objects of a frame."""
         names = self.labels.get(frame)
-        return self._read(names, image.shape) if names else Instances.empty(image.shape)
+        return self._read(names, image.shape, self.files) if names else Instances.empty(image.shape)
 
     def read_second(self, frame: Path, size: Size) -> Instances | None:
         """Return the objects of an image that ends a pair, or None if it has no labels of its own."""
-        names = self.labels.get(frame) or self._labels_of_last.get(frame)
-        return self._read(names, size) if names else None
+        files, labels = self._whole_input
+        return self._read(labels[frame], size, files) if frame in labels else None
 
     @cached_property
-    def _labels_of_last(self) -> dict[FrameKey, list[str]]:
-        """The labels of the frames that start no pair. They are optional, so they need not fit."""
-        taken = {name for names in self.labels.values() for name in names}
-        every = InputFrames(self._frames.all, self._frames.all, self._frames.size)
-        with suppress(ValueError):
-            match = match_frames(every, self.files.names, *self._numbering)
-            return {frame: names for frame, names in match.labels.items() if taken.isdisjoint(names)}
-        return {}
+    def _whole_input(self) -> tuple[MaskFiles | DetectionFiles, dict[FrameKey, list[str]]]:
+        """The files and the labels of all frames, or only of the used frames if the others do not fit."""
+        every = replace(self._frames, used=self._frames.all)
+        has_more_drives = set(map(every.drive_of, every.all)) > set(map(every.drive_of, self._frames.used))
+        files = self.files
+        with suppress(ValueError), warn_once(self._table.notices):
+            if isinstance(files, DetectionFiles) and has_more_drives:
+                files = DetectionFiles(self._folder, self._listed, files.options, every)
+            labels = match_frames(every, files.names, *self._numbering).labels
+            if self.labels.items() <= labels.items():
+                return files, labels
+        return self.files, self.labels
 
-    def _read(self, names: Sequence[str], size: Size) -> Instances:
-        with _naming(self.files.files[names[0]]), warn_once(self._table.notices):
-            return without_windshield(self.files.read(names, size), f"{option('objects')} {self._path}")
+    def _read(self, names: Sequence[str], size: Size, files: MaskFiles | DetectionFiles) -> Instances:
+        with _naming(files.files[names[0]]), warn_once(self._table.notices):
+            return without_windshield(files.read(names, size), f"{option('objects')} {self._path}")
 
     def finish(self) -> None:
         """Do nothing: files are checked when they are opened."""
+
+
+def _digest(files: MaskFiles | DetectionFiles, labels: dict[FrameKey, list[str]], options: object) -> str:
+    digest = hashlib.sha256(repr((options, list(labels.values()), getattr(files, "classes", 0))).encode())
+    for file in dict.fromkeys(files.files[name] for names in labels.values() for name in names):
+        digest.update(file.read_bytes())
+    return digest.hexdigest()
 
 
 def _naming(path: Path) -> AbstractContextManager[None]:

@@ -46,8 +46,8 @@ class LabelFiles:
         names_sequence = bool(exact) and len(found[0].parts) > 1
         if not names_sequence and (other := self.frame_of.setdefault(found[0], frame)) != frame:
             raise ValueError(
-                f"{found[0]} fits both frames {other} and {frame}; give the label "
-                "images the names and subfolders of their frames"
+                f"{found[0]} fits both frames {other} and {frame}; give the labels the names and "
+                "subfolders of their frames, or name each table after its drive"
             )
         return found[0]
 

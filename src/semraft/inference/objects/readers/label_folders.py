@@ -1,4 +1,4 @@
-"""The choice of the label files in a folder, which may also hold other outputs and other drives' tables."""
+"""The choice of the label files in a folder, which may also hold other outputs."""
 
 import re
 from collections import defaultdict
@@ -10,11 +10,10 @@ from semraft.config.formats import FORMATS
 from semraft.config.label_models import MaskFormat, TextFormat
 from semraft.data.frames import IMAGES, files_below
 from semraft.inference.objects.readers.masks import NotAMask, read_pixels, to_values
-from semraft.inference.objects.readers.matching import NAMING_FOLDERS, InputFrames, drive_of_table
+from semraft.inference.objects.readers.matching import InputFrames
 from semraft.inference.objects.readers.text_files import NOT_XML
 from semraft.notices import option, warn
 from semraft.storage.output_folder import RECORD, written_before
-from semraft.storage.paths import absolute_path
 
 INSTANCES_FOLDER = "instances"
 """The folder in which `semraft label` writes the instance images."""
@@ -54,25 +53,6 @@ def list_label_files(path: Path, frames: InputFrames, stated: str) -> tuple[Path
     files = by_suffix[next(labels, kinds[0])]
     # Cityscapes keeps three label images of each frame in one folder.
     return folder, [file for file in files if file.stem.endswith("_instanceIds")] or files
-
-
-def find_named_files(folder: Path, files: Sequence[Path], frames: InputFrames) -> list[Path]:
-    """Return the files that are named after the input's drives, or all files if a drive has none."""
-    if frames.video is None:
-        drives = {frame.parent for frame in frames.used if isinstance(frame, Path)}
-    else:
-        drives = {frames.video.with_suffix("")}
-    by_name = defaultdict(set)
-    for file in files:
-        for name in (*file.relative_to(folder).parent.parts, file.stem, drive_of_table(file.stem)):
-            by_name[name].add(file)
-    chosen = set[Path]()
-    for drive in drives:
-        own = set(files)
-        for name in reversed(absolute_path(drive).parts[-NAMING_FOLDERS:]):
-            own = (own & by_name[name]) or own
-        chosen |= own
-    return [file for file in files if file in chosen or not drives]
 
 
 def _without_frames(files: list[Path], folder: Path, frames: InputFrames) -> list[Path]:

@@ -18,7 +18,7 @@ from semraft.data.frames.sequences import DECIMAL, order_by_decimals
 from semraft.inference.objects.instances import Size
 from semraft.inference.objects.readers.label_files import LabelFiles
 from semraft.inference.objects.readers.numbering import describe_ambiguity, label_numbers
-from semraft.notices import option, warn
+from semraft.notices import join_some, option, warn
 from semraft.storage.paths import absolute_path
 
 _DIGITS = re.compile(r"(\d+)")
@@ -60,6 +60,10 @@ class InputFrames:
         every = list(paths)
         return cls(every, every if used is None else list(used), size)
 
+    def drive_of(self, frame: FrameKey) -> Path:
+        """Return the folder of a frame, or its video without the extension."""
+        return Path(str(frame)).parent if self.video is None else self.video.with_suffix("")
+
 
 class LabelNames(NamedTuple):
     """The names of a source's labels: relative paths without an extension."""
@@ -71,8 +75,8 @@ class LabelNames(NamedTuple):
     """The number of the first frame, if their format defines it."""
     are_exact: bool = False
     """Whether semraft wrote them, so that they have exactly the names of their frames."""
-    by_frame: dict[str, list[str]] | None = None
-    """The labels of each frame that tables name in addition to its number."""
+    own_tables: dict[str, dict[str, str]] | None = None
+    """For each table that semraft wrote, the label of each frame by the frame's name."""
 
 
 class Match(NamedTuple):
@@ -153,20 +157,42 @@ def drive_of_table(stem: str) -> str:
     return stem.removesuffix(Path(FORMATS["objects"].ending).stem)
 
 
+def find_named_labels(frames: InputFrames, names: Iterable[str]) -> dict[Path, frozenset[str]]:
+    """Return the label files that are named after each drive in use. `names` have no extensions."""
+    by_part = defaultdict(set)
+    for name in names:
+        for part in (*name.split("/"), drive_of_table(os.path.basename(name))):
+            by_part[part].add(name)
+    found = dict.fromkeys(map(frames.drive_of, frames.used), frozenset[str]())
+    for drive in found:
+        for part in reversed(absolute_path(drive).parts[-NAMING_FOLDERS:]):
+            found[drive] = (found[drive] & by_part[part]) or found[drive] or frozenset(by_part[part])
+    return found
+
+
 def _match_named_rows(
     frames: InputFrames, paths: dict[FrameKey, str], labels: LabelNames
 ) -> dict[FrameKey, list[str]]:
-    """Match the rows of semraft's tables by the names of their frames, unless tables compete for them."""
-    if not labels.by_frame:
+    """Match each drive's frames by name to the rows of its tables from semraft, unless tables compete."""
+    if not labels.own_tables:
         return {}
-    named = _match_names(paths, labels.by_frame, exact=True)
-    found = {frame: labels.by_frame[name] for frame, (name,) in named.items()}
-    if any(len(rows) > 1 for rows in found.values()):
-        return {}
-    if frames.video is None:  # Only a video's frames carry the name of their drive.
-        sequences = _sequences(frames, labels)
-        for row in {os.path.dirname(row): row for (row,) in found.values()}.values():
-            _warn_of_other_drive(None, sequences, row)
+    of_drive = find_named_labels(frames, labels.own_tables)
+    if not any(of_drive.values()):
+        of_drive = dict.fromkeys(of_drive, frozenset(labels.own_tables))
+    elif lacking := [drive for drive, tables in of_drive.items() if not tables]:
+        warn(f"no table from semraft is named after {join_some(lacking, 3)}, whose frames get no objects")
+    users = defaultdict[frozenset[str], dict[FrameKey, str]](dict)
+    for frame, path in paths.items():
+        users[of_drive[frames.drive_of(frame)]][frame] = path
+    found = {}
+    for tables, own_paths in users.items():
+        for rows in (labels.own_tables[table] for table in tables):
+            for frame, (name,) in _match_names(own_paths, rows, exact=True).items():
+                if frame in found:
+                    return {}
+                found[frame] = [rows[name]]
+    if found and frames.video is None:  # Only a video's frames carry the name of their drive.
+        _warn_of_other_drive(None, _sequences(frames, labels), min(found.values())[0])
     return found
 
 

@@ -83,14 +83,12 @@ def describe_job(
         "input_times": digest(list(clip.found.times_s.values())),
         "weights": digest(identity.weights, identity.attributes, identity.code),
         "device": reference_tensor(network).device.type,
-        "objects": None if source is None else digest(labels or _without_options(source, options)),
+        "objects": None if source is None else digest(_identify_objects(source, clip, options)),
         **{name: value for name, value in given.items() if name in ALWAYS_LISTED or name in stated},
         **{name: value for name, value in others.items() if value},
         **asdict(settings),
         "start": "previous" if options.start == "previous" else settings.start,
     }
-    if isinstance(source, FileSource) and options.needs_backward and clip.found.video is None:
-        values["last_objects"] = digest(source.digest_last_labels())
     outputs = {
         "name": clip.name,
         "frames": (options.cut.first, options.cut.last),
@@ -139,8 +137,15 @@ def _plain_options(options: StreamOptions, has_objects: bool) -> dict[str, Any]:
     return values | of_objects if has_objects else values
 
 
-def _without_options(source: ObjectSource, options: JobOptions) -> str:
-    """Return a model's fingerprint without its options, which a later version may add to."""
+def _identify_objects(source: ObjectSource, clip: Clip, options: JobOptions) -> str:
+    """Identify the objects of the whole input without their options, which a later version may add to."""
+    if isinstance(source, FileSource):
+        # Only the backward flow of images reads the labels of the last frame.
+        if clip.found.video is not None:
+            return source.digest_all_labels(without=clip.found.video.frames - 1)
+        numbers = clip.found.frame_numbers
+        last = max(numbers, key=lambda file: numbers[file])
+        return source.digest_all_labels(without=None if options.needs_backward else last)
     return source.fingerprint.replace(repr(options.object_options), "")
 
 

@@ -1,5 +1,7 @@
 """Further columns, further tables and further outputs do not change the boxes of a drive."""
 
+import warnings
+
 import pytest
 
 from semraft import SemraftWarning
@@ -35,6 +37,45 @@ def test_further_columns_leave_a_complete_table_as_it_is(further, tmp_path):
     assert found.classes == ("car", "truck")
 
 
+@pytest.mark.parametrize(
+    ("box", "titles", "cells"),
+    [
+        ("left,top,width,height", "x1,y1,x2,y2", "25,50,55,58"),
+        ("left,top,width,height", "x1,y1,x2,y2,x3,y3,x4,y4", "25,50,55,58,50,40,30,42"),
+        ("x,y,w,h", "cx,cy", "33.2,50.4"),
+        ("x1,y1,w,h", "cx,cy", "33.2,50.4"),
+        ("bb_left,bb_top,bb_width,bb_height", "xmin,ymin,xmax,ymax", "20,30,50,50"),
+    ],
+)
+def test_the_first_of_two_families_gives_the_box_and_both_are_named(box, titles, cells, tmp_path):
+    with pytest.warns(SemraftWarning) as caught:
+        found = read_lines(tmp_path, [f"{titles},{box}", f"{cells},20,30,40,36"])
+    assert found.boxes.tolist() == [[20, 30, 60, 66]]
+    assert f"'{box.split(',')[0]}' in place of '{titles.split(',')[0]}'" in str(caught[0].message)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ("x,y,w,h,cx,cy", "96,40,40,24,116,52"),
+        ("x,y,w,h,x1,y1,x2,y2", "116,52,40,24,96,40,136,64"),
+        ("width,height,xmin,ymin,xmax,ymax,cx,cy", "160,96,96,40,136,64,116,52"),
+        ("left,top,right,bottom,x,y", "96,40,136,64,12.5,30.5"),
+        ("x,y,x2,y2", "96,40,136,64"),
+    ],
+)
+def test_titles_that_give_only_one_box_cause_no_warning(lines, tmp_path):
+    assert read_lines(tmp_path, lines).boxes.tolist() == [[96, 40, 136, 64]]
+
+
+@pytest.mark.parametrize("box", [("xmin,ymin,xmax,ymax", "80,30,120,70"), ("left,top,w,h", "86,36,28,28")])
+def test_the_corners_of_an_oriented_box_outline_it(box, tmp_path):
+    lines = "frame,x1,y1,x2,y2,x3,y3,x4,y4", "0,80,50,100,30,120,50,100,70"
+    with warnings.catch_warnings(action="ignore"):
+        found = read_lines(tmp_path, map(",".join, zip(lines, box, strict=True)))
+    assert found.ids[[50, 37], [82, 87]].tolist() == [1, 0]
+
+
 def test_the_size_of_the_image_does_not_replace_fractions(tmp_path):
     with pytest.raises(ValueError, match="fractions"), pytest.warns(match="'w' in place of 'width'"):
         read_lines(tmp_path, ["x_center,y_center,w,h,width,height", "0.5,0.6,0.2,0.2,160,96"])
@@ -61,6 +102,41 @@ def test_each_drive_gets_its_own_table(pattern, tmp_path):
         assert read_classes(tmp_path, tmp_path / drive / "data") == (name and (name,))
     with pytest.raises(ValueError, match="several sequences"):
         read_classes(tmp_path, tmp_path / "north" / "data")
+
+
+def open_drives(folder, drives, used=slice(None)):
+    images = [folder / "drives" / drive / f"00000{number}.png" for drive in drives for number in range(3)]
+    return open_objects(folder, InputFrames.of_images(images, SIZE, images[used])), images[::3]
+
+
+@pytest.mark.parametrize("pattern", ["{}.csv", "{}_objects.csv", "{}/data_objects.csv"])
+def test_a_folder_of_drives_with_equal_frame_names_gets_its_tables(pattern, tmp_path):
+    for drive, name in {"east": "truck", "west": "person", "empty": None}.items():
+        write_table(tmp_path / pattern.format(drive), name)
+    source, firsts = open_drives(tmp_path, ["east/data", "west/data", "empty/data"])
+    assert [source.instances(image, FRAME).classes for image in firsts] == [("truck",), ("person",), None]
+
+
+def test_a_drive_without_a_table_is_reported_and_gets_no_other(tmp_path):
+    write_table(tmp_path / "east.csv", "truck")
+    write_table(tmp_path / "west.csv", "person")
+    with pytest.warns(SemraftWarning, match="north"):
+        source, firsts = open_drives(tmp_path, ["east", "north"])
+    assert [source.instances(image, FRAME).count for image in firsts] == [1, 0]
+
+
+def test_all_ranges_share_a_digest_that_covers_only_the_drives_of_the_input(tmp_path):
+    def digest_ranges():
+        ranges = slice(0, 2), slice(3, 5), slice(None)
+        return {open_drives(tmp_path, ["east", "west"], used)[0].digest_all_labels() for used in ranges}
+
+    write_table(tmp_path / "east.csv", "truck")
+    write_table(tmp_path / "west.csv", "person")
+    (digest,) = digest_ranges()
+    write_table(tmp_path / "north.csv", "car")
+    assert digest_ranges() == {digest}
+    write_table(tmp_path / "west.csv", "car")
+    assert digest not in digest_ranges()
 
 
 def test_the_table_of_a_neighboring_drive_is_reported(tmp_path):
