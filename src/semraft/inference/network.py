@@ -21,7 +21,7 @@ from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
 from semraft.notices import warn
 from semraft.ops.bounds import in_frame
-from semraft.ops.kernels.backends import NETWORK_TURN, allow_older_switch, autocast, has_autocast
+from semraft.ops.kernels.backends import NETWORK_TURN, autocast, has_autocast
 from semraft.ops.occlusion import occlusion_mask
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
 from semraft.sample.samples import map_fields
@@ -77,10 +77,8 @@ def predicting(network: FlowNetwork, precision: str) -> Iterator[None]:
         dtype = torch.get_autocast_dtype(device.type)
         if any(weight.dtype == dtype for weight in network.parameters()):  # Such weights need that autocast.
             precision = str(dtype).removeprefix("torch.")
-    with network_turn(network), evaluation_mode(network):
-        allow_older_switch(network, device)
-        with autocast(device, precision):
-            yield
+    with network_turn(network), evaluation_mode(network), autocast(device, precision):
+        yield
 
 
 def padding_of(

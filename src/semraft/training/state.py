@@ -29,7 +29,6 @@ from semraft.models.weights import (
     resolve_arch,
     settle_batch_norm,
 )
-from semraft.ops.kernels.backends import allow_older_switch
 from semraft.plugins.records import used_plugins
 from semraft.runs import directory
 from semraft.runs.checkpoints import BEST, checkpoints_of
@@ -269,7 +268,6 @@ def initial_state(config: RunConfig, device: torch.device) -> TrainingState:
         ValueError: The initial weights do not match the configuration.
     """
     model = build_model(config.model, config.seed).to(device)
-    allow_older_switch(model, device)
     if config.loss.flow != "auto" and not config.model.has_frozen_flow:
         model.use_flow_loss(config.loss.flow)
     model.train_heads(

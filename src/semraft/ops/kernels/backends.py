@@ -87,15 +87,17 @@ def _exact_on_cpu() -> Iterator[None]:
 @shared_setting
 def _exact_on_cuda() -> Iterator[None]:
     """Disable TF32, which has 10 bits and is cuDNN's default."""
+    allowed_tf32 = _read_older_switch()
     with contextlib.ExitStack() as stack:
         # Nothing can restore the default of cuDNN's operations, so it is overruled from above.
         if _HAS_INHERITANCE:
             stack.enter_context(_exact_precision("cuda", "all"))
         # What still uses TF32 was set explicitly. torch has two sets of switches, and reading an older one
         # raises an error if the sets disagree. The older ones come first, so that they stay readable.
-        with contextlib.suppress(RuntimeError):
-            if torch.backends.cudnn.allow_tf32:
-                stack.enter_context(_switch(torch.backends.cudnn, "allow_tf32", False))
+        if allows_tf32 := _read_older_switch():
+            stack.enter_context(_switch(torch.backends.cudnn, "allow_tf32", False))
+        elif allows_tf32 is None and allowed_tf32:
+            stack.enter_context(_older_switch_on_demand())
         with contextlib.suppress(RuntimeError):
             if (before := torch.get_float32_matmul_precision()) != "highest":
                 if _HAS_INHERITANCE:  # Restoring the older switch overwrites these two.
@@ -128,17 +130,35 @@ def _exact_precision(backend: str, operation: str) -> Iterator[None]:
         write(backend, operation, own)
 
 
-def allow_older_switch(network: torch.nn.Module, device: torch.device) -> None:
-    """Let a user's layers call `torch.backends.cudnn.flags` in later blocks of `exact_float32`.
+def _read_older_switch() -> bool | None:
+    """Return `cudnn.allow_tf32`, or None if it disagrees with the newer switches."""
+    with contextlib.suppress(RuntimeError):
+        return torch.backends.cudnn.allow_tf32
+    return None
 
-    That function reads `allow_tf32`, which raises an error while cuDNN's default is overruled from above.
-    The default is therefore made explicit, as that function itself would do.
+
+@contextlib.contextmanager
+def _older_switch_on_demand() -> Iterator[None]:
+    """Turn `cudnn.allow_tf32` off for this block as soon as any code reads it, as `cudnn.flags` does.
+
+    torch raises an error for that read while cuDNN's default is overruled from above. Setting the switch in
+    advance would end the inheritance for the rest of the process, also for callers who never read it.
     """
-    homes = (type(layer).__module__.partition(".")[0] for layer in network.modules())
-    if device.type == "cuda" and not {"semraft", "torch"}.issuperset(homes):
-        with contextlib.suppress(RuntimeError):
-            if torch.backends.cudnn.allow_tf32:
-                torch.backends.cudnn.allow_tf32 = True
+    read = torch._C._get_cudnn_allow_tf32
+    write = torch._C._set_cudnn_allow_tf32
+    with contextlib.ExitStack() as stack:
+
+        def read_or_turn_off() -> bool:
+            with contextlib.suppress(RuntimeError):
+                return read()
+            write(False)
+            stack.callback(write, True)
+            return False
+
+        attribute = vars(type(torch.backends.cudnn))["allow_tf32"]
+        stack.enter_context(_switch(attribute, "getter", read_or_turn_off))
+        stack.enter_context(_switch(torch._C, "_get_cudnn_allow_tf32", read_or_turn_off))
+        yield
 
 
 @shared_setting

@@ -57,7 +57,7 @@ def test_mkl_detects_the_processor_before_any_network_runs():
 INHERITED_PRECISIONS = """
 import torch
 from torch import backends
-from semraft.ops.kernels.backends import allow_older_switch, exact_float32
+from semraft.ops.kernels.backends import exact_float32
 
 cuda = torch.device("cuda")
 operations = backends.cudnn.conv, backends.cuda.matmul, backends.mkldnn.conv, backends.mkldnn.matmul
@@ -75,12 +75,6 @@ def check():
             assert {one.fp32_precision for one in operations} <= {"ieee", "none"}
         assert under_each_main_switch() == expected
 
-class Custom(torch.nn.Module):
-    pass
-
-default = under_each_main_switch()
-allow_older_switch(torch.nn.ReLU(), cuda)
-assert under_each_main_switch() == default
 check()
 for switch in (backends.cudnn, backends.mkldnn.conv, backends.cuda.matmul):
     switch.fp32_precision = "tf32"
@@ -88,15 +82,17 @@ for switch in (backends.cudnn, backends.mkldnn.conv, backends.cuda.matmul):
     switch.fp32_precision = "none"
 backends.cuda.matmul.allow_tf32 = True
 check()
-allow_older_switch(Custom(), cuda)
+with exact_float32(cuda):
+    USE_THE_OLDER_SWITCH
+    assert backends.cudnn.conv.fp32_precision == "ieee"
+print(backends.cudnn.allow_tf32)
 check()
-with exact_float32(cuda), backends.cudnn.flags(enabled=False):
-    print(backends.cudnn.enabled)
 """
 
 
 @pytest.mark.extended
 @pytest.mark.skipif(not hasattr(torch.backends.mkldnn, "matmul"), reason="needs torch 2.9")
-def test_inherited_precisions_stay_inherited_and_explicit_ones_explicit():
+@pytest.mark.parametrize("use", ["with backends.cudnn.flags(): pass", "assert not backends.cudnn.allow_tf32"])
+def test_inherited_precisions_stay_inherited_and_the_older_switch_stays_readable(use):
     """Only a new process has cuDNN's default."""
-    assert run_python(INHERITED_PRECISIONS).strip() == "False"
+    assert run_python(INHERITED_PRECISIONS.replace("USE_THE_OLDER_SWITCH", use)).strip() == "True"
