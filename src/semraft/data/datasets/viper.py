@@ -8,6 +8,7 @@ masks.
 import re
 from dataclasses import replace
 from functools import partial
+from itertools import product
 from pathlib import Path
 
 from semraft.data.datasets import pairs
@@ -23,6 +24,45 @@ WITHOUT_SECOND_FRAME = {
 """Flow files whose second frame is absent from the official archives, apart from the ends of sequences."""
 ARCHIVE_SEQUENCES = {"train": "00-77", "val": "00-47"}
 """The range of sequences in the archive names of each split."""
+SUFFIXES = {"flow": ("npz",), "img": ("png", "jpg"), "cls": ("png",), "inst": ("png",)}
+"""The extensions of each kind of file, in order of preference."""
+
+
+class _SplitFiles:
+    """The files of a split, which may be spread over the folders of several archives."""
+
+    def __init__(self, root: Path, split: str) -> None:
+        archives = pairs.subfolders(root, rf"{split}_(img|flow|cls|inst)_.*")
+        homes = [home / split for home in (root, *archives)]
+        self.folder = root if archives else root / split
+        """The folder that messages name."""
+        if pairs.find_folder("viper", *(home / "flow" for home in (*homes, root))).parent == root:
+            _check_split_folder(root, split)
+            homes = [root]
+            self.folder = root
+        self.listing = pairs.new_listing()
+        self.kinds = {kind: [home / kind for home in homes if (home / kind).is_dir()] for kind in SUFFIXES}
+        """The existing folders of each kind of file."""
+
+    def list_frames(self, kind: str) -> list[tuple[str, int]]:
+        """Return the sequence and the number of each frame that has a file of a kind, in order."""
+        frames = set[tuple[str, int]]()
+        for home in self.kinds[kind]:
+            for folder in pairs.subfolders(home, r"\d{3}"):
+                pattern = rf"{folder.name}_(\d{{5}})\.(?:{'|'.join(SUFFIXES[kind])})"
+                frames.update(
+                    (folder.name, frame) for frame in pairs.frame_numbers(self.listing, folder, pattern)
+                )
+        return sorted(frames)
+
+    def find(self, kind: str, sequence: str, frame: int) -> Path:
+        """Return the file of a frame, or a place for it if it is missing."""
+        for suffix, home in product(SUFFIXES[kind], self.kinds[kind] or [self.folder / kind]):
+            folder = home / sequence
+            name = f"{sequence}_{frame:05d}.{suffix}"
+            if name in self.listing(folder):
+                break
+        return folder / name
 
 
 def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> FlowDataset:
@@ -34,76 +74,52 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
     archive. Sequences that have images and no flow get such a warning too, and their pairs are `problems`.
 
     Args:
-        root: The folder that holds train/ and val/, or the folder of the split.
+        root: The folder that holds train/ and val/, or one folder per archive
+            (train_img_00-77_0_jpg/train), or a mixture of both layouts. It may also be the split's folder.
         label_table: The table of the ids in the `cls` folder.
 
     Raises:
         ValueError: If there is no flow folder, or `root` is the folder of another split.
     """
-    folder = pairs.find_folder("viper", root / split / "flow", root / "flow").parent
-    if folder == root:
-        _check_split_folder(root, split)
-    listing, candidates = pairs.new_listing(), []
-    frames = [
-        (flows, frame)
-        for flows in pairs.subfolders(folder / "flow", r"\d{3}")
-        for frame in sorted(pairs.frame_numbers(listing, flows, rf"{flows.name}_(\d{{5}})\.npz"))
-    ]
-
-    def exists(kind: str, flows: Path, frame: int) -> bool:
-        names = listing(folder / kind / flows.name)
-        return any(f"{flows.name}_{frame:05d}.{suffix}" in names for suffix in ("png", "jpg"))
+    found = _SplitFiles(root, split)
+    frames = found.list_frames("flow")
+    present = {kind: set(found.list_frames(kind)) for kind in ("img", "cls", "inst")}
 
     def has_both_frames(kind: str) -> bool:
-        return any(exists(kind, flows, frame) and exists(kind, flows, frame + 1) for flows, frame in frames)
+        return any({(sequence, frame), (sequence, frame + 1)} <= present[kind] for sequence, frame in frames)
 
-    optional: dict[str, tuple[str, int]] = {}  # The folder of each field, and the offset of its frame.
+    # The folder of each field, and the offset of its frame.
+    roles = {"flow": ("flow", 0), "image1": ("img", 0), "image2": ("img", 1)}
     for role, kind in (("labels", "cls"), ("instances", "inst")):
         if has_both_frames(kind):
-            optional |= {f"{role}1": (kind, 0), f"{role}2": (kind, 1)}
+            roles |= {f"{role}1": (kind, 0), f"{role}2": (kind, 1)}
     for kind in ("img", "cls"):
-        if frames and (folder / kind).is_dir() and not has_both_frames(kind):
-            has_first = 2 * sum(exists(kind, flows, frame) for flows, frame in frames) > len(frames)
+        if frames and found.kinds[kind] and not has_both_frames(kind):
+            has_first = 2 * len(present[kind].intersection(frames)) > len(frames)
             if kind == "cls" and has_first:
-                optional["labels1"] = (kind, 0)
-            warn(_describe_missing_archive(folder / kind, split, has_first))
+                roles["labels1"] = (kind, 0)
+            warn(_describe_missing_archive(found.kinds[kind][0], split, has_first))
+    roles = dict(sorted(roles.items(), key=lambda item: item[1][1]))  # A pair lists its files frame by frame.
     last_frames = dict(frames)
-    for flows, frame in frames:
-        sequence, images = flows.name, folder / "img" / flows.name
-        stems = [f"{sequence}_{frame + offset:05d}" for offset in (0, 1)]
-        name = f"{split}/{stems[0]}"
-        may_lack_partner = frame == last_frames[flows] or name in WITHOUT_SECOND_FRAME
-        if may_lack_partner and not any(exists(kind, flows, frame + 1) for kind in ("img", "cls", "inst")):
+    candidates = []
+    for sequence, frame in frames:
+        name = f"{split}/{sequence}_{frame:05d}"
+        may_lack_partner = frame == last_frames[sequence] or name in WITHOUT_SECOND_FRAME
+        if may_lack_partner and not any((sequence, frame + 1) in own for own in present.values()):
             continue  # An intact download has these flow files without a second frame.
-        files = {"flow": flows / f"{stems[0]}.npz"}
-        for offset, stem in enumerate(stems):
-            suffix = "png" if f"{stem}.png" in listing(images) else "jpg"
-            files[f"image{offset + 1}"] = images / f"{stem}.{suffix}"
-            for role, (kind, its_offset) in optional.items():
-                if its_offset == offset:
-                    files[role] = folder / kind / sequence / f"{stem}.png"
+        files = {role: found.find(kind, sequence, frame + offset) for role, (kind, offset) in roles.items()}
         candidates.append(Pair(id=name, scene=f"viper/{split}/{sequence}", files=files))
     fields: pairs.Readers = dict.fromkeys(("instances1", "instances2"), viper_instances)
     reads = partial(pairs.read_frames, fields=fields, label_table=label_table)
-    dataset = pairs.make_dataset("viper", split, candidates, listing, reads, label_table=label_table)
-    missing = _find_missing_flow(folder, split, listing, {flows.name for flows in last_frames})
+    dataset = pairs.make_dataset("viper", split, candidates, found.listing, reads, label_table=label_table)
+    missing = []
+    for sequence, frame in sorted(present["img"]):
+        if sequence not in last_frames and frame % 10 == 0:  # The usual download has these pairs.
+            path = found.find("flow", sequence, frame)
+            missing.append(Problem(f"{split}/{path.stem}", path, "missing", "no such file (flow)"))
     if missing:
-        warn(_describe_missing_flow(folder, split, missing, len(last_frames)))
+        warn(_describe_missing_flow(found.folder, split, missing, len(last_frames)))
     return replace(dataset, problems=(*dataset.problems, *missing))
-
-
-def _find_missing_flow(
-    folder: Path, split: str, listing: pairs.Listing, with_flow: set[str]
-) -> list[Problem]:
-    """List the pairs of the usual download in the sequences that have images and no flow at all."""
-    problems = []
-    for images in pairs.subfolders(folder / "img", r"\d{3}"):
-        sequence = images.name
-        if sequence not in with_flow:
-            for frame in sorted(pairs.frame_numbers(listing, images, rf"{sequence}_(\d{{4}}0)\.(?:png|jpg)")):
-                path = folder / "flow" / sequence / f"{sequence}_{frame:05d}.npz"
-                problems.append(Problem(f"{split}/{path.stem}", path, "missing", "no such file (flow)"))
-    return problems
 
 
 def _describe_missing_flow(folder: Path, split: str, missing: list[Problem], others: int) -> str:

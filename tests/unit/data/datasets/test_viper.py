@@ -48,6 +48,23 @@ def test_sequence_numbers_repeat_between_splits(root: Path) -> None:
     assert not {pair.scene for pair in val.pairs} & {pair.scene for pair in train.pairs}
 
 
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("kinds", [("img", "flow", "cls", "inst"), ("flow",), ("cls",)])
+def test_each_archive_may_have_its_own_folder(root: Path, kinds: tuple[str, ...]) -> None:
+    expected = [dict(pair.files) for pair in viper.index(root, "train").pairs]
+    moved = {}
+    for file in sorted(root.glob("*/*/*/*")):
+        split, kind, sequence, _ = file.relative_to(root).parts
+        sequences = f"{sequence[1]}0-{sequence[1]}9" if kind == "flow" else "00-77"
+        archive = f"{split}_{kind}_{sequences}_{file.stem[-1]}" if kind in kinds else ""
+        moved[file] = root / archive / file.relative_to(root)
+        os.renames(file, moved[file])
+    dataset = viper.index(root, "train")
+    assert dataset.problems == ()
+    for pair, files in zip(dataset.pairs, expected, strict=True):
+        assert pair.files == {role: moved[file] for role, file in files.items()}
+
+
 def test_full_download(tmp_path: Path) -> None:
     write_viper(tmp_path, "train", "003", [9, 10, 15])
     partners = {pair.id: pair.files["labels2"].name for pair in viper.index(tmp_path, "train").pairs}
