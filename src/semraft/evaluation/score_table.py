@@ -10,13 +10,15 @@ SHOWN = ("epe", "epe_image_mean", "1px", "3px", "5px", "fl", "wauc")
 """The columns of the printed table. The other metrics are written only to files."""
 FEWER_FRAC = 0.98
 """An earlier iteration is reported as better if its EPE is below this fraction of the final EPE."""
+_SINTEL_SETTING = "with 32 iterations, as with --num-updates 32"
 PUBLISHED = {
     "kitti": "RAFT 5.02 px, Fl 17.5 %; RAFT small 7.66 px, Fl 25.3 % (EPE as the mean over pairs)",
-    "sintel": "RAFT 1.44 px; RAFT small 2.12 px",
-    "sintel-final": "RAFT 2.79 px; RAFT small 3.28 px",
+    "sintel": f"RAFT 1.44 px; RAFT small 2.12 px ({_SINTEL_SETTING})",
+    "sintel-final": f"RAFT 2.79 px; RAFT small 3.28 px ({_SINTEL_SETTING})",
 }
 """Published scores of RAFT weights that were trained on FlyingChairs and FlyingThings3D, on all pairs with
 ground truth. The source is torchvision's documentation of the weights C_T_V1."""
+KITTI_2012_SCORES = {"Out-All": "outliers_3px_pct_image_mean", "Out-Noc": "outliers_3px_pct_image_mean_noc"}
 
 
 def table(evaluations: dict[str, Evaluation]) -> str:
@@ -26,6 +28,8 @@ def table(evaluations: dict[str, Evaluation]) -> str:
     lines = [_title(first)]
     if has_flow:
         lines += _flow_rows(evaluations)
+        if first.dataset == "kitti-2012":
+            lines += [_kitti_2012_line(name, of) for name, of in evaluations.items()]
         lines += _object_lines(evaluations)
     else:
         lines.append("flow: not measured, because no pair has ground-truth flow")
@@ -59,6 +63,12 @@ def _flow_rows(evaluations: dict[str, Evaluation]) -> list[str]:
         row = "".join(f"{of.metrics[metric]:15.4f}" for metric in SHOWN)
         lines.append(f"{name:{width}}{row}{of.num_updates or '-':>15}{of.precision or '-':>15}")
     return lines
+
+
+def _kitti_2012_line(name: str, evaluation: Evaluation) -> str:
+    metrics = evaluation.metrics
+    scores = [f"{title} {metrics[key]:.4f} %" for title, key in KITTI_2012_SCORES.items() if key in metrics]
+    return f"  KITTI 2012's outliers (e > 3 px, mean over pairs), {name}: {', '.join(scores)}"
 
 
 def _object_lines(evaluations: dict[str, Evaluation]) -> list[str]:
