@@ -9,12 +9,17 @@ import torch
 from torch import Tensor
 
 from semraft.data.files.pictures import encode, read_image
+from semraft.geometry.sizes import reduced_size
+from semraft.notices import option
 from semraft.ops.color import flow_to_color
 from semraft.ops.image_range import describe_range, normalized_range
 from semraft.sample import Flow, Image
+from semraft.storage.npz import MAX_PIXELS
 
 MAX_OVERSHOOT = 64
 """The gray levels by which a float image may leave 0..255, as after bicubic resizing."""
+MAX_SIDE_PX = 32766
+"""The longest side that OpenCV can warp."""
 
 
 class FlowArray(np.ndarray):
@@ -48,23 +53,27 @@ AnyImage = np.ndarray | Tensor | str | os.PathLike[str] | PillowImage
 """An RGB array (H, W, 3) or tensor (3, H, W) or (B, 3, H, W) in 0..255, a path, or a Pillow image."""
 
 
-def to_image_pairs(image1: object, image2: object) -> list[tuple[np.ndarray, np.ndarray]]:
+def to_image_pairs(
+    image1: object, image2: object, max_side: int | None = None
+) -> list[tuple[np.ndarray, np.ndarray]]:
     """Convert two images, or two batches of images, to pairs of contiguous uint8 arrays (H, W, 3).
 
     Raises:
         ValueError: An image has a wrong type or shape, or the batches differ in length.
         DamagedFile: An image file cannot be decoded.
     """
-    first, second = to_images("image1", image1), to_images("image2", image2)
+    first, second = to_images("image1", image1, max_side), to_images("image2", image2, max_side)
     if len(first) != len(second):
         raise ValueError(f"image1 and image2 differ in batch size: {len(first)} and {len(second)}")
     return list(zip(first, second, strict=True))
 
 
-def to_images(name: str, image: object) -> list[Image]:
+def to_images(name: str, image: object, max_side: int | None = None) -> list[Image]:
     """Convert an image or a batch to contiguous uint8 arrays (H, W, 3). An error starts with `name`."""
     if isinstance(image, str | os.PathLike):
-        return [read_image(os.fspath(image), upright=True)]
+        pixels = read_image(os.fspath(image), upright=True)
+        _require_size(name, pixels.shape[:2], max_side)
+        return [pixels]
     if isinstance(image, Tensor):
         has_levels = image.dtype == torch.uint8 or image.is_floating_point()
         if not has_levels or image.ndim not in (3, 4) or image.shape[-3] != 3 or not len(image):
@@ -72,6 +81,7 @@ def to_images(name: str, image: object) -> list[Image]:
                 f"{name}: expected a uint8 or float tensor (3, H, W) or (B, 3, H, W) of RGB values 0..255, "
                 f"got {image.dtype} of shape {tuple(image.shape)}"
             )
+        _require_size(name, image.shape[-2:], max_side)
         batch = _to_gray_levels(name, image if image.ndim == 4 else image[None])
         return list(batch.permute(0, 2, 3, 1).contiguous().cpu().numpy())
     if isinstance(image, PillowImage):
@@ -79,6 +89,7 @@ def to_images(name: str, image: object) -> list[Image]:
             raise ValueError(
                 f"{name}: expected a Pillow image with 8 bits per channel, got mode {image.mode}"
             )
+        _require_size(name, getattr(image, "size", (0, 0))[::-1], max_side)
         image = np.asarray(image.convert("RGB"))
     has_levels = isinstance(image, np.ndarray) and (image.dtype == np.uint8 or image.dtype.kind == "f")
     if not isinstance(image, np.ndarray) or not has_levels or image.shape[2:] != (3,):
@@ -86,9 +97,22 @@ def to_images(name: str, image: object) -> list[Image]:
         raise ValueError(
             f"{name}: expected a uint8 or float array (H, W, 3) of RGB values 0..255, got {found}"
         )
+    _require_size(name, image.shape[:2], max_side)
     # Copy, because PyTorch warns about read-only arrays and OpenCV rejects some strides.
     copy = np.array(image, image.dtype.newbyteorder("="), order="C")
     return [copy if copy.dtype == np.uint8 else _to_gray_levels(name, torch.from_numpy(copy)).numpy()]
+
+
+def _require_size(name: str, size: tuple[int, ...], max_side: int | None) -> None:
+    """Reject an image that is larger than a file or OpenCV allows, unless `max_side` reduces it enough."""
+    height, width = size
+    if max_side and height * width:
+        size = reduced_size(size, min(size) * max_side**2 / max(size))
+    if size[0] * size[1] > MAX_PIXELS or max(size) > MAX_SIDE_PX:
+        raise ValueError(
+            f"{name} is {width}x{height} (width x height), but the limits are {MAX_PIXELS:,} pixels and "
+            f"{MAX_SIDE_PX:,} px per side: crop it, or reduce it as {option('max_side')} of `predict` does"
+        )
 
 
 def _to_gray_levels(name: str, image: Tensor) -> Tensor:

@@ -85,3 +85,17 @@ def test_the_byte_order_of_an_array_does_not_matter():
     np.testing.assert_array_equal(to_images("a", frame(0).astype(swapped)), [frame(0)])
     (flow,) = to_flow_arrays("start", np.array([[[1.5, -2]]], swapped), 1)
     assert torch.from_numpy(flow).tolist() == [[[1.5, -2]]]
+
+
+@pytest.mark.parametrize("size", [(12_000, 20_000), (10**6, 10**6), (64, 33_534)])
+def test_an_absurd_image_is_rejected_before_it_is_copied(size):
+    for image in (np.broadcast_to(np.uint8(0), (*size, 3)), torch.zeros(()).expand(3, *size)):
+        with pytest.raises(ValueError, match=f"image1 is {size[1]}x{size[0]}.*max_side"):
+            to_images("image1", image)
+
+
+def test_the_limits_apply_to_the_size_that_max_side_leaves():
+    strip = np.broadcast_to(np.uint8(0), (80, 33_534, 3))
+    assert to_images("image1", strip, max_side=1000)[0].shape == strip.shape
+    with pytest.raises(ValueError, match="33534x64"):  # No side is reduced below 64 px.
+        to_images("image1", strip[:64], max_side=1000)
