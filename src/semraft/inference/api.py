@@ -131,7 +131,7 @@ def predict(
         require_one_of("start", start, NamedStart)
     if precision is not None:
         require_one_of("precision", precision, Precision)
-    network, pairs = as_network(model), to_image_pairs(image1, image2)
+    network, pairs = as_network(model), to_image_pairs(image1, image2, max_side)
     starts: Sequence[Start] = (
         [start] * len(pairs) if isinstance(start, str) else to_flow_arrays("start", start, len(pairs))
     )
@@ -213,7 +213,7 @@ def segment(
     if precision is not None:
         require_one_of("precision", precision, Precision)
     settings = resolve_settings(network, precision=precision or "as-validated", max_side=max_side)
-    images = to_images("image", image)
+    images = to_images("image", image, max_side)
     _require_pair(images[0], images[0])
     convert = to_probabilities if probabilities else to_labels
     results = [convert(class_probabilities(network, one, settings), one.shape) for one in images]
@@ -432,7 +432,7 @@ def estimate(
     if probabilities:
         require_decoder(network, "probabilities=True")
         outputs = [name for name in outputs if name != "labels"]  # They follow from the probabilities.
-    first, second = _to_one_pair(image1, image2)
+    first, second = _to_one_pair(image1, image2, max_side)
     if not isinstance(start, str):
         start = _to_initial_flow(start, first.shape)
     lens = StatedLens.of(camera, intrinsics, field_of_view, fisheye)
@@ -484,8 +484,8 @@ def _to_initial_flow(start: np.ndarray | torch.Tensor, size: tuple[int, ...]) ->
     return flow
 
 
-def _to_one_pair(image1: AnyImage, image2: AnyImage) -> tuple[Image, Image]:
-    pairs = to_image_pairs(image1, image2)
+def _to_one_pair(image1: AnyImage, image2: AnyImage, max_side: int | None = None) -> tuple[Image, Image]:
+    pairs = to_image_pairs(image1, image2, max_side)
     if len(pairs) > 1:
         raise ValueError(f"image1: expected one image, got a batch of {len(pairs)}: pass one pair at a time")
     _require_pair(*pairs[0])

@@ -239,7 +239,7 @@ class Stream:
             ValueError: An argument has a wrong type or size. The frame is then ignored.
         """
         time_s = to_stamp(time_s)
-        image, *others = (np.array(one) for one in to_images("frame", _to_rgb(frame)))
+        image, *others = map(np.array, to_images("frame", _to_rgb(frame), self._steps.settings.max_side))
         if others:
             raise ValueError(f"frame: expected one image, got a batch of {len(others) + 1}")
         if objects is None and self._detect is not None:
