@@ -1,6 +1,6 @@
 """Score real ground truth as cheaper cameras would have filmed it, for docs/cameras.md.
 
-    python -m benchmarks.results.conditions --data FOLDER [--parts pairs streams dashcams] [--store]
+    python -m benchmarks.results.conditions --data FOLDER [--parts pairs night ...] [--store]
 
 `benchmarks/tools/conditions.py` simulates the cameras, and `--conditions` varies their strengths. The
 settings were chosen on every second pair of KITTI 2012, which `--tuning` scores. The tables have the others.
@@ -16,11 +16,14 @@ from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
 from textwrap import fill
+from unittest.mock import patch
 
 import cv2
 import numpy as np
 import torch
+from benchmarks.results import night
 from benchmarks.results.accuracy import PUBLIC
+from benchmarks.results.camera import read_folder
 from benchmarks.results.history import FRAMES_PER_S, read_kitti_clips
 from benchmarks.results.real_pairs import read_video
 from benchmarks.results.tables import (
@@ -36,6 +39,7 @@ from benchmarks.tools.conditions import MatchedClip, simulate
 
 import semraft
 from semraft import runtime
+from semraft.geometry.levels import Levels
 from semraft.inference.scene.correspondence.dense import opencv_flow
 from semraft.sample import Flow
 
@@ -52,7 +56,7 @@ CONDITIONS = {
     "lens120+shutter1+codec": "lens, shutter and H.264",
 }
 OF_STREAMS = ["clean", "dusk", "night", "lens120", "shutter1", "codec"]
-METHODS = ["DIS", "`raft-small.pth`", "`--fast`", "the default"]
+METHODS = ["DIS", "`raft-small.pth`", "without the corrections", "`--fast`", "the default"]
 CLIP_FRAMES = 5
 RAW_PAIRS = {"0009": [24, 40], "0013": [50, 70, 120]}
 """The last pairs of the clips from KITTI raw. No setting was chosen on them."""
@@ -91,6 +95,15 @@ def read_clips(data: Path) -> Iterator[MatchedClip]:
             yield MatchedClip.from_flow(f"{drive}{number}", frames, *truth)
 
 
+def predict_uncorrected(model: torch.nn.Module, clip: MatchedClip) -> Flow:
+    """Run the default method as if the frames had standard levels, a straight lens and a global shutter."""
+    with (
+        patch("semraft.inference.pair.measure_picture", return_value=Levels()),
+        patch("semraft.inference.scene.ego_motion.shutter.MIN_SHIFT_PX", np.inf),
+    ):
+        return semraft.predict(model, *clip.frames, field_of_view=80)
+
+
 def score_pairs(options: argparse.Namespace) -> Table:
     model = semraft.load()
     public = semraft.load(options.data / PUBLIC)
@@ -100,6 +113,8 @@ def score_pairs(options: argparse.Namespace) -> Table:
             return opencv_flow(*clip.frames)
         if method == "`raft-small.pth`":
             return semraft.predict(public, *clip.frames, num_updates=12, top_padding="none")
+        if method == "without the corrections":
+            return predict_uncorrected(model, clip)
         return semraft.predict(model, *clip.frames, fast=method == "`--fast`")
 
     def score(title: str, clips: list[MatchedClip]) -> list[Cell]:
@@ -135,7 +150,7 @@ def score_streams(options: argparse.Namespace) -> Table:
         print_row(condition, of_pairs.round(1), of_streams.round(1))
         rows.append([f"`{condition}`", of_pairs.mean(), of_streams.mean(), (of_streams - of_pairs).max()])
     columns = dict.fromkeys(["Fl, %", "the last pair", "a stream"], ".1f")
-    return Table(columns | {"a clip's largest loss against its pair": "+.1f"}, rows)
+    return Table(columns | {"stream minus pair, in the worst clip": "+.1f"}, rows)
 
 
 def measure_lane(name: str, flow: Flow) -> float:
@@ -174,8 +189,8 @@ def draw_plot(table: Table, file: Path) -> None:
     from matplotlib.figure import Figure  # The scores do not need this package.
 
     series = {
-        "DIS": ("OpenCV's DIS", "#bbbbbb"),
         "`raft-small.pth`": ("RAFT small, the authors' weights", "#e69f00"),
+        "without the corrections": ("semraft without the corrections", "#9ecae1"),
         "the default": ("semraft", "#0072b2"),
     }
     by_condition = {str(row[0]).strip("`"): dict(zip(table.columns, row, strict=True)) for row in table.rows}
@@ -194,7 +209,26 @@ def draw_plot(table: Table, file: Path) -> None:
     figure.savefig(file, dpi=110)
 
 
-PARTS = {"pairs": score_pairs, "streams": score_streams, "dashcams": check_dashcams}
+def score_night(options: argparse.Namespace) -> Table:
+    model = semraft.load()
+    frames = read_folder(options.data / "night_highway/frames")
+
+    def score(**method: bool) -> dict[str, float]:
+        stream = semraft.Stream(model, frames_per_s=night.RATE, **method)
+        return night.score_results(options.data, list(map(stream.push, frames))[1:])
+
+    with patch("semraft.geometry.noise.MIN_NOISE", np.inf):
+        scores = {"a stream that keeps the noise": score()}
+    scores |= {
+        "a stream": score(),
+        "a fast stream": score(fast=True),
+        "single pairs": score(independent=True),
+    }
+    columns = dict(zip(["method", *scores["a stream"]], ["", ".1f", ".1f", ".0f"], strict=True))
+    return Table(columns, [[name, *row.values()] for name, row in scores.items()])
+
+
+PARTS = {"pairs": score_pairs, "night": score_night, "streams": score_streams, "dashcams": check_dashcams}
 
 
 def main() -> None:
