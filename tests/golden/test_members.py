@@ -9,9 +9,7 @@ from tests.releases.history import RELEASES
 from tests.releases.write_interface import members_by_base
 
 RELEASED = json.loads(interface_file(RELEASES[-1]).read_text("utf-8"))["members"]
-NEW_MEMBERS = {
-    "FramePairs.frame_numbers": "It gives the numbers by which a Cut selects the files of a folder."
-}
+NEW_MEMBERS = {}
 """`Class.member` -> why it is public, for each member that the last release lacks."""
 ADVICE = """\
 These members of stable classes are new: {names}.

@@ -20,6 +20,7 @@ WRITERS = {
     "scales": "write_scales.py",
     "references": "write_references.py",
     "streams": "write_streams.py",
+    "lenses": "write_lenses.py",
 }
 """The script that writes each kind of files."""
 

@@ -5,7 +5,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import msgspec
-import numpy as np
 import pytest
 
 import semraft
@@ -14,6 +13,7 @@ from tests.releases.history import RELEASES
 from tests.releases.stored import (
     REFERENCES,
     assert_pickled_fields_are_restored,
+    assert_pickled_stream_is_new,
     assert_same_protocols,
     files_of,
     read_json,
@@ -22,25 +22,13 @@ from tests.releases.write_files import run
 from tests.releases.write_references import SUBMIT
 from tests.releases.write_scales import JOB
 from tests.releases.write_streams import STREAMS, import_kernel
-from tests.unit.video.sequence.drives import SIZE, drive_frames
 
 pytestmark = [files_of("streams", RELEASES[15:]), pytest.mark.usefixtures("in_a_copy")]
 
 
 @pytest.mark.parametrize("name", STREAMS)
 def test_a_pickled_stream_equals_a_new_one(name):
-    old = pickle.loads(Path("streams.pickle").read_bytes())[name]
-    new = semraft.Stream(semraft.load(device="cpu"), **STREAMS[name])
-    car = np.zeros(SIZE, np.float32)
-    car[50:70, 60:90] = 0.9
-    labels = (car > 0, car, None) if name == "rigid" else (None, None, None)
-    for frame, objects in zip(drive_frames()[:3], labels, strict=True):
-        found, expected = (stream.push(frame, objects) for stream in (old, new))
-    np.testing.assert_array_equal(found.flow, expected.flow)
-    assert found.speed_m_s == expected.speed_m_s
-    assert [one.box for one in found.objects] == [one.box for one in expected.objects]
-    old.reset()
-    assert old.push(frame) is None
+    assert_pickled_stream_is_new(name)
 
 
 def test_a_job_that_was_stopped_with_a_remembered_object_starts_again(written, capsys):

@@ -48,11 +48,16 @@ def import_kernel() -> numba.core.dispatcher.Dispatcher:
         return import_module("doubling").double
 
 
-def write_streams() -> None:
-    """Write all files for `test_old_streams.py`."""
+def write_pickled_streams() -> None:
+    """Pickle each of STREAMS before its first frame."""
     network = semraft.load(device="cpu")
     streams = {name: semraft.Stream(network, **options) for name, options in STREAMS.items()}
     Path("streams.pickle").write_bytes(pickle.dumps(streams))
+
+
+def write_streams() -> None:
+    """Write all files for `test_old_streams.py`."""
+    write_pickled_streams()
     write_files.write_frames()
     write_references.write_datasets()
     write_predictions()
