@@ -10,10 +10,10 @@ from benchmarks.timing.data_loading import PREDICTION_S, STEP_S
 from benchmarks.tools.write_tables import MARKED, PAGES, ROOT, build_tables, fill_page
 
 WITH_TABLES = [page for page in PAGES if "<!-- table" in page.read_text("utf-8")]
-FLOW_REVISION = 17
+FLOW_REVISION = 18
 """The last change of the refined flow. tests/golden/test_unlabeled_flow.py guards it without labels."""
-OF_EARLIER_RELEASES = {"adaptation", "cars-drives", "cars-hard", "cars-mirrored", "cars-pairs", "held-out"}
-"""These tables need training, much detection or held-out data. Their pages name their releases."""
+OF_EARLIER_RELEASES = {"held-out"}
+"""No script can measure this table, because the folder of real data omits its pairs."""
 
 
 @pytest.mark.parametrize("page", WITH_TABLES, ids=lambda page: page.name)

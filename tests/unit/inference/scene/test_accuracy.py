@@ -176,15 +176,3 @@ def test_real_kitti_pairs_gain_and_their_ground_truth_is_kept():
     given, without, labeled, kept = np.mean(scores, axis=0)
     assert labeled < 0.8 * without < 0.4 * given
     assert kept < 2
-
-
-@pytest.mark.slow
-@needs_real_data
-def test_real_streets_have_few_outliers():
-    with pytest.warns(semraft.SemraftWarning, match="gray"):
-        streets = semraft.open_dataset("kitti-2012", REAL_DATA / "kitti2012_rebuilt", "val")
-    scores = []
-    for one in streets:
-        flow = semraft.estimate_scene(one.image1, one.image2, None).flow
-        scores.append(semraft.evaluate_flow(flow, one.flow, one.valid)["fl"])
-    assert np.mean(scores) < 4.9

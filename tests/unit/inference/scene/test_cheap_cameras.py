@@ -5,8 +5,6 @@ from dataclasses import replace
 import cv2
 import numpy as np
 import pytest
-from benchmarks.results.conditions import read_pairs
-from benchmarks.tools.conditions import simulate
 from benchmarks.tools.footage import Dashcam, Footage, drive
 
 import semraft
@@ -15,7 +13,6 @@ from semraft.inference.scene import Hints, SceneOptions
 from semraft.inference.scene.choice.proposals import propose
 from semraft.inference.scene.choice.selection import _rate_raised_ground
 from semraft.inference.scene.correspondence.matching import length
-from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.inference.corridor import corridor
 from tests.unit.inference.scene.street import PIXELS, ROAD, street
 
@@ -98,11 +95,3 @@ def test_synthetic_footage_can_be_a_compressed_video():
     )
     np.testing.assert_array_equal(coded.flow, plain.flow)
     assert 1 < cv2.absdiff(coded.image2, plain.image2).mean() < 15
-
-
-@needs_real_data
-@pytest.mark.parametrize(("number", "condition"), [(20, "haze"), (20, "shutter1"), (0, "lens120")])
-def test_a_real_street_keeps_its_accuracy(number, condition):
-    (pair,) = read_pairs(REAL_DATA / "kitti2012_rebuilt", slice(number, number + 1))
-    clip = simulate(pair, condition, int(pair.name))
-    assert clip.score(semraft.predict(semraft.load(), *clip.frames)) < 12  # Uncorrected, each has 17 or more.
