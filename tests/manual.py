@@ -12,6 +12,11 @@ DOCS = ROOT / "docs"
 PAGES = sorted([*DOCS.rglob("*.md"), ROOT / "README.md", ROOT / "CONTRIBUTING.md"])
 GUIDE = DOCS / "how-to" / "run-the-original-study.md"
 TOY = re.search(r'^TOY="(.*)"$', GUIDE.read_text("utf-8"), re.MULTILINE)[1].split()
+SHORT_RUN = (
+    "--data.crop 64 64 --data.workers 0 --data.validation-pairs 1 --optim.steps 2 --optim.batch 1 "
+    "--validation-updates 1 --validate-every 1 --log-every 1 --saved-pairs 0"
+)
+"""The options that shorten any training run of the manual."""
 
 
 def files_of(page: Path) -> dict[str, str]:

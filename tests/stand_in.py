@@ -47,6 +47,7 @@ MATRICES = ("conv2d", "linear", "matmul", "mm", "bmm", "addmm", "baddbmm")
 """Operations that autocast runs in lower precision. Its promotions to float32 on a GPU are not simulated."""
 PROMOTED = ("grid_sampler",)
 """Operations that autocast runs in the widest type of their inputs. torchvision's RAFT relies on this."""
+CONVOLUTIONS = (torch.ops.aten.convolution.default, torch.ops.aten.convolution_backward.default)
 KERNELS = ("look_up", "look_up_backward", "correlate", "correlate_backward")
 """The functions of the lookup kernels."""
 COPIES = ("copy_", "_to_copy")
@@ -182,11 +183,23 @@ def perform(operation: Any, args: Any, kwargs: dict[str, Any]) -> Any:
     if asked is not None:
         is_there = goes_there
         kwargs = {**kwargs, "device": torch.device("cpu")}
-    found = operation(*of_here(args), **{name: of_here(value) for name, value in kwargs.items()})
+    compute = with_float32_sums(operation) if operation in CONVOLUTIONS else operation
+    found = compute(*of_here(args), **{name: of_here(value) for name, value in kwargs.items()})
     returned = operation._schema.returns
     if len(returned) == 1 and returned[0].alias_info is not None and returned[0].alias_info.is_write:
         return kwargs["out"] if "out" in kwargs else args[0]
     return sent_there(found) if is_there else found
+
+
+def with_float32_sums(convolve: Callable[..., Any]) -> Callable[..., Any]:
+    """Let a convolution in float16 round only its result, as on a GPU. Most CPUs are very slow in float16."""
+
+    def run(*args: Any) -> Any:
+        if {leaf.dtype for leaf in args if isinstance(leaf, Tensor)} != {torch.float16}:
+            return convolve(*args)
+        return tree_map_only(Tensor, Tensor.half, convolve(*tree_map_only(Tensor, Tensor.float, args)))
+
+    return run
 
 
 def refuse_strangers(operation: Any, leaves: list[Any]) -> None:

@@ -9,7 +9,7 @@ from semraft.config.recipes import RECIPES
 from semraft.config.superseded import HEAD_SUCCESSORS
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.experiments.original import VIPER
-from tests.manual import DOCS, GUIDE, PAGES, ROOT, commands_of, mentioned_in
+from tests.manual import DOCS, GUIDE, PAGES, ROOT, TOY, commands_of, mentioned_in
 
 SUPERSEDED = DOCS / "upgrading.md"
 SUCCESSORS = {
@@ -57,7 +57,7 @@ def test_every_command_of_the_guide_gives_v1_its_original_strength(monkeypatch):
         strength(VIPER.variants[name])
         for name in ("v1", "v1-no-labels", "as-it-was", "v1-half-softmax", "as-committed")
     ]
-    toy = re.search(r'(?m)^TOY="(.*)"$', GUIDE.read_text("utf-8"))[1].replace("--weights small", "").split()
+    toy = " ".join(TOY).replace("--weights small", "").split()
     with_v1 = set()
     for command in commands_of(GUIDE) + mentioned_in(GUIDE):
         if (command[0] != "train" and command[:2] != ["study", "run"]) or "NAME" in command:

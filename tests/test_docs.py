@@ -23,15 +23,13 @@ from semraft.data import DATASETS
 from semraft.models.weights import build_model
 from semraft.studies import Study
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.manual import DOCS, PAGES, ROOT, commands_of, files_of, mentioned_in
+from tests.manual import DOCS, PAGES, ROOT, SHORT_RUN, commands_of, files_of, mentioned_in
 from tests.unit.inference.objects.labeling.tiny_models import save_tiny_models
 from tests.unit.results.analysis.page import Page
 
 QUICKER = {
     "--pairs 50": "--pairs 1 --size 64 96",
-    "--optim.steps 200 --validate-every 100": "--optim.steps 2 --optim.batch 1 --num-updates 1"
-    " --validation-updates 1 --data.workers 0"
-    " --validate-every 2 --data.validation-pairs 1 --data.world.size 64 96 --data.crop 64 64",
+    "--optim.steps 200 --validate-every 100": f"{SHORT_RUN} --num-updates 1 --data.world.size 64 96",
     'optim={"steps": 200}': 'optim={"steps": 2, "batch": 2}, data={"validation_pairs": 2, "crop": (64, 64),'
     ' "workers": 0, "world": {"size": (64, 96)}}',
     "seeds=(0, 1, 2)": "seeds=(0,)",
@@ -40,8 +38,7 @@ QUICKER = {
 """Replacements that make the tutorial's commands faster."""
 TWO_STEPS = (
     "--data.root kitti=kitti --data.train world --data.validation kitti --data.world.size 64 96 "
-    "--data.crop 64 64 --data.workers 0 --model.arch tiny --optim.steps 2 --optim.batch 1 --num-updates 1 "
-    "--validation-updates 1 --validate-every 1 --log-every 1 --saved-pairs 0"
+    f"--model.arch tiny --num-updates 1 {SHORT_RUN}"
 )
 """The options of the runs that the page about curves compares."""
 STANDS_FOR = {

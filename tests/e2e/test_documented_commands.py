@@ -14,15 +14,11 @@ import torch
 from semraft.cli import main
 from semraft.config import ModelConfig
 from semraft.models.weights import build_model
-from tests.manual import DOCS, commands_of
+from tests.manual import DOCS, SHORT_RUN, commands_of
 from tests.unit.data.datasets.camvid_tree import save_camvid
 from tests.unit.export.benchmark_frames import FRAMES, make_frames
 
-LESS = shlex.split(
-    "--data.crop 64 64 --data.workers 0 --optim.steps 2 --optim.batch 1 --num-updates 1 "
-    "--validation-updates 1 --validate-every 1 --log-every 1 --data.validation-pairs 1 --saved-pairs 0"
-)
-"""Options that shorten any training run. They are added to the page's options."""
+LESS = shlex.split(f"{SHORT_RUN} --num-updates 1")
 MORE_OF = {"train": LESS, "predict": ["--num-updates", "1"], "submit": ["--num-updates", "1", "--partial"]}
 STANDS_FOR = {"/data": "data/viper", "ROOT": "data/kitti2015", "20000": "1"}
 """Replacements for words of the pages. Other paths below /data become relative paths."""

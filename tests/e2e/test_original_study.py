@@ -20,15 +20,12 @@ from semraft.models.weights import build_model
 from semraft.results.analysis.runs import load_run
 from semraft.studies.experiments.catalog import STUDIES
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.manual import DOCS, GUIDE, TOY, commands_of
+from tests.manual import DOCS, GUIDE, SHORT_RUN, TOY, commands_of
 from tests.unit.video.sequence.drives import drive_frames, write_folder
 
 pytestmark = pytest.mark.extended
 
-QUICKER = shlex.split(
-    "--data.crop 64 64 --data.workers 0 --optim.steps 2 --log-every 1 --validation-updates 1 "
-    "--data.validation-pairs 1 --saved-pairs 0 --device cpu --precision float32"
-)
+QUICKER = shlex.split(f"{SHORT_RUN} --device cpu --precision float32")
 COMMANDS = commands_of(GUIDE)
 STREETS = ["study", "run", "streets"]
 ONLY = {

@@ -13,7 +13,7 @@ from semraft.video.sequence.jobs.job import Job
 
 pytestmark = pytest.mark.extended
 
-EVALUATE = "evaluate zero --dataset shapes --size 64 64 --pairs 1"
+EVALUATE = "evaluate zero --dataset world --size 64 64 --pairs 1"
 PREDICT = "predict frames --out out"
 
 
@@ -64,7 +64,7 @@ def test_an_option_that_one_of_several_sources_reads_is_not_reported():
 def test_python_arguments_without_an_effect_are_named():
     options = ObjectOptions(min_score=0.5)
     with pytest.warns(semraft.SemraftWarning, match="min_score"):
-        semraft.evaluate("zero", "shapes", size=(64, 64), pairs=1, object_options=options)
+        semraft.evaluate("zero", "world", size=(64, 64), pairs=1, object_options=options)
     with pytest.warns(semraft.SemraftWarning, match="label_model"), pytest.raises(ValueError, match="absent"):
         semraft.predict_files(
             semraft.raft_tiny(), "absent", "out", label_model="mine", object_options=options

@@ -378,7 +378,10 @@ def test_a_file_that_cannot_be_opened_is_damaged(number: int) -> None:
 
 
 @pytest.mark.extended
-def test_the_death_of_a_worker_is_an_error_of_the_next_batch() -> None:
+def test_the_death_of_a_worker_is_an_error_of_the_next_batch(monkeypatch: pytest.MonkeyPatch) -> None:
+    # By default, torch looks for dead workers only every five seconds.
+    fetch = torch.utils.data.dataloader._MultiProcessingDataLoaderIter._try_get_data
+    monkeypatch.setattr(fetch, "__defaults__", (0.1,))
     child_ended = signal.SIGINT if IS_WINDOWS else signal.SIGCHLD  # Windows has no SIGCHLD.
     before = signal.getsignal(child_ended)
     optim = dataclasses.replace(OPTIM, steps=50)

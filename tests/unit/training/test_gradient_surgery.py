@@ -2,16 +2,18 @@
 
 import json
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 import torch
 
-from semraft.config import LossConfig, RunConfig, parse_term
+from semraft.config import LossConfig, RunConfig, changed, parse_term
 from semraft.distributed import TrainingStopped
-from semraft.losses.objective import Objective, objective
 from semraft.training import gradient_sums, loop, step
+from semraft.training.state import TrainingState
+from semraft.training.step_result import StepResult
 from tests.unit.training.tiny_run import CONFIG, last
 
 pytestmark = pytest.mark.extended
@@ -23,6 +25,12 @@ STEPS = 10
 def config_of(*terms: str, steps: int = STEPS, **loss: Any) -> RunConfig:
     losses = LossConfig(terms=tuple(map(parse_term, terms)), **loss)
     return replace(CONFIG, loss=losses, optim=replace(CONFIG.optim, steps=steps), log_every=5)
+
+
+def step_until(last_step: int, state: TrainingState, *arguments: Any) -> StepResult:
+    if state.step == last_step:
+        raise KeyboardInterrupt
+    return step.training_step(state, *arguments)
 
 
 def training_lines(run: Path) -> list[dict[str, float]]:
@@ -103,28 +111,29 @@ def test_the_line_of_a_term_says_what_was_kept(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("scaled")
-def test_a_resumed_run_is_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    terms = "semantic-v1:1,modulation=uncertainty", "smoothness:1,schedule=flow-loss"
-    config = config_of(*terms, combine="project", share_cap=0.5)
+def test_every_kind_of_weight_resumes_exactly_in_micro_batches(tmp_path: Path) -> None:
+    terms = (
+        "semantic-v1:1,modulation=uncertainty",
+        "smoothness:1,schedule=flow-loss",
+        "census:share=0.2,ramp=2",
+    )
+    config = changed(
+        config_of(*terms, combine="project", share_cap=0.5), optim={"batch": 2, "micro_batch": 1}
+    )
     whole, cut_short = tmp_path / "whole", tmp_path / "cut-short"
     loop.train(config, whole)
 
-    def stopped(*arguments: Any) -> Objective:
-        if stopped.left == 0:
-            raise KeyboardInterrupt
-        stopped.left -= 1
-        return objective(*arguments)
-
-    for steps_more in (4, 5):
-        stopped.left = steps_more
-        with monkeypatch.context() as patch:
-            patch.setattr(step, "objective", stopped)
-            with pytest.raises(TrainingStopped):
-                loop.train(config, cut_short, resume=(cut_short / "config.json").exists())
+    # The first stop lies within the steps that measure the share and the flow loss, the second after them.
+    for last_step in (4, 9):
+        with pytest.raises(TrainingStopped):
+            loop.train(config, cut_short, resume=cut_short.exists(), step=partial(step_until, last_step))
+        assert last(cut_short)["step"] == last_step
     loop.train(config, cut_short, resume=True)
-    assert (cut_short / "metrics.jsonl").read_text("utf-8") == (whole / "metrics.jsonl").read_text("utf-8")
+    for name in ("weights.jsonl", "metrics.jsonl"):
+        assert (cut_short / name).read_text("utf-8") == (whole / name).read_text("utf-8")
     expected, resumed = last(whole), last(cut_short)
     assert all(torch.equal(value, resumed["model"][key]) for key, value in expected["model"].items())
+    torch.testing.assert_close(resumed["measured"], expected["measured"], rtol=0, atol=0)
     assert torch.equal(expected["flow_level"], resumed["flow_level"])
     assert expected["log_variances"] == resumed["log_variances"]
     assert float(expected["flow_level"][2]) == 8

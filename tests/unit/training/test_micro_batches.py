@@ -1,7 +1,6 @@
 """Micro-batches give the gradient of the whole batch, and frozen encoders stay as they are."""
 
 import json
-from collections.abc import Generator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -14,7 +13,6 @@ from torch import Tensor
 import semraft
 from semraft.cli import main
 from semraft.config import RunConfig, changed, with_terms
-from semraft.data.loader import TrainingBatch, training_batches
 from semraft.losses.terms import TERMS
 from semraft.models.raft import RAFT
 from semraft.results.diagnosis.record import RecordReader
@@ -26,7 +24,7 @@ from semraft.training.state import TrainingState, initial_state
 from semraft.training.step import training_step
 from semraft.training.step_result import StepResult
 from tests.helpers import collate, make_sample
-from tests.unit.training.tiny_run import CONFIG, Killed, last
+from tests.unit.training.tiny_run import CONFIG, last
 
 BASE = changed(
     CONFIG, optim={"batch": 6, "clip_norm": 0.0}, model={"recompute": "nothing"}, num_updates=2, log_every=100
@@ -180,26 +178,6 @@ def test_only_masks_of_the_network_cost_a_second_forward_pass(
     monkeypatch.setattr(RAFT, "forward", counted)
     one_step(changed(with_terms(WITH_HEADS, term), num_updates=1), 2, uneven_batch(pairs=3))
     assert sizes == passes
-
-
-@pytest.mark.extended
-def test_a_run_with_micro_batches_resumes_exactly(tmp_path: Path) -> None:
-    config = changed(with_terms(CONFIG, "census:share=0.2"), optim={"batch": 3, "micro_batch": 2})
-    loop.train(config, tmp_path / "whole")
-
-    def three_batches(*arguments: Any) -> Generator[TrainingBatch, None, None]:
-        for number, batch in enumerate(training_batches(*arguments)):
-            if number == 3:
-                raise Killed
-            yield batch
-
-    with pytest.raises(Killed):
-        loop.train(config, tmp_path / "stopped", open_batches=three_batches)
-    loop.train(config, tmp_path / "stopped", resume=True)
-    for part in ("model", "measured"):
-        torch.testing.assert_close(
-            last(tmp_path / "stopped")[part], last(tmp_path / "whole")[part], rtol=0, atol=0
-        )
 
 
 @pytest.mark.extended

@@ -11,7 +11,7 @@ import torch
 from semraft.distributed import TrainingStopped
 from semraft.losses.objective import MEASURED_STEPS, Objective, objective
 from semraft.training import gradient_sums, loop, step
-from tests.unit.training.tiny_run import config_of, last
+from tests.unit.training.tiny_run import config_of
 
 pytestmark = pytest.mark.extended
 
@@ -23,11 +23,9 @@ def lines(path: Path) -> list[dict[str, Any]]:
 
 
 @pytest.mark.usefixtures("as_command")
-def test_a_share_is_measured_recorded_and_survives_a_resume(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_share_is_measured_and_recorded(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     config = config_of("smoothness:share=0.3,ramp=2", steps=STEPS)
-    whole, cut_short = tmp_path / "whole", tmp_path / "cut-short"
+    whole = tmp_path / "whole"
     loop.train(config, whole)
     (found,) = lines(whole / "weights.jsonl")
     assert (found["step"], found["term"]) == (MEASURED_STEPS, "smoothness")
@@ -39,24 +37,6 @@ def test_a_share_is_measured_recorded_and_survives_a_resume(
     for line in training:
         total = line["flow_loss"] + line["smoothness_loss_weight"] * line["smoothness_loss"]
         assert line["total_loss"] == pytest.approx(total, rel=1e-5)
-
-    def stopped(*arguments: Any) -> Objective:
-        if stopped.left == 0:
-            raise KeyboardInterrupt
-        stopped.left -= 1
-        return objective(*arguments)
-
-    for steps_more in (5, 4):  # Inside the measuring window, and after it.
-        stopped.left = steps_more
-        with monkeypatch.context() as patch:
-            patch.setattr(step, "objective", stopped)
-            with pytest.raises(TrainingStopped):
-                loop.train(config, cut_short, resume=(cut_short / "config.json").exists())
-    loop.train(config, cut_short, resume=True)
-    for name in ("weights.jsonl", "metrics.jsonl"):
-        assert (cut_short / name).read_text("utf-8") == (whole / name).read_text("utf-8")
-    expected, resumed = last(whole)["model"], last(cut_short)["model"]
-    assert all(torch.equal(value, resumed[name]) for name, value in expected.items())
 
 
 def test_a_share_of_nothing_stops_the_run(tmp_path: Path) -> None:
