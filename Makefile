@@ -7,8 +7,10 @@ DEMO ?= demo
 # The demo's tiny network needs no GPU, and `auto` would stop at a GPU that torch cannot use.
 DEVICE ?= cpu
 SOAK ?= soak
-PYTEST := $(BIN)/python -m tests
-# The markers of the tests that `make test` runs. Default: the quick tests.
+# Further arguments for pytest.
+TEST_OPTIONS :=
+PYTEST := $(BIN)/python -m tests $(TEST_OPTIONS)
+# The markers of the tests that `make test` runs. Default: the quick tests of the study's core.
 TESTS :=
 DATA ?= $(SEMRAFT_REAL_DATA)
 WEIGHTS ?= pretrained
@@ -68,9 +70,9 @@ weights-gpu:
 test: setup
 	$(PYTEST) $(if $(TESTS),-m '$(TESTS)')
 
-# The tests that start several processes, a browser or an old release, or that take several seconds each.
+# The quick tests of all folders, and those that take longer or start processes, a browser or an old release.
 test-extended: setup
-	$(PYTEST) -m 'extended and not slow'
+	$(PYTEST) -m 'not slow'
 
 test-all: setup
 	$(BIN)/python -m pip install --quiet --constraint $(CONSTRAINTS) --editable '.[dev,ray]'
@@ -94,11 +96,11 @@ test-cluster: setup
 test-processors: setup
 	$(BIN)/python -m tests.processors
 
-# Run the quick tests with Windows' Python under Wine. WINE_FOLDER names the folder to install it into.
+# Run all quick tests with Windows' Python under Wine. WINE_FOLDER names the folder to install it into.
 # Needs micromamba and `apt-get install wine wine64 gcc-mingw-w64-x86-64-win32`.
 test-windows:
 	tests/wine/setup.sh
-	tests/wine/python.sh -m tests -rfEs
+	tests/wine/python.sh -m tests tests -rfEs
 
 # Kill and stop runs and studies at random times, for hours. Repeat the command to resume (docs/reliability.md).
 soak: setup

@@ -1,4 +1,4 @@
-"""`python -m tests` runs the quick tests on all cores. Further arguments go to pytest."""
+"""`python -m tests` runs the quick tests of the study's core in parallel. Further arguments go to pytest."""
 
 import os
 import sys

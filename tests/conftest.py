@@ -41,6 +41,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--check-every-call", action="store_true", help="check types and shapes in every call")
+    parser.addoption("--take-turns", action="store_true", help="mark the tests of other commits' turns slow")
     parser.addoption("--update-golden", action="store_true", help="rewrite the golden files")
 
 
@@ -165,6 +166,17 @@ def scenes_are_rendered_once(request: pytest.FixtureRequest) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         if TRAINS.search(request.node.nodeid):
             patch.setattr("semraft.data.synthetic.world.world_dataset.scene", copy_of_scene)
+        yield
+
+
+@pytest.fixture(autouse=True, scope="module")
+def git_is_asked_once(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Let the runs of a file share the commit that they record, for which git scans the whole checkout."""
+    from semraft import runtime  # It must come after the type checker.
+
+    with pytest.MonkeyPatch.context() as patch:
+        if TRAINS.search(request.node.nodeid):
+            patch.setattr(runtime, "_commit", cache(runtime._commit))
         yield
 
 

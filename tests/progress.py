@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.collection import QUICK
+from tests.collection import QUICK, runs_only_core
 
 EVERY_PCT = 2
 EVERY_S = 30.0
@@ -73,7 +73,9 @@ class Progress:
         for reason, count in left_out.most_common():
             named = f" ({', '.join(sorted(files[reason]))})" if files[reason] else ""
             terminalreporter.line(f"{count:4}  {reason}{named}")
-        if self.config.getoption("markexpr") == QUICK:
+        if runs_only_core(self.config):
+            terminalreporter.line("      `python -m tests tests` adds the quick tests of all other folders.")
+        elif self.config.getoption("markexpr") == QUICK:
             terminalreporter.line("      The files that hold only extended or slow tests are not counted.")
 
     def write(self, line: str) -> None:

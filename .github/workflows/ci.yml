@@ -29,7 +29,7 @@ jobs:
             command: .ci/run
           # The extended tests run old releases, which do not support Python 3.14.
           - python: "3.14"
-            command: make test
+            command: make test TEST_OPTIONS=tests
     steps:
       - uses: actions/checkout@v5
         with:
@@ -57,8 +57,8 @@ jobs:
       - uses: astral-sh/setup-uv@v7
         with:
           python-version: "3.11"
-      # These are the two commands of the README.
-      - run: uv run --extra dev python -m tests
+      # These are the two commands of the README, with the quick tests of all folders.
+      - run: uv run --extra dev python -m tests tests
       - run: uv run semraft demo
 
   slow:

@@ -19,6 +19,7 @@ from tests.releases.documented import stable_table, value_of
 from tests.releases.history import RELEASES, ROOT
 from tests.releases.write_files import prepare_built_in_studies
 from tests.releases.write_streams import STREAMS
+from tests.turns import choose_by_commit
 from tests.unit.video.sequence.drives import SIZE, drive_frames
 
 OPENED_IN_CI = {
@@ -40,7 +41,7 @@ OPENED_IN_CI = {
     "8d1aeec1": "streams",
     "a8932df7": "lenses",
 }
-"""The kind of files that CI opens from each release. `make test-all` opens all kinds from all releases.
+"""The kind of files that CI opens from a release in its turn. `make test-all` opens all kinds from all.
 
 CI leaves out the graphs, the jobs with cars, whose kernels take minutes to compile, and the histories. The
 runs and weights of the kind "edits" have a history too.
@@ -50,9 +51,12 @@ REFERENCES = {"temporal": "segmentation", "warp-backward": "warp-flow"}
 
 def files_of(kind, releases=RELEASES):
     """Run a test on one kind of files (see WRITERS in conftest.py) that each of these releases writes."""
+    in_ci = RELEASES[0], choose_by_commit(RELEASES[1:-1]), RELEASES[-1]
     cases = [
         pytest.param(
-            (commit, kind), id=commit, marks=() if kind == OPENED_IN_CI[commit] else pytest.mark.slow
+            (commit, kind),
+            id=commit,
+            marks=() if commit in in_ci and kind == OPENED_IN_CI[commit] else pytest.mark.slow,
         )
         for commit in releases
     ]
