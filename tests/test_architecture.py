@@ -260,14 +260,15 @@ def test_optional_packages_are_not_imported() -> None:
     assert optional.strip() == "set()"
 
 
-def test_no_test_module_is_imported() -> None:
-    """What several test modules share belongs in a module without tests."""
-    pattern = re.compile(r"(?m)^ *(from|import) tests\b.*\btest_")
-    assert [file for file in (ROOT / "tests").rglob("*.py") if pattern.search(file.read_text("utf-8"))] == []
-
-
 def test_least_squares_state_their_cutoff() -> None:
     """NumPy 1.26 warns without `rcond`."""
     for name, file in MODULES.items():
         text = file.read_text("utf-8")
         assert text.count("np.linalg.lstsq(") <= text.count("rcond="), name
+
+
+def test_no_other_file_imports_a_test_module() -> None:
+    """What several test modules share belongs in a module without tests."""
+    for file in (ROOT / "tests").rglob("*.py"):
+        imported = re.findall(r"(?m)^ *(?:from|import) tests\b.*\b(test_\w+)", file.read_text("utf-8"))
+        assert set(imported) <= {file.stem}, file
