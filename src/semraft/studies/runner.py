@@ -16,7 +16,7 @@ from semraft.config.loss_warmup import describe_untested_terms, without_loss_war
 from semraft.engine.tasks import Engine
 from semraft.notices import collect_warnings, inform, option, warn
 from semraft.outputs.checks import require_output_folder
-from semraft.results.analysis.summary import SUMMARY
+from semraft.results.analysis.summary import SUMMARY, NothingToCompare
 from semraft.results.report.report import write_report
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
 from semraft.runs.study_layout import StudyInputs
@@ -226,11 +226,9 @@ def _run_with_extensions(
 
 def report(folder: Path, study: Study, details: bool = True) -> str:
     """Write summary.json and report.html for the finished runs, and return the text to print."""
-    references = {study.base, *study.against.values()}
-    done = {job.variant for job in jobs_of(study, folder) if is_done(job)}
-    if len(done) != 1 and not done & references:
-        return f"no report yet: no run of the base variant {study.base} has finished"
     page = folder.resolve() / "report.html"
-    return (
-        f"{write_report([folder], page, details=details)}\nsummary: {page.with_name(SUMMARY)}\nreport: {page}"
-    )
+    try:
+        text = write_report([folder], page, details=details)
+    except NothingToCompare as error:
+        return f"no report yet on the study {study.name} in {error}"
+    return f"{text}\nsummary: {page.with_name(SUMMARY)}\nreport: {page}"

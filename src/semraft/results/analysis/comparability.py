@@ -57,6 +57,17 @@ def find_duplicate_seeds(groups: Mapping[str, Sequence[Run]]) -> Iterator[Duplic
                 counted.append(run)
 
 
+def count_runs(groups: Mapping[str, Sequence[Run]]) -> Counted:
+    """Return the runs that enter the statistics. A seed that was run twice counts with its first run."""
+    left_out = {
+        (again.variant, again.seed) for again in find_duplicate_seeds(groups) if again.seed != again.of
+    }
+    return {
+        name: {run.seed: run for run in reversed(group) if (name, run.seed) not in left_out}
+        for name, group in groups.items()
+    }
+
+
 def find_unpaired_runs(
     groups: Mapping[str, Sequence[Run]], references: Mapping[str, str]
 ) -> Iterator[UnpairedRun]:

@@ -46,6 +46,7 @@ OUTCOMES = {
     "no-scene-scores": "no scores per scene",
     "no-variation": "no variation",
     "idle-loss": "loss never acted",
+    "broken-runs": "broken runs",
 }
 """The short label of each outcome of a comparison: its state if it is decided, otherwise its reason."""
 
@@ -53,6 +54,8 @@ OUTCOMES = {
 def reason_of(comparison: Comparison) -> Reason | None:
     """Return the first reason that prevents a verdict, or None if the comparison is decided."""
     reason = _statistical_reason(comparison)
+    if reason in ("not-significant", "one-scene") and comparison.get("broken_runs"):
+        return "broken-runs"
     return "idle-loss" if reason and comparison.get("idle_terms") else reason
 
 
@@ -169,6 +172,8 @@ def describe_relation(outcome: str, subject: str, reference: str, plural: bool =
             return f"{subject} {differs} from {reference} only because of one scene"
         case "too-few-seeds" | "too-few-scenes":
             return f"there are {OUTCOMES[outcome]} to compare {subject} with {reference}"
+        case "broken-runs":
+            return f"broken runs prevent a verdict on {subject} against {reference}"
         case _:
             return f"there is no verdict on {subject} against {reference}"
 
@@ -202,6 +207,9 @@ def explain_undecided(comparison: Comparison) -> str:
             return f"A verdict needs at least {MIN_SCENES} scenes."
         case "idle-loss":
             return f"The loss {list_words(comparison['idle_terms'])} never acted, so its effect is unknown."
+        case "broken-runs":
+            names = list_words(comparison["broken_runs"])
+            return f"The interval does not show that the variants are alike, because {names} broke."
         case "no-variation":
             return "The difference is the same for every seed and scene, so its uncertainty is unknown."
         case "not-significant":

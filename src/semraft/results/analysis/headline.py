@@ -1,16 +1,18 @@
-"""The answer of a comparison in plain sentences: on the variants, on what has failed, and on the labels.
+"""The answer of a comparison in plain sentences: on what has failed, on the variants, and on the labels.
 
 Every significant change is stated with the names of both variants, and every claim about labels names the
 variants that it holds for. The sentences have no intervals, because a table accompanies them.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from statistics import median
 from typing import get_args
 
 from semraft.metrics import CONSISTENCY, COVERED, COVERED_F1, MIOU
+from semraft.results.analysis.break_wording import describe_broken
+from semraft.results.analysis.breakdown import Breakdown
 from semraft.results.analysis.conclusion import (
     METRIC,
+    OUTCOMES,
     capitalize,
     describe_relation,
     format_change,
@@ -45,21 +47,42 @@ def headline(
     `titles` has the words for those validation sets whose names would mislead.
     """
     verdict = numbers["verdict"]
-    failures = [*_describe_broken(numbers, titles), *_describe_idle(outcomes)]
+    failures = [*_describe_not_finite(numbers, titles), *_describe_idle(outcomes)]
     if len(numbers["variants"]) == 1:
         scores = [*_describe_scores(numbers, titles), *failures]
         return _sentence(scores or ["no score has been measured yet"])
     if verdict["checks_fit"] or not outcomes:
-        return " ".join([verdict["sentences"][0], *(_sentence([clause]) for clause in failures)])
+        first = verdict["sentences"][0]
+        if numbers.get("before_break"):
+            first = f"At the end, {first[0].lower()}{first[1:]}"
+        return " ".join([first, *(_sentence([clause]) for clause in failures)])
     # A control is there to test its variant, so its own result matters only if it is significant.
     controls = {(test.against_control.against, test.against_control.split) for test in tests}
     by_split: dict[str, list[Outcome]] = {}
     for own in outcomes:
         if (own.variant, own.split) not in controls or _significant([*own.changes, *own.weighted]):
             by_split.setdefault(own.split, []).append(own)
-    remarks = [*_describe_outliers(outcomes), *failures, *_about_labels(verdict["results"], tests, titles)]
+    remarks = [*failures, *_about_labels(verdict["results"], tests, titles)]
     sentences = [*_about_variants(numbers, by_split, titles), *([clause] for clause in remarks)]
     return " ".join(map(_sentence, sentences))
+
+
+def describe_breakdown(breakdown: Breakdown, base: str, titles: Mapping[str, str]) -> list[str]:
+    """Return the sentences that begin an answer: which runs broke, and how the variants stood before."""
+    sentences = describe_broken(breakdown, titles)
+    if not sentences or len(breakdown.seeds) == 1:
+        return sentences
+    if not breakdown.outcomes:
+        return [*sentences, "There is no earlier validation at which to compare the variants."]
+    sentences.append(
+        f"The last validation before any run broke is at step {breakdown.step}, which was chosen afterwards "
+        "and is not a fair test."
+    )
+    answers: dict[tuple[str, ...], list[str]] = {}
+    for split in dict.fromkeys(outcome.split for outcome in breakdown.outcomes):
+        own = [outcome for outcome in breakdown.outcomes if outcome.split == split]
+        answers.setdefault((*_describe_decided(own, base), *_describe_leads(own)), []).append(split)
+    return [*sentences, *map(_sentence, _place_clauses(answers, f" at step {breakdown.step}", titles))]
 
 
 def main_metric(metrics: Mapping[str, float | None], deciding: str) -> str | None:
@@ -82,7 +105,14 @@ def _about_variants(
             *_describe_weighted(own),
         )
         answers.setdefault(clauses, []).append(split)
-    when = f" at step {numbers['step']}" if numbers["step"] else ""
+    at_the_end = " at the end" if numbers.get("broken") else ""
+    return _place_clauses(answers, f" at step {numbers['step']}" if numbers["step"] else at_the_end, titles)
+
+
+def _place_clauses(
+    answers: Mapping[tuple[str, ...], Sequence[str]], when: str, titles: Mapping[str, str]
+) -> Iterator[list[str]]:
+    """Split the clauses into sentences, each of which begins with its validation sets and its time."""
     for clauses, splits in answers.items():
         for start in range(0, len(clauses), MAX_CLAUSES):
             first, *rest = clauses[start : start + MAX_CLAUSES]
@@ -93,7 +123,7 @@ def _on(splits: Sequence[str], titles: Mapping[str, str]) -> str:
     return f"on {list_words([titles.get(split, split) for split in splits])}"
 
 
-def _describe_broken(numbers: Summary, titles: Mapping[str, str]) -> Iterator[str]:
+def _describe_not_finite(numbers: Summary, titles: Mapping[str, str]) -> Iterator[str]:
     """Yield clauses on the variants that have no EPE because their flow is NaN or infinite."""
     by_split: dict[str, list[str]] = {}
     for run in numbers["runs"]:
@@ -111,22 +141,6 @@ def _describe_idle(outcomes: Sequence[Outcome]) -> Iterator[str]:
     for term in dict.fromkeys(term for outcome in outcomes for term in outcome.idle_terms):
         names = list_variants(outcome.variant for outcome in outcomes if term in outcome.idle_terms)
         yield f"the loss {term} never acted in {names}, so its effect is unknown"
-
-
-def _describe_outliers(outcomes: Sequence[Outcome]) -> Iterator[str]:
-    """Yield a clause on seeds that have diverged, which widen the intervals until nothing is significant."""
-    names = []
-    for outcome in outcomes:
-        change = outcome.deciding
-        if change["reason"] == "not-significant" and lower_is_better(change["metric"]):
-            differences = list(change["by_seed"].values())
-            usual_error = min(change["means"])
-            if max(differences) - median(differences) > usual_error:
-                names.append(outcome.variant)
-            if median(differences) - min(differences) > usual_error:
-                names.append(outcome.against)
-    if names:
-        yield f"the seeds of {list_variants(names)} differ widely, so a run may have diverged"
 
 
 def _significant(changes: Sequence[Change]) -> list[Change]:
@@ -176,14 +190,32 @@ def _describe_undecided(outcomes: Sequence[Outcome]) -> Iterator[str]:
             groups.setdefault((str(outcome.deciding["reason"]), quoted(outcome.against)), []).append(outcome)
     for (reason, reference), group in groups.items():
         subject = name_variants([outcome.variant for outcome in group])
-        if reason == "too-few-seeds" and len(outcomes) == 1 and (change := group[0].deciding)["difference"]:
-            side = "higher" if change["difference"] > 0 else "lower"
-            yield (
-                f"the {metric_label(change['metric'])} is {_size(change)} {side} with {subject} than with "
-                f"{reference}, but there are too few seeds for a verdict"
-            )
+        if reason == "too-few-seeds" and len(outcomes) == 1 and group[0].deciding["difference"]:
+            yield f"{_compare_means(group[0])}, but there are too few seeds for a verdict"
+        elif reason == "broken-runs" and len(group) == 1:
+            yield f"{_compare_means(group[0])}, but broken runs prevent a verdict"
         else:
             yield describe_relation(reason, subject, reference, len(group) > 1)
+
+
+def _describe_leads(outcomes: Sequence[Outcome]) -> Iterator[str]:
+    """Yield the difference in the means of each outcome without a significant change, if there are few."""
+    undecided = [outcome for outcome in outcomes if not _significant(outcome.changes)]
+    if len(undecided) > MAX_FIGURES:
+        yield from _describe_undecided(undecided)
+        return
+    for outcome in undecided:
+        yield f"{_compare_means(outcome)} ({OUTCOMES[str(outcome.deciding['reason'])]})"
+
+
+def _compare_means(outcome: Outcome) -> str:
+    change = outcome.deciding
+    subject = f"the {metric_label(change['metric'])}"
+    variant, reference = quoted(outcome.variant), quoted(outcome.against)
+    if not change["difference"]:
+        return f"{subject} is the same with {variant} as with {reference}"
+    side = "higher" if change["difference"] > 0 else "lower"
+    return f"{subject} is {_size(change)} {side} with {variant} than with {reference}"
 
 
 def _describe_weighted(outcomes: Sequence[Outcome]) -> Iterator[str]:
@@ -245,7 +277,8 @@ def _describe_scores(numbers: Summary, titles: Mapping[str, str]) -> Iterator[st
             names = [name for name in SHOWN_TOGETHER.get(main, (main,)) if values.get(name) is not None]
             scores = [f"the {metric_label(name)} is {with_unit(name, values[name])}" for name in names]
             step = max(run["step"] for run in numbers["runs"] if run["split"] == mean["split"])
-            yield f"on {titles.get(mean['split'], mean['split'])} at step {step}, {list_words(scores)}"
+            whose = f" for {quoted(mean['variant'])}" if numbers.get("broken") else ""
+            yield f"{_on([mean['split']], titles)} at step {step}, {list_words(scores)}{whose}"
 
 
 def _sentence(clauses: Sequence[str]) -> str:

@@ -8,7 +8,7 @@ from semraft.results.analysis.conclusion import OUTCOMES, quoted
 from semraft.results.analysis.controls import changes_labels, find_control
 from semraft.results.analysis.further_outcomes import compare_pairs
 from semraft.results.analysis.outcome import Outcome
-from semraft.results.analysis.records import Claim, ControlResult
+from semraft.results.analysis.records import Claim, ControlResult, Reason
 from semraft.results.analysis.variants import Counted
 from semraft.results.analysis.wording import describe_control, describe_difference, terms_of
 
@@ -44,9 +44,20 @@ class ControlTest:
         ]
 
     @property
+    def obstacle(self) -> Reason | None:
+        """What keeps the test from showing anything about the labels. A run that broke is easy to beat."""
+        test = self.against_control
+        if test.idle_terms:
+            return "idle-loss"
+        if not test.has_interval:
+            return test.deciding["reason"]
+        has_broken_runs = any(outcome.broken_runs for outcome in (test, *self.against_others))
+        return "broken-runs" if has_broken_runs and test.state != "worse" else None
+
+    @property
     def is_conclusive(self) -> bool:
-        """Whether there were enough seeds and scenes for the test, and the loss on the labels has acted."""
-        return self.against_control.has_interval and not self.against_control.idle_terms
+        """Whether there is no `obstacle`."""
+        return self.obstacle is None
 
     @property
     def claim(self) -> Claim:
@@ -144,7 +155,7 @@ def describe_labels(outcome: Outcome, pairing: Pairing, tests: Sequence[ControlT
     if test is None:
         return f"{no_credit}: it cannot be compared with its control {quoted(str(pairing.control))}."
     own = test.against_control
-    if not test.is_conclusive:
-        lack = OUTCOMES["idle-loss" if own.idle_terms else str(own.deciding["reason"])]
+    if test.obstacle:
+        lack = OUTCOMES[test.obstacle]
         return f"{no_credit}: its control {quoted(own.against)} does not test them ({lack})."
     return f"For {subject}, {test.describe_claim()}: {own.statement}. The control {test.control_does}."

@@ -61,6 +61,11 @@ class Outcome:
         return self.deciding.get("idle_terms", [])
 
     @property
+    def broken_runs(self) -> list[str]:
+        """The compared runs that had broken by this validation."""
+        return self.deciding.get("broken_runs", [])
+
+    @property
     def label(self) -> str:
         """The verdict in a few words, such as `better` or `better on all pixels but worse on car pixels`."""
         return (

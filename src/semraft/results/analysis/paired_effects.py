@@ -52,6 +52,7 @@ def compare_variant(
     spread = differences.std(axis=0, ddof=1) if len(pairs) > 1 else np.full(len(metrics), math.nan)
     scenes, steps = _over_scenes(pairs, split, metrics), _over_training(pairs, split, metrics)
     idle_terms = find_idle_terms(pairs, split)
+    broken_runs = [run.name for pair in pairs for run in pair if _is_broken(run, split)]
     for column, (metric, by_scene, by_step) in enumerate(zip(metrics, scenes, steps, strict=True)):
         base_mean, ends = base_means[column], [each[column] for each in paired[:3]]
         yield {
@@ -75,7 +76,12 @@ def compare_variant(
             "idle_terms": idle_terms,
             **by_scene,
             **by_step,
+            "broken_runs": broken_runs,
         }
+
+
+def _is_broken(run: Run, split: str) -> bool:
+    return (run._broken_since or {}).get(split, math.inf) <= run.final(split)[0]
 
 
 def rounded(value: float) -> float:

@@ -17,6 +17,7 @@ Reason = Literal[
     "not-significant",
     "one-scene",
     "idle-loss",
+    "broken-runs",
 ]
 """Why a comparison is undecided."""
 
@@ -28,6 +29,9 @@ Direction = Literal["better", "worse", "no different", "trade"]
 
 Basis = Literal["all", "corrected", "without-best-scene", "only-seeds"]
 """What an interval covers. See `conclusion.deciding_interval`."""
+
+BreakKind = Literal["diverged", "stopped", "worse", "suspected", "recovered"]
+"""What happened to a run. It is `suspected` if only its errors show a divergence, and no diagnosis does."""
 
 
 class Ends(TypedDict):
@@ -125,6 +129,8 @@ class Effect(Subject, Difference, Ends, OverScenes, OverTraining):
     """The number of seeds that would detect a change, by its size in percent."""
     idle_terms: NotRequired[list[str]]
     """The loss terms that set the variant apart from its reference, but that never acted."""
+    broken_runs: NotRequired[list[str]]
+    """The compared runs that had broken by this validation."""
 
 
 class DecidingInterval(TypedDict):
@@ -210,6 +216,26 @@ class StepResult(Subject, Change, JointDecision):
     step: int
 
 
+class BrokenRun(TypedDict):
+    """A finished or unfinished run that broke during its training."""
+
+    variant: str
+    seed: int
+    kind: BreakKind
+    first_step: int
+    splits: list[str]
+    """The validation sets that show the harm, if only some of them do."""
+
+
+class BeforeBreak(TypedDict):
+    """The comparisons at the last validation before any run broke."""
+
+    step: int
+    chosen_afterwards: bool
+    """This is always true: the outcome has determined the step, so its tests are not fair."""
+    results: list[JointComparison]
+
+
 class Verdict(TypedDict):
     """The answer to a study's question. A summary adds the optional fields."""
 
@@ -281,7 +307,7 @@ class Summary(TypedDict):
     missing: NotRequired[list[str]]
     """The runs that are unfinished."""
     step: int | None
-    """The step that the user selected, or None for the end of training."""
+    """The step of the scores, or None for the end of training."""
     by_step: list[StepResult]
     controls: list[ControlResult]
     further: NotRequired[list[JointComparison]]
@@ -293,3 +319,6 @@ class Summary(TypedDict):
     """How the files of a study differed from those of its runs at its last command."""
     dead_terms: NotRequired[list[str]]
     """A line for each run and each of its loss terms that trains nothing."""
+    broken: NotRequired[list[BrokenRun]]
+    recovered: NotRequired[list[BrokenRun]]
+    before_break: NotRequired[BeforeBreak | None]

@@ -70,6 +70,8 @@ class Run:
     skipped: list[dict[str, Any]]
     notes: list[str]
     result_step: int | None = None
+    _broken_since: dict[str, int] | None = None
+    """The step from which the run is broken, by validation set. A comparison sets it."""
 
     @property
     def name(self) -> str:

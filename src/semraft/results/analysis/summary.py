@@ -12,7 +12,10 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.loss_warmup import describe_idle_terms
+from semraft.results.analysis.break_wording import describe_broken, describe_recovered
+from semraft.results.analysis.breakdown import Breakdown, find_breakdown
 from semraft.results.analysis.comparability import (
+    count_runs,
     find_duplicate_seeds,
     find_unpaired_runs,
     pair_runs,
@@ -22,7 +25,7 @@ from semraft.results.analysis.comparability import (
 from semraft.results.analysis.conclusion import METRIC, judged, name_variants
 from semraft.results.analysis.earlier_run import as_validated_at
 from semraft.results.analysis.further_outcomes import compare_pairs
-from semraft.results.analysis.headline import headline
+from semraft.results.analysis.headline import describe_breakdown, headline
 from semraft.results.analysis.idle_terms import warmups_of
 from semraft.results.analysis.initial import compare_with_initial, describe_changes, direction, scored_starts
 from semraft.results.analysis.inputs import (
@@ -59,6 +62,10 @@ from semraft.storage.atomic import json_ready, write_text
 SUMMARY = "summary.json"
 
 
+class NothingToCompare(ValueError):
+    """A study has no finished run, or none of a variant that the others are compared with."""
+
+
 def finished_runs(study: Path) -> list[Run]:
     """Load the runs of a study that have completed their last step and validation, ordered by variant.
 
@@ -66,6 +73,13 @@ def finished_runs(study: Path) -> list[Run]:
         ValueError: There is no study.json, or a file of a run is corrupt.
     """
     return [run for run in _begun_runs(study) if _is_finished(run)]
+
+
+def broken_unfinished_runs(study: Path, numbers: Summary) -> list[Run]:
+    """Load the runs that a study's summary leaves out because they broke before their last step."""
+    broken = {f"{entry['variant']}-seed{entry['seed']}" for entry in numbers["broken"]}
+    names = broken.intersection(numbers["missing"])
+    return [run for run in _begun_runs(study) if run.path.name in names] if names else []
 
 
 def _is_finished(run: Run) -> bool:
@@ -80,9 +94,8 @@ def _begun_runs(study: Path) -> list[Run]:
     return as_planned(with_moved_starts(runs, study), read_study(study))
 
 
-def _runs_at(study: Path, step: int) -> list[Run]:
-    """Load the runs that were validated at a step, including those that failed later or are still running."""
-    runs = _begun_runs(study)
+def _runs_at(runs: Sequence[Run], step: int) -> list[Run]:
+    """Return the runs that were validated at a step, including those that failed later or still train."""
     require_step(runs, step)
     return [as_validated_at(run, step) for run in runs if step in validated_steps(run)]
 
@@ -99,26 +112,34 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Su
     """Write the summary.json of a study, and return the finished runs and the summary.
 
     Paths in the summary are relative to the study. Unfinished runs are listed under `missing`. With `step`,
-    the validations at that step are compared, and summary.json keeps the study's own result.
+    the validations at that step are compared, and summary.json keeps the study's own result. If runs broke
+    and no reference has finished, that result is the last validation before they broke.
 
     Raises:
         ValueError: There is no study.json or no finished run, several variants have no finished base, or
             the runs have different protocols.
     """
     described = read_study(study)
-    runs = finished_runs(study) if step is None else _runs_at(study, step)
-    if not runs:
-        raise ValueError(f"{study}: no run has finished yet")
+    against = references_of(described)
+    titles = SPLIT_TITLES.get(described["name"], {})
+    begun = _begun_runs(study) if step is None else _runs_at(_begun_runs(study), step)
+    runs = [run for run in begun if step is not None or _is_finished(run)]
+    metric = default_metric(runs or begun) if described["metric"] == DEFAULT_METRIC else described["metric"]
+    planned_base = _choose_base(begun, described) or described["base"]
+    breakdown = find_breakdown(begun, planned_base, against, metric, len(described["seeds"]))
+    shown_step = step
+    if not _choose_base(runs, described) and breakdown.step and breakdown.outcomes:
+        shown_step = breakdown.step
+        runs = _runs_at(begun, shown_step)
+    if not (base := _choose_base(runs, described)):
+        lack = f"no run of {described['base']!r} to compare with" if runs else "no run has finished yet"
+        broken = " ".join(describe_broken(breakdown, titles))
+        raise NothingToCompare(f"{study}: {lack}. {broken}" if broken else f"{study}: {lack}")
     protocol = protocol_of(described, runs)
     require_one_protocol(runs, protocol)
-    done = variants(runs)
-    against = references_of(described)
-    # If only a part of the study was run, its reference serves as the base. A single variant needs none.
-    candidates = done if len(done) == 1 else (described["base"], *against.values())
-    base = next((name for name in candidates if name in done), described["base"])
-    metric = default_metric(runs) if described["metric"] == DEFAULT_METRIC else described["metric"]
-    titles = SPLIT_TITLES.get(described["name"])
-    numbers = compare(runs, protocol, base, against, metric, scored_starts(study), step, titles)
+    numbers = compare(
+        runs, protocol, base, against, metric, scored_starts(study), shown_step, titles, breakdown
+    )
     numbers["question"] = described["question"] or default_question(described["about"], numbers["against"])
     numbers["note"] = described.get("note", "")
     for entry in numbers["runs"]:
@@ -127,13 +148,21 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Su
     numbers["missing"] = [path.name for path in _run_folders(study) if path not in finished]
     if unfinished := [name.rpartition("-seed")[0] for name in numbers["missing"]]:
         # The seeds that survive can look better than a variant is.
-        left_out = f" Failed or unfinished runs of {name_variants(unfinished)} are left out."
+        scope = " of the final scores" if breakdown.outcomes and not shown_step else ""
+        left_out = f" Failed or unfinished runs of {name_variants(unfinished)} are left out{scope}."
         numbers["verdict"]["headline"] += left_out
         numbers["verdict"]["answer"] += left_out
     numbers["changes"] = read_inputs(study).get("changes", [])
     if step is None:
         write_text(study / SUMMARY, json.dumps(numbers, indent=1, allow_nan=False) + "\n")
     return runs, numbers
+
+
+def _choose_base(runs: Sequence[Run], study: Mapping[str, Any]) -> str | None:
+    """Return the base, or a reference if only a part of the study was run. A single variant needs none."""
+    present = variants(runs)
+    candidates = present if len(present) == 1 else (study["base"], *references_of(study).values())
+    return next((name for name in candidates if name in present), None)
 
 
 def _run_folders(study: Path) -> list[Path]:
@@ -153,6 +182,7 @@ def compare(
     scored: Sequence[Run] = (),
     step: int | None = None,
     titles: Mapping[str, str] | None = None,
+    breakdown: Breakdown | None = None,
 ) -> Summary:
     """Return the summary of any runs as a JSON value. Runs that are not comparable get no differences.
 
@@ -163,24 +193,22 @@ def compare(
         scored: Runs that have only scored their initial weights.
         step: The step that the user has selected. The runs must come from `at_step`.
         titles: The words that replace the names of validation sets in the headline.
+        breakdown: What broke in a study, including its unfinished runs. Default: what broke among `runs`.
 
     Raises:
         ValueError: No run belongs to `base`, or `metric` cannot decide a comparison.
     """
     require_deciding_metric(metric, "metric")
     complete_objects([*runs, *scored], metric)
+    breakdown = breakdown or find_breakdown(runs, base, against or {}, metric)
+    runs = [breakdown.mark(run) for run in runs]
     groups = variants(runs)
     if base not in groups:
         raise ValueError(f"no run of {base!r} to compare with: the variants are {', '.join(groups)}")
     references = {name: (against or {}).get(name, base) for name in groups if name != base}
     duplicate_seeds = list(find_duplicate_seeds(groups))
     unpaired_runs = list(find_unpaired_runs(groups, references))
-    # A seed that was run twice is counted once, using its first run.
-    left_out = {(again.variant, again.seed) for again in duplicate_seeds if again.seed != again.of}
-    counted = {
-        name: {run.seed: run for run in reversed(group) if (name, run.seed) not in left_out}
-        for name, group in groups.items()
-    }
+    counted = count_runs(groups)
     paired = {name: pair_runs(counted, name, reference) for name, reference in references.items()}
     splits: dict[str, ValidationSet] = {}
     comparisons: list[Comparison] = []
@@ -252,6 +280,9 @@ def compare(
         "further": [{**outcome.deciding, **outcome.to_json()} for outcome in further],
         "versions": list(describe_versions(runs).values()),
         "dead_terms": [f"{run.name}: {text}" for run in runs for text in _describe_unused_terms(run)],
+        "broken": list(breakdown.broken.values()),
+        "recovered": breakdown.recovered,
+        "before_break": breakdown.before_to_json(),
     }
     for result, outcome in zip(numbers["verdict"]["results"], outcomes, strict=True):
         pairing = pairings[outcome.variant]
@@ -261,7 +292,20 @@ def compare(
     _complete_answer(numbers, runs, further)
     numbers = json_ready(numbers)
     numbers["verdict"]["headline"] = headline(numbers, [*outcomes, *further], tests, titles or {})
+    _add_breakdown(numbers, breakdown, titles or {})
     return numbers
+
+
+def _add_breakdown(numbers: Summary, breakdown: Breakdown, titles: Mapping[str, str]) -> None:
+    """Begin each form of the answer with the broken runs, and end it with the runs that have recovered."""
+    found = numbers["verdict"]
+    if breakdown.step and breakdown.step == numbers["step"]:
+        found["headline"] = "Too few runs have finished to compare them, so the report shows that step."
+    opening = describe_breakdown(breakdown, numbers["base"], titles)
+    closing = describe_recovered(breakdown)
+    found["sentences"] = [*opening, *found["sentences"], *closing]
+    for form in ("headline", "answer", "text"):
+        found[form] = " ".join([*opening, found[form], *closing])
 
 
 def _describe_unused_terms(run: Run) -> list[str]:

@@ -94,6 +94,11 @@ def _step_caveats(numbers: Summary) -> Iterable[Caveat]:
         text = f"These scores are from step {step}, not from the end of training."
         yield Caveat("stop", f"{text} A step that was chosen after looking at the curves is not a fair test.")
         yield Caveat("note", "There are no images of this step, because only the last validation saves them.")
+    elif (before := numbers.get("before_break")) and before["results"]:
+        command = f"`semraft report --step {before['step']}`"
+        yield Caveat(
+            "warning", f"The tables show the end of training. {command} shows the runs before they broke."
+        )
 
 
 def _length_caveats(numbers: Summary) -> Iterable[Caveat]:

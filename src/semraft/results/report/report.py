@@ -25,7 +25,7 @@ from semraft.results.analysis.metric_names import explain_metrics, metric_label
 from semraft.results.analysis.records import Summary
 from semraft.results.analysis.runs import Run, health_of, load_run
 from semraft.results.analysis.study_file import RUNS, STUDY
-from semraft.results.analysis.summary import compare, default_metric, summarize_study
+from semraft.results.analysis.summary import broken_unfinished_runs, compare, default_metric, summarize_study
 from semraft.results.analysis.variants import differences, lower_is_better, short_setting, variants
 from semraft.results.report import forest, trade_plot
 from semraft.results.report.cards import verdict_cards
@@ -107,7 +107,9 @@ def write_report(
                 f"by another metric, pass the folder {paths[0] / RUNS}"
             )
         (runs, numbers), scored = summarize_study(paths[0], step), scored_starts(paths[0])
+        unfinished = broken_unfinished_runs(paths[0], numbers)
     else:
+        unfinished = []
         found = (sorted(find_runs(path), key=lambda run: "base" not in run.name) for path in paths)
         folders = [run for runs in found for run in runs]
         runs = [load_run(path) for path in {path.resolve(): path for path in folders}.values()]
@@ -120,7 +122,7 @@ def write_report(
         base = next(iter(variants(runs)))
         numbers = compare(runs, {}, base, None, metric or default_metric(runs), scored, step)
     shown = _without_pictures([*runs, *scored], without_pictures)
-    write_page(shown[: len(runs)], numbers, out, shown[len(runs) :])
+    write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished)
     return final_table(runs, numbers) if details else short_summary(runs, numbers)
 
 
@@ -137,24 +139,25 @@ def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
     ]
 
 
-def write_page(runs: Sequence[Run], numbers: Summary, out: Path, scored: Sequence[Run] = ()) -> None:
+def write_page(
+    runs: Sequence[Run],
+    numbers: Summary,
+    out: Path,
+    scored: Sequence[Run] = (),
+    unfinished: Sequence[Run] = (),
+) -> None:
     """Write the HTML page for runs and their summary. Every number in its tables comes from the summary.
 
-    `scored` holds the runs that have only scored the initial weights.
+    `scored` holds the runs that have only scored the initial weights. The runs in `unfinished` appear only
+    in the curves and in the table of health.
     """
     ramp = np.linspace(0, 1, 256, dtype=np.float32)[None].repeat(8, 0)
     groups, found = variants(runs), tables(numbers)
-    marks = [
-        Mark(health.first_step, f"{name} seed {run.seed}: {health.state} from here", color)
-        for color, (name, group) in enumerate(groups.items())
-        for run in group
-        if (health := health_of(run)).first_step is not None
-    ]
-    if step := numbers.get("step"):
-        marks.append(Mark(step, "the step of this report", INITIAL_COLOR))
+    plotted = variants([*runs, *unfinished])
+    marks = list(_marks(plotted, numbers))
     trades = list(trade_plot.trade_plots(found, numbers["base"]))
-    main_charts = list(_main_charts(groups, found, marks, scored))[: MAIN_CHARTS - bool(trades)]
-    if logits := logit_chart(groups, marks):
+    main_charts = list(_main_charts(plotted, found, marks, scored))[: MAIN_CHARTS - bool(trades)]
+    if logits := logit_chart(plotted, marks):
         main_charts[1:] = [logits]
     values: dict[str, Any] = {
         "setting": short_setting,
@@ -182,6 +185,7 @@ def write_page(runs: Sequence[Run], numbers: Summary, out: Path, scored: Sequenc
         "strata": STRATA,
         "runs": runs,
         "groups": groups,
+        "plotted": plotted,
         "numbers": numbers,
         "tables": found,
         "forests": {split: forest.forests(numbers, split) for split in numbers["splits"]},
@@ -193,9 +197,9 @@ def write_page(runs: Sequence[Run], numbers: Summary, out: Path, scored: Sequenc
         ],
         "extremes": list(_extreme_pairs(numbers)),
         "caveats": caveats(runs, numbers),
-        "training": list(_training_charts(groups, marks)),
+        "training": list(_training_charts(plotted, marks)),
         "validation": [
-            (table.split, list(_validation_charts(groups, table, marks, scored))) for table in found
+            (table.split, list(_validation_charts(plotted, table, marks, scored))) for table in found
         ],
         "main_charts": main_charts,
         "head_scores": list(describe_heads(found)),
@@ -204,7 +208,7 @@ def write_page(runs: Sequence[Run], numbers: Summary, out: Path, scored: Sequenc
         "iteration_errors": list(errors_by_iteration(found)),
         "iteration_losses": list(losses_at_iterations(groups)),
         "against_command": _against_command(runs, numbers),
-        "health": [health_of(run) for run in runs],
+        "health": [health_of(run) for run in (*runs, *unfinished)],
         "highlight": choose_highlight(runs, numbers["against"]),
         "pairs": list(pair_pictures(runs, numbers, scored)),
         "error_scale": data_uri(error_colors(ramp), "flat"),
@@ -216,6 +220,19 @@ def write_page(runs: Sequence[Run], numbers: Summary, out: Path, scored: Sequenc
     }
     values["questions"] = dict(_questions(values))
     write_html(out, "report.html.jinja", values, extra=("pairs.js", "pairs.css"))
+
+
+def _marks(groups: dict[str, list[Run]], numbers: Summary) -> Iterator[Mark]:
+    """Yield the steps that the curves mark. A broken run has the step that the answer names."""
+    broken = {(entry["variant"], entry["seed"]): entry["first_step"] for entry in numbers.get("broken", ())}
+    for color, (name, group) in enumerate(groups.items()):
+        for run in group:
+            health = health_of(run)
+            if (first_step := broken.get((name, run.seed), health.first_step)) is not None:
+                state = health.state if first_step == health.first_step else "broken"
+                yield Mark(first_step, f"{name} seed {run.seed}: {state} from here", color)
+    if step := numbers.get("step"):
+        yield Mark(step, "the step of this report", INITIAL_COLOR)
 
 
 def _questions(values: dict[str, Any]) -> Iterator[tuple[str, str]]:

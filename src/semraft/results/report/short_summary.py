@@ -77,7 +77,7 @@ def _cell(change: Change, with_interval: bool) -> str:
     words = [format_change(change, change["difference"]).rjust(len("+10.0 %"))]
     if with_interval and change["interval"]:
         words.append(f"({format_interval(change).replace(' %', '')})")
-    if change["reason"] in (None, "idle-loss") or not change["interval"]:
+    if change["reason"] in (None, "idle-loss", "broken-runs") or not change["interval"]:
         words.append(OUTCOMES[change["reason"] or change["state"]])
     return " ".join(words)
 

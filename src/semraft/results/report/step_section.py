@@ -51,7 +51,11 @@ def _describe(entries: Sequence[StepResult]) -> str:
     variant, reference = quoted(entries[0]["variant"]), quoted(entries[0]["against"])
     split = entries[0]["split"]
     over_seeds = [e for e in entries if e["interval"] and e["interval"]["basis"] == ONLY_SEEDS]
-    untested = [e for e in entries if not e["interval"] or e in over_seeds or e["reason"] == "idle-loss"]
+    untested = [
+        e
+        for e in entries
+        if not e["interval"] or e in over_seeds or e["reason"] in ("idle-loss", "broken-runs")
+    ]
     changes = {e["outcome"]: e["changes"] for e in entries if e["better_in"] or e["worse_in"]}
     decided = [
         f"{describe_decided(changes[outcome], reference)} at {_describe_steps(entries, outcome)}"
@@ -68,7 +72,7 @@ def _describe(entries: Sequence[StepResult]) -> str:
     metric = f" in the {metric_label(best['metric'])}" if len(best["changes"]) > 1 else ""
     text += f" Its most favorable step{metric} is {best['step']} ({describe_change(best)})."
     if untested:
-        reason = OUTCOMES[str(untested[0]["reason"])]
+        reason = ", ".join(dict.fromkeys(OUTCOMES[str(entry["reason"])] for entry in untested))
         text += f" There is no verdict for {counted(len(untested), 'step')} ({reason})."
     if over_seeds:
         text += " The interval there covers only the seeds, so it may be too narrow."
