@@ -14,13 +14,15 @@ from itertools import product
 import numpy as np
 import pytest
 
-from semraft.results.analysis.summary import summarize_study
+from semraft.results.analysis.initial import scored_starts
+from semraft.results.analysis.summary import broken_unfinished_runs, summarize_study
 from semraft.results.report.report import write_page
 from semraft.results.report.short_summary import short_summary
 from semraft.results.report.terminal import final_table
 from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.study import START
 from tests.manual import GUIDE, commands_in_table
-from tests.property.drawn_studies import SPLITS, Drawn, draw_outcome, write_outcome
+from tests.property.drawn_studies import DIAGNOSES, SPLITS, UNFINISHED, Drawn, draw_outcome, write_outcome
 
 pytestmark = pytest.mark.extended
 
@@ -76,6 +78,8 @@ def required_pairs(drawn, summary):
 def check_changes(answer, drawn, summary):
     stated = read_changes(answer, drawn)
     for change, places in stated.items():
+        if any(what == "worsened" for (name, _), what in drawn.accidents.items() if name in change[2:]):
+            continue  # Their final errors are not the drawn ones.
         metrics = drawn.metrics(*change)
         assert metrics, f"false change: {change}"
         for words, suffix in REGIONS.items():
@@ -88,6 +92,9 @@ def check_changes(answer, drawn, summary):
         for names, other in re.findall(rf"{NAMES} shows? no significant difference from {NAME}", sentence):
             for state, split, variant in product(("better", "worse"), splits, re.findall(NAME, names)):
                 assert (state, split, variant, other) not in stated, f"contradiction: {sentence}"
+                paired = drawn.finished_seeds(variant) & drawn.finished_seeds(other)
+                broken = drawn.broken_seeds(variant) | drawn.broken_seeds(other)
+                assert not paired & broken, f"hidden break: {sentence}"
                 assert not drawn.has_idle_loss(variant), f"idle loss without effect: {sentence}"
     assert not (stated and "Nothing is compared" in answer), "contradiction: something is compared"
 
@@ -112,19 +119,54 @@ def check_labels(answer, drawn, summary):
                 assert gains, f"false credit: {sentence}"
                 assert not (harms and "labels help" in sentence), f"credit despite harm: {sentence}"
             elif "labels do harm" in sentence or "labels trade" in sentence:
-                assert harms, f"false blame: {sentence}"
+                assert harms or drawn.broken_seeds(variant), f"false blame: {sentence}"
             elif drawn.is_testable(variant, controls[variant]):
                 assert not harms, f"denied harm: {sentence}"
                 assert drawn.study.metric not in gains, f"denied gain: {sentence}"
 
 
+def check_breaks(answer, drawn, summary):
+    """Check the sentences on broken runs with which an answer begins, and return its other sentences."""
+    expected = {(name, seed) for name in drawn.variants for seed in drawn.broken_seeds(name)}
+    assert {(entry["variant"], entry["seed"]) for entry in summary["broken"]} == expected
+    sentences = [sentence for sentence, _ in sentences_of(answer, drawn)]
+    counts = {}
+    while match := re.match(rf"(?:(\d+) of \d+ seeds|The only seed) of (?:each of )?{NAMES}", sentences[0]):
+        sentence = sentences.pop(0)
+        for name in re.findall(NAME, match[2]):
+            counts[name] = int(match[1] or 1)
+            if any(drawn.accidents[name, seed] in DIAGNOSES for seed in drawn.broken_seeds(name)):
+                assert f"step {drawn.middle_step + 1} " in sentence, f"false step: {sentence}"
+    assert counts == {name: len(drawn.broken_seeds(name)) for name, _ in expected}
+    if not expected or not summary["before_break"]["results"]:
+        return " ".join(sentences)
+    assert re.search(rf"step {drawn.middle_step}\b.*chosen afterwards", sentences[0])
+    earlier = [sentence for sentence in sentences if f"at step {drawn.middle_step}," in sentence]
+    is_planned_base = summary["base"] == drawn.study.base or drawn.study.base not in drawn.variants
+    check_changes(
+        " ".join(earlier), drawn.before_break(), summary if is_planned_base else {"base": drawn.study.base}
+    )
+    return " ".join(sentence for sentence in sentences if sentence not in earlier)
+
+
+def check_compared(drawn, summary):
+    """Check that each variant is compared with its reference, if both have the same length."""
+    study = drawn.study
+    assert summary["variants"] == {name: list(study.seeds) for name in drawn.variants}
+    steps = {name: study.variants[name].optim.steps for name in drawn.variants}
+    if study.base in steps and set(study.against.values()) <= steps.keys():
+        assert summary["against"] == {
+            name: study.against.get(name, study.base) for name in steps if name != study.base
+        }
+    expected = {
+        (name, other) for name, other in summary["against"].items() if steps[name] == steps.get(other)
+    }
+    assert {(result["variant"], result["against"]) for result in summary["verdict"]["results"]} == expected
+
+
 def check_accidents(answer, drawn, summary):
-    remarks = {"missing": "left out", "stopped": "left out", "not finite": "not finite"}
-    tested = [result for result in summary["verdict"]["results"] if result["reason"] == "not-significant"]
+    remarks = dict.fromkeys(UNFINISHED, "left out") | {"not finite": "not finite"}
     expected = [(name, remarks[what]) for (name, _), what in drawn.accidents.items() if what in remarks]
-    if list(drawn.accidents.values()) == ["exploded"]:
-        ((name, _),) = drawn.accidents
-        expected += [(name, "diverged") for one in tested if name in (one["variant"], one["against"])]
     compared = [result["variant"] for result in summary["verdict"]["results"]]
     expected += [(name, "never acted") for name in compared if drawn.has_idle_loss(name)]
     sentences = [sentence for sentence, _ in sentences_of(answer, drawn)]
@@ -153,9 +195,13 @@ def check_tables(drawn, summary, short, page):
 
 def check_outcome(drawn, folder, rng):
     """Check all laws, and return the answer."""
+    if start := drawn.study.start:
+        check_outcome(draw_outcome(start, list(start.variants), rng), folder / START, rng)
     write_outcome(drawn, folder, rng)
     runs, numbers = summarize_study(folder)
-    write_page(runs, numbers, folder / "report.html")
+    write_page(
+        runs, numbers, folder / "report.html", scored_starts(folder), broken_unfinished_runs(folder, numbers)
+    )
     page = (folder / "report.html").read_text("utf-8")
     summary = json.loads((folder / "summary.json").read_text("utf-8"))
     short = short_summary(runs, numbers)
@@ -164,11 +210,13 @@ def check_outcome(drawn, folder, rng):
     for shown in (short, final_table(runs, numbers), re.search(r'<p class="answer.*', page)[0]):
         assert answer in plain(shown)
     for text in (answer, summary["verdict"]["answer"]):
-        check_changes(text, drawn, summary)
+        check_changes(check_breaks(text, drawn, summary), drawn, summary)
         check_labels(text, drawn, summary)
     check_labels(summary["verdict"]["text"], drawn, summary)
     check_accidents(answer, drawn, summary)
     check_tables(drawn, summary, short, page)
+    if not drawn.accidents:
+        check_compared(drawn, summary)
     return answer
 
 

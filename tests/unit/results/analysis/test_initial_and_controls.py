@@ -13,6 +13,7 @@ from semraft.config.term import LABEL_TERMS
 from semraft.losses.terms import TERMS
 from semraft.results.analysis.controls import find_control
 from semraft.results.analysis.runs import load_run
+from semraft.results.analysis.summary import summarize_study
 from semraft.results.analysis.wording import HEAD_WORDS, TERM_WORDS, describe_difference
 from semraft.results.report.report import write_report
 from semraft.runs.find import find_runs
@@ -53,22 +54,23 @@ def test_each_variant_is_compared_with_the_start(tmp_path):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("both", "claim"), [(-0.3, "no effect of the labels"), (-0.6, "labels help")])
+@pytest.mark.parametrize(("both", "claim"), [(-0.3, "undecided"), (-0.6, "better")])
 def test_a_claim_about_labels_rests_on_the_control(tmp_path, both, claim):
     text, header, _, summary = report(plant(tmp_path, 2.5, base=0.0, census=-0.3, both=both))
-    assert [(entry["variant"], entry["against"]) for entry in summary["controls"]] == [("both", "census")]
+    (test,) = summary["controls"]
+    assert (test["variant"], test["against"], test["claim"]) == ("both", "census", claim)
     for shown in (text, header):
-        assert claim in shown
+        assert summary["verdict"]["labels"][0] in shown
         assert re.search(r"adds a photometric loss .* and a loss that aligns the class", shown)
 
 
 @pytest.mark.extended
-@pytest.mark.extended
 def test_a_missing_control_and_a_missing_start_are_reported(tmp_path):
     text, header, _, summary = report(plant(tmp_path, None, base=0.0, both=-0.3))
     assert summary["initial"]["missing"] == ["base", "both"]
+    assert not summary["controls"]
     for shown in (text, header):
-        assert '"both" on world-val cannot be credited to the labels' in shown
+        assert summary["verdict"]["labels"][0] in shown
         assert "initial weights is missing" in shown
 
 
@@ -106,35 +108,25 @@ def test_a_control_may_differ_only_in_what_uses_labels(tmp_path):
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    ("effects", "claim"),
+    ("v1", "control", "state", "claim"),
     [
-        ({"control": -0.3}, "no effect of the labels"),
-        ({"control": 0.0}, "the labels help"),
-        ({"control": -0.6}, "the labels do harm"),
-        ({}, '"v1" cannot be credited to the labels'),
+        (-0.3, -0.3, "better", "undecided"),
+        (-0.3, 0.0, "better", "better"),
+        (-0.3, -0.6, "better", "worse"),
+        (0.0, 0.6, "undecided", "no gain"),
     ],
 )
-def test_the_answer_says_whether_v1_helps_and_whether_the_labels_do(tmp_path, effects, claim):
-    *_, summary = report(plant(tmp_path, 2.5, base=0.0, v1=-0.3, **effects))
-    of_v1, of_labels = summary["verdict"]["headline"].split(". ")
-    assert re.search('"v1" (is|and "control" are) better than "base"', of_v1)
-    assert claim in of_labels
-    assert [entry["against"] for entry in summary["controls"]] == list(effects)
-
-
-@pytest.mark.extended
-def test_beating_a_harmful_control_is_no_gain(tmp_path):
-    text, header, *_ = report(plant(tmp_path, 2.5, base=0.0, v1=0.0, control=0.6))
-    for shown in (text, header):
-        assert "labels help" not in shown
-        assert re.search('no credit.*: "v1" is better than "control"', shown)
+def test_the_summary_says_whether_v1_helps_and_whether_the_labels_do(tmp_path, v1, control, state, claim):
+    _, summary = summarize_study(plant(tmp_path, 2.5, base=0.0, v1=v1, control=control))
+    assert summary["verdict"]["results"][0]["state"] == state
+    assert [(test["against"], test["claim"]) for test in summary["controls"]] == [("control", claim)]
 
 
 @pytest.mark.extended
 def test_an_unfinished_control_credits_nothing_to_the_labels(tmp_path):
     study = plant(tmp_path, 2.5, base=0.0, v1=-0.3, control=0.0)
     shutil.rmtree(study / "runs" / "control-seed2")
-    assert "cannot be credited" in report(study)[-1]["verdict"]["headline"]
+    assert [test["claim"] for test in summarize_study(study)[1]["controls"]] == ["undecided"]
 
 
 @pytest.mark.parametrize(

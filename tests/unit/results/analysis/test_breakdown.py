@@ -1,0 +1,124 @@
+"""A study's answer begins with the runs that broke, and then says how the variants stood before."""
+
+import json
+
+import numpy as np
+import pytest
+
+from semraft.config import changed
+from semraft.results.analysis.summary import summarize_study
+from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.folder import store_study
+from semraft.studies.runner import report
+from semraft.studies.study import override
+from tests.property.drawn_studies import write_run
+
+STUDY = override(STUDIES["viper"], lambda config: changed(config, validate_start=False))
+STEPS = (25_000, 50_000, 75_000, 100_000)
+BASE = (4.0, 3.5, 3.2, 3.0)
+LEADING = (3.6, 3.15, 2.9, 2.7)
+
+
+def diagnosis(state, **symptoms):
+    found = [{"name": name.replace("_", "-"), "first_step": step} for name, step in symptoms.items()]
+    return {"state": state, "first_step": min(symptoms.values()), "causes": found, "symptoms": found}
+
+
+DIVERGED = diagnosis("diverged", non_finite=55_000)
+STABLE = [(BASE, None)] * 3
+
+
+def write_study(folder, **variants):
+    """Write a study from the errors at STEPS and the diagnosis of each seed. A short curve is unfinished."""
+    names = [name.replace("_", "-") for name in variants]
+    store_study(folder, STUDY, names)
+    rng = np.random.default_rng(0)
+    for name, runs in zip(names, variants.values(), strict=True):
+        for seed, (errors, verdict) in zip(STUDY.seeds, runs, strict=False):
+            curve = {at: {"kitti": {"epe": epe}} for at, epe in zip(STEPS, errors, strict=False) if epe}
+            write_run(
+                folder / "runs" / f"{name}-seed{seed}", STUDY.job_config(name, seed), curve, verdict, rng
+            )
+    return folder
+
+
+def summarize(folder, **variants):
+    return summarize_study(write_study(folder, **variants))[1]
+
+
+def test_v1_led_and_then_diverged(tmp_path):
+    v1 = [((*LEADING[:2], 5, end), {"state": "diverged", "first_step": 55_000}) for end in (6, 19, 21)]
+    summary = summarize(tmp_path, base=STABLE, v1=v1)
+    for form in ("headline", "answer", "text"):
+        broken, choice, before, end = summary["verdict"][form].split(". ", 3)
+        assert all(part in broken for part in ("3 of 3", '"v1"', "diverged", "55000"))
+        assert all(part in choice for part in ("50000", "afterwards"))
+        assert '"v1" is better than "base" by 10.0 %' in before
+        assert "no significant" not in end
+    assert [entry["reason"] for entry in summary["by_step"]] == [None, None, None, "broken-runs"]
+    earlier = summarize_study(tmp_path, 50_000)[1]
+    assert not earlier["broken"]
+    assert summary["before_break"]["results"][0]["changes"] == earlier["verdict"]["results"][0]["changes"]
+
+
+@pytest.mark.parametrize(
+    ("errors", "verdict", "kind", "first_step", "before"),
+    [
+        ((3.6, 3.15), DIVERGED, "diverged", 55_000, 50_000),
+        ((3.6, 3.15), diagnosis("stopped", worsening=50_000), "stopped", 50_000, 25_000),
+        ((3.6, 3.15), diagnosis("worse", worsening=60_000), "worse", 60_000, 50_000),
+        ((), diagnosis("diverged", non_finite=7), "diverged", 7, None),
+        ((30, 25, 22, 20), diagnosis("worse", spike=900), "diverged", 900, None),
+        ((3.6, 3.15, 3.6, 9), None, "suspected", 75_000, 50_000),
+        ((3.6, 3.15, 2.9, 9), {"state": "healthy"}, "suspected", 100_000, 75_000),
+        ((3.6, 3.15, np.nan, np.nan), None, "diverged", 75_000, 50_000),
+        ((3.6, 3.15, 3.4, 3.7), diagnosis("worse", term_biased=1, worsening=55_000), "worse", 55_000, 50_000),
+        ((3.6, 3.15, 5, 9), diagnosis("worse", spike=900, worsening=55_000), "diverged", 55_000, 50_000),
+        ((3.6, 9, 3.0, 2.7), diagnosis("worse", spike=45_000), "recovered", 45_000, None),
+        (LEADING, diagnosis("worse", term_biased=1, refinements_undone=25_000), None, None, None),
+        ((3.6, 3.15), {"state": "healthy"}, None, None, None),
+    ],
+)
+def test_the_kind_and_the_step_of_a_break(errors, verdict, kind, first_step, before, tmp_path):
+    summary = summarize(tmp_path, base=STABLE[:1], v1=[(errors, verdict), (LEADING, None)])
+    found = [
+        (one["variant"], one["kind"], one["first_step"]) for one in summary["broken"] + summary["recovered"]
+    ]
+    assert found == ([("v1", kind, first_step)] if kind else [])
+    assert (summary["before_break"] or {}).get("step") == before
+    assert summary["verdict"]["headline"].startswith("1 of 3") == (kind not in (None, "recovered"))
+
+
+@pytest.mark.parametrize("name", ["base", "v1"])
+@pytest.mark.parametrize(("errors", "count"), [((1, 1, 5), 1), ((2, 5, 5.5), 2), ((1, 5, 5), 2)])
+def test_without_a_diagnosis_each_variant_is_judged_by_its_own_seeds(name, errors, count, tmp_path):
+    finals = {"base": (1, 1.01, 0.99), "v1": (1, 1.01, 0.99), name: errors}
+    runs = {variant: [((None, None, None, end), None) for end in own] for variant, own in finals.items()}
+    assert [entry["variant"] for entry in summarize(tmp_path, **runs)["broken"]] == [name] * count
+
+
+def test_a_broken_control_earns_the_labels_no_credit(tmp_path):
+    control = [((*LEADING[:2], 5, 9), DIVERGED)] * 3
+    summary = summarize(tmp_path, base=STABLE, v1=[(LEADING, None)] * 3, v1_no_labels=control)
+    assert [(test["state"], test["claim"]) for test in summary["controls"]] == [("better", "undecided")]
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("names", [["v1"], ["base"], ["base", "v1"]])
+def test_variants_without_a_finished_run_are_compared_before_they_broke(names, tmp_path):
+    curves = {"base": BASE, "v1": LEADING}
+    runs = {name: [(own[:2], DIVERGED) if name in names else (own, None)] * 3 for name, own in curves.items()}
+    text = report(write_study(tmp_path, **runs), STUDY, details=False)
+    summary = json.loads((tmp_path / "summary.json").read_text("utf-8"))
+    assert [entry["variant"] for entry in summary["broken"]] == sorted(names * 3)
+    assert [(one["variant"], one["state"]) for one in summary["before_break"]["results"]] == [
+        ("v1", "better")
+    ]
+    assert summary["verdict"]["headline"] in " ".join(text.split())
+    assert f"{names[0]} seed 42" in (tmp_path / "report.html").read_text("utf-8")
+
+
+def test_a_study_without_any_validation_still_names_its_broken_runs(tmp_path):
+    early = [((), diagnosis("diverged", non_finite=7))] * 3
+    text = report(write_study(tmp_path, base=early, v1=early), STUDY)
+    assert all(part in text for part in ("3 of 3", '"base" and "v1"', "step 7"))
