@@ -69,6 +69,8 @@ def shrink_commands(patch):
     study = load_study(Path("mine.py"))
     base = changed(study.variants["base"], data={"train": "viper", "validation": ("viper",)})
     patch.setitem(STUDIES, "viper-demo", replace(study, variants={"base": base}))
+    patch.setattr(demo_command, "VARIANTS", ("base",))
+    patch.setattr(demo_command, "SHORTER", ("--model.freeze", "features"))
     patch.setattr(demo_command, "PAIRS", {"train": 1, "val": 1})
     patch.setattr(demo_command, "SIZE", (64, 72))
     patch.setattr(demo_helper, "usable_cores", lambda: 1)

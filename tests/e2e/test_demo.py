@@ -25,7 +25,9 @@ from semraft.results.analysis.conclusion import MIN_SEEDS
 from semraft.results.analysis.statistics import MIN_SCENES
 from semraft.studies import runner
 from semraft.studies.experiments.catalog import STUDIES
+from semraft.studies.plan import prepare
 from semraft.studies.study import override
+from semraft.system.quoting import split_command
 from tests.e2e.jobs import run_jobs_in_this_process
 from tests.patience import PATIENCE_S
 
@@ -73,7 +75,7 @@ def studies(monkeypatch):
     calls = []
 
     def record(study, folder, options):
-        calls.append((study, folder, share_cores(8, 1)["OMP_NUM_THREADS"]))
+        calls.append((study, folder, share_cores(8, 1)["OMP_NUM_THREADS"], list(options.only)))
         return {}
 
     def write_scores(folder, device):
@@ -108,11 +110,31 @@ def test_the_demo_runs_its_study_with_one_thread_and_resumes_without_deleting(tm
     assert contents(out) == before
     assert (out / "notes.txt") in before
     assert studies[0] == studies[1]
-    study, folder, threads = studies[0]
+    study, folder, threads, _ = studies[0]
     assert (study.name, folder, threads) == ("viper-demo", out, "1")
     for config in study.variants.values():
         assert config.device == "cpu"
         assert len(open_dataset("viper", config.data.root, "train")) == 2
+
+
+def test_the_printed_command_adds_the_control_to_the_same_study(tmp_path, studies, capsys):
+    assert run(["demo", "--out", str(tmp_path / "my demo")]) == 0
+    command = capsys.readouterr().out.splitlines()[-1].partition(": semraft ")[2]
+    assert run(split_command(command)) == 0
+    short, completed = studies
+    assert short[:2] == completed[:2]
+    assert (short[-1], completed[-1]) == (["base", "objects", "v1"], [])
+
+
+@pytest.mark.parametrize("is_older", [False, True])
+def test_a_demo_resumes_with_the_settings_that_it_began_with(tmp_path, studies, is_older):
+    assert run(["demo", "--out", str(tmp_path)]) == 0
+    job, *_ = prepare(STUDIES["viper-demo"] if is_older else studies[0][0], tmp_path)
+    job.run.mkdir(parents=True)
+    shutil.copy(job.config, job.run / "config.json")
+    assert run(["demo", "--out", str(tmp_path)]) == 0
+    study, *_, only = studies[1]
+    assert (study.variants["base"].optim.steps, len(only)) == ((90, 0) if is_older else (60, 3))
 
 
 @pytest.mark.parametrize(
@@ -184,17 +206,18 @@ def test_the_true_flow_of_the_drive_matches_its_video(tmp_path):
         assert min(errors, key=errors.get) == 1
 
 
-def run_at_toy_size(name, out, monkeypatch):
+def run_at_toy_size(name, variants, out, monkeypatch):
     def shrink(config):
         data = {"crop": (64, 64), "validation_pairs": 1}
         return changed(config, data=data, optim={"steps": 2}, num_updates=1, validation_updates=1)
 
     monkeypatch.setenv("OMP_NUM_THREADS", "1")  # The fixture restores what the demo sets.
     monkeypatch.setitem(STUDIES, name, replace(override(STUDIES[name], shrink), seeds=(0,)))
+    monkeypatch.setattr(demo_command, "SHORTER", (*demo_command.SHORTER, "--optim.steps", "2"))
     run_jobs_in_this_process(monkeypatch)
     assert run(["demo", "--out", str(out)]) == 0
     summary = json.loads((out / "summary.json").read_text(encoding="utf-8"))
-    assert (list(summary["variants"]), summary["missing"]) == (list(STUDIES[name].variants), [])
+    assert (list(summary["variants"]), summary["missing"]) == (list(variants), [])
     assert (out / "report.html").is_file()
 
 
@@ -205,7 +228,7 @@ def test_the_demo_predicts_a_drive_and_then_trains(tmp_path, monkeypatch, capsys
     monkeypatch.setattr(demo_drive, "FRAMES", 3)
     monkeypatch.setattr(demo_drive, "SIZE", (96, 192))
     monkeypatch.setattr(demo_helper, "usable_cores", lambda: 2)
-    run_at_toy_size("viper-demo", tmp_path, monkeypatch)
+    run_at_toy_size("viper-demo", demo_command.VARIANTS, tmp_path, monkeypatch)
     overlay = tmp_path.resolve() / "drive" / "flow.mp4"
     printed, notices = capsys.readouterr()
     plan, _, later = notices.partition("\n\n")
@@ -229,7 +252,7 @@ def test_an_earlier_demo_continues_through_the_stages_of_its_study(tmp_path, mon
     study = STUDIES["viper-mini"]
     variants = {name: study.variants[name] for name in ("base", "heads")}  # The others have no stages.
     monkeypatch.setitem(STUDIES, study.name, replace(study, variants=variants))
-    run_at_toy_size("viper-mini", tmp_path, monkeypatch)
+    run_at_toy_size("viper-mini", variants, tmp_path, monkeypatch)
     config = load_config(tmp_path / "runs" / "heads-seed0" / "config.json")
     assert Path(config.model.weights).samefile(tmp_path / "start/runs/decoder-seed1/checkpoints/last.pt")
 
@@ -242,10 +265,11 @@ def test_the_demo_beats_dis_and_answers_its_question_on_one_screen(tmp_path, mon
     assert run(["demo"]) == 0
     _, closing = capsys.readouterr().out.split("Question:")
     assert len(closing.splitlines()) <= 25
-    assert "semraft study run viper " in closing.splitlines()[-1]
+    assert "semraft study run viper " in closing.splitlines()[-2]
     scores = demo_drive.read_drive_scores(tmp_path / "demo" / "drive")
     assert scores["epe_px"] < scores["dis_epe_px"]
     summary = json.loads((tmp_path / "demo" / "summary.json").read_text("utf-8"))
-    for entry in (summary["verdict"]["results"][0], *summary["controls"]):
-        assert (entry["variant"], entry["metric"]) == ("objects", "epe_objects")
-        assert entry["difference"] < 0
+    result = summary["verdict"]["results"][0]
+    assert (result["variant"], result["metric"]) == ("objects", "epe_objects")
+    assert result["difference"] < 0
+    assert not summary["controls"]

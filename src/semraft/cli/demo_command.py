@@ -8,15 +8,21 @@ from pathlib import Path
 from semraft.cli import data_commands, fast_imports, study_commands
 from semraft.cli.demo_drive import OVERLAY, describe_drive, predict_drive, read_drive_scores
 from semraft.cli.demo_helper import working_ahead
-from semraft.cli.options import Device
+from semraft.cli.options import Device, run_config
 from semraft.config import RunConfig, changed
 from semraft.notices import inform
 from semraft.outputs.checks import require_output_folder, require_unused
 from semraft.results.analysis.study_file import INITIAL, RUNS, STUDY, read_study
 from semraft.storage.records import read_json
+from semraft.studies.folder import started_variants
 from semraft.studies.study import JOBS, START
+from semraft.system.quoting import shell_command
 
 STUDY_NAME = "viper-demo"
+VARIANTS = ("base", "objects", "v1")
+CONTROL = "objects-no-labels"
+SHORTER = ("--model.freeze", "features", "context", "--optim.steps", "60", "--optim.learning-rate", "2e-4")
+"""The options that halve the time of a run. A demo that a release before 0.17.0 began does not have them."""
 REPORT = "report.html"
 DATA = "synthetic-viper"
 DRIVE = "drive"
@@ -32,9 +38,9 @@ EARLIER_PAIRS = {"train": 250, "val": 64}
 
 
 def demo(out: Path = Path("demo"), device: Device = "cpu", details: bool = False) -> int:
-    """Predict the flow of a synthetic drive, then train with and without labels and write a report.
+    """Predict the flow of a synthetic drive, then train with three losses and write a report.
 
-    The training is the study viper-demo. The same command resumes it, and nothing is deleted.
+    The training is a part of viper-demo, in fewer steps. The same command resumes it, and nothing is deleted.
 
     Args:
         out: The folder for the drive, the data, the runs and report.html.
@@ -48,7 +54,7 @@ def demo(out: Path = Path("demo"), device: Device = "cpu", details: bool = False
     else:
         require_unused((out / name for name in OUTPUTS), "choose another --out")
     if pairs == EARLIER_PAIRS or ((out / STUDY).is_file() and read_study(out)["name"] == EARLIER_STUDY):
-        return _run_study(EARLIER_STUDY, out, device, details)
+        return _run_study(_study_arguments(EARLIER_STUDY, out, device), details)
     write_data = partial(
         data_commands.synthesize, out / DATA, "viper", PAIRS["train"], PAIRS["val"], SIZE, SEED
     )
@@ -63,14 +69,28 @@ def demo(out: Path = Path("demo"), device: Device = "cpu", details: bool = False
         inform("preparing the study")
     if _stored_pairs(out / DATA) is None:
         write_data()
-    return _run_study(STUDY_NAME, out, device, details)
+    arguments = _study_arguments(STUDY_NAME, out, device)
+    if _has_full_study(out):
+        return _run_study(arguments, details)
+    code = _run_study([*arguments, *SHORTER, "--only", ",".join(VARIANTS)], details)
+    if code == 0 and CONTROL not in started_variants(out):
+        command = shell_command("semraft", "study", "run", *arguments, *SHORTER)
+        print(f"to add the control without labels: {command}")
+    return code
+
+
+def _has_full_study(out: Path) -> bool:
+    """Return whether a folder holds runs that began without SHORTER."""
+    if not ((out / STUDY).is_file() and started_variants(out)):
+        return False
+    return not read_study(out)["protocol"].get("model.freeze")
 
 
 def _describe_plan(out: Path) -> str:
     return (
         "The demo has two parts. Ctrl-C stops it, and the same command resumes it.\n"
         f"1. It predicts the flow of a synthetic drive, and writes the video {out / DRIVE / OVERLAY}\n"
-        f"2. It trains with and without labels for some minutes, and writes the report {out / REPORT}\n"
+        f"2. It trains with three losses for a few minutes, and writes the report {out / REPORT}\n"
         "The first use on a machine also compiles kernels, which takes about a minute.\n"
     )
 
@@ -80,13 +100,16 @@ def _trial_config(out: Path) -> RunConfig:
     from semraft.studies.experiments.catalog import STUDIES
 
     *_, config = STUDIES[STUDY_NAME].variants.values()
-    return changed(config, data={"root": str(out / DATA)})
+    return changed(run_config(config, SHORTER, "demo"), data={"root": str(out / DATA)})
 
 
-def _run_study(name: str, out: Path, device: str, details: bool) -> int:
+def _study_arguments(name: str, out: Path, device: str) -> list[str]:
+    return [name, f"--data.root={out / DATA}", f"--out={out}", f"--device={device}"]
+
+
+def _run_study(arguments: list[str], details: bool) -> int:
     # With one thread per run, the result does not depend on the number of cores.
     os.environ["OMP_NUM_THREADS"] = "1"
-    arguments = [name, f"--data.root={out / DATA}", f"--out={out}", f"--device={device}"]
     return study_commands.run([*arguments, "--details"] if details else arguments)
 
 
