@@ -1,9 +1,11 @@
 """A run of a study starts without work that it does not need."""
 
+import os
 import subprocess
 import sys
 from importlib.util import cache_from_source
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -31,8 +33,24 @@ def test_a_run_does_not_import_torchs_compiler(tmp_path):
 
 @pytest.mark.parametrize("is_disabled", [False, True])
 def test_bytecode_is_written_if_python_would_not_keep_it(tmp_path, monkeypatch, is_disabled):
-    (tmp_path / "module.py").write_bytes(b"VALUE = 1")
-    monkeypatch.setattr(bytecode, "PACKAGE", tmp_path)
+    files = [tmp_path / name for name in ("own/module.py", "site/used.py", "site/unused.py", "plugin.py")]
+    for file in files:
+        file.parent.mkdir(exist_ok=True)
+        file.write_bytes(b"VALUE = 1")
+    for file in files[1::2]:
+        monkeypatch.setitem(sys.modules, file.stem, SimpleNamespace(__file__=str(file)))
+    monkeypatch.setattr(bytecode, "PACKAGE", tmp_path / "own")
+    monkeypatch.setattr(bytecode, "INSTALLED", tmp_path / "site")
     monkeypatch.setattr(sys, "dont_write_bytecode", is_disabled)
     bytecode.cache_bytecode()
-    assert Path(cache_from_source(tmp_path / "module.py")).exists() == is_disabled
+    assert [file for file in files if Path(cache_from_source(file)).exists()] == (
+        files[:2] if is_disabled else []
+    )
+
+
+def test_bytecode_is_kept_only_inside_the_block(monkeypatch):
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    monkeypatch.setenv(bytecode.SWITCH, "1")
+    with bytecode.keeping_bytecode():
+        assert (sys.dont_write_bytecode, os.getenv(bytecode.SWITCH)) == (False, None)
+    assert (sys.dont_write_bytecode, os.getenv(bytecode.SWITCH)) == (True, "1")

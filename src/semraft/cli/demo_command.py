@@ -10,6 +10,7 @@ from semraft.cli.demo_drive import OVERLAY, describe_drive, predict_drive, read_
 from semraft.cli.demo_helper import working_ahead
 from semraft.cli.options import Device, run_config
 from semraft.config import RunConfig, changed
+from semraft.engine.bytecode import keeping_bytecode
 from semraft.notices import inform
 from semraft.outputs.checks import require_output_folder, require_unused
 from semraft.results.analysis.study_file import INITIAL, RUNS, STUDY, read_study
@@ -47,6 +48,11 @@ def demo(out: Path = Path("demo"), device: Device = "cpu", details: bool = False
         details: Print the setup, all scores and the statistics instead of the short summary.
     """
     require_output_folder(out)
+    with keeping_bytecode():
+        return _run_demo(out, device, details)
+
+
+def _run_demo(out: Path, device: str, details: bool) -> int:
     pairs = _stored_pairs(out / DATA)
     is_begun = pairs in (PAIRS, EARLIER_PAIRS)
     if is_begun:

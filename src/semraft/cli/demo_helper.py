@@ -11,7 +11,6 @@ from contextlib import contextmanager, redirect_stderr, redirect_stdout, suppres
 from pathlib import Path
 
 from semraft.config import RunConfig, changed
-from semraft.engine.bytecode import cache_bytecode
 from semraft.engine.worker import Worker, start_early
 from semraft.system.limits import usable_cores
 
@@ -54,7 +53,6 @@ def _work_ahead(write_data: Callable[[], None], config: RunConfig) -> None:
         compile_fit()
         write_data()
         _train_once(config)
-        cache_bytecode()
 
 
 def _predict_once() -> None:
