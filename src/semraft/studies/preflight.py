@@ -23,7 +23,7 @@ from semraft.results.analysis.inputs import (
     validation_difference,
     with_study_weights,
 )
-from semraft.results.analysis.runs import Run, have_same_truth, load_run
+from semraft.results.analysis.runs import Run, have_same_truth, load_without_pairs
 from semraft.results.analysis.study_file import WITHIN_STUDY
 from semraft.runs.directory import CONFIG, ENVIRONMENT
 from semraft.studies.inputs import InputsChanged
@@ -56,13 +56,15 @@ def started_jobs(jobs: Sequence[Job]) -> list[Job]:
 def require_recorded_protocol(study: Study, jobs: Sequence[Job]) -> None:
     """Raise a ValueError if a run has recorded other settings than its variant has."""
     for job in started_jobs(jobs):
-        _same_protocol(job, load_run(job.run), settings_of(study.variants[job.variant]))
+        _same_protocol(job, load_without_pairs(job.run), settings_of(study.variants[job.variant]))
 
 
 def find_versions(jobs: Sequence[Job]) -> dict[str, str]:
     """Return the result of `describe_versions` for the runs that have started."""
     with suppress(OSError, ValueError):  # `check_comparable` reports it.
-        return describe_versions([with_study_weights(load_run(job.run)) for job in started_jobs(jobs)])
+        return describe_versions(
+            [with_study_weights(load_without_pairs(job.run)) for job in started_jobs(jobs)]
+        )
     return {}
 
 
@@ -85,7 +87,7 @@ def check_comparable(jobs: Sequence[Job], base: str) -> None:
 
 
 def _compare(started: Sequence[Job], base: str) -> None:
-    runs = {job: with_study_weights(load_run(job.run)) for job in started}
+    runs = {job: with_study_weights(load_without_pairs(job.run)) for job in started}
     wanted = {job: settings_of(load_config(job.config)) for job in runs}
     for job, run in runs.items():
         _same_protocol(job, run, wanted[job])

@@ -238,6 +238,6 @@ def test_the_other_runs_are_compared_if_one_starts_again_while_it_is_read(good, 
         (good[1].run / "environment.json").unlink(missing_ok=True)
         return load_run(run)
 
-    monkeypatch.setattr("semraft.studies.preflight.load_run", load_too_late)
+    monkeypatch.setattr("semraft.studies.preflight.load_without_pairs", load_too_late)
     with pytest.raises(StudyStopped, match="seeds 0 and 2"):
         check_comparable([*good, begin(tmp_path, "base", 2, fingerprints=prints(0))], "base")

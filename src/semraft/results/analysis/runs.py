@@ -7,7 +7,7 @@ paired_effects.py.
 import math
 import zipfile
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -150,6 +150,20 @@ class SavedPair:
 
 def load_run(path: Path) -> Run:
     """Load a run directory."""
+    run = load_without_pairs(path)
+    for file in sorted(path.glob(f"{PAIRS}/*/*.npz")):
+        if zipfile.is_zipfile(file):
+            run.pair_files.setdefault(file.parent.name, []).append(file)
+        else:
+            run.notes.append(f"{file.relative_to(path).as_posix()} is incomplete and was ignored")
+    per_sample, scenes = _read_per_sample(path / PER_SAMPLE)
+    for split in run.splits:
+        add_conditions(per_sample, split, run.final(split)[1])
+    return replace(run, per_sample=per_sample, scenes=scenes)
+
+
+def load_without_pairs(path: Path) -> Run:
+    """Load a run without the images and the scores of its single pairs, which take most of the time."""
     for name in (CONFIG, ENVIRONMENT):
         if not (path / name).is_file():
             raise ValueError(f"{path} is not a run directory: {name} is missing")
@@ -157,18 +171,8 @@ def load_run(path: Path) -> Run:
     shapes = {METRICS: MetricsLine, SKIPPED: SkippedLine}
     lines = {name: read_lines(path / name, shape) for name, shape in shapes.items()}
     torn = [f"line {number} of {name}" for name, found in lines.items() for number in found.torn]
-    pair_files: dict[str, list[Path]] = {}
-    for file in sorted(path.glob(f"{PAIRS}/*/*.npz")):
-        if zipfile.is_zipfile(file):
-            pair_files.setdefault(file.parent.name, []).append(file)
-        else:
-            torn.append(file.relative_to(path).as_posix())
     notes = [f"{part} is incomplete and was ignored" for part in torn]
-    per_sample, scenes = _read_per_sample(path / PER_SAMPLE)
     logged = _by_split(lines[METRICS].records)
-    for split, steps in logged.items():
-        if split != "train":
-            add_conditions(per_sample, split, next(reversed(steps.values())))
     return Run(
         path=path,
         recipe=config["recipe"],
@@ -177,10 +181,10 @@ def load_run(path: Path) -> Run:
         config=dict(config),
         environment=dict(read_json(path / ENVIRONMENT, Environment)),
         logged=logged,
-        per_sample=per_sample,
-        scenes=scenes,
+        per_sample={},
+        scenes={},
         verdict=dict(read_json(path / VERDICT, VerdictFile)) if (path / VERDICT).is_file() else {},
-        pair_files=pair_files,
+        pair_files={},
         skipped=lines[SKIPPED].records,
         notes=notes if logged else [*notes, "nothing has been logged yet"],
     )
