@@ -175,5 +175,5 @@ def _error(scores: Mapping[str, float]) -> float | None:
     """Return a validation's error, which is infinite if the flow is not finite, and None without pixels."""
     error = scores.get(PHOTOMETRIC, scores.get(EPE))
     if error is not None and math.isfinite(error):
-        return error
+        return float(error)
     return math.inf if scores.get("non_finite") or (error is not None and scores.get("valid")) else None

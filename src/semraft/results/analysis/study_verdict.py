@@ -109,7 +109,7 @@ def _describe_side_effects(outcome: Outcome, by_metric: Mapping[str, Comparison]
     parts = [f"Other metrics: {', '.join(map(_describe_briefly, shown))}."] if shown else []
     if largest is not None:
         parts.append(f"Largest cost elsewhere: {_describe_briefly(largest)}.")
-    elif any(entry["interval"] for entry in searched):
+    elif any(entry["interval"] for entry in searched) and not outcome.broken_runs:
         parts.append(f"No {'other ' if region or len(stated) > 1 else ''}region is significantly worse.")
     return " ".join(parts)
 

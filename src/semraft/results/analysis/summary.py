@@ -140,7 +140,8 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Su
     numbers = compare(
         runs, protocol, base, against, metric, scored_starts(study), shown_step, titles, breakdown
     )
-    numbers["question"] = described["question"] or default_question(described["about"], numbers["against"])
+    compared = numbers["against"] or {outcome.variant: outcome.against for outcome in breakdown.outcomes}
+    numbers["question"] = described["question"] or default_question(described["about"], compared)
     numbers["note"] = described.get("note", "")
     for entry in numbers["runs"]:
         entry["path"] = Path(entry["path"]).relative_to(study).as_posix()
