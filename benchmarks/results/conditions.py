@@ -217,7 +217,7 @@ def score_night(options: argparse.Namespace) -> Table:
         stream = semraft.Stream(model, frames_per_s=night.RATE, **method)
         return night.score_results(options.data, list(map(stream.push, frames))[1:])
 
-    with patch("semraft.geometry.noise.MIN_NOISE", np.inf):
+    with patch("semraft.geometry.noise.MAX_NOISE", 0):
         scores = {"a stream that keeps the noise": score()}
     scores |= {
         "a stream": score(),

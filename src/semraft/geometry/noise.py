@@ -29,10 +29,12 @@ FLOOR_RATIOS = 0.65, 0.8
 texture up to the first ratio, and noise from the second."""
 MIN_NOISE = 2.0
 """Weaker noise in the two finest bands, in standard levels, does not disturb the matching."""
+STRONG_NOISE = 3.5
+"""Such noise also disturbs texture, so at least half of its group counts."""
 MAX_NOISE = 30.0
-"""Stronger noise is the content of the images."""
-NOISY_FRACS = 0.18, 0.28
-"""The fractions of patches with nothing but such noise at which its removal starts, and is complete."""
+"""Still stronger noise is the content of the images."""
+NOISY_FRACS = 0.2, 0.3
+"""The fractions of patches that are disturbed by noise, at which its removal starts, and is complete."""
 BLANK_FRACS = 0.5, 0.9
 MARGINS = (1.2, 1.7), (0.8, 1.6), (0.5, 1.5), (0.0, 1.2)
 """Each band counts above this multiple of its noise, in groups with those fractions of blank patches. The
@@ -48,7 +50,7 @@ class Noise:
     limits: tuple[tuple[float, ...], ...]
     """For each scale and brightness, the standard deviation up to which a band is taken for noise."""
     noisy_frac: float
-    """The fraction of the frame that shows nothing but disturbing noise."""
+    """The fraction of the frame that noise disturbs."""
 
     @property
     def degree(self) -> float:
@@ -73,9 +75,11 @@ def measure_noise(patches: Patches, gain: float) -> Noise:
 
     blank_fracs = (present[:2] < BLANK_RATIO * noise[:2, :, None]).all(axis=0).mean(axis=1)
     quietest, quiet = np.quantile(unrepeated[0], [0.05, 0.4], axis=1)
-    blank_fracs *= np.interp(quietest / (quiet + 1e-6), FLOOR_RATIOS, (0, 1))
+    has_floor = np.interp(quietest / (quiet + 1e-6), FLOOR_RATIOS, (0, 1))
+    blank_fracs *= has_floor
     strength = gain * np.hypot(noise[0], noise[1])
-    noisy_frac = np.mean(blank_fracs * (strength > MIN_NOISE) * (strength < MAX_NOISE))
+    disturbed = np.maximum(blank_fracs * (strength > MIN_NOISE), has_floor * (strength > STRONG_NOISE) / 2)
+    noisy_frac = np.mean(disturbed * (strength < MAX_NOISE))
     limits = noise * [np.interp(blank_fracs, BLANK_FRACS, margins) for margins in MARGINS]
     listed = (np.interp(BRIGHTNESSES, brightness[groups].mean(axis=1), band) for band in limits)
     return Noise(tuple(tuple(band.tolist()) for band in listed), float(noisy_frac))
