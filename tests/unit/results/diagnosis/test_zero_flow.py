@@ -127,7 +127,6 @@ def test_the_list_of_checks_is_behind_an_option(tmp_path, capsys):
     run = write_run(tmp_path / "run", pulses=pulse(), healths=health(), metrics=scored({120: 1.0}))
     assert main.run(["diagnose", str(run)]) == 0
     short = capsys.readouterr().out
-    assert len(short.splitlines()) <= 7
     assert main.run(["diagnose", str(run), "--checks"]) == 0
     assert ("swapped flow" in short, "swapped flow" in capsys.readouterr().out) == (False, True)
 

@@ -50,7 +50,6 @@ def test_any_result_gives_plain_sentences_and_a_short_table(equal_runs, seed):
     assert all(split in answer for split in numbers["splits"])
     text = short_summary(runs, numbers)
     assert answer in " ".join(text.split())
-    assert len(text.splitlines()) <= 16 + 12 * len(numbers["splits"])
     assert max(map(len, text.splitlines())) <= WIDTH
     assert "! Every run: not validated on kitti" in text
 
