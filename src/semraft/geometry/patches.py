@@ -7,6 +7,8 @@ import cv2
 import numpy as np
 from jaxtyping import Float32
 
+from semraft.geometry.sizes import MAX_SIDE_PX
+
 PATCH_PX = 24
 PATCHES = 192
 
@@ -20,6 +22,7 @@ class Patches(NamedTuple):
 
 def match_patches(gray1: np.ndarray, gray2: np.ndarray) -> Patches:
     """Track a grid of patches back from the second uint8 image to the first."""
+    gray1, gray2 = (gray[:MAX_SIDE_PX, :MAX_SIDE_PX] for gray in (gray1, gray2))
     height, width = gray2.shape
     step = (height * width / PATCHES) ** 0.5
     axes = (

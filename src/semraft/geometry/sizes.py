@@ -9,6 +9,8 @@ from semraft.geometry.derived import once_per_frame
 Matrix = Float[np.ndarray, "3 3"]
 
 MIN_SIDE_PX = 64
+MAX_SIDE_PX = 32766
+"""The longest side that OpenCV can warp."""
 
 
 def reduced_size(size: tuple[int, ...], max_pixels: float, min_side_px: int = MIN_SIDE_PX) -> tuple[int, int]:

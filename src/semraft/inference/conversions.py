@@ -9,7 +9,7 @@ import torch
 from torch import Tensor
 
 from semraft.data.files.pictures import encode, read_image
-from semraft.geometry.sizes import reduced_size
+from semraft.geometry.sizes import MAX_SIDE_PX, reduced_size
 from semraft.notices import option
 from semraft.ops.color import flow_to_color
 from semraft.ops.image_range import describe_range, normalized_range
@@ -18,8 +18,6 @@ from semraft.storage.npz import MAX_PIXELS
 
 MAX_OVERSHOOT = 64
 """The gray levels by which a float image may leave 0..255, as after bicubic resizing."""
-MAX_SIDE_PX = 32766
-"""The longest side that OpenCV can warp."""
 
 
 class FlowArray(np.ndarray):

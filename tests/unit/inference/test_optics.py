@@ -157,6 +157,8 @@ def test_the_black_corners_of_a_fisheye_rest_but_a_dark_sky_does_not():
     flow = semraft.predict(semraft.load(), *frames, fast=True)
     assert not flow[radii > 194].any()
     assert np.abs(flow[radii < 180]).mean() > 2
+    frames[0][80:100, 5:20] = 200
+    assert not mark_black_corners(*frames, None)[80:100, 5:20].any()
     in_headlights = (rows > 110) & (abs(columns - 224) < 2 * (rows - 100))
     assert mark_black_corners(*(frame * in_headlights[..., None] for frame in frames), None) is None
 

@@ -33,7 +33,8 @@ def restore_estimate(
     if given is None:
         _fill_border(flows[-1], image1, image2, rectifier.beyond)
     else:
-        flows[-1][rectifier.beyond] = given[rectifier.beyond]
+        is_known = np.abs(given).max(axis=2) < max(given.shape)  # Files mark unknown flow with huge values.
+        np.copyto(flows[-1], given, where=(rectifier.beyond & is_known)[..., None])
     others: dict[str, Any] = {
         name: rectifier.labels_to_frame(values)
         for name in ("occluded1", "labels1", "labels2", "uncertainty")

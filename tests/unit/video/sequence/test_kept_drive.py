@@ -2,12 +2,14 @@
 
 import numpy as np
 import pytest
+from benchmarks.results.drives import to_pairs
 from benchmarks.results.real_pairs import read_video
 
 import semraft
 from semraft.data.frames import Cut
 from semraft.inference.optics.bending import with_bending
 from semraft.storage.table_rows import read_table
+from semraft.video.drive.camera.follower import CameraFollower
 from semraft.video.sequence.pairs.live_lens import LiveLens
 from tests.helpers import REAL_DATA, needs_real_data
 from tests.unit.inference.corridor import corridor
@@ -42,6 +44,14 @@ def test_one_pair_at_either_end_of_a_folder_has_its_speed_and_its_hood(tmp_path,
     (row,) = read_table(tmp_path / "out/in_pairs.csv")
     assert float(row["speed_m_s"]) == pytest.approx(10, rel=0.1)
     assert not np.load(next(tmp_path.glob("out/*.npy")))[HOOD].any()
+
+
+def test_a_warm_up_takes_nothing_across_a_gap():
+    pairs = to_pairs(film_with_hood(), 20)
+    alone, after_gap = CameraFollower(), CameraFollower()
+    alone.warm_up(pairs[-2:])
+    after_gap.warm_up(pairs[-2:], pairs[:8])
+    np.testing.assert_array_equal(after_gap.state.belief.probabilities, alone.state.belief.probabilities)
 
 
 def resting_frac(flow):

@@ -6,6 +6,7 @@ import semraft
 from semraft.data.frames import Cut, frame_pairs, single_frames
 from semraft.notices import SemraftWarning
 from semraft.storage.table_rows import read_table
+from semraft.video.sequence.calibration.footage import Footage
 from semraft.video.sequence.jobs.job_folder import EARLIER
 from tests.unit.data.frames.timed_clips import open_clip, write_files
 from tests.unit.video.sequence.drives import drive_frames, write_folder
@@ -29,6 +30,14 @@ def test_a_range_counts_the_files_of_a_folder_in_the_order_of_time(tmp_path, nam
     assert single_frames([folder], Cut(11, 99)).names == names[11:]
     with pytest.raises(ValueError, match="12 frames"):
         single_frames([folder], Cut(12, 99))
+
+
+def test_a_range_of_every_second_frame_has_neighbors_in_its_own_sequence(tmp_path):
+    folder = write_files(tmp_path / "frames", [f"{camera}{at:02}" for camera in "ab" for at in range(12)])
+    clip = open_clip(folder, cut=Cut(17, 19, 2))
+    footage = Footage.of(clip, clip.sequences[0], beyond_cut=True)
+    assert [pair.name for pair in footage.read_earlier(footage.chosen.start, 9)] == ["b01", "b03"]
+    assert [pair.name for pair in footage.read_consecutive(footage.chosen.start, 9)] == ["b05", "b07", "b09"]
 
 
 def test_only_the_gaps_and_unpaired_frames_within_a_range_are_reported(tmp_path):

@@ -6,6 +6,7 @@ import cv2
 import numpy as np
 
 from semraft.geometry.derived import once_per_frame, once_per_pair
+from semraft.geometry.sizes import resize_mask
 from semraft.inference.scene.correspondence.matching import Box
 from semraft.sample import Image, Mask
 
@@ -57,7 +58,9 @@ def mark_black_corners(image1: Image, image2: Image, fixed: Mask | None) -> Mask
     is_large = 3 * radius > min(is_lit.shape)
     if not is_large or radii[at_corners].min() < 1.05 or rim.sum() <= MIN_LIT_RIM_FRAC * len(rim):
         return fixed
-    outside = np.ones(image1.shape[:2], np.uint8)
+    # Whatever is lit beside the circle may move.
+    is_black = cv2.dilate((is_lit & (radii > 1.02)).view(np.uint8), np.ones((9, 9), np.uint8)) == 0
+    outside = resize_mask(is_black, image1.shape).view(np.uint8)
     cv2.circle(outside, (round(step * x), round(step * y)), round(step * (radius + 1)), (0,), cv2.FILLED)
     return outside.view(bool) | (False if fixed is None else fixed)
 

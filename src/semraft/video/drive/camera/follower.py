@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from itertools import islice
+from itertools import chain, islice
 
 import cv2
 import numpy as np
@@ -106,9 +106,11 @@ class CameraFollower:
         A forward pass estimates the heading and the fixed parts. A backward pass propagates the speed to the
         first pair. The `earlier` pairs, which lead up to the first, are read only if too few pairs follow.
         """
-        seen = self._look_ahead(pairs)
+        pairs = iter(pairs)
+        first = list(islice(pairs, 1))
+        seen = self._look_ahead(chain(first, pairs))
         belief = speed.Belief()
-        if 0 < len(seen) < ENOUGH_PAIRS and (state := self._follow_all(earlier)) is not None:
+        if 0 < len(seen) < ENOUGH_PAIRS and (state := self._follow_up_to(first[0], earlier)) is not None:
             for pair, _ in seen:
                 state, _ = update_state(state, pair)
             self.state = state
@@ -142,13 +144,14 @@ class CameraFollower:
                 break
         return seen
 
-    def _follow_all(self, pairs: Iterable[FramePair]) -> DriveState | None:
+    def _follow_up_to(self, first: FramePair, pairs: Iterable[FramePair]) -> DriveState | None:
+        """Return the state after some pairs, unless a gap separates them from the first pair of a clip."""
         follower = replace(self, state=None)
         name = None
         for pair in pairs:
             follower.observe(pair.image1, pair.image2, pair.name == name, pair.duration_s)
             name = pair.name2
-        return follower.state
+        return follower.state if name == first.name else None
 
     def _track(
         self, image1: Image, image2: Image, follows: bool, duration_s: float | None

@@ -92,8 +92,16 @@ class Clip:
         """The pairs of a folder without the limits of the selected range."""
         if self.cut.first == 0 and self.cut.last is None:
             return self.found
-        every = self.cut.every
-        return folder_pairs(self.inputs[0], self._stated_rate, Cut(self.cut.first % every, None, every))
+        whole = folder_pairs(self.inputs[0], self._stated_rate)
+        if self.cut.every == 1:
+            return whole
+        # Every Nth frame is counted from the range's start, so the whole must start in step with it.
+        preceding = {second: first for first, second in whole.files}
+        frames = [self.found.files[0][0]]
+        while frames[-1] in preceding:
+            frames.append(preceding[frames[-1]])
+        start = whole.frame_numbers[frames[:: self.cut.every][-1]]
+        return folder_pairs(self.inputs[0], self._stated_rate, Cut(start, None, self.cut.every))
 
     def _report_timing(self, writes_seconds: bool) -> None:
         rate, source = self.found.timing
