@@ -32,12 +32,12 @@ def test_a_range_counts_the_files_of_a_folder_in_the_order_of_time(tmp_path, nam
         single_frames([folder], Cut(12, 99))
 
 
-def test_a_range_of_every_second_frame_has_neighbors_in_its_own_sequence(tmp_path):
-    folder = write_files(tmp_path / "frames", [f"{camera}{at:02}" for camera in "ab" for at in range(12)])
-    clip = open_clip(folder, cut=Cut(17, 19, 2))
+def test_a_range_of_every_second_frame_has_neighbors_after_a_gap(tmp_path):
+    folder = write_files(tmp_path / "frames", [f"f{at:02}" for at in (0, 1, *range(50, 60))])
+    clip = open_clip(folder, cut=Cut(7, 9, 2))
     footage = Footage.of(clip, clip.sequences[0], beyond_cut=True)
-    assert [pair.name for pair in footage.read_earlier(footage.chosen.start, 9)] == ["b01", "b03"]
-    assert [pair.name for pair in footage.read_consecutive(footage.chosen.start, 9)] == ["b05", "b07", "b09"]
+    assert [pair.name for pair in footage.read_earlier(footage.chosen.start, 9)] == ["f51", "f53"]
+    assert [pair.name for pair in footage.read_consecutive(footage.chosen.start, 9)] == ["f55", "f57"]
 
 
 def test_only_the_gaps_and_unpaired_frames_within_a_range_are_reported(tmp_path):
