@@ -20,7 +20,8 @@ OUTER_GAIN = 0.4
 """The levels beyond the ground's range, as in the sky or on a dark car, keep at least this gain."""
 SCENE_ROWS, GROUND_ROWS = (0.1, 0.78), (0.5, 0.88)
 """The parts of the height that give the black and the ground's white. They omit text and a dark hood."""
-BANDING_GAIN, BANDING_PX = 2.5, 0.6
+BANDING_GAIN = 2.5
+BANDING_PX = 0.6
 """A higher gain turns the steps between the levels into edges, which this blur removes."""
 ERASED_GRAIN = 0.22
 """Rounding alone gives a grain of 0.29 levels, so a block with less has been smoothed by an encoder."""

@@ -131,7 +131,8 @@ def predict(
         require_one_of("start", start, NamedStart)
     if precision is not None:
         require_one_of("precision", precision, Precision)
-    network, pairs = as_network(model), to_image_pairs(image1, image2, max_side)
+    network = as_network(model)
+    pairs = to_image_pairs(image1, image2, max_side)
     starts: Sequence[Start] = (
         [start] * len(pairs) if isinstance(start, str) else to_flow_arrays("start", start, len(pairs))
     )

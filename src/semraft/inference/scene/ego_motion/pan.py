@@ -14,7 +14,8 @@ MIN_SUBJECT_FRAC = 0.03
 """The fraction of the matches that must lie near the center and have less than half of the pan's flow."""
 MIN_PAN_FRAC = 0.6
 """The fraction of the matches with more flow that must fit the pan within 1 px."""
-FASTER_RATIO, MAX_FASTER_FRAC = 1.15, 0.04
+FASTER_RATIO = 1.15
+MAX_FASTER_FRAC = 0.04
 """A match with this multiple of the pan's flow is nearer than the background. A pan has few of them."""
 _SCALES_PX = 4.0, 2.0, 1.0, 1.0, 0.5, 0.5
 
