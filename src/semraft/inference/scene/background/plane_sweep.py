@@ -26,6 +26,8 @@ SLANT = 0.85
 the opposite direction. Equal penalties would turn a blank wall to face the camera."""
 JUMP_COST = 2.0
 """The penalty for a larger change."""
+COMPRESSED_JUMP_COST = 1.0
+"""Compression adds up to this much, because whole blocks then match at a wrong level."""
 PULL_COST = 0.03
 """The penalty for deviating from the trusted flow."""
 BELOW_ROAD_COST = 0.2
@@ -91,7 +93,8 @@ def sweep(
 
     bands = map_side_by_side(rate_band, split_rows(len(known)))
     costs = bands[0] if len(bands) == 1 else np.concatenate(bands)
-    jumps = (((STEP_COST + (JUMP_COST - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities)
+    jump_cost = JUMP_COST + COMPRESSED_JUMP_COST * pair.levels.copied_texture
+    jumps = (((STEP_COST + (jump_cost - STEP_COST) * one) * _UNIT).astype(np.int16) for one in affinities)
     best = sweep_numba.semi_global_levels(costs, (*jumps, *_step_costs(pair, camera.epipole)))
 
     found = levels[0] + spacing * best
