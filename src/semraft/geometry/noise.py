@@ -39,6 +39,10 @@ BLANK_FRACS = 0.5, 0.9
 MARGINS = (1.2, 1.7), (0.8, 1.6), (0.5, 1.5), (0.0, 1.2)
 """Each band counts above this multiple of its noise, in groups with those fractions of blank patches. The
 fewer are blank, the more the texture has inflated the measure of the coarse bands."""
+GRAIN_RATIOS = 0.28, 0.34
+"""The second band's noise over the first band's. Up to the first ratio, each pixel has its own noise."""
+COARSE_LEVELS = 0.7, 1.2
+"""The noise of the second band in gray levels, at which even such noise starts to count, and counts fully."""
 COLOR_PX = 3
 """The blur of the colors, which only separate surfaces."""
 
@@ -81,8 +85,19 @@ def measure_noise(patches: Patches, gain: float) -> Noise:
     disturbed = np.maximum(blank_fracs * (strength > MIN_NOISE), has_floor * (strength > STRONG_NOISE) / 2)
     noisy_frac = np.mean(disturbed * (strength < MAX_NOISE))
     limits = noise * [np.interp(blank_fracs, BLANK_FRACS, margins) for margins in MARGINS]
+    limits[1:] *= _rate_coarse_noise(noise[0], noise[1])
     listed = (np.interp(BRIGHTNESSES, brightness[groups].mean(axis=1), band) for band in limits)
     return Noise(tuple(tuple(band.tolist()) for band in listed), float(noisy_frac))
+
+
+def _rate_coarse_noise(finest: np.ndarray, second: np.ndarray) -> float:
+    """Return the degree to which the coarser bands need the filter, from the groups' noise in two bands.
+
+    The matching averages weak, fine noise out of those bands, and needs the faint texture that they hold.
+    """
+    by_grain = np.interp(np.quantile(second / (finest + 1e-6), QUIET_FRAC), GRAIN_RATIOS, (0, 1))
+    by_strength = np.interp(np.median(second), COARSE_LEVELS, (0, 1))
+    return float(max(by_grain, by_strength))
 
 
 def _measure_bands(patches: np.ndarray) -> np.ndarray:

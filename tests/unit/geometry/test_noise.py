@@ -50,6 +50,15 @@ def test_noise_is_removed_and_fainter_texture_in_the_light_stays():
     assert errors[RAMP > 170].std() < 2
 
 
+@pytest.mark.parametrize(
+    ("strength", "blur_px", "is_coarse"), [(2.5, 0.1, False), (2.5, 0.6, True), (9, 0.1, True)]
+)
+def test_only_weak_fine_noise_leaves_the_coarser_bands_alone(strength, blur_px, is_coarse):
+    images = [to_image(RAMP + strength * grain(seed, blur_px)) for seed in (0, 1)]
+    limits = np.array(measure_picture(*images).sensor_noise.limits)
+    assert limits.any(axis=1).tolist() == [True, is_coarse, is_coarse, is_coarse]
+
+
 def test_the_same_grain_is_texture_if_the_next_frame_repeats_it():
     first, second = (to_image(RAMP + 8 * np.roll(grain(0), shift, axis=1)) for shift in (0, 3))
     assert denoise_pair(first, second, measure_picture(first, second))[0] is first
