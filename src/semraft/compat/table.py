@@ -315,7 +315,11 @@ OLD_NAMES: dict[str, dict[str, str]] = {
         "Prediction": "semraft.sample:Prediction",
         "finished": "semraft.compat.retired:finished",
     },
-    "semraft.inference.api": {"load": "semraft.inference.loading:load"},
+    "semraft.inference.api": {
+        "load": "semraft.inference.loading:load",
+        "estimate_scene": "semraft.inference.refinement:estimate_scene",
+        "refine_flow": "semraft.inference.refinement:refine_flow",
+    },
     "semraft.inference.classical": {"fused": "fuse_with_classical"},
     "semraft.inference.finishing": {"finished": "semraft.compat.retired:finished"},
     "semraft.inference.object_sources": {

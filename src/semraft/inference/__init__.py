@@ -5,10 +5,11 @@
 - `identity` decides whether stored predictions belong to a network and a request.
 """
 
-from semraft.inference.api import estimate, estimate_scene, predict, refine_flow, segment
+from semraft.inference.api import estimate, predict, segment
 from semraft.inference.conversions import FlowArray
 from semraft.inference.loading import load
 from semraft.inference.network import EARLY_UPDATES, carried_forward
+from semraft.inference.refinement import estimate_scene, refine_flow
 from semraft.inference.settings import Finish, NamedStart, Start, TopPadding, precision_of
 
 __all__ = [

@@ -1,4 +1,4 @@
-"""Predict the flow of two images and the classes of one, and refine the flow of any method."""
+"""Predict the flow of two images and the classes of one."""
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
@@ -12,7 +12,15 @@ from torch import nn
 from semraft.config import Precision
 from semraft.config.data import IdTable
 from semraft.geometry.camera import Camera
-from semraft.geometry.types import Hints, Scene, SceneOptions
+from semraft.inference.arguments import (
+    names_model,
+    require_pair,
+    to_initial_flow,
+    to_one_pair,
+    to_pinhole,
+    warn_if_rejected,
+    warn_of_unused_table,
+)
 from semraft.inference.conversions import (
     AnyImage,
     FlowArray,
@@ -30,8 +38,6 @@ from semraft.inference.objects import (
     to_instances,
     to_instances_per_pair,
 )
-from semraft.inference.optics.frames import FrameShape
-from semraft.inference.optics.pinhole import Pinhole
 from semraft.inference.optics.stated_lens import StatedLens
 from semraft.inference.pair import estimate_pair
 from semraft.inference.pair_inputs import Keep, PairInputs, Request, split_objects
@@ -43,17 +49,11 @@ from semraft.inference.settings import (
     TopPadding,
     require_one_of,
     resolve_settings,
-    settings_without_network,
 )
 from semraft.models.custom import as_network
-from semraft.models.inputs import MIN_SIZE_PX
 from semraft.models.network import get_class_list
-from semraft.notices import warn
-from semraft.sample import Estimate, Image, Mask, required
+from semraft.sample import Estimate
 from semraft.storage.paths import PathName
-
-ASPECT_TOLERANCE = 0.05
-"""The relative difference of aspect ratios that rounding the sides of a reduced image can explain."""
 
 
 def predict(
@@ -136,9 +136,9 @@ def predict(
     starts: Sequence[Start] = (
         [start] * len(pairs) if isinstance(start, str) else to_flow_arrays("start", start, len(pairs))
     )
-    _warn_of_unused_table(objects, label_table)
+    warn_of_unused_table(objects, label_table)
     per_pair: Sequence[AnyObjects] = [objects] * len(pairs)
-    if not _names_model(objects):
+    if not names_model(objects):
         per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs], label_table)
     flows = [
         estimate(
@@ -163,217 +163,6 @@ def predict(
         for images, initial, ids in zip(pairs, starts, per_pair, strict=True)
     ]
     return to_tensor_like(flows, image1) if isinstance(image1, torch.Tensor) else flows[0].view(FlowArray)
-
-
-def _names_model(objects: AnyObjects) -> bool:
-    return isinstance(objects, str) and objects in ("detect", "decoder")
-
-
-def _warn_of_unused_table(objects: AnyObjects, label_table: IdTable | None) -> None:
-    if label_table is not None and (objects is None or _names_model(objects)):
-        warn("label_table has no effect unless objects holds a segmenter's classes or scores")
-
-
-def segment(
-    model: nn.Module,
-    image: AnyImage,
-    *,
-    precision: Precision | None = None,
-    max_side: int | None = None,
-    probabilities: bool = False,
-) -> Any:
-    """Predict the class of each pixel with the network's segmentation decoder. No flow is computed.
-
-    An image that is much taller than the decoder's training frames is segmented at their height. For a video,
-    `Stream` gives more stable classes.
-
-    Args:
-        model: A network from `load` that has a decoder.
-        image: An image or a batch of images, as for `predict`.
-        precision: The precision of the network, as for `predict`.
-        max_side: Reduce a larger image to this longer side, in pixels. The result has the image's size.
-        probabilities: Return the probability of each of the K classes instead of the best class.
-
-    Returns:
-        The positions in `model.class_names` as a uint8 array (H, W), with 255 on the black bars of a
-        letterboxed image. If the image is a tensor, an int64 tensor (H, W) or (B, H, W) on its device.
-        Probabilities are a float32 array (H, W, K), or a tensor (K, H, W) or (B, K, H, W). They sum to 1 at
-        each pixel, except on black bars, where they are zero.
-
-    Raises:
-        ValueError: The network has no decoder, or the image has a wrong type or is smaller than 64 x 64
-            pixels.
-
-    Examples:
-        >>> model = semraft.raft_tiny().add_heads(["segmentation"], seed=0)
-        >>> semraft.segment(model, np.zeros((64, 96, 3), np.uint8)).shape
-        (64, 96)
-    """
-    network = as_network(model)
-    require_decoder(network, "segment")
-    if precision is not None:
-        require_one_of("precision", precision, Precision)
-    settings = resolve_settings(network, precision=precision or "as-validated", max_side=max_side)
-    images = to_images("image", image, max_side)
-    _require_pair(images[0], images[0])
-    convert = to_probabilities if probabilities else to_labels
-    results = [convert(class_probabilities(network, one, settings), one.shape) for one in images]
-    if not isinstance(image, torch.Tensor):
-        return results[0]
-    batch = torch.from_numpy(np.stack(results)).to(image.device)
-    batch = batch.movedim(-1, 1).contiguous() if probabilities else batch.long()
-    return batch if image.ndim == 4 else batch[0]
-
-
-def refine_flow(
-    image1: AnyImage,
-    image2: AnyImage,
-    flow: np.ndarray | torch.Tensor,
-    objects: AnyObjects = None,
-    *,
-    car_shape: bool = True,
-    label_table: IdTable | None = None,
-    camera: PathName | Camera | None = None,
-    intrinsics: ArrayLike | None = None,
-    field_of_view: float | None = None,
-    fisheye: bool = False,
-) -> Any:
-    """Improve the flow of any method with the geometry of a driving scene and the motions of its objects.
-
-    This runs the method of `estimate_scene` on the CPU, also for batches. Like `predict`, it corrects a
-    distortion that a pair clearly shows, unless a lens is stated.
-
-    Args:
-        image1: The first image, as for `predict`.
-        image2: The second image, of the same size.
-        flow: The flow from image1 to image2 in pixels: an array (H, W, 2), or a tensor (2, H, W) or
-            (B, 2, H, W).
-        objects: The objects of image1 that may move. It takes an image (H, W) of object numbers or classes,
-            a mask, masks (N, H, W), boxes (N, 4) as left, top, right and bottom, the path of a label file,
-            `Instances`, or a result of supervision, Ultralytics or torchvision. A batch takes a list with an
-            entry for each pair, or a tensor (B, H, W).
-        car_shape: Give each near car among the objects the flow of a car's shape.
-        label_table: The table of a segmenter's class map or scores in `objects`, such as "train-ids" for
-            Cityscapes' 19 classes. By default it is recognized, which needs a typical street with a car.
-        camera: A camera file or a `Camera`, as for `predict`.
-        intrinsics: The camera's matrix, as for `predict`.
-        field_of_view: The horizontal field of view, as for `predict`.
-        fisheye: The lens is an equidistant fisheye, as for `predict`.
-
-    Returns:
-        The refined flow in float32, of the same kind and shape as `flow`.
-
-    Raises:
-        ValueError: An argument has a wrong type or size, the flow holds NaN or Inf, or the images are smaller
-            than 64 x 64 pixels.
-
-    Examples:
-        >>> sample = semraft.open_dataset("world", split="val", size=(160, 320))[0]
-        >>> flow = semraft.predict(semraft.load(), sample.image1, sample.image2, finish="none")
-        >>> semraft.refine_flow(sample.image1, sample.image2, flow, sample.instances1).shape
-        (160, 320, 2)
-    """
-    _warn_of_unused_table(objects, label_table)
-    pairs = to_image_pairs(image1, image2)
-    flows = to_flow_arrays("flow", flow, len(pairs))
-    per_pair = to_instances_per_pair(objects, [first.shape for first, _ in pairs], label_table)
-    lens = StatedLens.of(camera, intrinsics, field_of_view, fisheye)
-    request = Request(options=SceneOptions(car_shape=car_shape))
-    refined = [
-        _refine_pair(PairInputs(*images, *split_objects(ids)), given, lens, request).flow
-        for images, given, ids in zip(pairs, flows, per_pair, strict=True)
-    ]
-    if isinstance(flow, torch.Tensor):
-        return to_tensor_like(refined, flow)
-    if len(refined) > 1:
-        raise ValueError("flow: expected a tensor (B, 2, H, W) for a batch of images, got an array")
-    return refined[0].view(FlowArray)
-
-
-def estimate_scene(
-    image1: AnyImage,
-    image2: AnyImage,
-    flow: np.ndarray | torch.Tensor | None,
-    objects: AnyObjects = None,
-    *,
-    intrinsics: ArrayLike | None = None,
-    fixed: ArrayLike | None = None,
-    options: SceneOptions = SceneOptions(),
-    label_table: IdTable | None = None,
-    camera: PathName | Camera | None = None,
-    field_of_view: float | None = None,
-    fisheye: bool = False,
-) -> Scene:
-    """Refine the flow of one image pair, and estimate the camera's motion, the depth and what moves.
-
-    The camera's motion is estimated from the flow. A small network then chooses for each pixel among the
-    given flow, OpenCV's DIS, the static scene, the road and the motions of objects. A pair that shows no
-    rigid scene gets only the choice between the first two, and a `SemraftWarning`. The camera is a pinhole
-    unless a lens with a distortion is stated, which the scene then reports as `lens`.
-
-    Args:
-        image1: The first image, as for `predict`.
-        image2: The second image, of the same size.
-        flow: The flow of any method, as for `refine_flow`, or None to start from DIS.
-        objects: The objects of image1, as for `refine_flow`.
-        intrinsics: The camera matrix (3, 3) in pixels of these images. The camera's motion and the depth are
-            approximate without it. The flow hardly depends on it.
-        fixed: A mask (H, W) that is nonzero where the image is fixed to the camera, such as on a hood or on
-            text. These pixels get zero flow.
-        options: The stages to run, and their thresholds.
-        label_table: The table of the classes in `objects`, as for `refine_flow`.
-        camera: A camera file or a `Camera`, as for `predict`.
-        field_of_view: The horizontal field of view, as for `predict`.
-        fisheye: The lens is an equidistant fisheye, as for `predict`.
-
-    Raises:
-        ValueError: An argument has a wrong type or size, the flow holds NaN or Inf, or the images are smaller
-            than 64 x 64 pixels.
-
-    Examples:
-        >>> sample = semraft.open_dataset("world", split="val", size=(160, 320))[0]
-        >>> scene = semraft.estimate_scene(sample.image1, sample.image2, None)
-        >>> scene.status, scene.confidence.shape
-        ('driving', (160, 320))
-    """
-    first, second = _to_one_pair(image1, image2)
-    _warn_of_unused_table(objects, label_table)
-    given = None if flow is None else to_flow_arrays("flow", flow, 1)[0]
-    instances = None if objects is None else to_instances(objects, first.shape, KnownTable(label_table))
-    ids, hints = split_objects(instances, Hints(fixed=_to_fixed_mask(fixed, first.shape)))
-    lens = StatedLens.of(camera, intrinsics, field_of_view, fisheye)
-    request = Request(options=options, measures_lens=False)
-    return _refine_pair(PairInputs(first, second, ids, hints), given, lens, request)
-
-
-def _refine_pair(pair: PairInputs, flow: np.ndarray | None, lens: StatedLens, request: Request) -> Scene:
-    _require_pair(pair.image1, pair.image2)
-    if flow is not None:
-        if flow.shape[:2] != (size := pair.image1.shape[:2]):
-            raise ValueError(f"flow has height and width {flow.shape[:2]}, but the images have {size}")
-        pair = pair._replace(flow=np.array(flow.clip(-1e9, 1e9), np.float32, order="C"))
-    settings = settings_without_network("rigid", request.options.car_shape)
-    scene = required(estimate_pair(None, pair, settings, request, _state_pinhole(lens, pair.image1)).scene)
-    _warn_if_rejected(scene)
-    return scene
-
-
-def _state_pinhole(lens: StatedLens, image: Image) -> Pinhole | None:
-    return Pinhole(lens.for_frames(FrameShape.of(image))) if lens.options else None
-
-
-def _to_fixed_mask(fixed: ArrayLike | None, size: tuple[int, ...]) -> Mask | None:
-    mask = None if fixed is None else np.ascontiguousarray(np.asarray(fixed) != 0)
-    if mask is not None and mask.shape != size[:2]:
-        raise ValueError(
-            f"fixed: expected a mask of the images' height and width {size[:2]}, got {mask.shape}"
-        )
-    return mask
-
-
-def _warn_if_rejected(scene: Scene | None) -> None:
-    if scene is not None and scene.is_rejected:
-        warn(f"the images show no rigid scene ({scene.reason}), so their flow is not refined by the geometry")
 
 
 def estimate(
@@ -433,9 +222,9 @@ def estimate(
     if probabilities:
         require_decoder(network, "probabilities=True")
         outputs = [name for name in outputs if name != "labels"]  # They follow from the probabilities.
-    first, second = _to_one_pair(image1, image2, max_side)
+    first, second = to_one_pair(image1, image2, max_side)
     if not isinstance(start, str):
-        start = _to_initial_flow(start, first.shape)
+        start = to_initial_flow(start, first.shape)
     lens = StatedLens.of(camera, intrinsics, field_of_view, fisheye)
     implying = next(iter(lens.options), "") if objects is None else "objects"
     settings = resolve_settings(
@@ -449,14 +238,14 @@ def estimate(
         max_side=max_side,
         car_shape=car_shape,
     )
-    _warn_of_unused_table(objects, label_table)
-    if _names_model(objects):
+    warn_of_unused_table(objects, label_table)
+    if names_model(objects):
         objects = open_network_objects(network, settings, objects, None, ObjectOptions()).instances(0, first)
     instances = None if objects is None else to_instances(objects, first.shape, KnownTable(label_table))
     pair = PairInputs(first, second, *split_objects(instances))
     request = Request(keep, backward, top_padding, outputs)
-    found = estimate_pair(network, pair, settings, request, _state_pinhole(lens, first))
-    _warn_if_rejected(found.scene)
+    found = estimate_pair(network, pair, settings, request, to_pinhole(lens, first))
+    warn_if_rejected(found.scene)
     if not probabilities:
         return found
     scores1, scores2 = (class_probabilities(network, image, settings) for image in (first, second))
@@ -470,35 +259,52 @@ def estimate(
     )
 
 
-def _to_initial_flow(start: np.ndarray | torch.Tensor, size: tuple[int, ...]) -> np.ndarray:
-    """Convert a flow to an array, and check that it has the aspect ratio of images of this size."""
-    (flow,) = to_flow_arrays("start", start, 1)
-    rows, columns = flow.shape[:2]
-    height, width = size[:2]
-    # Each side of a small grid may be rounded by a whole cell.
-    allowed = max(height + width, ASPECT_TOLERANCE * rows * width)
-    if not flow.size or abs(rows * width - columns * height) > allowed:
-        raise ValueError(
-            f"start is {columns}x{rows} (width x height), but the images are {width}x{height}: pass a flow "
-            "with their aspect ratio, with vectors in their pixels"
-        )
-    return flow
+def segment(
+    model: nn.Module,
+    image: AnyImage,
+    *,
+    precision: Precision | None = None,
+    max_side: int | None = None,
+    probabilities: bool = False,
+) -> Any:
+    """Predict the class of each pixel with the network's segmentation decoder. No flow is computed.
 
+    An image that is much taller than the decoder's training frames is segmented at their height. For a video,
+    `Stream` gives more stable classes.
 
-def _to_one_pair(image1: AnyImage, image2: AnyImage, max_side: int | None = None) -> tuple[Image, Image]:
-    pairs = to_image_pairs(image1, image2, max_side)
-    if len(pairs) > 1:
-        raise ValueError(f"image1: expected one image, got a batch of {len(pairs)}: pass one pair at a time")
-    _require_pair(*pairs[0])
-    return pairs[0]
+    Args:
+        model: A network from `load` that has a decoder.
+        image: An image or a batch of images, as for `predict`.
+        precision: The precision of the network, as for `predict`.
+        max_side: Reduce a larger image to this longer side, in pixels. The result has the image's size.
+        probabilities: Return the probability of each of the K classes instead of the best class.
 
+    Returns:
+        The positions in `model.class_names` as a uint8 array (H, W), with 255 on the black bars of a
+        letterboxed image. If the image is a tensor, an int64 tensor (H, W) or (B, H, W) on its device.
+        Probabilities are a float32 array (H, W, K), or a tensor (K, H, W) or (B, K, H, W). They sum to 1 at
+        each pixel, except on black bars, where they are zero.
 
-def _require_pair(image1: np.ndarray, image2: np.ndarray) -> None:
-    """Check that two images have the same size and are large enough."""
-    size1, size2 = (f"{image.shape[1]}x{image.shape[0]}" for image in (image1, image2))
-    if size1 != size2:
-        raise ValueError(f"image1 is {size1} (width x height), but image2 is {size2}: they must be equal")
-    if min(image1.shape[:2]) < MIN_SIZE_PX:
-        raise ValueError(
-            f"the images are {size1}, but each side needs at least {MIN_SIZE_PX} px: enlarge them"
-        )
+    Raises:
+        ValueError: The network has no decoder, or the image has a wrong type or is smaller than 64 x 64
+            pixels.
+
+    Examples:
+        >>> model = semraft.raft_tiny().add_heads(["segmentation"], seed=0)
+        >>> semraft.segment(model, np.zeros((64, 96, 3), np.uint8)).shape
+        (64, 96)
+    """
+    network = as_network(model)
+    require_decoder(network, "segment")
+    if precision is not None:
+        require_one_of("precision", precision, Precision)
+    settings = resolve_settings(network, precision=precision or "as-validated", max_side=max_side)
+    images = to_images("image", image, max_side)
+    require_pair(images[0], images[0])
+    convert = to_probabilities if probabilities else to_labels
+    results = [convert(class_probabilities(network, one, settings), one.shape) for one in images]
+    if not isinstance(image, torch.Tensor):
+        return results[0]
+    batch = torch.from_numpy(np.stack(results)).to(image.device)
+    batch = batch.movedim(-1, 1).contiguous() if probabilities else batch.long()
+    return batch if image.ndim == 4 else batch[0]

@@ -6,13 +6,14 @@ from semraft.data.frames import Cut, frame_pairs
 from tests.unit.data.frames.clips import frame, number_of
 
 FRAMES = [frame(number) for number in range(24)]
+WHOLE = Cut()
 
 
 def full_range(stream):
     stream.pix_fmt = "yuvj420p"
 
 
-def read(path, cut=Cut()):  # noqa: B008
+def read(path, cut=WHOLE):
     """Return the result, and the true numbers of both frames of each pair by the number in its name."""
     found = frame_pairs([path], cut)
     return found, {int(p.name[-6:]): (number_of(p.image1), number_of(p.image2)) for p in found.pairs}

@@ -114,7 +114,8 @@ class _Boxes:
         self.center = self.corner + self.size / 2
 
         is_filled = np.isfinite(values).all(axis=0)
-        start, size = self.start[:, is_filled], self.size[:, is_filled]
+        start = self.start[:, is_filled]
+        size = self.size[:, is_filled]
         lengths = [start + size] if has_corners else [start, *size]
         self.are_pixels = np.mean((size > 0).all(axis=0)) >= 0.5 and not any(map(_may_be_meters, lengths))
         self.has_vague_size = not has_corners and bool(rank_titles("width", titles.values())[titles["width"]])
