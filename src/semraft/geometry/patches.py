@@ -53,7 +53,8 @@ def _cut_out(gray: np.ndarray, centers: np.ndarray, method: int) -> np.ndarray:
 def blur_patches(patches: np.ndarray, blur_px: float) -> np.ndarray:
     """Apply a Gaussian blur within each patch."""
     weights = _blur_weights(blur_px)
-    return np.asarray(weights @ (patches.reshape(-1, PATCH_PX) @ weights.T).reshape(patches.shape))
+    # One product of all patches would wake the threads of BLAS, which then spin beside the next stages.
+    return np.asarray(weights @ (patches @ weights.T.copy()))
 
 
 @cache

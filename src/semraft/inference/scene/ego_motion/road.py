@@ -103,7 +103,9 @@ def _propose_plane(samples: _Samples, camera: ParallaxModel, size: tuple[int, in
     planes = planes[_could_be_road(planes, width) & is_along]
     if len(planes) == 0:
         return None
-    costs = np.minimum(np.abs(planes @ points.T - parallax) * px_per_unit, 1).sum(axis=1)
+    # One product of all planes would wake the threads of BLAS, which then spin beside the next stages.
+    on_planes = (planes[:, None] @ points.T.copy())[:, 0]
+    costs = np.minimum(np.abs(on_planes - parallax) * px_per_unit, 1).sum(axis=1)
     return np.asarray(planes[costs.argmin()])
 
 
