@@ -105,3 +105,9 @@ def test_foliage_that_moves_too_far_to_be_matched_is_no_noise():
     files = sorted(REAL_DATA.glob("kitti_raw/*/*0013_sync/image_02/data/*"))
     for first, second in zip(files[::14], files[3::14], strict=True):
         assert measure_picture(semraft.read_image(first), semraft.read_image(second)).noisiness == 0
+
+
+@needs_real_data
+def test_a_noisy_drive_is_rigid():
+    images = read_folder(REAL_DATA / "night_highway/frames")[15:17]
+    assert semraft.estimate_scene(*images, None).status == "driving"

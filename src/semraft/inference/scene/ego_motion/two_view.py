@@ -51,6 +51,8 @@ CLEAR_FRAC = 0.9
 """Unless the homography has this fraction of all matches, a better flow may still show a drive."""
 MIN_DRIVE_FRAC = 0.35
 """Minimum fraction of the matches that must fit the camera's motion if a road confirms that motion."""
+NOISY_MISFIT_FRAC = 1 / 3
+"""Noise moves up to this fraction of a rigid scene's matches off their epipolar lines."""
 ROCKING_PX = 4.0
 """The largest flow of the background of a camera that is known to be stationary."""
 MIN_RESTING_VOTES = 0.2
@@ -146,7 +148,7 @@ def _fit_majority(matched: _Matched, voters: Region, flowing: Region, options: S
     drive = _fit_drive(matched, voters)
     if drive is None:
         return TwoView("no texture", "too few textured pixels match between the images", still)
-    if drive.fit_frac < options.min_rigid_frac:
+    if drive.fit_frac < options.min_rigid_frac * (1 - NOISY_MISFIT_FRAC * matched.pair.levels.noisiness):
         return TwoView("not rigid", f"only {drive.fit_frac:.0%} of the matches fit one camera motion", still)
     stationary = _fit_stationary(matched, voters, PLANE_PX)
     if stationary.fit_frac < STATIONARY_FRAC * drive.fit_frac:
