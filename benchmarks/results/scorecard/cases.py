@@ -211,8 +211,10 @@ GROUPS = {
         f"simulated-{condition}": Group(
             partial(score_street, condition=condition, fast=True), range(4, 64, 16)
         )
-        for condition in ("haze", "dusk", "night", "shutter1", "codec")
+        for condition in ("haze", "dusk", "night", "shutter1")
     },
+    # Rounding decides whether one of those streets keeps its road under H.264, which would hide any fault.
+    "simulated-codec": Group(partial(score_street, condition="codec", fast=True), [0, 16, 32, 60]),
     "streets": Group(score_street, range(0, 64, 4)),
     "streets-fast": Group(partial(score_street, fast=True), range(2, 64, 8)),
 }
