@@ -6,7 +6,7 @@ FOLDER needs `kitti_raw`, `kitti_odometry_01` and `dashcams`. KITTI's frames are
 calibration. Each job is `semraft predict --fast`.
 
 In KITTI's turn, the focal length is off by -0.5 % after cropping and by +0.4 % with simulated distortion. The
-median speed errors are then 4.3 and 3.4 %. On `hills`, whose field of view is only 17 degrees, the yaw is
+median speed errors are then 4.4 and 3.7 %. On `hills`, whose field of view is only 17 degrees, the yaw is
 0.84 times what the steering angle implies.
 
 Rectification is tested by warping KITTI 0009 through a simulated fisheye lens and passing its camera file.
