@@ -52,7 +52,7 @@ CLEAR_FRAC = 0.9
 MIN_DRIVE_FRAC = 0.35
 """Minimum fraction of the matches that must fit the camera's motion if a road confirms that motion."""
 NOISY_MISFIT_FRAC = 1 / 3
-"""Noise moves up to this fraction of a rigid scene's matches off their epipolar lines."""
+"""Noise moves matches off their epipolar lines, so it lowers `min_rigid_frac` by up to this fraction."""
 ROCKING_PX = 4.0
 """The largest flow of the background of a camera that is known to be stationary."""
 MIN_RESTING_VOTES = 0.2
