@@ -8,6 +8,7 @@ only `make test-all` does that.
 import inspect
 import math
 from collections.abc import Callable, Iterable
+from contextvars import ContextVar
 from dataclasses import is_dataclass
 from functools import cache, partial, wraps
 from types import SimpleNamespace
@@ -22,6 +23,8 @@ CHECKED_CALLS = 2
 """The number of calls per function that are checked after each `check_again`."""
 
 _calls: dict[str, int] = {}
+_is_checking = ContextVar("is_checking", default=False)
+"""beartype's import statements call a plugin's import hook, whose own check would recurse without end."""
 
 # On Windows, NumPy has two types for a 32-bit integer, and jaxtyping knows only one of their names.
 for _kind in (jaxtyping.Int32, jaxtyping.Int, jaxtyping.Integer):
@@ -61,7 +64,7 @@ def _in_first_calls(function: Any, limit: float) -> Any:
     def counted(*arguments: Any, **options: Any) -> Any:
         __tracebackhide__ = True
         calls = _calls.get(name, 0)
-        if calls >= limit or jaxtyping.config.jaxtyping_disable:
+        if calls >= limit or _is_checking.get() or jaxtyping.config.jaxtyping_disable:
             return function(*arguments, **options)
         _calls[name] = calls + 1
         return with_checks()(*arguments, **options)
@@ -83,11 +86,14 @@ def checked(function: Callable[..., Any]) -> Callable[..., Any]:
     hints = {name: _resolve(hint, namespace) for name, hint in function.__annotations__.items()}
 
     def check(name: str, value: Any) -> None:
+        token = _is_checking.set(True)
         try:
             _check(value, hints.get(name, Any))
         except BeartypeCallHintViolation as error:
             part = "the return value" if name == "return" else f"the parameter {name}"
             raise TypeCheckError(f"{part} of {function.__qualname__} has a wrong type or shape") from error
+        finally:
+            _is_checking.reset(token)
 
     @wraps(function)
     def check_call(*arguments: Any, **options: Any) -> Any:

@@ -1,8 +1,12 @@
 """Shapes are checked in every quick test, however often a function was called before."""
 
+import builtins
+import math
 import subprocess
 import sys
 from pathlib import Path
+from types import ModuleType
+from typing import Literal
 
 import numpy as np
 import pytest
@@ -50,3 +54,21 @@ def test_the_fixtures_of_clusters_do_not_import_semraft_before_the_checks_are_li
     """pytest loads the conftest.py of a named folder first, and a checked import hook would never return."""
     code = "import sys, tests.cluster.conftest, tests.slurm.conftest; assert 'semraft' not in sys.modules"
     subprocess.run([sys.executable, "-c", code], cwd=Path(__file__).parents[1], check=True)
+
+
+def test_a_function_that_a_check_calls_is_not_checked_again(monkeypatch) -> None:
+    """A plugin's import hook runs for each import statement, including those of beartype."""
+    original = builtins.__import__
+
+    def hook(name: str | Literal[b"a hint without a cached check"], *arguments) -> ModuleType:
+        return original(name, *arguments)
+
+    def count(names: list[Literal["only", "here"]]) -> int:
+        return len(names)
+
+    checked_count = first_calls._in_first_calls(count, math.inf)
+    with monkeypatch.context() as patch:
+        patch.setattr(builtins, "__import__", first_calls._in_first_calls(hook, math.inf))
+        assert checked_count(["only"]) == 1
+        with pytest.raises(TypeCheckError):
+            checked_count(["other"])
