@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, Literal
 
 import torch
-from jaxtyping import Float, Int64
+from jaxtyping import Float, Int64, Real
 from torch import Tensor, nn
 from torch.nn import functional as F
 
@@ -100,8 +100,8 @@ class IterativeNetwork(NetworkWithHeads):
 
     def forward(
         self,
-        image1: Float[Tensor, "B 3 H W"],
-        image2: Float[Tensor, "B 3 H W"],
+        image1: Real[Tensor, "B 3 H W"],
+        image2: Real[Tensor, "B 3 H W"],
         num_updates: int | None = None,
         flow_init: Float[Tensor, "B 2 h w"] | None = None,
         labels1: Int64[Tensor, "B H W"] | None = None,
@@ -193,13 +193,13 @@ class IterativeNetwork(NetworkWithHeads):
     @torch.no_grad()
     def backward_flow(
         self,
-        image2: Float[Tensor, "B 3 H W"],
+        image2: Real[Tensor, "B 3 H W"],
         prediction: Prediction,
         num_updates: int,
         labels1: Int64[Tensor, "B H W"] | None = None,
         labels2: Int64[Tensor, "B H W"] | None = None,
         flow_init: Float[Tensor, "B 2 h w"] | None = None,
-        image1: Float[Tensor, "B 3 H W"] | None = None,
+        image1: Real[Tensor, "B 3 H W"] | None = None,
     ) -> Float[Tensor, "B 2 H W"]:
         """Predict the final flow from image2 to image1 without gradients, given the forward `prediction`.
 
@@ -228,7 +228,7 @@ class IterativeNetwork(NetworkWithHeads):
             return self._select_kept(self._call_own_refine(pair) or self.refine(pair), pair, image2)[-1].flow
 
     @replaceable
-    def encode(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
+    def encode(self, images: Real[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         """Compute the features of RGB images in 0..255. In a video, two pairs can share them."""
         return self._checked_features(self._prepare_images(images))
 
@@ -240,7 +240,7 @@ class IterativeNetwork(NetworkWithHeads):
         """
         return self.batches_frames and (device.type != "cpu" or torch.compiler.is_exporting())
 
-    def segment(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B K H W"]:
+    def segment(self, images: Real[Tensor, "B 3 H W"]) -> Float[Tensor, "B K H W"]:
         """Predict the class logits of RGB images in 0..255, without any flow.
 
         Raises:
@@ -263,7 +263,7 @@ class IterativeNetwork(NetworkWithHeads):
         multiple = size_multiple_of(self)
         return left, -width % multiple - left, top, -height % multiple - top
 
-    def _prepare_images(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B 3 P Q"]:
+    def _prepare_images(self, images: Real[Tensor, "B 3 H W"]) -> Float[Tensor, "B 3 P Q"]:
         """Scale images to -1..1, and repeat their edges up to the network's multiple."""
         reject_half_weights(reference_tensor(self))
         if images.dtype == torch.float64 or not images.is_floating_point():
