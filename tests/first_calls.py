@@ -64,7 +64,7 @@ def _in_first_calls(function: Any, limit: float) -> Any:
     def counted(*arguments: Any, **options: Any) -> Any:
         __tracebackhide__ = True
         calls = _calls.get(name, 0)
-        if calls >= limit or _is_checking.get() or jaxtyping.config.jaxtyping_disable:
+        if calls >= limit or jaxtyping.config.jaxtyping_disable or _is_checking.get():
             return function(*arguments, **options)
         _calls[name] = calls + 1
         return with_checks()(*arguments, **options)

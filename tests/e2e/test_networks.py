@@ -164,12 +164,13 @@ def test_the_other_commands_work_with_sea_raft(call):
 
 
 @pytest.mark.slow
-def test_sea_raft_resumes_exactly_and_is_exported(call):
+def test_sea_raft_resumes_exactly_and_is_exported(call, monkeypatch):
     train = f"{TRAIN} --model.arch sea-raft-s --optim.learning-rate 1e-5 --optim.steps 2 --optim.ema 0.5"
     call(f"{train} --out run")
     call(f"{train} --out parts --max-minutes 0", 75)
     call("train --resume parts")
     assert_same_weights("run", "parts")
+    monkeypatch.setattr("jaxtyping.config.jaxtyping_disable", True)  # A graph's sizes are not integers.
     assert "uncertainty" in call("export parts net.onnx --heads --num-updates 1")  # It verifies the graph.
 
 
