@@ -1,5 +1,6 @@
 """Whether the levels of an image nest around cores, as scores do, or lie side by side, as ids do."""
 
+from collections.abc import Collection
 from typing import NamedTuple
 
 import numpy as np
@@ -73,7 +74,7 @@ def has_void(values: np.ndarray, voids: tuple[int, ...] = (255,)) -> bool:
     return len(outer) == 1 and outer[0] in voids and bool(np.mean(values[values > 0] == outer[0]) < 0.5)
 
 
-def are_small_ids(values: set[int]) -> bool:
+def are_small_ids(values: Collection[float]) -> bool:
     """Return whether some values count objects and end far below 255, unlike the gray levels 85 and 170."""
     top = max(values, default=255)
     return top < 200 and (top < 50 or len(values) > top / 4)
