@@ -106,10 +106,10 @@ class FlowSample:
     occluded_by_flow: Mask | None = None
     class_ids1: Labels | None = None
     class_ids2: Labels | None = None
-    _class_names: str = dataclasses.field(default="", compare=False, repr=False)
+    _class_names: str | Sequence[str] | np.ndarray = dataclasses.field(default="", compare=False, repr=False)
     """The names of the class ids, one per line, which a dataset adds so that `collate` can compare them.
 
-    Like `id`, it is a single string, which `np.savez` and PyTorch's default collation both accept.
+    It is stored as a single string, which `np.savez` and PyTorch's default collation both accept.
     """
 
     def __post_init__(self) -> None:
