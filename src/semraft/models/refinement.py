@@ -39,8 +39,8 @@ class EncodedPair:
     features1: Float[Tensor, "B C h w"]
     features2: Float[Tensor, "B C h w"]
     num_updates: int
-    flow_init: Float[Tensor, "B 2 h w"] | None = None
-    classes: Sequence[Float[Tensor, "B K h w"]] = ()
+    flow_init: Float[Tensor, "B 2 r c"] | None = None
+    classes: Sequence[Float[Tensor, "B K r c"]] = ()
     keep: Literal["all", "last"] | int = "all"
     correlation: CorrelationKind = "auto"
     recompute: RecomputeMode = "nothing"
