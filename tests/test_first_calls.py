@@ -57,7 +57,7 @@ def test_the_fixtures_of_clusters_do_not_import_semraft_before_the_checks_are_li
 
 
 def test_a_function_that_a_check_calls_is_not_checked_again(monkeypatch) -> None:
-    """A plugin's import hook runs for each import statement, including those of beartype."""
+    """While a plugin loads, beartype's own imports call the import hook of semraft."""
     original = builtins.__import__
 
     def hook(name: str | Literal[b"a hint without a cached check"], *arguments) -> ModuleType:
