@@ -18,6 +18,7 @@ import jaxtyping
 from beartype import BeartypeConf, beartype
 from beartype.roar import BeartypeCallHintViolation
 from jaxtyping import AbstractArray, TypeCheckError, jaxtyped
+from numpy.typing import ArrayLike
 
 CHECKED_CALLS = 2
 """The number of calls per function that are checked after each `check_again`."""
@@ -131,6 +132,8 @@ def _values_of(parameter: inspect.Parameter, given: Any) -> Iterable[Any]:
 def _check(value: Any, hint: Any) -> None:
     if hint is Any or (type(hint) in (type, type(AbstractArray)) and isinstance(value, hint)):
         return
+    if isinstance(value, tuple) and hint in (ArrayLike, ArrayLike | None):
+        value = list(value)  # At run time, NumPy's protocol requires `__reversed__`, which a tuple lacks.
     try:
         check = _shared_check(hint)
     except TypeError:  # The hint is not hashable.

@@ -117,10 +117,9 @@ def test_a_scene_reports_the_lens_that_gives_its_static_flow():
         assert np.quantile(np.abs(flow - scene.static_flow[y, x]), 0.9) < 0.5
 
 
-def test_estimate_scene_and_intrinsics_keep_the_pinhole(monkeypatch):
+def test_estimate_scene_and_intrinsics_keep_the_pinhole():
     frames = corridor("lens130").frames
     assert semraft.estimate_scene(*frames, None).lens is None
-    monkeypatch.setattr("jaxtyping.config.jaxtyping_disable", True)  # A tuple fails the check of ArrayLike.
     scene = semraft.estimate(semraft.load(), *frames, fast=True, intrinsics=(300, 300, 224, 95)).scene
     assert scene.lens is None
     assert scene.camera.intrinsics[0, 0] == pytest.approx(300)
