@@ -76,7 +76,7 @@ test-extended: setup
 
 test-all: setup
 	$(BIN)/python -m pip install --quiet --constraint $(CONSTRAINTS) --editable '.[dev,ray]'
-	$(PYTEST) --check-every-call -m 'slow or not slow' --hypothesis-profile default
+	$(PYTEST) -m 'slow or not slow' --hypothesis-profile default
 
 # The scripts of docs/how-to/slurm.md on a real SLURM of one node. Needs root and `apt-get install slurm-wlm iproute2`.
 # The namespaces keep the daemons on loopback and end them with the tests. Without a second address, glibc

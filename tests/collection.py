@@ -9,8 +9,6 @@ from unittest import mock
 
 import pytest
 
-from tests.turns import TURNS, choose_by_commit, waiting_paths
-
 QUICK = "not extended and not slow"
 """The markers that select the quick tests."""
 TESTS = Path(__file__).parent
@@ -61,12 +59,6 @@ def place_in(paths: tuple[str, ...], file: Path) -> int | None:
     return next((index for index, path in enumerate(paths) if file.is_relative_to(TESTS / path)), None)
 
 
-def pytest_report_header(config: pytest.Config) -> list[str]:
-    if not config.getoption("take_turns"):
-        return []
-    return [f"this commit's turn (tests/turns.py): {choose_by_commit(tuple(TURNS))}"]
-
-
 def pytest_configure(config: pytest.Config) -> None:
     """Keep hypothesis from parsing all of semraft for constants, unless `make test-all` asks for variety.
 
@@ -110,11 +102,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if item.path.is_relative_to(RELEASES):
             item.add_marker("extended")
-    if config.getoption("take_turns"):
-        waiting = waiting_paths()
-        for item in items:
-            if place_in(waiting, item.path) is not None and item.get_closest_marker("extended"):
-                item.add_marker("slow")
 
 
 def pytest_collection_finish() -> None:

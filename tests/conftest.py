@@ -14,10 +14,11 @@ import numpy as np
 import pytest
 from hypothesis import settings
 
-from tests import collection, first_calls
+from tests import collection, shape_checks  # noqa: F401 (jaxtyping looks it up by name.)
+from tests.accelerators import hiding_accelerators
 from tests.progress import Progress
 
-if TYPE_CHECKING:  # The workers of xdist would wait while their controller imports torch.
+if TYPE_CHECKING:  # The workers of xdist would wait while their controller imports torch or semraft.
     import torch
 
 # Use the same examples in every run, so that a failure repeats on any machine. `make test-all` samples other
@@ -40,14 +41,10 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--check-every-call", action="store_true", help="check types and shapes in every call")
-    parser.addoption("--take-turns", action="store_true", help="mark the tests of other commits' turns slow")
     parser.addoption("--update-golden", action="store_true", help="rewrite the golden files")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if "first_calls" in (config.getoption("jaxtyping_packages") or ""):
-        first_calls.limit_checks(every_call=config.getoption("check_every_call"))
     config.pluginmanager.register(collection)
     if config.getoption("numprocesses", None):
         config.pluginmanager.register(Progress(config))
@@ -58,17 +55,6 @@ def pytest_deselected(items: list[pytest.Item]) -> None:
     output = getattr(items[0].config, "workeroutput", None) if items else None
     if output is not None:
         output["deselected"] = output.get("deselected", 0) + len(items)
-
-
-@pytest.fixture(autouse=True, scope="module")
-def types_are_checked_in_each_file() -> None:
-    first_calls.check_again()
-
-
-@pytest.fixture(autouse=True)
-def types_are_checked_in_each_quick_test(request: pytest.FixtureRequest) -> None:
-    if not request.node.get_closest_marker("extended"):
-        first_calls.check_again()
 
 
 def read_torch_settings() -> dict[str, object]:
@@ -94,7 +80,7 @@ def torch_settings_are_restored() -> Iterator[None]:
 @pytest.fixture(autouse=True)
 def notices_are_issued_again():
     """Forget the notices of earlier tests, whose files may have had the same relative paths."""
-    from semraft.storage.table_rows import notify_once  # semraft must be imported after the type checker.
+    from semraft.storage.table_rows import notify_once
 
     notify_once.cache_clear()
 
@@ -109,13 +95,8 @@ def no_downloads(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
 
 @pytest.fixture(autouse=True, scope="session")
-def no_unusable_gpu() -> Iterator[None]:
-    """Hide a GPU that torch cannot use, for which `semraft train` would ask for --device cpu."""
-    import torch
-
-    with pytest.MonkeyPatch.context() as patch:
-        if not torch.cuda.is_available():
-            patch.setenv("CUDA_VISIBLE_DEVICES", "")
+def no_accelerators() -> Iterator[None]:
+    with hiding_accelerators():
         yield
 
 
@@ -139,7 +120,7 @@ def no_notice_of_waiting() -> Iterator[None]:
 @pytest.fixture(autouse=True)
 def notices_of_training(request: pytest.FixtureRequest) -> Iterator[None]:
     """Print the notices in tests that train, because most tiny runs cause some. Elsewhere they are errors."""
-    from semraft.cli.messages import show_warning  # semraft must be imported after the type checker.
+    from semraft.cli.messages import show_warning
     from semraft.notices import SemraftWarning
 
     with warnings.catch_warnings():
@@ -151,7 +132,7 @@ def notices_of_training(request: pytest.FixtureRequest) -> Iterator[None]:
 
 @cache
 def _cached_scene() -> Callable[..., Any]:
-    from semraft.data.synthetic.world.driving_scene import scene  # It must come after the type checker.
+    from semraft.data.synthetic.world.driving_scene import scene
 
     return lru_cache(maxsize=KEPT_SCENES)(scene)
 
@@ -172,7 +153,7 @@ def scenes_are_rendered_once(request: pytest.FixtureRequest) -> Iterator[None]:
 @pytest.fixture(autouse=True, scope="module")
 def git_is_asked_once(request: pytest.FixtureRequest) -> Iterator[None]:
     """Let the runs of a file share the commit that they record, for which git scans the whole checkout."""
-    from semraft import runtime  # It must come after the type checker.
+    from semraft import runtime
 
     with pytest.MonkeyPatch.context() as patch:
         if TRAINS.search(request.node.nodeid):
@@ -183,7 +164,7 @@ def git_is_asked_once(request: pytest.FixtureRequest) -> Iterator[None]:
 @pytest.fixture
 def as_command() -> Iterator[None]:
     """Make the library name options and print its notices, as it does while a command runs."""
-    from semraft.cli.messages import command_messages  # The type checks of `first_calls` must come first.
+    from semraft.cli.messages import command_messages
 
     with command_messages():
         yield

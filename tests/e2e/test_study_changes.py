@@ -171,8 +171,7 @@ def test_a_refused_setting_is_not_stored(removed):
     assert run_study("--only", "base") == 0
 
 
-def test_a_study_file_may_have_lists_in_place_of_tuples(monkeypatch):
-    monkeypatch.setattr("jaxtyping.config.jaxtyping_disable", True)
+def test_a_study_file_may_have_lists_in_place_of_tuples():
     text = STUDY.replace('weights=""', 'weights="tiny.pt"').replace("(64, 64)", "[64, 64]")
     Path("tuned.py").write_text(text, "utf-8")
     study = load_study(Path("tuned.py"))

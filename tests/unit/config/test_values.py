@@ -2,7 +2,6 @@
 
 from pathlib import Path
 
-import jaxtyping
 import numpy as np
 import pytest
 import torch
@@ -14,11 +13,6 @@ from semraft.config import RunConfig, changed, to_json
 from semraft.video.sequence.options import to_camera
 
 K = [[100.0, 0, 48], [0, 100, 32], [0, 0, 1]]
-
-
-@pytest.fixture(autouse=True)
-def without_type_checks(monkeypatch):
-    monkeypatch.setattr(jaxtyping.config, "jaxtyping_disable", True)
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,5 @@
 """Trained networks at work: shapes, padding, refinements, and inputs that are refused."""
 
-import inspect
 from pathlib import Path
 from typing import Literal
 
@@ -91,7 +90,7 @@ def test_images_that_are_no_pictures_are_refused(
     model: torch.nn.Module, rng: np.random.Generator, image: object
 ) -> None:
     with pytest.raises(ValueError, match=r"image2: expected a uint8 .* got"):
-        inspect.unwrap(semraft.predict)(model, frame(rng), image)
+        semraft.predict(model, frame(rng), image)
 
 
 @pytest.mark.parametrize(
@@ -108,7 +107,7 @@ def test_options_that_are_none_are_refused(
     model: torch.nn.Module, rng: np.random.Generator, option: str, value: object
 ) -> None:
     with pytest.raises(ValueError, match=f"^{option}"):
-        inspect.unwrap(semraft.predict)(model, frame(rng), frame(rng), 1, **{option: value})
+        semraft.predict(model, frame(rng), frame(rng), 1, **{option: value})
 
 
 @pytest.mark.filterwarnings("error")

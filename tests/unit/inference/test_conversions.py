@@ -1,7 +1,5 @@
 """The forms of images, flows and objects that the functions for one pair take."""
 
-import inspect
-
 import numpy as np
 import pytest
 import torch
@@ -77,7 +75,7 @@ def test_one_flow_for_a_batch_gives_a_result_for_each_pair():
 @pytest.mark.parametrize("name", ["top_padding", "keep"])
 def test_estimate_rejects_a_misspelled_option(name):
     with pytest.raises(ValueError, match=name):
-        inspect.unwrap(semraft.estimate)(Shift(), frame(0), frame(1), **{name: "Half"})
+        semraft.estimate(Shift(), frame(0), frame(1), **{name: "Half"})
 
 
 def test_the_byte_order_of_an_array_does_not_matter():

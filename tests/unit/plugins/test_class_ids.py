@@ -4,7 +4,6 @@ from contextlib import nullcontext
 from dataclasses import replace
 
 import cv2
-import jaxtyping
 import numpy as np
 import pytest
 
@@ -25,10 +24,7 @@ KNOWN = ("image1", "image2", "flow", "valid", "labels1")
     ],
     ids=["crop", "flip", "nothing", "crop of all fields"],
 )
-def test_class_ids_that_were_left_behind_are_dropped_with_their_list(
-    tmp_path, part, fields, keeps_classes, monkeypatch
-):
-    monkeypatch.setattr(jaxtyping.config, "jaxtyping_disable", True)  # The checks reject unequal sizes.
+def test_class_ids_that_were_left_behind_are_dropped_with_their_list(tmp_path, part, fields, keeps_classes):
     sky_above_road = np.zeros((80, 96), np.uint8)
     sky_above_road[40:] = 3
     for folder, image in (("train", np.dstack([sky_above_road] * 3)), ("trainannot", sky_above_road)):

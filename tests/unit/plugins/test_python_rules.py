@@ -2,7 +2,6 @@
 
 import builtins
 import importlib
-import inspect
 import os
 import random
 import runpy
@@ -15,7 +14,6 @@ from types import SimpleNamespace
 import pytest
 
 import semraft
-from semraft.plugins import neighbors
 from semraft.plugins.loading import import_plugin
 from semraft.storage.user_code import changed_files
 from tests.patience import PATIENCE_S
@@ -255,9 +253,7 @@ def test_a_folder_of_the_notebook_keeps_its_place_after_an_edit(statement):
     assert sys.path[0] == "fork"
 
 
-def test_the_warning_of_a_module_points_at_its_import_while_the_hook_stays(monkeypatch):
-    # The tests' type checks would add a frame.
-    monkeypatch.setattr(neighbors, "import_in_context", inspect.unwrap(neighbors.import_in_context))
+def test_the_warning_of_a_module_points_at_its_import_while_the_hook_stays():
     plugin("def build():", "    import math")
     write("legacy.py", "import warnings\nwarnings.warn('old', DeprecationWarning, stacklevel=2)")
     importlib.invalidate_caches()

@@ -9,7 +9,6 @@ which adds three seconds to the first call. They loop over slices rather than fr
 array, where Numba's check for negative indices makes a loop eight times slower.
 """
 
-import inspect
 import os
 import tempfile
 from collections.abc import Callable
@@ -37,12 +36,12 @@ REORDERED_SUMS = {"reassoc", "contract", "nsz"}
 
 
 def _decorator(**options: Any) -> Callable[[Callable[..., Any]], Any]:
-    """Return `njit` with these options. It removes the tests' type checks, which Numba cannot compile."""
+    """Return `njit` with these options, and with a cache that also depends on the imported modules."""
     # No kernel is called through a C pointer, and its wrapper would lengthen the compilation.
     options["no_cfunc_wrapper"] = True
 
     def decorate(func: Callable[..., Any]) -> Any:
-        dispatcher: Any = njit(**options)(inspect.unwrap(func))
+        dispatcher: Any = njit(**options)(func)
         # Numba has no public way to name further sources. With NUMBA_DISABLE_JIT, there is no cache.
         if index := getattr(getattr(dispatcher, "_cache", None), "_cache_file", None):
             stamp = index._source_stamp, digest_imports(func.__module__)

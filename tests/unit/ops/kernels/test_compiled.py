@@ -10,7 +10,6 @@ from numba.core import caching
 
 from semraft.ops.kernels import compiled
 from semraft.system import IS_WINDOWS
-from tests.first_calls import checked
 
 
 def _nothing_is_writable(monkeypatch: pytest.MonkeyPatch, temporary: Path) -> None:
@@ -65,9 +64,8 @@ def _divide(one, other):
     return one / other
 
 
-def test_kernels_compile_under_type_checks_and_only_checked_ones_raise(monkeypatch, tmp_path):
+def test_only_checked_kernels_raise_on_a_division_by_zero(monkeypatch, tmp_path):
     monkeypatch.setattr(numba.config, "CACHE_DIR", str(tmp_path))
-    wrapped = checked(_divide)
-    assert compiled.kernel(wrapped)(1.0, 0.0) == math.inf
+    assert compiled.kernel(_divide)(1.0, 0.0) == math.inf
     with pytest.raises(ZeroDivisionError):
-        compiled.checked_kernel(wrapped)(1, 0)  # Another signature, because the cache ignores the options.
+        compiled.checked_kernel(_divide)(1, 0)  # Another signature, because the cache ignores the options.

@@ -144,8 +144,7 @@ def test_a_layer_has_a_second_derivative(stride):
     torch.testing.assert_close(*results, rtol=1e-3, atol=1e-3)
 
 
-def test_inputs_that_do_not_fit_raise_an_error_before_any_memory_is_read(monkeypatch):
-    monkeypatch.setattr("jaxtyping.config.jaxtyping_disable", True)  # The checks would reject them first.
+def test_inputs_that_do_not_fit_raise_an_error_before_any_memory_is_read():
     x, weight, bias = make((3, 3))
     kernel = prepare(weight, bias, x)
     for wrong in (x[:, 1:], x.double(), x.to("meta"), (x[:, :9], x[:, 9:, 1:]), (x[:, :9], x[1:, 9:])):

@@ -72,7 +72,6 @@ class Value:
 
 def unrolled(function: Callable[..., None]) -> Any:
     """Let kernels call a function of values, which returns nothing. A float arrives in all lanes."""
-    function = inspect.unwrap(function)
 
     def result_type(*_):
         return types.void

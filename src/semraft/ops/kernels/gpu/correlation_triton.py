@@ -15,7 +15,6 @@ and its backward pass adds 400 by atomics. The Triton kernels of `localcorr` 0.1
 These figures are counted, not timed.
 """
 
-import inspect
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -137,12 +136,9 @@ def launch(
 
 
 def compiled(function: Callable[..., Any]) -> Any:
-    """Wrap a function with `triton.jit`, so that it is compiled per dtype and radius but not per size.
-
-    Triton reads the function's source, so the shape checks that the tests add are unwrapped first.
-    """
+    """Wrap a function with `triton.jit`, so that it is compiled per dtype and radius but not per size."""
     sizes = ["cells", "height", "width", "image_cells"]
-    return triton.jit(inspect.unwrap(function), do_not_specialize=sizes)
+    return triton.jit(function, do_not_specialize=sizes)
 
 
 @compiled
