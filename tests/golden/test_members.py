@@ -9,7 +9,7 @@ from tests.releases.history import RELEASES
 from tests.releases.write_interface import members_by_base
 
 RELEASED = json.loads(interface_file(RELEASES[-1]).read_text("utf-8"))["members"]
-NEW_MEMBERS = {"Scene.lens": "Without it, the depth behind a bent lens cannot be reprojected."}
+NEW_MEMBERS = {}
 """`Class.member` -> why it is public, for each member that the last release lacks."""
 ADVICE = """\
 These members of stable classes are new: {names}.

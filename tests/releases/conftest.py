@@ -5,30 +5,13 @@ import shutil
 
 import pytest
 
-WRITERS = {
-    "training": "write_files.py",
-    "labels": "write_files.py",
-    "prediction": "write_files.py",
-    "classes": "write_classes.py",
-    "graph": "write_classes.py",
-    "objects": "write_objects.py",
-    "checksums": "write_checksums.py",
-    "requests": "write_requests.py",
-    "histories": "write_histories.py",
-    "cars": "write_cars.py",
-    "edits": "write_edits.py",
-    "scales": "write_scales.py",
-    "references": "write_references.py",
-    "streams": "write_streams.py",
-    "lenses": "write_lenses.py",
-}
-"""The script that writes each kind of files."""
+from tests.releases.kinds import KINDS
 
 
 @pytest.fixture
 def written(request, tmp_path_factory):
     """The folder that one commit has filled with one kind of files. All tests share it."""
-    # It imports semraft, which must come after the type checks of `first_calls`.
+    # It imports torch, for which the workers of xdist would wait.
     from tests.releases.history import require_commit, run_at_commit
 
     commit, kind = request.param
@@ -36,7 +19,7 @@ def written(request, tmp_path_factory):
     folder = tmp_path_factory.getbasetemp() / f"{commit}-{kind}"
     if not folder.exists():
         folder.mkdir()
-        run_at_commit(commit, WRITERS[kind], folder, kind)
+        run_at_commit(commit, KINDS[kind].script, folder, kind)
     return folder
 
 

@@ -17,48 +17,24 @@ from semraft.compat.stored_runs import with_begun_variants
 from semraft.studies.experiments.catalog import STUDIES
 from tests.releases.documented import stable_table, value_of
 from tests.releases.history import RELEASES, ROOT
+from tests.releases.kinds import KINDS
 from tests.releases.write_files import prepare_built_in_studies
 from tests.releases.write_streams import STREAMS
-from tests.turns import choose_by_commit
 from tests.unit.video.sequence.drives import SIZE, drive_frames
 
-OPENED_IN_CI = {
-    "77f29d0": "training",
-    "60f3d2a": "training",
-    "a4455f6": "labels",
-    "91fde0ab": "labels",
-    "2f4e4668": "labels",
-    "04810795": "prediction",
-    "9e34d34d": "labels",
-    "288a55ef": "classes",
-    "afe0309e": "objects",
-    "0bb8fdbc": "checksums",
-    "9d6a8887": "requests",
-    "ee03b355": "labels",
-    "15d8aa31": "edits",
-    "f8811813": "scales",
-    "68f83cd0": "references",
-    "8d1aeec1": "streams",
-    "a8932df7": "lenses",
-}
-"""The kind of files that CI opens from a release in its turn. `make test-all` opens all kinds from all.
-
-CI leaves out the graphs, the jobs with cars, whose kernels take minutes to compile, and the histories. The
-runs and weights of the kind "edits" have a history too.
-"""
 REFERENCES = {"temporal": "segmentation", "warp-backward": "warp-flow"}
 
 
-def files_of(kind, releases=RELEASES):
-    """Run a test on one kind of files (see WRITERS in conftest.py) that each of these releases writes."""
-    in_ci = RELEASES[0], choose_by_commit(RELEASES[1:-1]), RELEASES[-1]
+def files_of(kind, since=RELEASES[0]):
+    """Run a test on one kind of files, from the releases of KINDS that are not older than `since`.
+
+    CI opens only the first and the last of all releases.
+    """
+    first, last = RELEASES[0], RELEASES[-1]
     cases = [
-        pytest.param(
-            (commit, kind),
-            id=commit,
-            marks=() if commit in in_ci and kind == OPENED_IN_CI[commit] else pytest.mark.slow,
-        )
-        for commit in releases
+        pytest.param((commit, kind), id=commit, marks=() if commit in (first, last) else pytest.mark.slow)
+        for commit in RELEASES[RELEASES.index(since) :]
+        if commit in (*KINDS[kind].releases, last)
     ]
     return pytest.mark.parametrize("written", cases, indirect=True)
 

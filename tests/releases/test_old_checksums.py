@@ -12,12 +12,11 @@ from semraft.cli.demo_drive import describe_drive
 from semraft.runs.pair_scores import read_pair_scores
 from semraft.training.records.release import rules_of_study
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.releases.history import RELEASES
 from tests.releases.stored import files_of, last_checkpoint, read_json
 from tests.releases.write_checksums import RUNS
 from tests.releases.write_files import run
 
-pytestmark = [files_of("checksums", RELEASES[9:]), pytest.mark.usefixtures("in_a_copy")]
+pytestmark = [files_of("checksums"), pytest.mark.usefixtures("in_a_copy")]
 
 
 @pytest.mark.parametrize("name", [*RUNS, "saving"])

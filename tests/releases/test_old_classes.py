@@ -11,12 +11,11 @@ from semraft.data.files.pictures import read_ids
 from semraft.data.labels.label_images import identify_classes
 from semraft.data.labels.native_classes import native_classes
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.releases.history import RELEASES
 from tests.releases.stored import assert_same_losses, files_of, last_checkpoint, read_json
 from tests.releases.write_classes import EVALUATE, JOB, JOBS, LANES, PACK, RUNS, outputs_of
 from tests.releases.write_files import STEPS, made_up_images, run
 
-pytestmark = [files_of("classes", RELEASES[7:]), pytest.mark.usefixtures("in_a_copy")]
+pytestmark = [files_of("classes"), pytest.mark.usefixtures("in_a_copy")]
 
 
 @pytest.mark.parametrize("name", RUNS)

@@ -8,12 +8,11 @@ import pytest
 import semraft
 from semraft.evaluation.training_overlap import training_overlap
 from semraft.results.diagnosis.record import read_record
-from tests.releases.history import RELEASES
 from tests.releases.stored import assert_pickled_fields_are_restored, files_of, read_json
 from tests.releases.write_edits import JOB, NEIGHBOR, WITH_PLUGIN
 from tests.releases.write_files import run, run_and_stop
 
-pytestmark = [files_of("edits", RELEASES[12:]), pytest.mark.usefixtures("in_a_copy", "own_imports")]
+pytestmark = [files_of("edits"), pytest.mark.usefixtures("in_a_copy", "own_imports")]
 
 
 def test_a_run_completes_its_pending_statistics_and_takes_the_upgrade_for_no_edit(capsys):

@@ -105,7 +105,7 @@ def test_a_study_finishes_its_stopped_run_and_repeats_none(monkeypatch):
     assert (len(summary["runs"]), summary["missing"]) == (4, [])
 
 
-@files_of("training", RELEASES[1:])
+@files_of("training", since="60f3d2a")
 @pytest.mark.filterwarnings("ignore:.*holds an earlier version of the study")
 def test_the_built_in_studies_have_the_same_protocols(monkeypatch):
     assert_same_protocols(monkeypatch)
@@ -131,7 +131,7 @@ def test_a_pack_is_read_whole_and_its_run_resumes():
     assert [line["step"] for line in training_lines("on-pack")] == [1, 2, 3]
 
 
-@files_of("training", RELEASES[1:])
+@files_of("training", since="60f3d2a")
 def test_pairs_csv_and_classes_csv_are_read_whole_and_their_run_resumes():
     for split in ("train", "val"):
         assert_same_pairs("files", "viper", split)
@@ -139,7 +139,7 @@ def test_pairs_csv_and_classes_csv_are_read_whole_and_their_run_resumes():
     assert [line["step"] for line in training_lines("on-files")] == [1, 2, 3]
 
 
-@files_of("labels", RELEASES[2:])
+@files_of("labels")
 def test_a_folder_of_labels_is_read_whole():
     run("predict frames --fast --objects frames --out with-objects")
     assert len(list(Path("with-objects").glob("*.flo"))) == 2
@@ -150,14 +150,14 @@ def test_a_folder_of_labels_is_read_whole():
     np.testing.assert_array_equal(sample.instances2, instances)
 
 
-@files_of("labels", RELEASES[2:])
+@files_of("labels")
 def test_a_folder_of_predictions_is_written_again_with_the_same_flow():
     before = semraft.read_flow("flow/000001.flo")[0]
     run(f"predict frames --out flow {PLAIN_FLOW}")
     np.testing.assert_allclose(semraft.read_flow("flow/000001.flo")[0], before, atol=1e-3)
 
 
-@files_of("prediction", RELEASES[3:])
+@files_of("prediction")
 def test_a_stopped_job_starts_again_and_ends_as_a_new_one(written, capsys):
     """A job is recognized by the path of its input, so the frames are not taken from the copy."""
     assert len(rows_of("job-stopped/drive_pairs.csv")) == 2
@@ -171,7 +171,7 @@ def test_a_stopped_job_starts_again_and_ends_as_a_new_one(written, capsys):
     assert not old_progress.exists()
 
 
-@files_of("prediction", RELEASES[3:])
+@files_of("prediction")
 def test_a_finished_job_stays_finished(written, capsys):
     jobs = {"job-finished": JOB, "job-drive": DRIVE_JOB, "job-camera": CAMERA_JOB}
     for folder in filter(Path.exists, map(Path, jobs)):
@@ -183,7 +183,7 @@ def test_a_finished_job_stays_finished(written, capsys):
         assert {file: file.read_bytes() for file in folder.glob("[!.]*")} == before
 
 
-@files_of("prediction", RELEASES[3:])
+@files_of("prediction")
 def test_the_tables_of_a_restarted_job_keep_their_rows_and_columns(written):
     kept = {"pairs": ("name", "frame", "time_s"), "objects": ("name", "id", "left", "top", "right", "bottom")}
     before = {table: rows_of(f"job-finished/drive_{table}.csv") for table in kept}
@@ -197,7 +197,7 @@ def test_the_tables_of_a_restarted_job_keep_their_rows_and_columns(written):
         ]
 
 
-@files_of("prediction", RELEASES[4:])
+@files_of("prediction", since="2f4e4668")
 def test_a_trajectory_and_depth_files_keep_their_form(written):
     run(f"predict {written}/drive --out new {DRIVE_JOB}")
     old, new = (np.loadtxt(f"{folder}/drive_trajectory.txt") for folder in ("job-drive", "new"))
@@ -208,7 +208,7 @@ def test_a_trajectory_and_depth_files_keep_their_form(written):
     assert (new.shape, new.dtype) == (old.shape, old.dtype)
 
 
-@files_of("prediction", RELEASES[4:])
+@files_of("prediction", since="2f4e4668")
 def test_a_pickled_stream_result_has_every_attribute():
     old, new = pickle.loads(Path("result.pickle").read_bytes()), stream_result()
     assert old.objects[0].box == new.objects[0].box
@@ -219,7 +219,7 @@ def test_a_pickled_stream_result_has_every_attribute():
         assert [name for name in names if not hasattr(stored, name)] == []
 
 
-@files_of("prediction", RELEASES[4:])
+@files_of("prediction", since="2f4e4668")
 @pytest.mark.parametrize("stage", ["copied", "stopped"])
 def test_a_folder_of_adapt_resumes_and_keeps_its_files(written, stage, monkeypatch):
     """A run records the absolute path of its targets, so the folder is not taken from the copy."""
@@ -235,7 +235,7 @@ def test_a_folder_of_adapt_resumes_and_keeps_its_files(written, stage, monkeypat
     assert len(rows_of(targets / "pairs.csv")) == JOB_FRAMES - 1 - left_out
 
 
-@files_of("prediction", RELEASES[5:])
+@files_of("prediction", since="04810795")
 def test_a_camera_file_keeps_its_values_and_their_sources():
     camera = read_camera(Path("camera.yaml"))
     assert camera.size == (64, 96)
@@ -243,19 +243,19 @@ def test_a_camera_file_keeps_its_values_and_their_sources():
     assert (camera.focal_certainty.source, camera.height_certainty.source) == ("stated", "assumed")
 
 
-@files_of("prediction", RELEASES[5:])
+@files_of("prediction", since="04810795")
 def test_the_page_of_a_drive_is_read_for_the_index():
     summary = read_summary(Path("job-camera/drive_report.html"))
     assert summary.pairs == JOB_FRAMES - 1
 
 
-@files_of("training", RELEASES[5:])
+@files_of("training", since="04810795")
 @pytest.mark.parametrize("head", HEADS)
 def test_a_head_predicts_the_same_logits_and_its_run_resumes(head):
     assert_same_logits_and_resume(head)
 
 
-@files_of("training", RELEASES[6:])
+@files_of("training", since="9e34d34d")
 @pytest.mark.parametrize("name", FROZEN_RUNS)
 def test_a_head_on_a_frozen_flow_predicts_the_same_logits_and_its_run_resumes(name):
     assert_same_logits_and_resume(name)
@@ -270,7 +270,7 @@ def assert_same_logits_and_resume(head):
     assert [line["step"] for line in training_lines(head)] == [1, 2, 3]
 
 
-@files_of("training", RELEASES[6:])
+@files_of("training", since="9e34d34d")
 def test_a_pack_of_still_images_is_read_whole():
     packed, source = (semraft.open_dataset("camvid", root) for root in ("stills-pack", "stills"))
     assert packed.stills
@@ -279,7 +279,7 @@ def test_a_pack_of_still_images_is_read_whole():
         np.testing.assert_array_equal(sample.labels1, expected.labels1)
 
 
-@files_of("training", RELEASES[6:])
+@files_of("training", since="9e34d34d")
 def test_the_scores_of_an_earlier_validation_are_read():
     lines = map(json.loads, Path("validated/metrics.jsonl").read_text().splitlines())
     first = next(line for line in lines if line["split"] == "world-val" and line["step"] == 1)
@@ -290,7 +290,7 @@ def test_the_scores_of_an_earlier_validation_are_read():
     run("report validated --step 1 --out report.html")
 
 
-@files_of("training", RELEASES[12:])
+@files_of("training", since="15d8aa31")
 def test_a_run_with_a_collapsed_upsampling_is_reported(written):
     cause = "upsampling-collapse" if written.name.startswith(RELEASES[12]) else "initial-weights"
     assert cause in Path("collapsed/verdict.json").read_text("utf-8")
@@ -298,14 +298,14 @@ def test_a_run_with_a_collapsed_upsampling_is_reported(written):
     assert "upsampling" in Path("report.html").read_text("utf-8")
 
 
-@files_of("training", RELEASES[12:])
+@files_of("training", since="15d8aa31")
 def test_converted_weights_hold_the_backbone_whose_folder_they_do_not_name():
     converted, trained = map(semraft.load, ("backbone.safetensors", "backbone"))
     assert converted.backbone.name.startswith("sha256:")
     torch.testing.assert_close(list(converted.parameters()), list(trained.parameters()))
 
 
-@files_of("training", RELEASES[5:])
+@files_of("training", since="04810795")
 def test_pickled_datasets_read_their_samples():
     expected = semraft.open_dataset("viper", "viper")[0]
     for dataset in pickle.loads(Path("datasets.pickle").read_bytes()):
@@ -314,7 +314,7 @@ def test_pickled_datasets_read_their_samples():
         np.testing.assert_array_equal(dataset[0].labels1, expected.labels1)
 
 
-@files_of("training", RELEASES[5:])
+@files_of("training", since="04810795")
 def test_pickled_networks_predict_the_same():
     for model, expected in pickle.loads(Path("networks.pickle").read_bytes()):
         found = semraft.estimate(model, *made_up_images(), 1)
@@ -323,16 +323,16 @@ def test_pickled_networks_predict_the_same():
         assert len(model.class_names) == 12
 
 
-@files_of("training", RELEASES[1:])
+@files_of("training", since="60f3d2a")
 def test_the_pickled_dataclasses_of_training_keep_their_fields():
     assert_pickled_fields_are_restored()
 
 
-@files_of("labels", RELEASES[2:])
+@files_of("labels")
 def test_the_pickled_dataclasses_of_labels_keep_their_fields():
     assert_pickled_fields_are_restored()
 
 
-@files_of("prediction", RELEASES[3:])
+@files_of("prediction")
 def test_the_pickled_dataclasses_of_prediction_keep_their_fields():
     assert_pickled_fields_are_restored()

@@ -6,12 +6,11 @@ import numpy as np
 import pytest
 import torch
 
-from tests.releases.history import RELEASES
 from tests.releases.stored import files_of
 from tests.releases.write_classes import EXPORT
 from tests.releases.write_files import made_up_images, run
 
-pytestmark = [pytest.mark.slow, files_of("graph", RELEASES[7:]), pytest.mark.usefixtures("in_a_copy")]
+pytestmark = [pytest.mark.slow, files_of("graph"), pytest.mark.usefixtures("in_a_copy")]
 
 
 def test_an_exported_graph_keeps_its_outputs_and_classes():

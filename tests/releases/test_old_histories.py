@@ -13,12 +13,11 @@ from semraft.results.diagnosis.record import read_record
 from semraft.runs.study_layout import read_inputs
 from semraft.runs.times import read_times
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.releases.history import RELEASES
 from tests.releases.stored import assert_pickled_fields_are_restored, assert_same_losses, files_of, read_json
 from tests.releases.write_files import run
 from tests.releases.write_histories import NEIGHBOR, SCENES, TRAIN, WEIGHTS, WITH_TERM
 
-pytestmark = [files_of("histories", RELEASES[11:]), pytest.mark.usefixtures("in_a_copy", "own_imports")]
+pytestmark = [files_of("histories"), pytest.mark.usefixtures("in_a_copy", "own_imports")]
 
 
 @pytest.mark.parametrize("weights", WEIGHTS)

@@ -9,7 +9,6 @@ import numpy as np
 import pytest
 from semraft.video.drive.camera_parameters.camera_file import read_camera
 
-from tests.releases.history import RELEASES
 from tests.releases.stored import (
     assert_pickled_fields_are_restored,
     assert_pickled_stream_is_new,
@@ -23,7 +22,7 @@ from tests.releases.write_files import JOB_FRAMES, run
 from tests.releases.write_lenses import JOB, WITH_OVERLAY
 from tests.releases.write_streams import STREAMS
 
-pytestmark = [files_of("lenses", RELEASES[16:]), pytest.mark.usefixtures("in_a_copy")]
+pytestmark = [files_of("lenses"), pytest.mark.usefixtures("in_a_copy")]
 
 
 def test_a_camera_keeps_its_measured_bending_and_its_assumed_focal_length():

@@ -12,13 +12,12 @@ from semraft.config import load_config
 from semraft.data.files.pictures import read_ids
 from semraft.runs.pair_scores import read_pair_scores
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.releases.history import RELEASES
 from tests.releases.stored import assert_same_losses, files_of, last_checkpoint, read_json
 from tests.releases.write_classes import LANES, PLACES, photograph
 from tests.releases.write_files import run
 from tests.releases.write_objects import MIRRORED_IDS, RUNS, SEGMENT
 
-pytestmark = [files_of("objects", RELEASES[8:]), pytest.mark.usefixtures("in_a_copy")]
+pytestmark = [files_of("objects"), pytest.mark.usefixtures("in_a_copy")]
 
 
 @pytest.mark.parametrize("name", RUNS)

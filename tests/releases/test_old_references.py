@@ -11,7 +11,6 @@ from torch.utils.data import default_collate
 import semraft
 from semraft.compat.stored_runs import with_begun_variants
 from semraft.studies.experiments.catalog import STUDIES
-from tests.releases.history import RELEASES
 from tests.releases.stored import (
     REFERENCES,
     assert_pickled_fields_are_restored,
@@ -24,7 +23,7 @@ from tests.releases.write_files import run
 from tests.releases.write_references import DIAGNOSE, SUBMIT, UNSCALED
 from tests.releases.write_scales import JOB
 
-pytestmark = [files_of("references", RELEASES[14:]), pytest.mark.usefixtures("in_a_copy")]
+pytestmark = [files_of("references"), pytest.mark.usefixtures("in_a_copy")]
 
 
 def test_a_run_with_a_fused_optimizer_resumes():

@@ -13,7 +13,6 @@ import semraft
 from semraft.inference.identity.networks import fingerprint_of
 from semraft.runs.device_log import read_device_log
 from tests.e2e.jobs import run_jobs_in_this_process
-from tests.releases.history import RELEASES
 from tests.releases.stored import assert_same_losses, files_of, read_json
 from tests.releases.write_files import fixed_labels, run
 from tests.releases.write_requests import (
@@ -26,7 +25,7 @@ from tests.releases.write_requests import (
     SUBMIT,
 )
 
-pytestmark = [files_of("requests", RELEASES[10:]), pytest.mark.usefixtures("in_a_copy")]
+pytestmark = [files_of("requests"), pytest.mark.usefixtures("in_a_copy")]
 
 
 def modification_times(folder, pattern):

@@ -9,12 +9,11 @@ import pytest
 
 import semraft
 from semraft.inference.settings import resolve_settings
-from tests.releases.history import RELEASES
 from tests.releases.stored import assert_pickled_fields_are_restored, assert_same_losses, files_of, read_json
 from tests.releases.write_files import run, run_and_stop
 from tests.releases.write_scales import DIAGNOSE, EDITED, JOB, MASK_BIAS
 
-pytestmark = [files_of("scales", RELEASES[13:]), pytest.mark.usefixtures("in_a_copy")]
+pytestmark = [files_of("scales"), pytest.mark.usefixtures("in_a_copy")]
 
 
 def test_a_decoder_keeps_its_height_and_its_short_pass():

@@ -9,7 +9,6 @@ import pytest
 
 import semraft
 from semraft.studies.folder import load_stored_study
-from tests.releases.history import RELEASES
 from tests.releases.stored import (
     REFERENCES,
     assert_pickled_fields_are_restored,
@@ -23,7 +22,7 @@ from tests.releases.write_references import SUBMIT
 from tests.releases.write_scales import JOB
 from tests.releases.write_streams import STREAMS, import_kernel
 
-pytestmark = [files_of("streams", RELEASES[15:]), pytest.mark.usefixtures("in_a_copy")]
+pytestmark = [files_of("streams"), pytest.mark.usefixtures("in_a_copy")]
 
 
 @pytest.mark.parametrize("name", STREAMS)
