@@ -12,7 +12,11 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.loss_warmup import describe_idle_terms
-from semraft.results.analysis.break_wording import describe_broken, describe_recovered
+from semraft.results.analysis.break_wording import (
+    describe_broken,
+    describe_recovered,
+    describe_worse_validations,
+)
 from semraft.results.analysis.breakdown import Breakdown, find_breakdown
 from semraft.results.analysis.comparability import (
     count_runs,
@@ -27,7 +31,13 @@ from semraft.results.analysis.earlier_run import as_validated_at
 from semraft.results.analysis.further_outcomes import compare_pairs
 from semraft.results.analysis.headline import describe_breakdown, headline
 from semraft.results.analysis.idle_terms import warmups_of
-from semraft.results.analysis.initial import compare_with_initial, describe_changes, direction, scored_starts
+from semraft.results.analysis.initial import (
+    compare_with_initial,
+    describe_changes,
+    describe_fit,
+    direction,
+    scored_starts,
+)
 from semraft.results.analysis.inputs import (
     describe_versions,
     have_same_validation,
@@ -54,7 +64,6 @@ from semraft.results.analysis.study_verdict import verdict
 from semraft.results.analysis.variants import Counted, comparable, mean_metrics, variants
 from semraft.results.analysis.wording import terms_of, weighted_classes
 from semraft.runs.directory import CONFIG, ENVIRONMENT
-from semraft.runs.schema import TRAIN_SUFFIX
 from semraft.runs.scores import HEAD_TITLES
 from semraft.runs.study_layout import read_inputs
 from semraft.storage.atomic import json_ready, write_text
@@ -72,7 +81,7 @@ def finished_runs(study: Path) -> list[Run]:
     Raises:
         ValueError: There is no study.json, or a file of a run is corrupt.
     """
-    return [run for run in _begun_runs(study) if _is_finished(run)]
+    return [run for run in _begun_runs(study) if is_finished(run)]
 
 
 def broken_unfinished_runs(study: Path, numbers: Summary) -> list[Run]:
@@ -82,14 +91,15 @@ def broken_unfinished_runs(study: Path, numbers: Summary) -> list[Run]:
     return [run for run in _begun_runs(study) if run.path.name in names] if names else []
 
 
-def _is_finished(run: Run) -> bool:
+def is_finished(run: Run) -> bool:
+    """Return whether a run has completed its last step and its last validation."""
     if run.environment.get("data", {}).get("validation") and not run.splits:
         return False
     return run.last_step >= run.steps and all(run.final(split)[0] >= run.steps for split in run.splits)
 
 
 def _begun_runs(study: Path) -> list[Run]:
-    begun = [path for path in _run_folders(study) if all((path / n).is_file() for n in (CONFIG, ENVIRONMENT))]
+    begun = [path for path in run_folders(study) if all((path / n).is_file() for n in (CONFIG, ENVIRONMENT))]
     runs = [with_study_weights(load_run(path)) for path in begun]
     return as_planned(with_moved_starts(runs, study), read_study(study))
 
@@ -108,12 +118,13 @@ def default_metric(runs: Sequence[Run]) -> str:
     return next((name for name in HEAD_TITLES if name in scored), DEFAULT_METRIC)
 
 
-def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Summary]:
+def summarize_study(study: Path, step: int | None = None, store: bool = True) -> tuple[list[Run], Summary]:
     """Write the summary.json of a study, and return the finished runs and the summary.
 
     Paths in the summary are relative to the study. Unfinished runs are listed under `missing`. With `step`,
     the validations at that step are compared, and summary.json keeps the study's own result. If runs broke
-    and no reference has finished, that result is the last validation before they broke.
+    and no reference has finished, that result is the last validation before they broke. Without `store`,
+    nothing is written.
 
     Raises:
         ValueError: There is no study.json or no finished run, several variants have no finished base, or
@@ -123,7 +134,7 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Su
     against = references_of(described)
     titles = SPLIT_TITLES.get(described["name"], {})
     begun = _begun_runs(study) if step is None else _runs_at(_begun_runs(study), step)
-    runs = [run for run in begun if step is not None or _is_finished(run)]
+    runs = [run for run in begun if step is not None or is_finished(run)]
     metric = default_metric(runs or begun) if described["metric"] == DEFAULT_METRIC else described["metric"]
     planned_base = _choose_base(begun, described) or described["base"]
     breakdown = find_breakdown(begun, planned_base, against, metric, len(described["seeds"]))
@@ -146,7 +157,7 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Su
     for entry in numbers["runs"]:
         entry["path"] = Path(entry["path"]).relative_to(study).as_posix()
     finished = {run.path for run in runs}
-    numbers["missing"] = [path.name for path in _run_folders(study) if path not in finished]
+    numbers["missing"] = [path.name for path in run_folders(study) if path not in finished]
     if unfinished := [name.rpartition("-seed")[0] for name in numbers["missing"]]:
         # The seeds that survive can look better than a variant is.
         scope = " of the final scores" if breakdown.outcomes and not shown_step else ""
@@ -154,7 +165,7 @@ def summarize_study(study: Path, step: int | None = None) -> tuple[list[Run], Su
         numbers["verdict"]["headline"] += left_out
         numbers["verdict"]["answer"] += left_out
     numbers["changes"] = read_inputs(study).get("changes", [])
-    if step is None:
+    if store and step is None:
         write_text(study / SUMMARY, json.dumps(numbers, indent=1, allow_nan=False) + "\n")
     return runs, numbers
 
@@ -166,7 +177,8 @@ def _choose_base(runs: Sequence[Run], study: Mapping[str, Any]) -> str | None:
     return next((name for name in candidates if name in present), None)
 
 
-def _run_folders(study: Path) -> list[Path]:
+def run_folders(study: Path) -> list[Path]:
+    """Return the folders of the runs that a study plans, whether or not they exist."""
     described = read_study(study)
     names = [
         f"{variant}-seed{seed}" for variant in selected_variants(described) for seed in described["seeds"]
@@ -283,6 +295,7 @@ def compare(
         "dead_terms": [f"{run.name}: {text}" for run in runs for text in _describe_unused_terms(run)],
         "broken": list(breakdown.broken.values()),
         "recovered": breakdown.recovered,
+        "worse_validations": breakdown.worse_validations,
         "before_break": breakdown.before_to_json(),
     }
     for result, outcome in zip(numbers["verdict"]["results"], outcomes, strict=True):
@@ -290,23 +303,28 @@ def compare(
         result["differs"] = pairing.differs
         result["control"] = pairing.control
         result["labels"] = describe_labels(outcome, pairing, tests)
-    _complete_answer(numbers, runs, further)
+    # If the runs train on a few pairs and are scored on them, the first question is whether they fit them.
+    has_few_pairs = all(run.config.get("data.train_pairs") for run in runs)
+    fit = describe_fit(numbers["initial"], splits, numbers["step"]) if has_few_pairs else []
+    _complete_answer(numbers, further, bool(fit))
     numbers = json_ready(numbers)
     numbers["verdict"]["headline"] = headline(numbers, [*outcomes, *further], tests, titles or {})
-    _add_breakdown(numbers, breakdown, titles or {})
+    _frame_answer(numbers, fit, breakdown, titles or {})
     return numbers
 
 
-def _add_breakdown(numbers: Summary, breakdown: Breakdown, titles: Mapping[str, str]) -> None:
-    """Begin each form of the answer with the broken runs, and end it with the runs that have recovered."""
-    found = numbers["verdict"]
+def _frame_answer(
+    numbers: Summary, fit: Sequence[str], breakdown: Breakdown, titles: Mapping[str, str]
+) -> None:
+    """Begin each form of the answer with the fit and the broken runs, and end it with the lesser findings."""
+    answer = numbers["verdict"]
     if breakdown.step and breakdown.step == numbers["step"]:
-        found["headline"] = "Too few runs have finished to compare them, so the report shows that step."
-    opening = describe_breakdown(breakdown, numbers["base"], titles)
-    closing = describe_recovered(breakdown)
-    found["sentences"] = [*opening, *found["sentences"], *closing]
+        answer["headline"] = "Too few runs have finished to compare them, so the report shows that step."
+    opening = [*fit, *describe_breakdown(breakdown, numbers["base"], titles)]
+    closing = [*describe_worse_validations(breakdown, titles), *describe_recovered(breakdown)]
+    answer["sentences"] = [*opening, *answer["sentences"], *closing]
     for form in ("headline", "answer", "text"):
-        found[form] = " ".join([*opening, found[form], *closing])
+        answer[form] = " ".join(filter(None, [*opening, answer[form], *closing]))
 
 
 def _describe_unused_terms(run: Run) -> list[str]:
@@ -327,7 +345,7 @@ def _with_same_pairs(runs: Sequence[Run], splits: Sequence[str]) -> list[str]:
     return [split for split in splits if have_same_validation(runs, split)]
 
 
-def _complete_answer(numbers: Summary, runs: Sequence[Run], further: Sequence[Outcome]) -> None:
+def _complete_answer(numbers: Summary, further: Sequence[Outcome], states_fit: bool) -> None:
     """Extend the verdict with what it shows about labels and about the initial weights."""
     found, splits = numbers["verdict"], numbers["splits"]
     changes = {(entry["variant"], entry["split"]): entry for entry in numbers["initial"]["changes"]}
@@ -340,11 +358,7 @@ def _complete_answer(numbers: Summary, runs: Sequence[Run], further: Sequence[Ou
     found["labels"] = [
         r["labels"] for r in found["results"] if r["labels"] and (r["control"] or r["better_in"])
     ]
-    # If one seed trains on a few pairs and is scored on them, the question is whether the variants fit them.
-    has_one_seed = all(len(seeds) == 1 for seeds in numbers["variants"].values())
-    has_few_pairs = all(run.config.get("data.train_pairs") for run in runs)
-    scores_training = any(split.endswith(TRAIN_SUFFIX) for _, split in changes)
-    found["checks_fit"] = has_one_seed and has_few_pairs and scores_training
+    found["checks_fit"] = states_fit and all(len(seeds) == 1 for seeds in numbers["variants"].values())
     comparing = [] if found["checks_fit"] else [found["answer"]]
     remarks = [*found["initial"], *found["labels"]]
     found["sentences"] = comparing + remarks if len(numbers["variants"]) > 1 else remarks
