@@ -77,8 +77,8 @@ def repeat_every_fifth_frame(source: Path, target: Path) -> None:
     """Raise a video's rate from 20 to 24 frames per second, as a converter does."""
     with av.open(str(source)) as original, av.open(str(target), "w") as padded:
         stream = padded.add_stream("mpeg4", 24, {"qmin": "2", "qmax": "2"})
-        stream.height = original.streams.video[0].height
-        stream.width = original.streams.video[0].width
+        stream.codec_context.height = original.streams.video[0].codec_context.height
+        stream.codec_context.width = original.streams.video[0].codec_context.width
         for number, frame in enumerate(original.decode(video=0)):
             for _ in range(2 if number % 5 == 2 else 1):
                 padded.mux(stream.encode(av.VideoFrame.from_ndarray(frame.to_ndarray(), frame.format.name)))

@@ -61,6 +61,30 @@ jobs:
       - run: uv run --extra dev python -m tests tests
       - run: uv run semraft demo
 
+  # Users get the newest dependencies, and all other jobs pin the tested ones.
+  newest:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - python -m benchmarks.tools.wheel_check python
+          - python -m tests tests
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.14"
+      # Two environments with CUDA's libraries need more space than a hosted runner promises.
+      - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      - run: python -m pip install --no-cache-dir --editable '.[dev]'
+      - run: ${{ matrix.command }}
+
   slow:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest

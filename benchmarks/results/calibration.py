@@ -114,7 +114,7 @@ def write_video(frames: Sequence[Image], work: Path, pixel_aspect: Fraction = Fr
     path = Path(tempfile.mkdtemp(dir=work)) / "drive.mp4"
     with av.open(str(path), "w") as file:
         stream = file.add_stream("libx264", rate=round(KITTI_RATE), options={"crf": "17", "threads": "1"})
-        stream.height, stream.width = frames[0].shape[:2]
+        stream.codec_context.height, stream.codec_context.width = frames[0].shape[:2]
         stream.codec_context.sample_aspect_ratio = pixel_aspect
         for frame in frames:
             file.mux(stream.encode(av.VideoFrame.from_ndarray(np.ascontiguousarray(frame), "rgb24")))

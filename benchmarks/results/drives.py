@@ -75,7 +75,7 @@ def compress(frames: Sequence[Image], quality: int) -> list[Image]:
     """Pass frames through H.264 with a constant rate factor."""
     with av.open(file := io.BytesIO(), "w", "mp4") as video:
         stream = video.add_stream("libx264", 25, {"crf": str(quality), "preset": "veryfast", "threads": "1"})
-        stream.height, stream.width = frames[0].shape[:2]
+        stream.codec_context.height, stream.codec_context.width = frames[0].shape[:2]
         for frame in frames:
             video.mux(stream.encode(av.VideoFrame.from_ndarray(frame, format="rgb24")))
         video.mux(stream.encode(None))

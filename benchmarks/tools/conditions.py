@@ -110,7 +110,7 @@ def compress_video(frames: Sequence[Image], crf: float, frames_per_s: int = 10) 
     with av.open(encoded, "w", format="mp4") as container:
         options = {"crf": f"{crf:g}", "preset": "veryfast", "threads": "1"}
         encoder = container.add_stream("libx264", rate=frames_per_s, options=options)
-        encoder.height, encoder.width = padded[0].shape[:2]
+        encoder.codec_context.height, encoder.codec_context.width = padded[0].shape[:2]
         for frame in [*map(av.VideoFrame.from_ndarray, padded), None]:  # None flushes the encoder.
             container.mux(encoder.encode(frame))
     with av.open(io.BytesIO(encoded.getvalue())) as container:

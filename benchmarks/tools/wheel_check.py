@@ -2,7 +2,8 @@
 
     python -m benchmarks.tools.wheel_check ~/.pyenv/versions/3.1[1-4]*/bin/python
 
-Each environment has no development tools and cannot import this checkout. The check needs a package index.
+Each environment gets the newest dependencies, as a user's does. It has no development tools and cannot import
+this checkout. The check needs a package index.
 """
 
 import json
@@ -18,7 +19,6 @@ from pathlib import Path
 from zipfile import ZipFile
 
 import numpy as np
-from benchmarks.tools.constraints import write_constraints
 from benchmarks.tools.rendered_car import Thing, render_street
 from PIL import Image
 
@@ -43,9 +43,9 @@ MAX_CAR_FL = 5
 """Without labels, that car has three times as many outliers."""
 DIAGNOSE = "diagnose run/checkpoints/last.pt --json"
 VERSIONS = textwrap.dedent("""
-    import importlib.resources, platform, torch
+    import importlib.resources, platform, av, torch
     assert (importlib.resources.files("semraft") / "py.typed").is_file()
-    print(platform.python_version(), torch.__version__, sep=" | ")
+    print(platform.python_version(), f"torch {torch.__version__}", f"PyAV {av.__version__}", sep=" | ")
 """)
 
 
@@ -124,14 +124,7 @@ def check(python: str, url: str, wheel: Path) -> str:
 
         run(python, "-m", "venv", "env")
         programs = Path(place, "env", "bin")
-        write_constraints(Path(place, "constraints.txt"))
-        install = [
-            str(programs / "pip"),
-            "install",
-            "-q",
-            "--only-binary=:all:",
-            "--constraint=constraints.txt",
-        ]
+        install = [str(programs / "pip"), "install", "-q", "--only-binary=:all:"]
         run(*install, "--no-compile", url)
         versions = run(str(programs / "python"), "-c", VERSIONS)
         Path(place, "boundaries.py").write_text(find_block("docs/tutorial.md", "Study("), encoding="utf-8")

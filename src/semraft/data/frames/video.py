@@ -129,7 +129,7 @@ def index_video(path: Path, track: int | None = None, frames_per_s: float | None
         tracks = _tracks(container)
         index.track, index.tracks = tracks.index(stream), len(tracks)
         index.size = stream.codec_context.height, stream.codec_context.width
-        index.pixel_aspect = stream.sample_aspect_ratio or Fraction(1)
+        index.pixel_aspect = Fraction(stream.sample_aspect_ratio or 1)  # PyAV 19 has its own type.
         for packet in read_packets(container):
             if packet is None:
                 index.truncated = True
@@ -203,12 +203,19 @@ def join_chapters(chapters: Sequence[VideoIndex]) -> VideoIndex:
     return whole
 
 
+def open_container(path: Path) -> InputContainer:
+    """Open a media file for reading, even if its metadata is not UTF-8."""
+    # PyAV 19 accepts such metadata by itself, and has no option for it.
+    options: dict[str, Any] = {"metadata_errors": "replace"} if av.__version__.startswith("18.") else {}
+    # FFmpeg would read the start of a relative path such as `12:30.mp4` as the name of a protocol.
+    return av.open(str(path.absolute()), "r", **options)
+
+
 @contextmanager
 def open_video(path: Path, track: int | None) -> Iterator[tuple[InputContainer, av.VideoStream]]:
     """Open a video file and one of its video tracks, by default the main one."""
     try:
-        # FFmpeg would read the start of a relative path such as `12:30.mp4` as the name of a protocol.
-        container = av.open(str(path.absolute()), metadata_errors="replace")
+        container = open_container(path)
     except av.FFmpegError as error:
         unfinished = (
             "the recording is unfinished or not copied completely, so it has no index. "

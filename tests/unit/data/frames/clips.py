@@ -36,7 +36,7 @@ def write_clip(
     """Encode images at a constant rate, or at the given times."""
     with av.open(str(path), "w", options=dict(muxer)) as container:
         stream = container.add_stream(codec, rate, dict(options))
-        stream.height, stream.width = images[0].shape[:2]
+        stream.codec_context.height, stream.codec_context.width = images[0].shape[:2]
         stream.codec_context.thread_count = 1
         if times_ms:
             stream.codec_context.time_base = Fraction(1, 1000)

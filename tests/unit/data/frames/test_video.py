@@ -1,5 +1,6 @@
 """Videos as cameras and editors write them give their frames, and corrupt videos are reported."""
 
+from fractions import Fraction
 from pathlib import Path
 
 import av
@@ -8,6 +9,8 @@ import numpy as np
 import pytest
 
 from semraft.data.frames import Cut, frame_pairs, single_frames, spread_pairs
+from semraft.data.frames.video import index_video
+from semraft.video.sequence.writers.overlay import is_overlay
 from tests.unit.data.frames.clips import FLOW_PX, frame, number_of, write_clip
 from tests.unit.data.frames.video_files import FRAMES, full_range, packet_spans, read
 
@@ -15,7 +18,7 @@ SHORT_GROUPS = {"x264-params": "keyint=8:min-keyint=8:scenecut=0:bframes=2"}
 
 
 def ten_bits(stream):
-    stream.pix_fmt = "yuv420p10le"
+    stream.codec_context.pix_fmt = "yuv420p10le"
 
 
 INTACT = {
@@ -50,6 +53,36 @@ def test_an_intact_video_gives_every_pair(tmp_path, monkeypatch, name):
     assert read(Path(name), Cut(11, 17, 3))[1] == {11: (11, 14), 14: (14, 17)}
     (first,) = single_frames([Path(name)], Cut(0, 0)).frames
     assert np.abs(first.image.astype(int) - FRAMES[0]).mean() < 10
+
+
+@pytest.mark.parametrize("suffix", [".mp4", ".mkv", ".avi"])
+def test_metadata_that_is_not_utf_8_does_not_matter(tmp_path, suffix):
+    def add_titles(stream):
+        stream.container.metadata["title"] = stream.metadata["title"] = "Strasse"
+
+    path = write_clip(tmp_path / f"a{suffix}", FRAMES[:3], prepare=add_titles)
+    assert b"Strasse" in path.read_bytes()
+    path.write_bytes(path.read_bytes().replace(b"Strasse", "Straße.".encode("latin-1")))
+    assert read(path)[1] == {0: (0, 1), 1: (1, 2)}
+    assert not is_overlay(path)
+
+
+def test_pyav_19_is_not_given_the_option_that_it_lacks(tmp_path, monkeypatch):
+    path, open_file = write_clip(tmp_path / "a.mp4", FRAMES[:3]), av.open
+    monkeypatch.setattr(av, "__version__", "19.2.0")
+    monkeypatch.setattr(av, "open", lambda file, mode="r": open_file(file, mode))
+    assert read(path)[1] == {0: (0, 1), 1: (1, 2)}
+    assert not is_overlay(path)
+
+
+def test_the_pixel_aspect_is_a_plain_fraction(tmp_path):
+    """The type that PyAV 19 returns would tie a pickled index to that version."""
+
+    def widen(stream):
+        stream.codec_context.sample_aspect_ratio = Fraction(4, 3)
+
+    aspect = index_video(write_clip(tmp_path / "a.mp4", FRAMES[:2], prepare=widen)).pixel_aspect
+    assert (type(aspect), aspect) == (Fraction, Fraction(4, 3))
 
 
 @pytest.mark.parametrize(("name", "codec"), [("a.mts", "libx264"), ("a.mpg", "mpeg2video")])

@@ -10,7 +10,7 @@ WHOLE = Cut()
 
 
 def full_range(stream):
-    stream.pix_fmt = "yuvj420p"
+    stream.codec_context.pix_fmt = "yuvj420p"
 
 
 def read(path, cut=WHOLE):

@@ -68,7 +68,7 @@ def test_frames_that_were_dropped_or_repeated_before_lossy_encoding_leave_the_sp
         # small, a CRF above 21 hides some repeats and gaps.
         options = {"crf": "18", "g": "4", "threads": "1", "x264-params": "asm=0"}
         stream = video.add_stream("libx264", 10, options)
-        stream.height, stream.width = 180, 320
+        stream.codec_context.height, stream.codec_context.width = 180, 320
         for number in numbers:
             video.mux(stream.encode(av.VideoFrame.from_ndarray(film("turn")[1][number], format="rgb24")))
         video.mux(stream.encode(None))

@@ -391,10 +391,12 @@ def test_one_corrupt_video_does_not_stop_the_others(tmp_path):
 
 def test_a_second_track_is_reported_and_can_be_selected(tmp_path):
     with av.open(str(tmp_path / "two.mkv"), "w") as container:
-        streams = [container.add_stream("ffv1", 10, width=width, height=64) for width in (96, 80)]
+        streams = [container.add_stream("ffv1", 10) for _ in range(2)]
+        for stream, width in zip(streams, (96, 80), strict=True):
+            stream.codec_context.height, stream.codec_context.width = 64, width
         for number in range(2):
             for stream in streams:
-                image = np.ascontiguousarray(frame(number)[:, : stream.width])
+                image = np.ascontiguousarray(frame(number)[:, : stream.codec_context.width])
                 container.mux(stream.encode(av.VideoFrame.from_ndarray(image, format="rgb24")))
     arguments = Shift(), tmp_path / "two.mkv", tmp_path / "out"
     with pytest.warns(SemraftWarning, match="2 video tracks"):
@@ -418,7 +420,8 @@ def test_the_overlay_keeps_the_pixel_aspect_and_its_scale_at_a_cut(tmp_path, end
     assert result.overlay.fastest_px == pytest.approx(np.hypot(*FLOW_PX), rel=0.3)
     with av.open(str(path)) as video:
         stream = video.streams.video[0]
-        assert stream.width * (stream.sample_aspect_ratio or 1) / stream.height == 2
+        height, width = stream.codec_context.height, stream.codec_context.width
+        assert width * (stream.sample_aspect_ratio or 1) / height == 2
     assert sorted(path.name for path in tmp_path.iterdir()) == [path.name, "wide.mp4"]
 
 

@@ -112,8 +112,8 @@ def write_video(
     with atomic_write(path) as file, av.open(file, "w", path.suffix.lower()[1:]) as video:
         stream = video.add_stream(codec, round(FRAMES_PER_S), dict(options))
         assert isinstance(stream, av.VideoStream)
-        stream.height, stream.width = size
-        stream.pix_fmt = "yuvj420p" if codec == "mjpeg" else "yuv420p"
+        stream.codec_context.height, stream.codec_context.width = size
+        stream.codec_context.pix_fmt = "yuvj420p" if codec == "mjpeg" else "yuv420p"
         for frame in range(frames):
             view, color = drive.render(frame / FRAMES_PER_S, tints)
             image = cockpit.record(drive.expose(rng, frame, cockpit.cover(color)))

@@ -17,6 +17,7 @@ import numpy as np
 from av.container import OutputContainer
 
 from semraft.data.files.pictures import decode
+from semraft.data.frames.video import open_container
 from semraft.inference.objects import moving_regions
 from semraft.notices import warn
 from semraft.ops.color import color_wheel_legend
@@ -234,7 +235,7 @@ class OverlayParts(ExitStack):
         with _create_video(self.overlay.path) as container:
             stream = None
             for path in paths:
-                with av.open(str(path.absolute())) as part:
+                with open_container(path) as part:
                     stream = stream or self._add_stream(container, part.streams.video[0])
                     for packet in (packet for packet in part.demux() if packet.size):
                         start, end = next(spans)
@@ -248,7 +249,7 @@ class OverlayParts(ExitStack):
         if self.overlay.path.suffix.lower() != ".webm":
             return container.add_stream_from_template(template, opaque=True)
         # A copied stream would lose the frame rate, which WebM stores apart from the time stamps.
-        width, height = template.width, template.height
+        width, height = template.codec_context.width, template.codec_context.height
         return container.add_mux_stream("vp9", self.overlay.rate, width=width, height=height)
 
 
@@ -310,7 +311,7 @@ def choose_scale(flows: Iterable[Flow]) -> float:
 
 def is_overlay(path: Path) -> bool:
     """Return whether semraft wrote a video."""
-    with suppress(OSError, av.FFmpegError), av.open(str(path.absolute()), metadata_errors="replace") as video:
+    with suppress(OSError, av.FFmpegError), open_container(path) as video:
         return COMMENT in video.metadata.values()
     return False
 
