@@ -19,12 +19,21 @@ def failures(scores, runs=RUNS):
         (5.3, 5.05, {}),
         (1.0, 1.0, {}),
         (7.0, 4.9, {"0": "WORSE"}),
-        (5.4, 5.4, {limits.MEAN: "WORSE"}),
+        (5.4, 5.4, {limits.MEAN: "WORSE", limits.MEAN_RATIO[2]: "WORSE"}),
         (np.nan, 5.0, {"0": "NOT MEASURED", limits.MEAN: "NOT MEASURED"}),
     ],
 )
 def test_cases_and_their_mean_have_limits(first, others, expected):
     assert failures(dict.fromkeys(RUNS, others) | {FIRST: first}) == expected
+
+
+@pytest.mark.parametrize("seed", range(limits.STORED_RUNS))
+def test_each_stored_run_passes_and_fails_if_all_errors_rise_by_five_percent(seed):
+    runs = limits.load_runs()
+    scores = {key: stored[seed] for key, stored in runs.items()}
+    assert failures(scores, runs) == {}
+    risen = {key: 1.05 * score for key, score in scores.items()}
+    assert failures(risen, runs)[limits.MEAN_RATIO[2]] == "WORSE"
 
 
 def test_a_speed_may_neither_fall_nor_vanish_nor_appear():

@@ -23,6 +23,9 @@ RESOLUTIONS = {"%": 0.1, "px": 0.01, "m/s": 0.1, "pairs": 1.0}
 WITHOUT_GROUND_TRUTH = "usual "
 """A measure whose name starts with this may change in neither direction. For all others, lower is better."""
 MEAN = "the mean"
+MEAN_RATIO = "all groups", "ratio to the stored error, %", "the mean of the ratios"
+MIN_RESOLUTIONS = 10
+"""A smaller stored error is left out of the mean ratio, because the smallest change moves its ratio far."""
 
 
 class Line(NamedTuple):
@@ -51,7 +54,7 @@ class Line(NamedTuple):
 
 
 def compare(scores: Scores, runs: Runs) -> list[Line]:
-    """Return a line for each case of the scored groups, and one for each mean over a group's cases."""
+    """Return a line for each case of the scored groups, for each group's means, and for the mean ratio."""
     groups = {group for group, _, _ in scores}
     by_measure = defaultdict(list)
     for key in runs:
@@ -62,7 +65,7 @@ def compare(scores: Scores, runs: Runs) -> list[Line]:
         found = np.array([scores.get(key, np.nan) for key in keys])
         stored = np.mean([runs[key] for key in keys], axis=1)
         variances = np.var([runs[key] for key in keys], axis=1, ddof=1)
-        resolution = RESOLUTIONS[measure.rpartition(", ")[2]]
+        resolution = _resolution(measure)
         # A few runs underrate the scatter of some cases, so none counts as steadier than its group.
         deviations = np.sqrt(np.maximum(variances, variances.mean()))
         noise = CASE_DEVIATIONS * deviations + CASE_FRAC * np.abs(stored) + resolution
@@ -71,7 +74,26 @@ def compare(scores: Scores, runs: Runs) -> list[Line]:
             deviation = np.sqrt(variances.mean() / len(keys))
             noise = MEAN_DEVIATIONS * deviation + MEAN_FRAC * abs(stored.mean()) + resolution
             lines.append(Line((group, measure, MEAN), found.mean(), stored.mean(), noise))
-    return lines
+    return lines + _compare_mean_ratio(scores, runs)
+
+
+def _compare_mean_ratio(scores: Scores, runs: Runs) -> list[Line]:
+    """Return the line that notices a small rise of all errors, or nothing if no error has a ratio."""
+    stored = {key: np.mean(runs[key]) for key in scores if key in runs and np.isfinite(scores[key])}
+    keys = [
+        key
+        for key, error in stored.items()
+        if not key[1].startswith(WITHOUT_GROUND_TRUTH) and error > MIN_RESOLUTIONS * _resolution(key[1])
+    ]
+    if not keys:
+        return []
+    mean_ratio = np.mean([scores[key] / stored[key] for key in keys])
+    deviation = np.sqrt(sum(np.var(runs[key], ddof=1) / stored[key] ** 2 for key in keys)) / len(keys)
+    return [Line(MEAN_RATIO, 100 * mean_ratio, 100, 100 * (MEAN_DEVIATIONS * deviation + MEAN_FRAC))]
+
+
+def _resolution(measure: str) -> float:
+    return RESOLUTIONS[measure.rpartition(", ")[2]]
 
 
 def load_runs() -> Runs:
