@@ -39,14 +39,14 @@ def main() -> None:
     grid = figure.subplots(3, 2, sharex="col", sharey="row", height_ratios=(2, 1, 1), width_ratios=(3, 2))
     quick, long = grid.T
 
-    curve = runs["original"]["curve"]
+    curve = runs["original"]
     on_training = [100 * row["train_1px"] for row in curve]
     long[0].plot([row["step"] for row in curve], on_training, "--", color=RED, label="training scenes")
     draw_run(long, curve, "held-out scenes", RED)
     long[0].set_title("V1 and float16 at the original's rate", loc="left", fontsize=10)
 
     for name, (label, color) in QUICK_RUNS.items():
-        draw_run(quick, runs[name]["curve"], label, color)
+        draw_run(quick, runs[name], label, color)
     quick[0].set_title(
         "A mask head at 20 times the original's learning rate, held-out scenes", loc="left", fontsize=10
     )

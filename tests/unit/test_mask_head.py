@@ -10,6 +10,7 @@ from benchmarks.results.mask_head.gradient import Objective, compute_loss, set_g
 from benchmarks.results.mask_head.runs import QUICK, RUNS
 from torch.nn import functional as F
 
+import semraft
 from semraft.models.update import MaskHead
 from semraft.sample import IGNORE_LABEL
 
@@ -40,7 +41,9 @@ def both_gradients(batch, objective):
     return [parameter.grad for parameter in head.parameters()], expected
 
 
-@pytest.mark.parametrize("objective", sorted({run.objective for run in RUNS.values()}), ids=str)
+@pytest.mark.parametrize(
+    "objective", sorted({training.PRETRAINING, *(run.objective for run in RUNS.values())}), ids=str
+)
 def test_the_kernels_give_the_gradient_of_the_loss(objective, generator):
     """A difference near zero may get the other sign, which changes one of about 10,000 equal parts."""
     batch = [make_crop(generator) for _ in range(2)]
@@ -64,10 +67,24 @@ def test_a_run_resumes_exactly_with_any_number_of_threads(tmp_path, monkeypatch,
     whole = training.train("whole", run, tmp_path, "")
     half = training.train("resumed", replace(run, steps=2), tmp_path, "")
     resumed = training.train("resumed", run, tmp_path, "", threads=2)
-    assert [row["step"] for row in resumed["curve"]] == [0, 2, 4]
-    assert resumed["scenes"] == whole["scenes"] != half["scenes"]
+    assert [row["step"] for row in resumed] == [0, 2, 4]
+    assert resumed[-1]["epe"] == whole[-1]["epe"] != half[-1]["epe"]
     heads = [torch.load(tmp_path / "runs" / name / "head-4.pt") for name in ("whole", "resumed")]
     torch.testing.assert_close(*heads, rtol=0, atol=0)
+
+
+def test_a_published_run_starts_from_the_head_of_its_weights(tmp_path, monkeypatch, generator):
+    model = semraft.raft_tiny()
+    torch.save(model.state_dict(), tmp_path / "weights.pt")
+    hidden = torch.randn(1, model.mask_head.layers[0].in_channels, 7, 10, generator=generator)
+    monkeypatch.setattr(
+        training, "load_crops", lambda *_: [make_crop(generator)._replace(hidden=hidden)] * 10
+    )
+    run = replace(RUNS["published"], steps=1, score_every=1)
+    training.train("published", run, tmp_path, str(tmp_path / "weights.pt"))
+    first, last = (torch.load(tmp_path / f"runs/published/head-{step}.pt") for step in (0, 1))
+    torch.testing.assert_close(first, model.mask_head.state_dict(), rtol=0, atol=0)
+    assert not any(torch.equal(first[name], last[name]) for name in first)
 
 
 def test_a_quick_run_can_reach_the_summed_rate_of_the_original_schedule():

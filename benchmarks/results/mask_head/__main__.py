@@ -1,10 +1,10 @@
 """Train the mask head of RAFT's convex upsampling with the original study's settings, or with one change.
 
     python -m benchmarks.results.mask_head FOLDER v1-seed1 --weights raft-small.pth
-    python -m benchmarks.results.mask_head FOLDER "*" --weights raft-small.pth --store
+    python -m benchmarks.results.mask_head FOLDER "published*" --weights raft-sintel.pth --store
 
-Only the head learns, on stored states of RAFT small. FOLDER keeps these states and the runs, and the same
-command resumes. runs.py has the settings, and docs/divergence.md and docs/answer.md have the results.
+Only the head learns, on stored states of a network. FOLDER keeps these states and the runs, and the same
+command resumes. runs.py has the settings, and docs/divergence.md has the results.
 """
 
 import argparse
@@ -18,6 +18,7 @@ from benchmarks.results.mask_head.training import train
 from benchmarks.results.tables import add_store_option
 from threadpoolctl import threadpool_limits
 
+import semraft
 from semraft.runtime import keep_freed_memory
 
 
@@ -25,7 +26,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("folder", type=Path)
     parser.add_argument("runs", nargs="+", help="The names of the runs, or patterns.")
-    parser.add_argument("--weights", required=True, help="The RAFT small whose states a new FOLDER gets.")
+    parser.add_argument("--weights", required=True, help="RAFT large for `published*`, otherwise RAFT small.")
     parser.add_argument(
         "--threads",
         type=int,
@@ -40,6 +41,12 @@ def main() -> None:
         if not (matches := fnmatch.filter(RUNS, pattern)):
             parser.error(f"unknown run {pattern}: choose from {', '.join(RUNS)}")
         names += matches
+    has_mask_head = semraft.load(options.weights, device="cpu").mask_head is not None
+    for name in names:
+        if RUNS[name].is_published != has_mask_head:
+            parser.error(
+                f"the run {name} needs the --weights of RAFT {'small' if has_mask_head else 'large'}"
+            )
     keep_freed_memory()
     torch.set_flush_denormal(True)  # Collapsed weights would otherwise be slow to compute.
     # The threads of torch and NumPy would wait for each other.
@@ -47,12 +54,12 @@ def main() -> None:
     threadpool_limits(1)
     for name in names:
         try:
-            result = train(name, RUNS[name], options.folder, options.weights, options.threads)
+            curve = train(name, RUNS[name], options.folder, options.weights, options.threads)
         except (OSError, ValueError) as error:
             parser.exit(1, f"error: {error}\n")
-        print(name, describe_outcome(result["curve"]))
+        print(name, describe_outcome(curve))
         if options.store:
-            store_run(name, result)
+            store_run(name, curve)
 
 
 if __name__ == "__main__":

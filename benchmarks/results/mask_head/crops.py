@@ -1,4 +1,4 @@
-"""The data of the mask head: crops of synthetic drives, with what RAFT small would upsample in them."""
+"""The data of the mask head: crops of synthetic drives, with what a RAFT would upsample in them."""
 
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -52,7 +52,7 @@ def load_crops(
 
 @torch.no_grad()
 def compute_crops(weights: str, split: Literal["train", "val"], interval_s: float) -> list[Crop]:
-    """Render scenes at the original's range of scales, and run RAFT small from their ground truth."""
+    """Render scenes at the original's range of scales, and run a RAFT from their ground truth."""
     network = semraft.load(weights, device="cpu").eval()
     states = []
     network.update_block.register_forward_hook(lambda _, inputs, outputs: states.append((inputs, outputs)))

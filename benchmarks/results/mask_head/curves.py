@@ -1,8 +1,7 @@
-"""The results of the runs, as docs/results/mask_head.json stores them, and the collapse in a curve."""
+"""The curves of the runs, as docs/results/mask_head.json stores them, and the collapse in a curve."""
 
 import json
 from pathlib import Path
-from typing import TypedDict
 
 import numpy as np
 
@@ -12,13 +11,6 @@ STORED = Path(__file__).parents[3] / "docs/results/mask_head.json"
 
 Row = dict[str, float]
 Curve = list[Row]
-
-
-class Result(TypedDict):
-    """The scores of a run. `scenes` has each held-out scene's summed error and its pixels, by region."""
-
-    curve: Curve
-    scenes: dict[str, list[tuple[float, int]]]
 
 
 def find_collapse(curve: Curve) -> Row | None:
@@ -46,19 +38,17 @@ def describe_outcome(curve: Curve) -> str:
     )
 
 
-def load_runs() -> dict[str, Result]:
-    """Read the stored results, by the name of the run."""
-    runs = json.loads(STORED.read_text("utf-8"))
-    for run in runs.values():
-        columns = run["curve"]
-        run["curve"] = [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
-    return runs
+def load_runs() -> dict[str, Curve]:
+    """Read the stored curves, by the name of the run."""
+    return {
+        name: [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
+        for name, columns in json.loads(STORED.read_text("utf-8")).items()
+    }
 
 
-def store_run(name: str, result: Result) -> None:
-    """Replace the stored result of a run. The file has one line per run, with its curve in columns."""
+def store_run(name: str, curve: Curve) -> None:
+    """Replace the stored curve of a run. The file has one line per run, with its curve in columns."""
     runs = json.loads(STORED.read_text("utf-8"))
-    curve = result["curve"]
-    runs[name] = {**result, "curve": {column: [row[column] for row in curve] for column in curve[0]}}
+    runs[name] = {column: [row[column] for row in curve] for column in curve[0]}
     lines = ",\n".join(f"{json.dumps(key)}: {json.dumps(runs[key])}" for key in sorted(runs))
     STORED.write_text(f"{{\n{lines}\n}}\n", "utf-8")

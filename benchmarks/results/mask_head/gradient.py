@@ -23,7 +23,6 @@ class Objective(NamedTuple):
     """What a run minimizes. The defaults follow the original study's runs that diverged."""
 
     v1_weight: float = 1.0
-    has_labels: bool = True
     is_half: bool = True
     factor: float = 1.0
 
@@ -33,16 +32,15 @@ def compute_loss(head: MaskHead, crop: Crop, objective: Objective) -> Tensor:
     upsample = upsample_with_half_softmax if objective.is_half else upsample_convex
     flow = upsample(crop.cells, objective.factor * head.layers(crop.hidden))
     flow_loss = ((flow - crop.truth).abs().sum(dim=1) * crop.valid).mean()
-    labels, counted = select_v1_pixels(crop, objective)
-    v1 = counted.to(flow.dtype).mean() * semantic_smoothness_v1(flow, labels.long(), labels.long(), counted)
+    labels = crop.labels1.long()
+    counted = select_v1_pixels(crop)
+    v1 = counted.to(flow.dtype).mean() * semantic_smoothness_v1(flow, labels, labels, counted)
     return flow_loss + objective.v1_weight * v1
 
 
-def select_v1_pixels(crop: Crop, objective: Objective) -> tuple[Tensor, Tensor]:
-    """Return V1's classes and the pixels that it counts. Its control sees a single class."""
-    if not objective.has_labels:
-        return torch.zeros_like(crop.labels1), crop.valid
-    return crop.labels1, crop.valid & (crop.labels1 == crop.labels2) & (crop.labels1 != IGNORE_LABEL)
+def select_v1_pixels(crop: Crop) -> Tensor:
+    """Return the pixels that V1 counts."""
+    return crop.valid & (crop.labels1 == crop.labels2) & (crop.labels1 != IGNORE_LABEL)
 
 
 def set_gradient(head: MaskHead, batch: list[Crop], objective: Objective, threads: int = 1) -> None:
@@ -100,8 +98,7 @@ def _differentiate_logits(
     flow = np.zeros(crop.truth.shape[1:], np.float32)
     kernels.upsample(logits, bias, locations, neighbors, objective.is_half, flow)
 
-    labels, counted = select_v1_pixels(crop, objective)
-    targets = (part[0].numpy() for part in (crop.truth, crop.valid, labels, counted))
+    targets = (part[0].numpy() for part in (crop.truth, crop.valid, crop.labels1, select_v1_pixels(crop)))
     of_flow = kernels.differentiate_loss(flow, *targets, np.float32(objective.v1_weight))
 
     # This power of two stands for the gradient scaler, and keeps the products in the range of float16.

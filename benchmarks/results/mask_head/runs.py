@@ -17,10 +17,15 @@ class Run:
     interval_s: float = 0.2
     """The time between two frames. This value gives the drives the estimated speed of VIPER."""
     error_frac: float = 0.25
-    """The part of RAFT small's error that the coarse flow keeps, to imitate a network that knows its data."""
+    """The part of its error that the coarse flow keeps, to imitate a network that knows its data."""
+    is_published: bool = False
+    """Whether the head, the hidden states and the coarse flow are those of the trained RAFT large.
+
+    Otherwise a briefly pretrained head on RAFT small stands in for them.
+    """
     seed: int = 1
-    schedule: str = "original"
-    """`original`, or 20 times its peak rate, which is `constant` or `decaying`."""
+    is_quick: bool = False
+    """Whether the learning rate stays at 20 times the peak of the original's schedule."""
     steps: int = STUDY.optim.steps
     steps_after_collapse: int = 3000
     score_every: int = 250
@@ -28,14 +33,13 @@ class Run:
 
     def rate_at(self, step: int) -> float:
         """Return the learning rate of a zero-based step."""
-        if self.schedule == "original":
+        if not self.is_quick:
             return STUDY.optim.rate_at(step)
-        rate = 20 * STUDY.optim.learning_rate * min(1, (step + 1) / 30)
-        return rate * (1 - step / self.steps) if self.schedule == "decaying" else rate
+        return 20 * STUDY.optim.learning_rate * min(1, (step + 1) / 30)
 
 
 # These steps have the summed rate of the original's whole schedule.
-QUICK = Run(schedule="constant", steps=2525, steps_after_collapse=150, score_every=25)
+QUICK = Run(is_quick=True, steps=2525, steps_after_collapse=150, score_every=25)
 INGREDIENTS = {
     **{f"v1-seed{seed}": replace(QUICK, seed=seed) for seed in SEEDS},
     # The logits of these two runs do not rise, so they end well after the collapses above.
@@ -47,19 +51,9 @@ INGREDIENTS = {
 }
 """V1 as it was, and five runs that each change one thing."""
 
-SOUND_V1 = Objective(is_half=False, factor=0.25)
-SOUND_LOSSES = {
-    "base": SOUND_V1._replace(v1_weight=0),
-    "v1": SOUND_V1,
-    "v1-no-labels": SOUND_V1._replace(has_labels=False),
+PUBLISHED = {
+    "published": replace(QUICK, is_published=True, score_every=100),
+    "published-whole-error": replace(QUICK, is_published=True, score_every=100, error_frac=1),
 }
-SOUND = {
-    f"sound-{name}-seed{seed}": Run(
-        objective=loss, seed=seed, schedule="decaying", steps=400, score_every=200
-    )
-    for seed in SEEDS
-    for name, loss in SOUND_LOSSES.items()
-}
-"""The base, V1 and its control, with RAFT's factor and a softmax in float32."""
 
-RUNS = {"original": Run(), **INGREDIENTS, **SOUND}
+RUNS = {"original": Run(), **INGREDIENTS, **PUBLISHED}

@@ -1,11 +1,8 @@
-"""The tables of docs/divergence.md and docs/answer.md on the mask head."""
+"""The tables of docs/divergence.md on the mask head."""
 
-import numpy as np
-from benchmarks.results.mask_head.curves import Curve, Result, find_best, find_collapse, load_runs
+from benchmarks.results.mask_head.curves import Curve, find_best, find_collapse, load_runs
 from benchmarks.results.mask_head.runs import SEEDS
 from benchmarks.results.tables import Table
-
-from semraft.results.analysis.statistics import Sums, crossed_interval
 
 QUICK_TITLES = {
     **{f"v1-seed{seed}": "none" for seed in SEEDS},
@@ -44,11 +41,11 @@ def build_long_table(curve: Curve) -> Table:
     return Table(columns, rows)
 
 
-def build_quick_table(runs: dict[str, Result]) -> Table:
+def build_quick_table(runs: dict[str, Curve]) -> Table:
     """Give the collapse of each quick run, and its error before and after it."""
     rows = []
     for name, title in QUICK_TITLES.items():
-        curve = runs[name]["curve"]
+        curve = runs[name]
         last = curve[-1]
         collapse = find_collapse(curve)
         rates = (collapse["summed_rate"] if collapse else "no collapse", last["summed_rate"])
@@ -67,42 +64,10 @@ def build_quick_table(runs: dict[str, Result]) -> Table:
     return Table(columns, rows)
 
 
-def build_sound_table(runs: dict[str, Result]) -> Table:
-    """Compare V1 with the base and with its control, with intervals over seeds and scenes."""
-    rows = []
-    for region in ("all pixels", "class boundaries"):
-        base, control, v1 = (read_sums(runs, loss, region) for loss in ("base", "v1-no-labels", "v1"))
-        rows += [
-            [region, "base", pool(base), "", ""],
-            ["", "V1's control", pool(control), describe_difference(control, base), ""],
-            ["", "V1", pool(v1), describe_difference(v1, base), describe_difference(v1, control)],
-        ]
-    columns = ("scored on", "loss", "EPE, px", "against the base", "against its control")
-    return Table(dict.fromkeys(columns, ".3f"), rows)
-
-
-def read_sums(runs: dict[str, Result], loss: str, region: str) -> Sums:
-    """Return the summed errors and the pixels of a loss, by seed and scene."""
-    scenes = np.array([runs[f"sound-{loss}-seed{seed}"]["scenes"][region] for seed in SEEDS])
-    return Sums(scenes[..., :1], scenes[..., 1:])
-
-
-def pool(sums: Sums) -> float:
-    return float(sums.totals.sum() / sums.weights.sum())
-
-
-def describe_difference(variant: Sums, reference: Sums) -> str:
-    """Format a difference with its 95 % interval, in bold if that excludes zero."""
-    difference, low, high, *_ = (part.item() for part in crossed_interval(variant, reference, np.eye(1)))
-    emphasis = "**" if low * high > 0 else ""
-    return f"{emphasis}{difference:+.3f}{emphasis} ({low:+.3f} to {high:+.3f})"
-
-
 def build_tables() -> dict[str, Table]:
     """Return the tables of the stored runs, by name."""
     runs = load_runs()
     return {
-        "mask-head-long": build_long_table(runs["original"]["curve"]),
+        "mask-head-long": build_long_table(runs["original"]),
         "mask-head-quick": build_quick_table(runs),
-        "mask-head-sound": build_sound_table(runs),
     }

@@ -6,14 +6,16 @@ from pathlib import Path
 import numpy as np
 import torch
 from benchmarks.results.mask_head.crops import Crop, load_crops, save
-from benchmarks.results.mask_head.curves import Curve, Result, find_collapse
-from benchmarks.results.mask_head.gradient import set_gradient
-from benchmarks.results.mask_head.runs import SOUND_LOSSES, Run
-from benchmarks.results.mask_head.scores import score, score_scenes
+from benchmarks.results.mask_head.curves import Curve, find_collapse
+from benchmarks.results.mask_head.gradient import Objective, set_gradient
+from benchmarks.results.mask_head.runs import Run
+from benchmarks.results.mask_head.scores import score
 
+import semraft
 from semraft.config.recipes import STUDY
 from semraft.models.update import MaskHead
 
+PRETRAINING = Objective(v1_weight=0, is_half=False, factor=0.25)
 PRETRAINING_STEPS = 500
 SCORED_TRAINING_CROPS = 10
 
@@ -26,7 +28,7 @@ def pretrain(file: Path, crops: list[Crop]) -> MaskHead:
         optimizer = torch.optim.AdamW(head.parameters())
         for step in range(PRETRAINING_STEPS):
             optimizer.param_groups[0]["lr"] = 3e-3 * (1 - step / PRETRAINING_STEPS)
-            set_gradient(head, draw_batch(crops, 1, seed=0, step=step), SOUND_LOSSES["base"])
+            set_gradient(head, draw_batch(crops, 1, seed=0, step=step), PRETRAINING)
             optimizer.step()
         save(head.state_dict(), file)
     head.load_state_dict(torch.load(file))
@@ -45,12 +47,16 @@ def is_finished(run: Run, curve: Curve) -> bool:
     return curve[-1]["step"] >= end or curve[-1]["cpu_s"] >= 3600 * run.max_cpu_hours
 
 
-def train(name: str, run: Run, folder: Path, weights: str, threads: int = 1) -> Result:
+def train(name: str, run: Run, folder: Path, weights: str, threads: int = 1) -> Curve:
     """Train a run until it is finished, and resume it if `folder` has its state."""
-    training = load_crops(folder, weights, "train", run.interval_s, run.error_frac)
-    held_out = load_crops(folder, weights, "val", run.interval_s, run.error_frac)
+    crop_folder = folder / "published" if run.is_published else folder
+    training = load_crops(crop_folder, weights, "train", run.interval_s, run.error_frac)
+    held_out = load_crops(crop_folder, weights, "val", run.interval_s, run.error_frac)
     scored = training[:: len(training) // SCORED_TRAINING_CROPS]
-    head = pretrain(folder / f"pretrained-{run.interval_s:g}-{run.error_frac:g}.pt", training)
+    if run.is_published:
+        head = semraft.load(weights, device="cpu").mask_head.requires_grad_()
+    else:
+        head = pretrain(folder / f"pretrained-{run.interval_s:g}-{run.error_frac:g}.pt", training)
     optimizer = torch.optim.AdamW(head.parameters(), weight_decay=STUDY.optim.weight_decay)
     curve: Curve = []
     file = folder / "runs" / name / "state.pt"
@@ -83,4 +89,4 @@ def train(name: str, run: Run, folder: Path, weights: str, threads: int = 1) -> 
         save(head.state_dict(), file.with_name(f"head-{stop}.pt"))
         save((head.state_dict(), optimizer.state_dict(), curve), file)
         print(name, ", ".join(f"{key} {value:g}" for key, value in curve[-1].items()), flush=True)
-    return {"curve": curve, "scenes": score_scenes(head, held_out, run.objective.factor)}
+    return curve

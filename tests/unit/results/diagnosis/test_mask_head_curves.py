@@ -2,13 +2,12 @@
 
 import pytest
 from benchmarks.results.mask_head.curves import find_best, find_collapse, load_runs
-from benchmarks.results.mask_head.runs import SOUND
 
 from semraft.config import RunConfig
 from semraft.results.diagnosis.record import Record, series
 from semraft.results.diagnosis.upsampling_checks import upsampling_collapse
 
-CURVES = {name: run["curve"] for name, run in load_runs().items()}
+CURVES = load_runs()
 
 
 def warns(curve):
@@ -27,7 +26,7 @@ def test_the_warning_comes_before_the_error_has_risen_by_3_percent(name):
     pytest.fail("no warning came before the collapse")
 
 
-@pytest.mark.parametrize("name", ["float32", "no-v1", *SOUND])
+@pytest.mark.parametrize("name", ["float32", "no-v1"])
 def test_a_control_gets_no_warning(name):
     curve = CURVES[name]
     assert not any(warns(curve[:count]) for count in range(1, len(curve) + 1))
