@@ -43,7 +43,7 @@ def start_stream(stream: semraft.Stream, first: np.ndarray) -> Method:
     return lambda _, image2: stream.push(image2).flow
 
 
-def start_methods(folder: Path, first: np.ndarray) -> dict[str, Method]:
+def start_methods(folder: Path, first: np.ndarray, large_weights: str) -> dict[str, Method]:
     """Prepare all methods for the drive in a folder, which begins with the frame `first`."""
     load = partial(semraft.load, device="cpu")  # A shared network could reuse another method's features.
     methods = {
@@ -58,19 +58,22 @@ def start_methods(folder: Path, first: np.ndarray) -> dict[str, Method]:
     }
     for name, options in STREAMS.items():
         methods[name] = start_stream(semraft.Stream(load(), **stated, **options), first)
+    large = f"`predict`, `{Path(large_weights).name}`"
+    methods[large] = partial(semraft.predict, load(large_weights))
+    methods[f"{large}, refined"] = partial(semraft.predict, load(large_weights), finish="rigid")
     return methods
 
 
-def measure_drive(data: Path, pairs: int) -> Table:
+def measure_drive(data: Path, pairs: int, large_weights: str) -> Table:
     """Run the methods in turn on each pair, and score every second pair."""
     runtime.keep_freed_memory()  # Without it, DIS would be slower.
     folder = camera.kitti_drives(data)[DRIVE]
     frames = [semraft.read_image(file) for file in sorted((folder / IMAGES).iterdir())[: pairs + 1]]
     references = semraft.open_dataset("kitti-raw", folder)
-    for method in start_methods(folder, frames[0]).values():
+    for method in start_methods(folder, frames[0], large_weights).values():
         for pair in pairwise(frames[:WARM_UP_FRAMES]):
             method(*pair)
-    methods = start_methods(folder, frames[0])
+    methods = start_methods(folder, frames[0], large_weights)
     seconds = defaultdict(list)
     outliers_pct = defaultdict(list)
     for number, pair in enumerate(pairwise(frames)):

@@ -44,6 +44,7 @@ def main() -> None:
     parser.add_argument("--data", type=Path, required=True, help="The folder of real data.")
     parser.add_argument("--rounds", type=int, default=3, help="The number of timed runs of each network.")
     parser.add_argument("--pairs", type=int, default=20, help="The number of the drive's pairs.")
+    parser.add_argument("--large-weights", default="raft-kitti", help="The drive's trained RAFT large.")
     add_store_option(parser)
     options = parser.parse_args()
     # The order matters, because the drive changes the allocator, and the loading changes the threads.
@@ -51,7 +52,7 @@ def main() -> None:
         "times-setup": lambda: describe_setup(options.rounds),
         "times-networks": lambda: measure_networks(options.data, options.rounds),
         "times-memory": lambda: measure_memory(options.data),
-        "times-drive": lambda: measure_drive(options.data, options.pairs),
+        "times-drive": lambda: measure_drive(options.data, options.pairs, options.large_weights),
         "times-loading": measure_loading,
     }
     tables = {}

@@ -16,6 +16,8 @@ from semraft.sample import IGNORE_LABEL
 
 pytestmark = pytest.mark.extended
 
+OBJECTIVES = {training.PRETRAINING, *(run.objective for run in RUNS.values())}
+
 
 def make_crop(generator, roughness_px=5.0):
     cells = 100 + roughness_px * torch.randn(1, 2, 7, 10, generator=generator)
@@ -41,9 +43,7 @@ def both_gradients(batch, objective):
     return [parameter.grad for parameter in head.parameters()], expected
 
 
-@pytest.mark.parametrize(
-    "objective", sorted({training.PRETRAINING, *(run.objective for run in RUNS.values())}), ids=str
-)
+@pytest.mark.parametrize("objective", sorted(OBJECTIVES), ids=str)
 def test_the_kernels_give_the_gradient_of_the_loss(objective, generator):
     """A difference near zero may get the other sign, which changes one of about 10,000 equal parts."""
     batch = [make_crop(generator) for _ in range(2)]
@@ -77,9 +77,8 @@ def test_a_published_run_starts_from_the_head_of_its_weights(tmp_path, monkeypat
     model = semraft.raft_tiny()
     torch.save(model.state_dict(), tmp_path / "weights.pt")
     hidden = torch.randn(1, model.mask_head.layers[0].in_channels, 7, 10, generator=generator)
-    monkeypatch.setattr(
-        training, "load_crops", lambda *_: [make_crop(generator)._replace(hidden=hidden)] * 10
-    )
+    crops = [make_crop(generator)._replace(hidden=hidden)] * 10
+    monkeypatch.setattr(training, "load_crops", lambda *_: crops)
     run = replace(RUNS["published"], steps=1, score_every=1)
     training.train("published", run, tmp_path, str(tmp_path / "weights.pt"))
     first, last = (torch.load(tmp_path / f"runs/published/head-{step}.pt") for step in (0, 1))
