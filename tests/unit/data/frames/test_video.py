@@ -21,6 +21,10 @@ def ten_bits(stream):
     stream.codec_context.pix_fmt = "yuv420p10le"
 
 
+def gray_16_bits(stream):
+    stream.codec_context.pix_fmt = "gray16le"
+
+
 INTACT = {
     "h264.mp4": {},
     "12:30.mp4": {},
@@ -184,7 +188,8 @@ def test_a_corrupt_frame_costs_the_frames_up_to_the_next_keyframe(tmp_path, posi
 def test_no_pair_spans_a_hole_in_the_file(tmp_path, name, codec):
     """The hole also destroys the container's headers, so the demuxer skips whole frames."""
     style = {"options": SHORT_GROUPS} if codec == "libx264" else {"prepare": full_range}
-    path = write_clip(tmp_path / name, FRAMES, codec, muxer={"cluster_time_limit": "300"}, **style)
+    muxer = {"cluster_time_limit": "300"} if name.endswith(".mkv") else {}
+    path = write_clip(tmp_path / name, FRAMES, codec, muxer=muxer, **style)
     spans, data = packet_spans(path), bytearray(path.read_bytes())
     start, end = spans[10][0] - 12, spans[13][0] - 12
     data[start:end] = bytes(end - start)
@@ -212,8 +217,6 @@ def test_a_color_space_that_ffmpeg_cannot_convert_is_named(tmp_path):
 
 def test_a_16_bit_video_with_a_narrow_range_is_reported(tmp_path):
     dull = [frame(number) // 32 + 100 for number in range(2)]
-    path = write_clip(
-        tmp_path / "ir.mkv", dull, "ffv1", prepare=lambda stream: setattr(stream, "pix_fmt", "gray16le")
-    )
+    path = write_clip(tmp_path / "ir.mkv", dull, "ffv1", prepare=gray_16_bits)
     with pytest.warns(UserWarning, match="16-bit PNG"):
         list(frame_pairs([path]).pairs)
