@@ -35,8 +35,8 @@ def open_dataset(
     Args:
         name: A name that `semraft datasets` lists.
         root: The folder of the dataset. The synthetic datasets `world` and `shapes` need none.
-        split: "train" or "val". CamVid also has "test". KITTI, Sintel, HD1K and Spring publish ground truth
-            for only one split, so both names give the same pairs. Hold some out with a `Subset`.
+        split: "train" or "val". `camvid` and `files` also have "test". KITTI, Sintel, HD1K and Spring publish
+            ground truth for only one split, so both names give the same pairs. Hold some out with a `Subset`.
         transform: A function that is applied to every sample, such as `Augment`.
         size: Height and width of the images of `world` or `shapes`.
         label_table: The table of the ids in the label files, if it is not the dataset's usual one.

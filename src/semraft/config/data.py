@@ -33,7 +33,7 @@ FlowEncoding = Literal["kitti", "virtual-kitti", "dsec", "carla", "shift", "rela
 """Names of the encodings of flow files. `semraft.data.files.flow_units` converts them to pixels."""
 
 Split = Literal["train", "val", "test"]
-"""The splits of a dataset. Only CamVid has a `test` split with ground truth."""
+"""The splits of a dataset. Only CamVid and `files` have a `test` split with ground truth."""
 
 ScoredClasses = Literal["auto", "common"]
 """The classes on which a decoder is scored: those that it shares with the dataset, or the common classes."""

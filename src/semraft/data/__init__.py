@@ -75,8 +75,8 @@ DATASETS: dict[str, Callable[..., FlowDataset]] = {
 configuration and the split. The first line of its docstring describes the dataset in listings."""
 _BUILT_IN = dict(DATASETS)
 
-WITH_TEST_SPLIT = ("camvid",)
-"""The datasets whose `test` split has public ground truth."""
+WITH_TEST_SPLIT = ("camvid", "files")
+"""The datasets whose `test` split has ground truth."""
 
 
 def kind_of(name: str) -> str:

@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+import semraft
 from semraft.cli.main import run
 from semraft.config import DataConfig
 from semraft.training.run_data import data_record, training_data, validation_data
@@ -98,6 +99,43 @@ def test_the_check_fails_if_a_users_table_has_an_image_in_two_splits(tmp_path, c
         assert ("NOT SOUND: 1 image is in two splits" in capsys.readouterr().out) != is_sound
     if len(rows) == 2:
         assert any("in two splits" in line for line in training_warnings(tmp_path)) != is_sound
+
+
+@pytest.mark.parametrize(
+    ("rows", "is_sound"),
+    [
+        (["0 1 test"], True),
+        (["0 1 train", "2 3 test"], True),
+        (["0 1 train", "2 3 val", "4 5 test"], True),
+        (["0 1 train", "1 2 test", "2 3 val"], False),
+    ],
+)
+def test_the_check_of_the_test_split_counts_every_shared_image(tmp_path, rows, is_sound):
+    save_series(tmp_path, "{}.png", frame, 6)
+    lines = ("{0}.png,{1}.png,{2},{2}".format(*row.split()) for row in rows)
+    write(tmp_path / "pairs.csv", "image1,image2,split,scene", *lines)
+    assert check(tmp_path, "--split", "test") == (0 if is_sound else 1)
+
+
+def test_a_folder_named_test_can_be_opened_packed_and_scored(tmp_path):
+    root = tmp_path / "own"
+    for number, split in enumerate(("train", "val", "test")):
+        save_series(root / split / "drive", "{}.png", lambda at, first=2 * number: frame(first + at), 2)
+        flow = np.full((*frame(0).shape[:2], 2), (number, 0), np.float32)
+        semraft.write_flow(root / split / "drive" / "0.flo", flow)
+    assert run(["data", "describe", str(root)]) == 0
+    pack = ["data", "pack", str(root), "--dataset", "files", "--out", str(tmp_path / "pack")]
+    assert run([*pack, "--split", "test"]) == 0
+    for name, folder in (("files", root), ("files-night", root), ("files", tmp_path / "pack")):
+        assert len(semraft.open_dataset(name, folder, "test")) == 1
+        assert semraft.evaluate("zero", name, root=folder, split="test").metrics["epe"] == 2
+
+
+def test_a_table_without_test_rows_points_to_val(tmp_path):
+    save_series(tmp_path, "{}.png", frame, 2)
+    write(tmp_path / "pairs.csv", "image1,image2,split", "0.png,1.png,val")
+    with pytest.raises(ValueError, match=r"pairs\.csv has the split test.* val"):
+        semraft.open_dataset("files", tmp_path, "test")
 
 
 def test_a_held_out_list_takes_the_frames_of_its_pairs_out_of_training(tmp_path):

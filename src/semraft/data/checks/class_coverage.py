@@ -27,7 +27,7 @@ def describe_coverage(train: FlowDataset, val: FlowDataset, max_files: int | Non
     names = {entry.name for entry in train.classes}
     trained, validated = (_find_classes(paths, table, names) for paths in files)
     findings = (
-        (validated - trained, "validation", "learn"),
+        (validated - trained, "test" if val.split == "test" else "validation", "learn"),
         (trained - validated, "training", "be scored on"),
     )
     return [

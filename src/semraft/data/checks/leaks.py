@@ -32,10 +32,10 @@ def find_leaks(uses: Iterable[Use]) -> list[list[Use]]:
     ]
 
 
-def describe_leaks(splits: Mapping[str, Sequence[Pair]]) -> str:
+def describe_leaks(splits: Mapping[str, Sequence[Pair]], scores_test: bool = False) -> str:
     """Count the images that are in several of these splits and name one, or return an empty string."""
     frames = {split: [frame_files(pair) for pair in pairs] for split, pairs in splits.items()}
-    if "test" in frames:
+    if "test" in frames and not scores_test:
         frames["test"] = _without_separators(frames)
     leaks = find_leaks((file, split) for split, pairs in frames.items() for files in pairs for file in files)
     if not leaks:
@@ -53,7 +53,7 @@ def describe_leaks(splits: Mapping[str, Sequence[Pair]]) -> str:
 def _without_separators(frames: Mapping[str, list[list[Path]]]) -> list[list[Path]]:
     """Return the test pairs, except those from a training frame to a validation frame.
 
-    Such a row only keeps the two parts of a video apart, because no command reads the test split.
+    Such a row only keeps the two parts of a video apart, and does no harm unless the test split is scored.
     """
     last_trained = {files[-1] for files in frames.get("train", ()) if files}
     first_validated = {files[0] for files in frames.get("val", ()) if files}

@@ -45,17 +45,18 @@ def split_overlaps(
     pairs = validation.pairs
     indices = [k for k in indices if identities.of_pair(validation, pairs[k]) not in trained]
     warnings = []
+    use = "test" if validation.split == "test" else "validation"
     if shared := list(_shared_scenes(training, validation, indices)):
         scenes = list(dict.fromkeys(shared))
         warnings.append(
-            f"{len(shared)} of {len(indices)} validation pairs belong to a scene that is in both splits "
-            f"({join_some(scenes, 3)}), so the validation error is optimistic: hold out whole scenes"
+            f"{len(shared)} of {len(indices)} {use} pairs belong to a scene that is in both splits "
+            f"({join_some(scenes, 3)}), so the {use} error is optimistic: hold out whole scenes"
         )
     own = [pair for one in training if kind_of(one.name) == "files" and not one.origin for pair in one.pairs]
     if own and not validation.origin and (twins := list(_twins(own, validation, indices))):
         pair, twin = twins[0]
         warnings.append(
-            f"{len(twins)} of {len(indices)} validation pairs have ground truth identical to a training "
+            f"{len(twins)} of {len(indices)} {use} pairs have ground truth identical to a training "
             f"pair's, such as {pair.id} and {twin.id}: give all variants of a drive one scene and one split"
         )
     return warnings

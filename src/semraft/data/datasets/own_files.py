@@ -60,7 +60,7 @@ def index(root: Path, split: str, label_table: LabelTable | None = None) -> Flow
 
     Args:
         root: The folder that holds the table.
-        split: `train` or `val`. Rows without a split are training pairs.
+        split: `train`, `val` or `test`. Rows without a split are training pairs.
         label_table: A public label table to use instead of `classes.csv`.
 
     Raises:
@@ -73,6 +73,11 @@ def index(root: Path, split: str, label_table: LabelTable | None = None) -> Flow
     rows = read_pair_table(path)
     warn_if_outdated(root)
     chosen = {name: row for name, row in rows.items() if row.split == split}
+    if not chosen and split == "test":
+        raise ValueError(
+            f"files: no row of {path} has the split test: enter it in the column split, or use the split "
+            "val, under which `semraft data describe` lists a folder `test` if there is no folder `val`"
+        )
     if not chosen:
         raise ValueError(
             f"files: no row of {path} has the split {split}; {option('data.split', 0.2)} in training and "
