@@ -192,8 +192,10 @@ def _recorded_config(run: Path, wanted: RunConfig, given: set[str]) -> RunConfig
     for name in [*differing_fields(asked, found), "seed"]:
         # A run records what "auto" resolved to.
         if name not in RESUMABLE_FIELDS and asked[name] not in ("auto", found[name]):
+            added_steps = asked[name] - found[name] if name == "optim.steps" else 0
+            extension = f" and extend={added_steps}" if added_steps > 0 else ""
             raise ValueError(
                 f"{run} was started with {name} {found[name]}, not {asked[name]}: resume it with the same "
-                "options, or choose another output"
+                f"options{extension}, or choose another output"
             )
     return recorded

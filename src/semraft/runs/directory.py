@@ -95,7 +95,10 @@ def require_new_run(run: Path, config: str) -> None:
                 f"{run} holds {what}, but no {CONFIG}: restore that file, move the folder, or {elsewhere}"
             )
     elif has_results(run):
-        raise ValueError(f"{run} already holds a run: resume it with `{resume}`, or {elsewhere}")
+        raise ValueError(
+            f"{run} already holds a run: resume it with `{resume}`, also with {option('extend')} for more "
+            f"steps, or {elsewhere}"
+        )
     elif not _holds_config(run / CONFIG, config):
         raise ValueError(
             f"{run} holds a run of another configuration, without a checkpoint: restart that run with "

@@ -12,9 +12,9 @@ from semraft.outputs.checks import require_unused
 from semraft.results.analysis.study_file import RUNS, STUDY, read_study, selected_variants
 from semraft.runs.directory import CONFIG, has_results, write_text
 from semraft.runs.study_layout import START
+from semraft.studies.changed_protocol import StartedVariant, compare_started, require_same_protocol
 from semraft.studies.job import Job
-from semraft.studies.precision import fixes_precision
-from semraft.studies.study import JOBS, OptionalReferences, Study, protocol_changes, settings_of, with_seeds
+from semraft.studies.study import JOBS, OptionalReferences, Study, settings_of, with_seeds
 from semraft.studies.weights import weights_checksums
 from semraft.training.records.release import rules_of_study
 
@@ -104,37 +104,37 @@ def require_same_study(folder: Path, study: Study) -> None:
     old = read_study(folder)  # This also refuses another program's file.
     if not started:
         return
-    started = [
-        (variant, seed) for variant, seed in started if variant in old["variants"] and seed in old["seeds"]
-    ]
-    for variant, seed in started:
-        job = Job(study=folder, variant=variant, seed=seed, steps=0)
-        if variant not in study.variants or not job.config.exists():
-            continue
-        # Load the stored configuration, so that fields added in later versions get their defaults.
-        was = settings_of(load_config(job.config))
-        now = settings_of(study.variants[variant])
-        for field in protocol_changes(was, now):
-            if field == "precision" and not fixes_precision(job):
-                continue
-            from semraft.results.analysis.variants import short_setting  # It imports NumPy.
-
-            raise ValueError(
-                f"{folder} holds runs with a different protocol ({variant} had {field} "
-                f"{short_setting(was[field])}, now {short_setting(now[field])}): restore the setting, or "
-                f"choose another {option('out')}"
-            )
+    require_same_protocol(folder, _compare_with_stored(folder, study), sum(stored_extensions(folder)))
     if old["name"] != study.name or old["base"] != study.base:
         raise ValueError(
             f"{folder} holds study {old['name']} with base {old['base']}: choose another {option('out')}"
         )
-    gone = [f"variant {variant}" for variant, _ in started if variant not in study.variants]
-    gone += [f"seed {seed}" for _, seed in started if seed not in study.seeds]
+    jobs = _recorded_jobs(folder)
+    gone = [f"variant {job.variant}" for job in jobs if job.variant not in study.variants]
+    gone += [f"seed {job.seed}" for job in jobs if job.seed not in study.seeds]
     if gone:
         raise ValueError(
             f"{folder} holds runs of {', '.join(dict.fromkeys(gone))}, which the study no longer has: every "
             f"run must be reported, so restore them or choose another {option('out')}"
         )
+
+
+def _recorded_jobs(folder: Path) -> list[Job]:
+    """Return the started jobs whose variant and seed are listed in study.json."""
+    stored = read_study(folder)
+    return [
+        job
+        for job in _started_jobs(folder)
+        if job.variant in stored["variants"] and job.seed in stored["seeds"]
+    ]
+
+
+def _compare_with_stored(folder: Path, study: Study, prefix: str = "") -> list[StartedVariant]:
+    """Compare the started variants of a study and of its start, because an option changes both."""
+    if not (folder / STUDY).exists():
+        return []
+    of_start = _compare_with_stored(folder / START, study.start, f"{prefix}{START}/") if study.start else []
+    return [*compare_started(study, _recorded_jobs(folder), prefix), *of_start]
 
 
 def store_study(
