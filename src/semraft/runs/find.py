@@ -1,13 +1,14 @@
 """Search for the run directories in a study or in any other folder."""
 
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from semraft.notices import warn
 from semraft.runs.checkpoints import LAST, kept_checkpoints
 from semraft.runs.directory import CHECKPOINTS, CONFIG, ENVIRONMENT, METRICS, PULSE, has_results
+from semraft.runs.study_layout import STUDY
 from semraft.shipped import hugging_face, shipped_names
 from semraft.shipped.public import find_downloadable
 from semraft.storage.paths import PathName, absolute_path, expand_home
@@ -23,7 +24,7 @@ def find_runs(folder: Path) -> list[Path]:
         return [folder]
     runs = []
     for parent, subfolders, files in os.walk(folder):
-        if "study.json" in files and "initial" in subfolders:  # It holds scores, but no training.
+        if STUDY in files and "initial" in subfolders:  # It holds scores, but no training.
             subfolders.remove("initial")
         found = [name for name in subfolders if is_run(Path(parent, name))]
         runs += [Path(parent, name) for name in found]
@@ -33,6 +34,23 @@ def find_runs(folder: Path) -> list[Path]:
             f"{folder} is not a run, a study or a folder of runs: no {CONFIG} of a run was found"
         )
     return sorted(runs)
+
+
+def find_compared_runs(folders: Sequence[Path]) -> list[Path]:
+    """Return each run of some folders once. In a folder, those with `base` in their name come first."""
+    by_folder = (sorted(find_runs(folder), key=lambda run: "base" not in run.name) for folder in folders)
+    return list({run.resolve(): run for runs in by_folder for run in runs}.values())
+
+
+def holds_runs(path: Path) -> bool:
+    """Return whether a path is a study or a folder of runs, and does not stand for one file of weights."""
+    if not os.path.isdir(path) or kept_checkpoints(path) or hugging_face.file_in(path):
+        return False
+    if (path / CONFIG).is_file() or (path / "last.pt").is_file():
+        return False
+    with suppress(ValueError):
+        return (path / STUDY).is_file() or bool(find_runs(path))
+    return False
 
 
 def is_run(folder: Path) -> bool:
@@ -55,14 +73,18 @@ def run_of(weights: Path) -> Path | None:
     return None
 
 
+def is_built_in_name(text: str, other_names: Collection[str] = ()) -> bool:
+    """Return whether a text names included or public weights, or is one of `other_names`."""
+    return text in (*shipped_names(), *other_names) or find_downloadable(text) is not None
+
+
 def spell_weights(weights: PathName, other_names: Collection[str] = ()) -> str:
     """Convert a user's weights to text, in which a run called `small` differs from the weights `small`.
 
     A `Path` means the run. A string means the built-in name, with a warning.
     """
     text = expand_home(weights)
-    is_built_in = text in (*shipped_names(), *other_names) or find_downloadable(text)
-    if not is_built_in or not Path(text, LAST).is_file():
+    if not is_built_in_name(text, other_names) or not Path(text, LAST).is_file():
         return text
     if not isinstance(weights, str):
         return f"./{text}"

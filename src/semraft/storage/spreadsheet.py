@@ -5,8 +5,9 @@ import csv
 import io
 import re
 from collections.abc import Iterable
+from decimal import Decimal
 
-Cell = str | int | float
+Cell = str | int | float | Decimal
 _FORMULA = re.compile(r"'*[=+\-@\t\r]")
 """Matches text that a spreadsheet would interpret as a formula, even if it is already escaped."""
 _BYTE_ORDER_MARKS = {

@@ -11,10 +11,17 @@ from typing import Any
 import numpy as np
 
 from semraft.metrics import CONSISTENCY, METRICS, MIOU, STRATA
-from semraft.notices import option
+from semraft.notices import option, warn
 from semraft.ops.color import color_wheel_legend
 from semraft.results.analysis.comparability import FINGERPRINTS
-from semraft.results.analysis.conclusion import OUTCOMES, format_change, format_interval, quoted, with_unit
+from semraft.results.analysis.conclusion import (
+    OUTCOMES,
+    format_change,
+    format_interval,
+    list_words,
+    quoted,
+    with_unit,
+)
 from semraft.results.analysis.earlier_run import as_validated_at
 from semraft.results.analysis.headline import main_metric
 from semraft.results.analysis.initial import NAME, initial_of, scored_starts
@@ -47,14 +54,19 @@ from semraft.results.report.pair_pictures import (
 )
 from semraft.results.report.short_summary import short_summary
 from semraft.results.report.step_section import step_histories
+from semraft.results.report.table_files import TABLE_FORMATS
 from semraft.results.report.tables import HEAD_METRICS, Table, describe_heads, tables
 from semraft.results.report.terminal import final_table
 from semraft.results.report.text_layout import unbroken
 from semraft.results.report.time_shares import time_rows
 from semraft.results.report.upsampling_chart import logit_chart
 from semraft.runs.directory import CHECKPOINTS, scalar_name
-from semraft.runs.find import find_runs
+from semraft.runs.find import find_compared_runs
+from semraft.storage.atomic import write_text
 from semraft.system.quoting import shell_command
+
+PAGE_SUFFIXES = (".html", ".htm", "")
+"""The suffixes that promise no other format than a page. A device, such as /dev/null, has none."""
 
 EXTREMES = 5
 """The number of pairs that are listed with the largest gains, and with the largest losses."""
@@ -80,13 +92,14 @@ def write_report(
     step: int | None = None,
     details: bool = True,
 ) -> str:
-    """Write the HTML page that compares runs, and return the text version of the report.
+    """Write the page or the table that compares runs, and return the text version of the report.
 
-    The report of a study covers its finished runs and also rewrites its summary.json. Other runs are compared
-    with the variant of the first run. In a folder of runs, variants with `base` in their name come first.
+    The report of a study covers its finished runs, and its page rewrites summary.json. Other runs are
+    compared with the variant of the first run. In a folder, variants with `base` in their name come first.
 
     Args:
         paths: Run directories, folders of runs, or the directory of one study.
+        out: The file to write. The suffixes .csv, .md and .tex give tables, and any other gives the page.
         without_pictures: Validation sets whose scores are shown, but not their frames, labels or flow.
         metric: The deciding metric of runs that are not a study. Default: `epe`, or the main score of the
             heads if the flow is frozen.
@@ -100,19 +113,19 @@ def write_report(
     """
     if not paths:
         raise ValueError("a report needs at least one run directory")
+    format_table = TABLE_FORMATS.get(out.suffix.lower())
     if len(paths) == 1 and (paths[0] / STUDY).is_file():
         if metric:
             raise ValueError(
                 f"{option('metric')}: the study {paths[0]} sets its own deciding metric. To compare its runs "
                 f"by another metric, pass the folder {paths[0] / RUNS}"
             )
-        (runs, numbers), scored = summarize_study(paths[0], step), scored_starts(paths[0])
+        runs, numbers = summarize_study(paths[0], step, store=format_table is None)
+        scored = scored_starts(paths[0])
         unfinished = broken_unfinished_runs(paths[0], numbers)
     else:
         unfinished = []
-        found = (sorted(find_runs(path), key=lambda run: "base" not in run.name) for path in paths)
-        folders = [run for runs in found for run in runs]
-        runs = [load_run(path) for path in {path.resolve(): path for path in folders}.values()]
+        runs = [load_run(path) for path in find_compared_runs(paths)]
         studies = {run.path.resolve().parents[1] for run in runs if run.path.resolve().parent.name == RUNS}
         scored = [start for study in sorted(studies) for start in scored_starts(study)]
         named = with_common_weights([*runs, *scored])
@@ -122,7 +135,16 @@ def write_report(
         base = next(iter(variants(runs)))
         numbers = compare(runs, {}, base, None, metric or default_metric(runs), scored, step)
     shown = _without_pictures([*runs, *scored], without_pictures)
-    write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished)
+    if format_table:
+        if not numbers["splits"]:
+            warn(f"{out} has no scores, because no run has been validated yet")
+        out.parent.mkdir(parents=True, exist_ok=True)
+        write_text(out, format_table(numbers))
+    else:
+        if out.suffix.lower() not in PAGE_SUFFIXES:
+            suffixes = list_words(list(TABLE_FORMATS), "or")
+            warn(f"{out} is an HTML page: name it .html, or get a table with {suffixes}")
+        write_page(shown[: len(runs)], numbers, out, shown[len(runs) :], unfinished)
     return final_table(runs, numbers) if details else short_summary(runs, numbers)
 
 

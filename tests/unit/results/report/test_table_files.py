@@ -1,0 +1,109 @@
+"""`report --out` writes tables with the numbers of the page, in which names stay text."""
+
+import csv
+import json
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from semraft.cli import main
+from semraft.results.analysis.variants import format_value
+from semraft.results.report.report import write_report
+from tests.patience import PATIENCE_S
+from tests.unit.results.analysis.fake_runs import SPLIT, make_run, make_study
+from tests.unit.results.analysis.fake_studies import plant
+
+ODD_NAMES = ("=a_b&c|d", "[x]*y*%#$~^{z}\\", '<b>"q"--`k`', "größe-λ")
+
+
+def written(folder: Path, out: Path) -> str:
+    write_report([folder], out)
+    return out.read_text("utf-8")
+
+
+def odd_runs(folder: Path) -> Path:
+    for number, name in enumerate(("base", *ODD_NAMES)):
+        make_run(folder / "runs" / f"{'run' if number else 'base'}{number}", recipe=name, epe=2 + number / 8)
+    return folder / "runs"
+
+
+@pytest.mark.extended
+def test_the_csv_has_the_means_and_the_differences_of_the_summary(tmp_path):
+    study = plant(tmp_path, 2.5, base=0, v1=-0.3, control=-0.1)
+    rows = {row["variant"]: row for row in csv.DictReader(written(study, tmp_path / "t.CSV").splitlines())}
+    assert not (study / "summary.json").exists()
+    page = written(study, tmp_path / "page.html")
+    numbers = json.loads((study / "summary.json").read_text("utf-8"))
+    assert list(rows) == ["initial weights", "base", "v1", "control"]
+    assert [rows["v1"][name] for name in ("split", "seeds", "step", "against")] == [SPLIT, "3", "400", "base"]
+    assert [rows["initial weights"][name] for name in ("epe", "epe_std", "seeds")] == ["2.500", "", ""]
+    assert (rows["base"]["epe"], rows["base"]["epe_difference"]) == ("2.010", "")
+    assert (rows["v1"]["epe_difference"], rows["v1"]["epe_verdict"]) == ("-0.300", "better")
+    for mean in numbers["means"]:
+        for metric in ("epe", "fl", "1px", "wauc"):
+            for column, key in ((metric, "metrics"), (f"{metric}_std", "spread")):
+                assert rows[mean["variant"]][column] == format_value(metric, mean[key][metric])
+                assert f">{rows[mean['variant']][column]}</data>" in page
+    interval = numbers["verdict"]["results"][0]["changes"][0]["interval"]
+    ends = [float(rows["v1"][f"epe_{end}"]) for end in ("low", "high")]
+    assert ends == [round(interval[end], 3) for end in ("low", "high")]
+
+
+@pytest.mark.parametrize(
+    ("suffix", "best", "difference"),
+    [
+        (".md", "**1.710 ± ", r"\| v1 \| control \| 3 \| −0.200 .* better"),
+        (".tex", r"\textbf{1.710 $\pm$ ", r"v1 & control & 3 & \$-\$0.200 .* better"),
+    ],
+)
+@pytest.mark.extended
+def test_a_papers_table_has_the_best_mean_and_the_comparison_with_the_control(
+    tmp_path, suffix, best, difference
+):
+    text = written(plant(tmp_path, 0, base=0, v1=-0.3, control=-0.1), tmp_path / f"t{suffix}")
+    assert best in text
+    assert re.search(difference, text)
+
+
+def test_names_stay_text(tmp_path):
+    runs = odd_runs(tmp_path)
+    rows = list(csv.DictReader(written(runs, tmp_path / "t.csv").splitlines()))
+    assert [row["variant"] for row in rows] == ["base", f"'{ODD_NAMES[0]}", *ODD_NAMES[1:]]
+    markdown = written(runs, tmp_path / "t.md")
+    assert r"| =a\_b&amp;c\|d | 1 | 400 | 2.125 |" in markdown
+    assert "<b>" not in markdown
+    assert r"=a\_b\&c\textbar{}d & 1 & 400 & 2.125 &" in written(runs, tmp_path / "t.tex")
+
+
+@pytest.mark.extended
+@pytest.mark.skipif(not shutil.which("pdflatex"), reason="pdflatex is not installed")
+def test_the_latex_table_compiles_without_packages(tmp_path):
+    written(odd_runs(tmp_path), tmp_path / "odd.tex")
+    written(plant(tmp_path, 2.5, base=0, v1=-0.3, control=-0.1), tmp_path / "scores.tex")
+    for name in ("odd", "scores"):
+        paper = rf"\documentclass{{article}}\begin{{document}}\input{{{name}}}\end{{document}}"
+        (tmp_path / "paper.tex").write_text(paper, "utf-8")
+        command = ["pdflatex", "-interaction=nonstopmode", "-halt-on-error", "paper.tex"]
+        log = subprocess.run(
+            command, cwd=tmp_path, capture_output=True, check=True, timeout=PATIENCE_S
+        ).stdout
+    assert b"Overfull" not in log
+
+
+@pytest.mark.parametrize(("name", "warns"), [("scores.pdf", True), ("page.HTM", False), ("page", False)])
+def test_another_suffix_gives_the_page(tmp_path, capsys, name, warns):
+    run = make_run(tmp_path / "run")
+    assert main.run(["report", str(run), "--out", str(tmp_path / name)]) == 0
+    assert "<html" in (tmp_path / name).read_text("utf-8")
+    assert (".csv, .md or .tex" in capsys.readouterr().err) == warns
+
+
+def test_a_table_follows_the_step_and_spares_the_records_of_a_run(tmp_path):
+    study = make_study(tmp_path, {"base": [0], "other": [-0.5]})
+    assert main.run(["report", str(study), "--step", "200", "--out", str(tmp_path / "t.csv")]) == 0
+    rows = csv.DictReader((tmp_path / "t.csv").read_text("utf-8").splitlines())
+    assert [(row["step"], row["epe"]) for row in rows] == [("200", "3.000"), ("200", "2.500")]
+    assert main.run(["report", str(study), "--out", str(study / "runs/base-seed0/per_sample.csv")]) == 2
