@@ -4,6 +4,7 @@ import os
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, Literal
 
 import torch
@@ -24,9 +25,10 @@ from semraft.models.kernel_choice import use_kernels
 from semraft.notices import warn
 from semraft.plugins.loading import Plugins
 from semraft.plugins.registry import use_plugins
-from semraft.runs.find import spell_weights
+from semraft.runs.find import holds_runs, is_built_in_name, spell_weights
 from semraft.sample import FlowDataset
 from semraft.storage.paths import PathName, expand_home, optional_path
+from semraft.studies.scoring import compare_evaluations, describe_removed, expand_folders
 
 Method = nn.Module | PathName
 
@@ -71,7 +73,8 @@ def evaluate(
     Args:
         model: A module as for `predict`, which runs on its own device; weights as for `load`; or one of the
             baselines "zero", "constant", "farneback" and "dis". A list or a dict of these is scored on the
-            same pairs. None scores only `flow`.
+            same pairs. None scores only `flow`. A study or a folder of runs stands for its finished runs,
+            each with its own iterations.
         dataset: A dataset from `open_dataset`, a `torch.utils.data.Subset` of one, or the name of a dataset.
         root: The folder of a dataset that is given by name.
         pairs: Score a fixed random subset of this many pairs. Default: all pairs.
@@ -99,7 +102,8 @@ def evaluate(
             to the dataset.
         device: The device for weights that are given by name or file, and for the detector.
         kernels: "plain" computes the correlation with PyTorch's operations.
-        json: Write all metrics to this file.
+        json: Write all metrics to this file. For a study or a folder of runs, it also holds each variant's
+            means and paired differences.
         per_sample: Write one row per pair to this CSV file.
         classes: The classes on which a decoder is scored. "auto" matches its classes with the dataset's
             classes, and "common" converts both to the twelve common classes.
@@ -108,7 +112,7 @@ def evaluate(
     Returns:
         An `Evaluation`, whose `metrics` holds the pooled scores, such as "epe" in pixels and "fl" in percent,
         and whose `per_sample` holds one dict for each pair. For a list or a dict, or for a model together
-        with `flow`, a dict of them by name.
+        with `flow`, a dict of them by name. For a study or a folder of runs, a dict by the runs' folders.
 
     Raises:
         ValueError: An argument is invalid, or no pair could be scored.
@@ -132,8 +136,9 @@ def evaluate(
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
     is_several = isinstance(model, list | tuple | Mapping)
     with use_plugins(plugins), use_kernels(kernels) if kernels == "plain" else nullcontext():
+        methods, runs = expand_folders(_name_methods(model))
         results = evaluate_command.score(
-            _name_methods(model),
+            methods,
             dataset,
             root=optional_path(root),
             flow=optional_path(flow),
@@ -159,12 +164,17 @@ def evaluate(
             classes=classes,
             files=files,
             car_shape=car_shape,
+            compares_runs=runs is not None,
         )
     first = next(iter(results.values()))
     if first.skipped and isinstance(dataset, str):
         warn(f"{dataset}: {len(first.skipped)} pairs are left out, such as {first.skipped[0].path}")
-    files.write(results)
-    return results if is_several or len(results) > 1 else first
+    if runs and runs.unfinished:
+        warn(f"Unfinished runs, which are left out: {', '.join(runs.unfinished)}.")
+    if runs and runs.without_checkpoint:
+        warn(describe_removed(runs))
+    files.write(results, compare_evaluations(runs, results).to_json() if runs and files.json else None)
+    return results if is_several or runs or len(results) > 1 else first
 
 
 def _to_flow_dataset(dataset: object) -> FlowDataset:
@@ -193,7 +203,13 @@ def _name_methods(given: Any) -> dict[str, Any]:
             os.fspath(one) if isinstance(one, str | os.PathLike) else f"model{number}": one
             for number, one in enumerate(listed)
         }
-    return {
-        name: spell_weights(one, BASELINES) if isinstance(one, str | os.PathLike) else one
-        for name, one in given.items()
-    }
+    return {name: _spell_method(method) for name, method in given.items()}
+
+
+def _spell_method(method: Any) -> Any:
+    """Convert a name or a path to text. A `Path` means the folder, even if a method has the same name."""
+    if not isinstance(method, str | os.PathLike):
+        return method
+    text = spell_weights(method, BASELINES)
+    is_hidden = not isinstance(method, str) and is_built_in_name(text, BASELINES) and holds_runs(Path(text))
+    return f"./{text}" if is_hidden else text

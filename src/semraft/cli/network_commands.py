@@ -61,16 +61,19 @@ def evaluate(
     classes: ScoredClasses = "auto",
     car_shape: CarShape = True,
 ) -> None:
-    """Score checkpoints, classical methods or existing flow files on a dataset.
+    """Score checkpoints, studies, classical methods or existing flow files on a dataset.
 
     Weights that are scored together get the same settings. Where their stored settings differ, they start
     from zero, are not post-processed, and run the fewest iterations of their architecture.
 
+    A study or a folder of runs gets each variant's mean over seeds and its paired differences, as in its
+    report. Only finished runs are scored, each with its own iterations, and the folder is not changed.
+
     Args:
         checkpoints: Weights (a name, a file, a run folder for its last checkpoint, or a plugin's pretrained
-            network), or the baselines zero, constant, farneback and dis.
+            network), a study, a folder of runs, or the baselines zero, constant, farneback and dis.
         root: The folder of the dataset.
-        split: The split to score. Only camvid has `test`.
+        split: The split to score. Only `camvid` and `files` have `test`.
         pairs: Score a fixed random subset of this many pairs. Default: all pairs.
         start: The initial flow. coarse starts from the flow of the frames at half their size. Default: the
             value stored with the weights.
@@ -96,16 +99,19 @@ def evaluate(
         from semraft.evaluation.score_files import ScoreFiles
         from semraft.models.custom import CUSTOM_ARCHITECTURES
         from semraft.models.kernel_choice import use_kernels
+        from semraft.studies.scoring import compare_evaluations, expand_folders
 
     if not checkpoints and not flow:
         checkpoints = (arch,) if arch else tuple(CUSTOM_ARCHITECTURES)
     options = object_options(objects, reading, label_table, model, mask_model)
     files = ScoreFiles(json, per_sample)
     world, shapes = evaluate_command.synthetic_configs(dataset, size, photographs)
+    names = [spell_weights(name, BASELINES) for name in checkpoints]
+    methods, runs = expand_folders({name: name for name in names})
     runtime.keep_freed_memory()
     with use_kernels(kernels):
         evaluations = evaluate_command.score(
-            [spell_weights(name, BASELINES) for name in checkpoints],
+            methods,
             dataset,
             root=Path(root) if root else None,
             split=split,
@@ -131,12 +137,15 @@ def evaluate(
             classes=classes,
             files=files,
             car_shape=car_shape,
+            compares_runs=runs is not None,
         )
+    compared = compare_evaluations(runs, evaluations) if runs else None
+    table = compared.table() if compared else evaluate_command.table(evaluations)
     if per_sample == STANDARD_OUTPUT:  # The rows do not hold the table's warnings.
-        print(evaluate_command.table(evaluations), file=sys.stderr)
+        print(table, file=sys.stderr)
     elif json != STANDARD_OUTPUT:
-        print(evaluate_command.table(evaluations))
-    files.write(evaluations)
+        print(table)
+    files.write(evaluations, compared.to_json() if compared else None)
 
 
 def weights(json: Json = False) -> None:

@@ -9,13 +9,14 @@ from semraft.notices import option
 
 
 def equalize(
-    networks: Mapping[str, FlowNetwork], settings: Mapping[str, Settings]
+    networks: Mapping[str, FlowNetwork], settings: Mapping[str, Settings], keeps_iterations: bool = False
 ) -> tuple[dict[str, Settings], str]:
     """Give networks the same settings where their stored ones differ, so that only the weights differ.
 
     A differing start becomes zero, a differing finish none, and a differing working size the full size.
     Networks of one architecture get the fewest iterations among them, because the flow may drift in more
     iterations than it was validated with. An option that the user gave is the same for all, and is kept.
+    With `keeps_iterations`, so are the stored iterations, in which the variants of a study may differ.
 
     Returns:
         The settings of each network, and the changed settings as options, or "" if none were changed.
@@ -26,7 +27,7 @@ def equalize(
             common = {name: replace(one, **{field: plain}) for name, one in common.items()}  # type: ignore[arg-type]
             if plain or any(one.finish == "rigid" for one in common.values()):
                 told.append(option(field, plain) if plain else "images of the full size")
-    for arch in dict.fromkeys(network.arch for network in networks.values()):
+    for arch in () if keeps_iterations else dict.fromkeys(network.arch for network in networks.values()):
         counts = {name: common[name].num_updates for name in networks if networks[name].arch == arch}
         fewest = min(counts.values())
         if fewest < max(counts.values()):

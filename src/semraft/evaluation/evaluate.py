@@ -35,6 +35,7 @@ from semraft.metrics import (
 )
 from semraft.metrics.one_pass import sum_endpoint_errors
 from semraft.ops.classes import SKY
+from semraft.runs.scores import EPE, PHOTOMETRIC, zero_flow_name
 from semraft.runtime import own_cores
 from semraft.sample import (
     ClassList,
@@ -139,6 +140,15 @@ class Evaluation:
         }
 
 
+def logged_metrics(evaluation: Evaluation) -> dict[str, float]:
+    """Return the metrics with the counts, the baselines and the flags that a run logs for a validation."""
+    counts = {"pairs": float(len(evaluation.per_sample)), "skipped": float(len(evaluation.skipped))}
+    values = evaluation.metrics | counts | {zero_flow_name(EPE): evaluation.zero_flow_epe}
+    if evaluation.photometric_errors is not None:
+        values[PHOTOMETRIC], values[zero_flow_name(PHOTOMETRIC)] = evaluation.photometric_errors
+    return values | dict.fromkeys(evaluation.substitutes, 1.0)
+
+
 def pair_rows(evaluations: Mapping[str, Evaluation]) -> list[dict[str, Any]]:
     """Return the rows of all pairs, each with the key of its evaluation as `split`."""
     return [{"split": split, **row} for split, scored in evaluations.items() for row in scored.per_sample]
@@ -192,15 +202,19 @@ def evaluate(
     *,
     damaged: Literal["refuse", "skip"] = "refuse",
     progress: bool = False,
+    title: str = "",
 ) -> Evaluation:
     """Score a predictor on the pairs at `indices`, or on all pairs, and pool the results.
+
+    `title` precedes the name of the dataset in the progress bar.
 
     Raises:
         DamagedFile: A pair cannot be read and `damaged` is "refuse".
         ValueError: There is no pair to score, or a prediction has the wrong shape.
     """
     indices = range(len(dataset)) if indices is None else indices
-    return pooled(dataset, [score_pairs(predict, dataset, indices, damaged=damaged, progress=progress)])
+    scores = score_pairs(predict, dataset, indices, damaged=damaged, progress=progress, title=title)
+    return pooled(dataset, [scores])
 
 
 def score_pairs(
@@ -210,6 +224,7 @@ def score_pairs(
     *,
     damaged: Literal["refuse", "skip"] = "refuse",
     progress: bool = False,
+    title: str = "",
 ) -> Scores:
     """Score a predictor on each of the pairs at `indices`.
 
@@ -223,7 +238,7 @@ def score_pairs(
     """
     skipped: list[Problem] = []
     predictor = as_batch_predictor(predict)
-    label = f"{dataset.name} {dataset.split}"
+    label = f"{title}{dataset.name} {dataset.split}"
     with tqdm(total=len(indices), desc=label, unit="pair", disable=not progress) as bar:
 
         def predictions() -> Iterator[tuple[FlowSample, Estimate]]:

@@ -81,11 +81,13 @@ def score(
     classes: ScoredClasses = "auto",
     files: ScoreFiles = NO_FILES,
     car_shape: bool = True,
+    compares_runs: bool = False,
 ) -> dict[str, Evaluation]:
     """Score networks, baselines and a folder of flow files on the same pairs, and list the skipped pairs.
 
     `semraft.evaluate` describes the arguments. A mapping of `checkpoints` gives each row its name. `files`
-    are checked against the inputs before the work starts, and the caller writes them.
+    are checked against the inputs before the work starts, and the caller writes them. With `compares_runs`,
+    each network keeps the iterations with which it was validated, as in a report.
     """
     require_one_of("start", start, NamedStart)
     require_one_of("finish", finish, Finish)
@@ -165,7 +167,7 @@ def score(
         _warn_of_network_options(num_updates, precision, start, fast, max_side)
     if arch and not any(name == arch or Path(name).is_file() for name in names):
         warn(f"{option('arch')} has no effect without a file of weights: to score {arch}, pass it as weights")
-    settings, common = equalize(networks, own)
+    settings, common = equalize(networks, own, keeps_iterations=compares_runs)
     source = None
     decoders = {}
     if not names_decoder(objects, *networks.values()):
@@ -179,12 +181,14 @@ def score(
     else:
         decoders = {name: decoder_objects(networks[name], settings[name], reading) for name in networks}
 
-    def scored(predict: Predict) -> Evaluation:
-        found = evaluate(predict, dataset, indices, damaged=damaged, progress=progress)
-        return replace(found, skipped=[*dataset.problems, *found.skipped])
+    def score_all_pairs(title: str, predict: Predict) -> Evaluation:
+        evaluation = evaluate(predict, dataset, indices, damaged=damaged, progress=progress, title=title)
+        return replace(evaluation, skipped=[*dataset.problems, *evaluation.skipped])
 
     evaluations = {}
-    for name, method in methods.items():
+    for number, (name, method) in enumerate(methods.items(), 1):
+        title = f"{Path(name).name} ({number} of {len(methods)}) on " if compares_runs else ""
+        scored = partial(score_all_pairs, title)
         if name not in networks:
             predict = baseline(str(method), dataset, indices, damaged)
             evaluations[name] = score_other_method(scored, predict, finish, source, car_shape)
@@ -209,7 +213,9 @@ def score(
         )
     if of_files is not None:  # The folder may have the same name as a baseline.
         name = f"{flow}/" if str(flow) in evaluations else str(flow)
-        evaluations[name] = score_other_method(scored, of_files, finish, source, car_shape)
+        evaluations[name] = score_other_method(
+            partial(score_all_pairs, ""), of_files, finish, source, car_shape
+        )
     return evaluations
 
 

@@ -1,9 +1,9 @@
 """The files that `evaluate` writes: the metrics as JSON, and the rows of the pairs as CSV."""
 
 import json
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from semraft.evaluation.evaluate import Evaluation, format_per_sample, write_per_sample
 from semraft.outputs.checks import require_distinct, require_writable_text
@@ -30,9 +30,11 @@ class ScoreFiles(NamedTuple):
             if getattr(self, name) != STANDARD_OUTPUT:
                 require_writable_text(path, *inputs)
 
-    def write(self, evaluations: dict[str, Evaluation]) -> None:
-        """Write the files."""
-        if self.json:
+    def write(self, evaluations: dict[str, Evaluation], comparison: Mapping[str, Any] | None = None) -> None:
+        """Write the files. The `comparison` of some runs replaces the usual content of the JSON file."""
+        if self.json and comparison:
+            _write_object(self.json, comparison)
+        elif self.json:
             write_json(self.json, evaluations)
         if self.per_sample == STANDARD_OUTPUT:
             print(format_per_sample(evaluations, line_end="\n"), end="")
@@ -45,9 +47,17 @@ NO_FILES = ScoreFiles()
 
 def write_json(path: str, evaluations: dict[str, Evaluation]) -> None:
     """Write one evaluation as a JSON object, or several as an object with one entry per checkpoint."""
-    contents = {name: {"checkpoint": name, **item.to_json()} for name, item in evaluations.items()}
-    shown = contents if len(contents) > 1 else contents.popitem()[1]
-    text = json.dumps(shown, indent=2, allow_nan=False)
+    contents = describe_evaluations(evaluations)
+    _write_object(path, contents if len(contents) > 1 else contents.popitem()[1])
+
+
+def describe_evaluations(evaluations: Mapping[str, Evaluation]) -> dict[str, dict[str, Any]]:
+    """Convert each evaluation to JSON values."""
+    return {name: {"checkpoint": name, **evaluation.to_json()} for name, evaluation in evaluations.items()}
+
+
+def _write_object(path: str, content: Mapping[str, Any]) -> None:
+    text = json.dumps(content, indent=2, allow_nan=False)
     if path == STANDARD_OUTPUT:
         print(text)
     else:

@@ -1,5 +1,7 @@
 """The table that `semraft evaluate` prints."""
 
+from collections.abc import Iterator, Mapping
+
 from semraft.evaluation.evaluate import Evaluation
 from semraft.metrics import CONSISTENCY, COVERED_F1, IOU_PREFIX, METRICS, MIOU, OBJECTS
 from semraft.ops.class_lists import advise_common_classes
@@ -19,6 +21,11 @@ PUBLISHED = {
 """Published scores of RAFT weights that were trained on FlyingChairs and FlyingThings3D, on all pairs with
 ground truth. The source is torchvision's documentation of the weights C_T_V1."""
 KITTI_2012_SCORES = {"Out-All": "outliers_3px_pct_image_mean", "Out-Noc": "outliers_3px_pct_image_mean_noc"}
+NO_FLOW = "flow: not measured, because no pair has ground-truth flow"
+FUSED = (
+    "the network's flow is fused with a classical flow (DIS); --start zero --finish none scores only the "
+    "network"
+)
 
 
 def table(evaluations: dict[str, Evaluation]) -> str:
@@ -32,14 +39,13 @@ def table(evaluations: dict[str, Evaluation]) -> str:
             lines += [_kitti_2012_line(name, of) for name, of in evaluations.items()]
         lines += _object_lines(evaluations)
     else:
-        lines.append("flow: not measured, because no pair has ground-truth flow")
+        lines.append(NO_FLOW)
     lines += _warnings(evaluations)
     if published := PUBLISHED.get(first.dataset):
         lines.append(f"  published for all training pairs, trained on other data: {published}")
     if has_flow:
         lines += [f"  {name}: {METRICS[name].formula}, {METRICS[name].unit}" for name in SHOWN]
-    for problem in first.skipped:
-        lines.append(f"  skipped {problem.pair_id}: {problem.path}: {problem.kind}, {problem.detail}")
+    lines += _skipped_lines(first)
     for name, of in evaluations.items():
         if heads := _head_lines(of):
             lines += ["", f"heads of {name}:", *heads]
@@ -88,34 +94,63 @@ def _object_lines(evaluations: dict[str, Evaluation]) -> list[str]:
 
 def _warnings(evaluations: dict[str, Evaluation]) -> list[str]:
     """List the settings and circumstances that a reader must know to interpret the scores."""
-    lines = []
-    if common := next((of.common_settings for of in evaluations.values() if of.common_settings), ""):
-        lines.append(
-            f"! the weights store different settings, so all are scored with {common}; pass other values, or "
-            "evaluate each by itself"
-        )
-    for name, of in evaluations.items():
-        if of.training_overlap:
-            lines.append(f"! {name}: {of.training_overlap}")
-        if of.unlike_validation:
-            lines.append(f"! {name}: {of.unlike_validation}")
-        if of.max_side is not None:
-            lines.append(f"! {name}: predicted with --max-side {of.max_side}, and scored at the full size")
-        if missing := int(of.metrics["non_finite"]):
-            lines.append(
-                f"! {name}: {missing} valid pixels have no finite flow and count as an infinite error"
-            )
+    lines = _common_lines(evaluations)
+    lines += [f"! {name}: {text}" for name, of in evaluations.items() for text in _circumstances(of)]
     fused = [name for name, of in evaluations.items() if of.finish == "fused"]
     if fused and len(evaluations) > 1:
-        lines.append(
-            f"! {' and '.join(fused)}: the network's flow is fused with a classical flow (DIS); "
-            "--start zero --finish none scores only the network"
-        )
-    for name, of in evaluations.items():
-        has_pairs = of.stills < len(of.per_sample)
-        if of.finish == "rigid" and has_pairs:
-            lines.append(_geometry_line(name, of))
+        lines.append(f"! {' and '.join(fused)}: {FUSED}")
+    lines += [f"! {name}: {text}" for name, of in evaluations.items() for text in _geometry_texts(of)]
     return lines
+
+
+def remarks_on_runs(evaluations: dict[str, Evaluation], run_names: Mapping[str, str]) -> list[str]:
+    """List the settings and the warnings of a table of runs. What several runs share is stated once.
+
+    Args:
+        run_names: The name of each run, by the key of its evaluation. The other keys are other methods.
+    """
+    keys_by_remark: dict[tuple[str, str], list[str]] = {}
+    for key, of in evaluations.items():
+        remarks = (
+            [(" ", f"iterations: {of.num_updates}, precision: {of.precision}")] if of.num_updates else []
+        )
+        warnings = [*_circumstances(of), *_geometry_texts(of), *of.class_notes, of.mostly_ignored]
+        warnings.append(FUSED if of.finish == "fused" else "")
+        for remark in (*remarks, *(("!", text) for text in warnings if text)):
+            keys_by_remark.setdefault(remark, []).append(key)
+    first = next(iter(evaluations.values()))
+    lines = [] if first.metrics["valid"] else [NO_FLOW]
+    for (mark, text), keys in sorted(keys_by_remark.items(), key=lambda entry: entry[0][0]):
+        names = [run_names.get(key, key) for key in keys]
+        if len(run_names) > 1 and run_names.keys() <= set(keys):
+            names = ["every run", *(key for key in keys if key not in run_names)]
+        lines.append(f"{mark} {', '.join(names)}: {text}")
+    return [*lines, *_common_lines(evaluations), *_skipped_lines(first)]
+
+
+def _common_lines(evaluations: dict[str, Evaluation]) -> list[str]:
+    common = next((of.common_settings for of in evaluations.values() if of.common_settings), "")
+    advice = "pass other values, or evaluate each by itself"
+    return (
+        [f"! the weights store different settings, so all are scored with {common}; {advice}"]
+        if common
+        else []
+    )
+
+
+def _skipped_lines(evaluation: Evaluation) -> list[str]:
+    return [
+        f"  skipped {problem.pair_id}: {problem.path}: {problem.kind}, {problem.detail}"
+        for problem in evaluation.skipped
+    ]
+
+
+def _circumstances(evaluation: Evaluation) -> Iterator[str]:
+    yield from filter(None, [evaluation.training_overlap, evaluation.unlike_validation])
+    if evaluation.max_side is not None:
+        yield f"predicted with --max-side {evaluation.max_side}, and scored at the full size"
+    if missing := int(evaluation.metrics["non_finite"]):
+        yield f"{missing} valid pixels have no finite flow and count as an infinite error"
 
 
 def _head_lines(evaluation: Evaluation) -> list[str]:
@@ -171,11 +206,13 @@ def _strata_lines(evaluation: Evaluation) -> list[str]:
     return lines
 
 
-def _geometry_line(name: str, evaluation: Evaluation) -> str:
-    """Describe how the scene's geometry refined the flow, and with which objects."""
+def _geometry_texts(evaluation: Evaluation) -> Iterator[str]:
+    """Describe how the scene's geometry refined the flow, and with which objects, if it did."""
+    if evaluation.finish != "rigid" or evaluation.stills >= len(evaluation.per_sample):
+        return
     start = "DIS (--fast), " if evaluation.fast else ""
     objects = evaluation.objects or "none"
-    line = f"! {name}: {start}refined with the scene's geometry (--finish rigid); objects: {objects}"
+    text = f"{start}refined with the scene's geometry (--finish rigid); objects: {objects}"
     if count := len(evaluation.unrefined):
-        line += f"; {count} of {len(evaluation.per_sample)} pairs show no rigid scene and are not refined"
-    return line
+        text += f"; {count} of {len(evaluation.per_sample)} pairs show no rigid scene and are not refined"
+    yield text

@@ -14,7 +14,15 @@ from semraft.config import Precision, RunConfig
 from semraft.data.labels.native_classes import convert_labels
 from semraft.distributed import Processes, all_gather_objects, by_all, process_count
 from semraft.evaluation.batches import BATCH_PIXELS, BatchPredictor, accepts_batches
-from semraft.evaluation.evaluate import Evaluation, Scores, pair_rows, pooled, score_pairs, write_per_sample
+from semraft.evaluation.evaluate import (
+    Evaluation,
+    Scores,
+    logged_metrics,
+    pair_rows,
+    pooled,
+    score_pairs,
+    write_per_sample,
+)
 from semraft.evaluation.geometry import SampleObjects
 from semraft.inference.network import HEAD_OUTPUTS, HeadOutput, PairInput, run_batch, select_pair, to_estimate
 from semraft.inference.pair import estimate_pair
@@ -33,7 +41,7 @@ from semraft.ops.class_lists import has_other_ids
 from semraft.ops.endpoint import endpoint_error_sums
 from semraft.runs import directory
 from semraft.runs.pair_scores import write_pair_scores
-from semraft.runs.scores import EPE, PHOTOMETRIC, deciding_score, score_of, zero_flow_name
+from semraft.runs.scores import deciding_score, score_of
 from semraft.sample import ClassList, Estimate, FlowDataset, FlowSample, Image, Labels, Prediction
 from semraft.sample.datasets import is_still
 from semraft.storage.atomic import atomic_write
@@ -250,11 +258,7 @@ def write_validation(
     write_pair_scores(run, step, pair_rows(evaluations))
     scores = []
     for split, evaluation in evaluations.items():
-        counts = {"pairs": float(len(evaluation.per_sample)), "skipped": float(len(evaluation.skipped))}
-        values = evaluation.metrics | counts | {zero_flow_name(EPE): evaluation.zero_flow_epe}
-        if evaluation.photometric_errors is not None:
-            values[PHOTOMETRIC], values[zero_flow_name(PHOTOMETRIC)] = evaluation.photometric_errors
-        values |= dict.fromkeys((*evaluation.substitutes, *frozen), 1.0)
+        values = logged_metrics(evaluation) | dict.fromkeys(frozen, 1.0)
         tracker.log(step, split, values)
         if score := score_of(step, split, values):
             scores.append(score)

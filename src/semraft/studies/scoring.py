@@ -1,0 +1,119 @@
+"""Score a study or a folder of runs: `evaluation` scores the weights, and `results` compares the scores."""
+
+import math
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from semraft.evaluation.baselines import BASELINES
+from semraft.evaluation.evaluate import Evaluation, logged_metrics
+from semraft.evaluation.score_files import describe_evaluations
+from semraft.evaluation.score_table import remarks_on_runs
+from semraft.models.custom_weights import names_plugin_network
+from semraft.notices import warn
+from semraft.results.analysis.break_wording import describe_broken
+from semraft.results.analysis.breakdown import Breakdown
+from semraft.results.analysis.other_data import ChosenRuns, NewScores, choose_runs, compare_on
+from semraft.results.analysis.records import Summary
+from semraft.results.analysis.runs import Run
+from semraft.results.report.caveats import caveats
+from semraft.results.report.score_grids import difference_grids, score_grids
+from semraft.results.report.tables import Row, tables
+from semraft.runs.find import holds_runs, is_built_in_name
+
+SUMMARY_KEYS = (
+    *("base", "against", "variants", "means", "comparisons", "further", "controls"),
+    *("runs", "step", "missing", "broken", "duplicate_seeds", "unpaired_runs"),
+)
+"""The entries of a summary that the JSON file has. The others concern the training."""
+
+
+class ComparedRuns(NamedTuple):
+    """The evaluations of some runs and of any other methods, and the summary of those of the runs."""
+
+    evaluations: dict[str, Evaluation]
+    chosen: ChosenRuns
+    runs: list[Run]
+    numbers: Summary
+    breakdown: Breakdown
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the statistics under the keys of summary.json, followed by each evaluation."""
+        numbers: Mapping[str, Any] = self.numbers
+        return {
+            "metric": self.chosen.metric,
+            **{key: numbers[key] for key in SUMMARY_KEYS},
+            "without_checkpoint": self.chosen.without_checkpoint,
+            "evaluations": describe_evaluations(self.evaluations),
+        }
+
+    def table(self) -> str:
+        """Format the means and the differences, followed by what a reader must know about them."""
+        names = {str(run.path): run.name for run in self.runs}
+        (table,) = tables(self.numbers)
+        others = [
+            Row(name, 0, [], 0, _finite(logged_metrics(evaluation)), is_variant=True)
+            for name, evaluation in self.evaluations.items()
+            if name not in names
+        ]
+        means = score_grids(table._replace(rows=[*table.rows, *others]))
+        differences = list(difference_grids(self.numbers, table.split))
+        blocks = [grid.to_text() for grid in (*means, *differences)]
+        lines = remarks_on_runs(self.evaluations, names)
+        if differences or len(self.numbers["variants"]) == 1:
+            lines += [f"! {text}" for text in describe_broken(self.breakdown, {})]
+        else:  # This text names the broken runs too, and says why nothing is compared.
+            lines.append(f"! {self.numbers['verdict']['text']}")
+        lines += [f"! {caveat.text}" for caveat in caveats(self.runs, self.numbers) if caveat.level != "note"]
+        if self.chosen.without_checkpoint:
+            lines.append(f"! {describe_removed(self.chosen)}")
+        return "\n\n".join([*blocks, "\n".join(lines)])
+
+
+def expand_folders(methods: Mapping[str, Any]) -> tuple[dict[str, Any], ChosenRuns | None]:
+    """Replace the studies and folders of runs among some methods by the checkpoints of their runs.
+
+    Returns:
+        The methods, in which a run is named after its folder, and the runs, or None if there is no folder.
+    """
+    folders = {name: Path(method) for name, method in methods.items() if _is_folder_of_runs(method)}
+    if not folders:
+        return dict(methods), None
+    chosen = choose_runs(list(folders.values()))
+    others = {name: method for name, method in methods.items() if name not in folders}
+    checkpoints = {str(run): str(file) for run, file in chosen.checkpoints.items()}
+    return checkpoints | {name: others[name] for name in others if name not in checkpoints}, chosen
+
+
+def _is_folder_of_runs(method: object) -> bool:
+    if not isinstance(method, str) or not method or not holds_runs(Path(method)):
+        return False
+    if is_built_in_name(method, BASELINES) or names_plugin_network(method):
+        warn(f"{method} names a method, so the runs in the folder {method} are not used: pass ./{method}")
+        return False
+    return True
+
+
+def compare_evaluations(chosen: ChosenRuns, evaluations: dict[str, Evaluation]) -> ComparedRuns:
+    """Compare the runs, given the evaluations of the methods of `expand_folders`."""
+    scores = {}
+    for run in chosen.runs:
+        evaluation = evaluations[str(run.path)]
+        # A run's log has no infinite values either.
+        metrics = logged_metrics(evaluation)
+        scores[run.path] = NewScores(
+            dict.fromkeys(metrics, math.nan) | _finite(metrics), evaluation.per_sample
+        )
+    first = next(iter(evaluations.values()))
+    return ComparedRuns(evaluations, chosen, *compare_on(f"{first.dataset} {first.split}", chosen, scores))
+
+
+def describe_removed(chosen: ChosenRuns) -> str:
+    """Name the finished runs that cannot be scored."""
+    return (
+        f"Runs whose checkpoint has been removed, which are left out: {', '.join(chosen.without_checkpoint)}."
+    )
+
+
+def _finite(metrics: Mapping[str, float]) -> dict[str, float]:
+    return {name: value for name, value in metrics.items() if math.isfinite(value)}
