@@ -141,7 +141,6 @@ def test_columns_without_values_are_left_out() -> None:
     ]
 
 
-@pytest.mark.skipif(torch.cuda.is_available(), reason="a GPU is there to be checked")
 def test_it_says_in_one_line_that_there_is_no_gpu(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--out", str(tmp_path)]) == 1
     said = capsys.readouterr()

@@ -1,4 +1,4 @@
-"""torch's AdamW without the import of its compiler."""
+"""torch's AdamW without the import of its compiler, and without a call of CUDA for weights on the CPU."""
 
 from collections.abc import Sequence
 from inspect import unwrap
@@ -27,6 +27,14 @@ class EagerAdamW(torch.optim.AdamW):
                 if group["fused"] and weight.device.type == "cpu" and weight.grad is not None:
                     self._match_strides(weight, weight.grad)
         return unwrap(torch.optim.AdamW.step)(self, closure)
+
+    def _accelerator_graph_capture_health_check(self) -> None:
+        """Skip torch's check for weights on the CPU. It would initialize CUDA, and so occupy a GPU."""
+        if not all(weight.is_cpu for group in self.param_groups for weight in group["params"]):
+            check = getattr(super(), "_accelerator_graph_capture_health_check", None)
+            (check or super()._cuda_graph_capture_health_check)()
+
+    _cuda_graph_capture_health_check = _accelerator_graph_capture_health_check  # Its name in torch 2.7.
 
     def _match_strides(self, weight: Tensor, gradient: Tensor) -> None:
         """Give a weight's tensors one layout. The CPU's fused kernel assumes that without checking it."""

@@ -11,6 +11,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
+from contextlib import nullcontext
 from multiprocessing import get_context
 from pathlib import Path
 from typing import Any
@@ -22,6 +23,7 @@ from torch import Tensor
 from torch.nn import functional as F
 
 from semraft.models import correlation
+from tests.accelerators import has_cuda, showing_accelerators
 
 # importorskip would import Triton in this process, and so fix the choice of interpreter or compiler.
 NO_TRITON = importlib.util.find_spec("triton") is None
@@ -38,7 +40,7 @@ CASES = [  # Height, width, levels, radius.
 ]
 TOLERANCE = {"rtol": 1e-5, "atol": 1e-5}
 """The tolerance for float32 sums of up to 80 terms near 1, against float64."""
-DEVICES = ["cpu", *([pytest.param("cuda", marks=pytest.mark.gpu)] if torch.cuda.is_available() else [])]
+DEVICES = ["cpu", *([pytest.param("cuda", marks=pytest.mark.gpu)] if has_cuda() else [])]
 
 
 def set_up(device: str) -> None:
@@ -65,6 +67,8 @@ def run(request: pytest.FixtureRequest) -> Iterator[Run]:
     """Provide `run(function, *arguments)`, which returns the result and the arguments after the call."""
     device = request.param
     with ProcessPoolExecutor(1, get_context("spawn"), set_up, (device,)) as process:
+        with showing_accelerators() if device == "cuda" else nullcontext():
+            process.submit(int).result()  # The first task starts the process.
         yield lambda function, *arguments: process.submit(call, device, function, arguments).result()
 
 
