@@ -18,6 +18,8 @@ EXTRAS = {
 }
 """The requirements of each extra, as in pyproject.toml, which is not installed with the package."""
 PYTORCH_INDEX = "https://download.pytorch.org/whl"
+TESTED_TORCH = {"torch": "2.13.0", "torchvision": "0.28.0"}
+"""The tested versions, as in pyproject.toml. The installed ones may have no build for an older CUDA."""
 CLONE = Path(__file__).parents[2]
 """The root of the repository, if semraft runs from one."""
 
@@ -37,9 +39,10 @@ def torch_advice(build: str) -> str:
         select = shell_command("uv", "add", "--dev", "--frozen", "torch", "torchvision", *indexes)
         return f"run `{select}` and `uv sync` in {CLONE}"
     words = ["--index-url", index]
-    for package in ("torch", "torchvision"):  # torchvision works only with the same build of torch.
+    for package, version in TESTED_TORCH.items():  # torchvision works only with the same build of torch.
         with suppress(metadata.PackageNotFoundError):
-            words.append(f"{package}=={metadata.version(package).partition('+')[0]}+{build}")
+            metadata.version(package)  # A package that is not installed is left out.
+            words.append(f"{package}=={version}+{build}")
     return f"run `{_pip_install(*words)}`"
 
 

@@ -65,6 +65,13 @@ def test_the_advice_on_torch_is_the_documented_command_under_uv(build, environme
     assert "--default-index=" in split_command(command)
 
 
+def test_the_advice_names_the_tested_torch_whichever_is_installed(environment, monkeypatch):
+    monkeypatch.setattr(extras.metadata, "version", lambda name: "99.0")
+    tested = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["dependency-groups"]["tested"]
+    pins = [f"{pin}+cu126" for pin in tested if re.match("torch(vision)?==", pin)]
+    assert split_command(extras.torch_advice("cu126").split("`")[1])[-2:] == pins
+
+
 def test_the_tested_versions_do_not_bind_uv_pip_in_other_environments():
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["uv"]
     assert not settings.keys() & {"constraint-dependencies", "override-dependencies"}

@@ -51,10 +51,9 @@ def unusable_gpu(torch_warning: str = "") -> str:
         return f"{gpu} is present, but its driver is not{detail}: install it, or in Docker pass --gpus all"
     hints = [complaint, "" if visible is None else f"CUDA_VISIBLE_DEVICES={visible}"]
     detail = f" ({'; '.join(filter(None, hints))})" if any(hints) else ""
-    return (
-        f"{gpu} is present, but torch {torch.__version__} cannot initialize it{detail}: check that the "
-        f"driver supports CUDA {torch.version.cuda}"
-    )
+    # torch warns of an old driver only once, which may have been before this call.
+    advice = _advise_for_card() or f"check that the driver supports CUDA {torch.version.cuda}"
+    return f"{gpu} is present, but torch {torch.__version__} cannot initialize it{detail}: {advice}"
 
 
 def advise_other_build(problem: str, index: int = 0) -> str:
@@ -64,7 +63,8 @@ def advise_other_build(problem: str, index: int = 0) -> str:
     advice = _advise_for_card(index)
     if advice is None and (torch.version.cuda or "").startswith("13."):
         advice = _advise_build("12.6")
-    return f"{problem}; {advice}" if advice else problem
+    # torch's own advice names no version.
+    return f"{problem.partition('. Please update')[0]}; {advice}" if advice else problem
 
 
 def _advise_for_card(index: int = 0) -> str | None:
@@ -77,18 +77,20 @@ def _advise_for_card(index: int = 0) -> str | None:
         return None
     capability = float(match[1])
     driver = int(match[2])
+    # All builds for CUDA 13 need the same driver and the same cards.
+    installed = "13.0" if (torch.version.cuda or "").startswith("13.") else torch.version.cuda
     has_old_driver = driver < CUDA_13_DRIVER
     if capability < MAXWELL:
         return f"no supported build of torch runs on compute capability {capability}"
     runs_no_build = driver < CUDA_12_DRIVER
     # If the driver must be replaced anyway, the installed build can stay.
-    prefers_12 = torch.version.cuda == "12.6" if runs_no_build else has_old_driver
+    prefers_12 = installed == "12.6" if runs_no_build else has_old_driver
     cuda = "12.6" if capability < TURING or (prefers_12 and capability < BLACKWELL) else "13.0"
     steps = []
-    if runs_no_build or (has_old_driver and cuda in ("13.0", torch.version.cuda)):
+    if runs_no_build or (has_old_driver and cuda in ("13.0", installed)):
         later = "" if capability < TURING else " or later"  # Later drivers have dropped the older cards.
         steps.append(f"install NVIDIA's driver {CUDA_13_DRIVER}{later}")
-    if cuda != torch.version.cuda:
+    if cuda != installed:
         steps.append(_advise_build(cuda))
     return ", and ".join(steps)
 

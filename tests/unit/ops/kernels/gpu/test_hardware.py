@@ -111,6 +111,9 @@ def test_an_old_driver_stops_training_but_not_prediction(
         ("7.0, 470.82", "13.0", "too old", ["driver 580", "cu126"]),
         ("7.5, 525.60", "13.0", "too old", ["cu126"]),
         ("3.7, 470.82", "13.0", "too old", []),
+        ("8.6, 550.54.14", "13.2", "too old", ["cu126"]),
+        ("7.5, 470.256.02", "13.2", "too old", ["driver 580"]),
+        ("8.6, 550.54.14", "13.0", "", ["cu126"]),
     ],
 )
 def test_the_advice_suits_the_card_and_its_driver(card, cuda, problem, advice, machine, monkeypatch):
