@@ -31,6 +31,7 @@ from semraft.ops.kernels.backends import cpu_by_default
 from semraft.ops.kernels.conv2d import exact_float32
 from semraft.ops.kernels.gpu.hardware import advise_other_build, unusable_gpu
 from semraft.storage.versions import FORMAT_VERSIONS
+from semraft.system.full_memory import FREE_THE_GPU, is_gpu_full
 from semraft.system.limits import usable_cores, usable_memory
 from semraft.system.memory import keep_freed_memory as keep_freed_memory
 from semraft.system.shared_state import recorded_warnings
@@ -41,7 +42,7 @@ WORKER_BYTES = 500_000_000
 """The memory of a loader worker with its batches. The workers get at most half of the memory."""
 TRIAL_TOLERANCE = 0.05
 """Allowed relative difference from the CPU's flow and gradient. TF32 rounding stays well below it."""
-DEVICE_ERROR = re.compile(r"\b(CUDA|cuDNN|CUDNN_|CUBLAS_|HIP error|MPS backend out of memory)")
+DEVICE_ERROR = re.compile(r"\b(CUDA|cuDNN|CUDNN_|CUBLAS_|HIP error)")
 """The words by which a RuntimeError of torch names an accelerator or its libraries."""
 
 KEPT_KERNELS = 128
@@ -95,6 +96,12 @@ def choose_training_device(name: str) -> torch.device:
     return device
 
 
+def has_automatic_gpu() -> bool:
+    """Return whether torch sees a GPU that `auto` would try. This creates no context on it."""
+    with recorded_warnings():  # An old driver does not concern work on the CPU.
+        return torch.accelerator.is_available() and str(torch.accelerator.current_accelerator()) != "mps"
+
+
 def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
     """Return the device and "", or the CPU and the reason why the accelerator cannot be used.
 
@@ -130,7 +137,7 @@ def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
     try:
         torch.accelerator.set_device_index(device.index)
     except RuntimeError as error:  # For example, another process has the GPU in exclusive mode.
-        return cpu, f"{device} cannot be used: {describe_error(error)}"
+        return cpu, f"{device} cannot be used: {_describe_fault(error)}"
     if trial and (problem := misfit(device)):
         return cpu, f"{device} cannot be used: {advise_other_build(problem, device.index)}"
     return device, ""
@@ -138,7 +145,7 @@ def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
 
 def is_device_failure(error: BaseException) -> bool:
     """Return whether an error or its cause is a full or broken accelerator, rather than a faulty input."""
-    if isinstance(error, torch.OutOfMemoryError | SlotFailed):
+    if isinstance(error, SlotFailed) or is_gpu_full(error):
         return True
     if isinstance(error, RuntimeError) and DEVICE_ERROR.search(str(error)):
         return True
@@ -188,12 +195,16 @@ def misfit(device: torch.device) -> str:
     try:
         expected, found = (_trial(place, images) for place in (torch.device("cpu"), device))
     except Exception as error:  # A missing operation, a full GPU, or a GPU that this torch was not built for.
-        return describe_error(error)
+        return _describe_fault(error)
     for name, values in expected.items():
         apart = float((found[name] - values).norm() / values.norm())
         if not apart <= TRIAL_TOLERANCE:
             return f"the {name} of a small network differs from the CPU's by {100 * apart:.2g} %"
     return ""
+
+
+def _describe_fault(error: Exception) -> str:
+    return f"it is out of memory, so {FREE_THE_GPU}" if is_gpu_full(error) else describe_error(error)
 
 
 def _trial(device: torch.device, images: Sequence[Tensor]) -> dict[str, Tensor]:
@@ -238,8 +249,13 @@ def loader_workers(asked: int | Literal["auto"], device: torch.device) -> int:
         return asked
     fitting = usable_memory() / (2 * WORKER_BYTES * int(os.environ.get("LOCAL_WORLD_SIZE", "1")))
     if device.type == "cpu":
-        return int(min(MAX_WORKERS_ON_CPU, own_cores() // 4, fitting))
+        return int(min(cpu_loader_workers(own_cores()), fitting))
     return int(min(MAX_WORKERS, max(2, own_cores() - 1), fitting))
+
+
+def cpu_loader_workers(cores: int) -> int:
+    """Return the number of loader workers that `auto` wants for a run that trains on this many cores."""
+    return min(MAX_WORKERS_ON_CPU, cores // 4)
 
 
 def choose_precision(name: str, device: torch.device) -> Precision:

@@ -104,6 +104,14 @@ def test_any_accelerator_is_taken_and_named(have: Have, caplog: pytest.LogCaptur
         runtime.choose_device(f"{kind}:2")
 
 
+def test_a_gpu_that_is_too_full_for_the_trial_gets_a_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
+    def trial(*_: object) -> None:
+        raise RuntimeError("CUDA error: out of memory")
+
+    monkeypatch.setattr(runtime, "_trial", trial)
+    assert "close other programs" in runtime.misfit(torch.device("cuda", 0))
+
+
 def test_devices_that_compute_nothing_are_refused(have: Have) -> None:
     for name in ("meta", "xla", "vulkan"):
         with pytest.raises(ValueError, match=rf"'{name}'.*auto or cpu"):

@@ -37,6 +37,7 @@ from semraft.cli.train_command import train
 from semraft.compat.entry_point import make_callable
 from semraft.config import TermConfig
 from semraft.outputs.checks import require_writable_text
+from semraft.system.full_memory import is_out_of_memory
 from semraft.system.signals import TERMINATING_SIGNALS, listen_for_stop
 
 OUT_OF_TIME = 75
@@ -51,11 +52,11 @@ def report(
     metric: Annotated[str, tyro.conf.arg(metavar="NAME")] = "",
     step: int | None = None,
 ) -> None:
-    """Compare runs and write a self-contained HTML report.
+    """Compare runs and write a self-contained HTML report, or a table of their scores.
 
     Args:
         runs: Run directories, folders of runs, or one study. The first run's variant is the base.
-        out: The HTML file to write.
+        out: The file to write: a page (.html), or a table (.csv, .md or .tex).
         without_pictures: Validation sets whose images must not be shared, such as `kitti`. Their scores are
             still shown.
         metric: The metric that decides the verdict, such as `epe_moving` or `fl`. A study sets its own.
@@ -199,7 +200,7 @@ def run(arguments: Sequence[str]) -> int:
     except KeyboardInterrupt:
         print("semraft: stopped", file=sys.stderr)
         return 1
-    except (ValueError, OSError, RuntimeError) as error:
+    except (ValueError, OSError, RuntimeError, MemoryError) as error:
         if isinstance(error, OSError) and is_output_closed(error):
             raise
         code = _exit_code(error)
@@ -214,7 +215,7 @@ def _exit_code(error: Exception) -> int | None:
     names = {kind.__name__ for kind in type(error).__mro__}  # Importing these classes would import torch.
     if "OutOfTime" in names:
         return OUT_OF_TIME
-    if names & {"DamagedFile", "TrainingStopped", "StudyStopped", "OutOfMemoryError"}:
+    if names & {"DamagedFile", "TrainingStopped", "StudyStopped"} or is_out_of_memory(error):
         return 1
     if isinstance(error, (ValueError, FileNotFoundError, NotADirectoryError)):
         return 2

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from semraft import notices
+from semraft.system.full_memory import is_out_of_memory, naming_memory_remedies
 
 
 class _StderrHandler(logging.Handler):
@@ -32,7 +33,8 @@ def show_warning(message: Warning | str, category: type[Warning], *location: obj
 def command_messages() -> Iterator[None]:
     """Make the library name options instead of arguments, and print its notices and progress messages.
 
-    The notices are part of a command's output, so they are printed whatever the warning filters are.
+    The notices are part of a command's output, so they are printed whatever the warning filters are. Any
+    failed allocation gets a remedy.
     """
     logger, handler = notices.logger, _StderrHandler()
     before = notices.is_command_line, logger.level, logger.propagate, logger.handlers
@@ -42,6 +44,11 @@ def command_messages() -> Iterator[None]:
         with warnings.catch_warnings(action="default", category=notices.SemraftWarning):
             warnings.showwarning = show_warning  # type: ignore[assignment]
             yield
+    except (RuntimeError, MemoryError) as error:
+        if is_out_of_memory(error.__cause__):  # The library has named its remedies.
+            raise
+        with naming_memory_remedies("", ""):
+            raise
     finally:
         notices.is_command_line, level, logger.propagate, logger.handlers = before
         logger.setLevel(level)

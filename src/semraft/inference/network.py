@@ -19,12 +19,14 @@ from semraft.models.encoder import STRIDE
 from semraft.models.inputs import MIN_SIZE_PX, accepts_keywords, even_padding, size_multiple_of
 from semraft.models.iterative import IterativeNetwork
 from semraft.models.network import FlowNetwork, evaluation_mode, reference_tensor
-from semraft.notices import warn
+from semraft.notices import option, warn
 from semraft.ops.bounds import in_frame
 from semraft.ops.kernels.backends import NETWORK_TURN, autocast, has_autocast
 from semraft.ops.occlusion import occlusion_mask
+from semraft.runtime import has_automatic_gpu
 from semraft.sample import Estimate, Flow, Image, Labels, Prediction
 from semraft.sample.samples import map_fields
+from semraft.system.full_memory import naming_memory_remedies
 
 EARLY_UPDATES = 6
 """The number of iterations per coarse scale, and the iteration whose flow initializes DIS in the fusion.
@@ -77,7 +79,13 @@ def predicting(network: FlowNetwork, precision: str) -> Iterator[None]:
         dtype = torch.get_autocast_dtype(device.type)
         if any(weight.dtype == dtype for weight in network.parameters()):  # Such weights need that autocast.
             precision = str(dtype).removeprefix("torch.")
-    with network_turn(network), evaluation_mode(network), autocast(device, precision):
+    remedy = f"reduce the frames with {option('max_side')}"
+    with (
+        naming_memory_remedies(str(device), "a prediction", remedy),
+        network_turn(network),
+        evaluation_mode(network),
+        autocast(device, precision),
+    ):
         yield
 
 
@@ -142,9 +150,12 @@ def run_batch(
     """Do what `run_model` does for several pairs of one size, in one call of the network."""
     frames1, frames2, labels1, labels2 = zip(*pairs, strict=True)
     parameter = reference_tensor(model)
-    if model.has_default_device and parameter.device.type == "cpu" and torch.accelerator.is_available():
+    if model.has_default_device and parameter.device.type == "cpu":
         model.has_default_device = False
-        warn('the network runs on the CPU, although there is a GPU: pass device="auto" or "cpu" to `load`')
+        if has_automatic_gpu():
+            warn(
+                'the network runs on the CPU, although there is a GPU: pass device="auto" or "cpu" to `load`'
+            )
     height, width = frames1[0].shape[:2]
     padding = padding_of(height, width, "half" if model.pads_evenly else top_padding, size_multiple_of(model))
     left, _, top, _ = padding

@@ -11,6 +11,7 @@ from typing import NamedTuple, NotRequired, TypedDict
 from semraft import notices
 from semraft.notices import option
 from semraft.storage.hashes import digest_name
+from semraft.system.full_memory import is_out_of_memory
 from semraft.system.quoting import shell_command
 
 OWN_FILE = "."
@@ -115,8 +116,7 @@ def report_errors(
     try:
         yield
     except Exception as error:
-        is_full = type(error).__name__ == "OutOfMemoryError"  # By name, because importing torch is slow.
-        if is_full or isinstance(error, (PluginError, MemoryError, *passes)):
+        if is_out_of_memory(error) or isinstance(error, (PluginError, *passes)):
             raise
         message = error.msg if isinstance(error, SyntaxError) else " ".join(str(error).split())
         cause = f"{type(error).__name__}: {message}" if message else type(error).__name__

@@ -17,6 +17,7 @@ from semraft.losses.terms import TERMS
 from semraft.models.encoder import STRIDE
 from semraft.notices import option
 from semraft.sample import FlowBatch, Prediction
+from semraft.system.full_memory import naming_memory_remedies
 
 LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]], Objective]
 
@@ -103,27 +104,26 @@ def exchanging_gradients(network: nn.Module, is_last: bool) -> AbstractContextMa
 
 @contextmanager
 def explaining_full_memory(config: RunConfig, device: torch.device) -> Iterator[None]:
-    """Replace the error of a failed allocation with one line that names the option that saves memory."""
+    """Replace the error of a failed allocation in a step with one line that names what saves memory."""
     try:
         yield
-    except (RuntimeError, MemoryError) as error:
-        # The CPU's allocator raises a plain RuntimeError.
-        if not isinstance(error, torch.OutOfMemoryError | MemoryError) and "CPUAllocator" not in str(error):
-            raise
+    except (RuntimeError, MemoryError):
         pairs = pairs_at_once(config.optim)
         height, width = config.data.crop
-        remedy = f"pass {option('optim.micro_batch', pairs // 2)}, which keeps the batch size"
-        if MICRO_BATCH not in machine_fields(flat(asdict(config))):
-            remedy += (
-                " but changes the statistics of batch norm, so a started study accepts only "
-                f"{option('model.recompute', 'everything')}"
-            )
-        if pairs <= 1:
-            remedy = (
-                f"{option('optim.micro_batch')} cannot go below one pair, so pass "
-                f"{option('model.recompute', 'everything')}, or start a new run with a smaller "
-                f"{option('data.crop')}"
-            )
-        raise torch.OutOfMemoryError(
-            f"{device} is out of memory in a step on {pairs} x {height} x {width} pixels at once: {remedy}"
-        ) from error
+        task = f"a step on {pairs} x {height} x {width} pixels at once"
+        with naming_memory_remedies(str(device), task, *_memory_remedies(config)):
+            raise
+
+
+def _memory_remedies(config: RunConfig) -> list[str]:
+    pairs = pairs_at_once(config.optim)
+    recompute = option("model.recompute", "everything")
+    if pairs <= 1:
+        return [
+            f"pass {recompute} ({option(MICRO_BATCH)} cannot go below one pair)",
+            f"start a new run with a smaller {option('data.crop')}",
+        ]
+    effect = "it keeps the batch size"
+    if MICRO_BATCH not in machine_fields(flat(asdict(config))):
+        effect += f" but changes the statistics of batch norm, so a started study accepts only {recompute}"
+    return [f"pass {option(MICRO_BATCH, pairs // 2)} ({effect})"]

@@ -19,13 +19,16 @@ from semraft.config import DECODERS, RunConfig
 from semraft.data.loader import TrainingBatch
 from semraft.distributed import OutOfTime, StopReason, TrainingFailed, TrainingStopped, by_all
 from semraft.evaluation.validate import Validation, validate, write_validation
+from semraft.models.network import reference_tensor
 from semraft.notices import inform, option, warn
 from semraft.runs import directory
 from semraft.runs.checkpoints import LAST, checkpoint_name
+from semraft.runs.device_log import logging_validation
 from semraft.runs.scores import DECODER_FROZEN, FLOW_FROZEN, read_scores
 from semraft.sample import DamagedFile, FlowBatch
 from semraft.storage.user_code import PluginError, plugin_options
 from semraft.system.files import remove_file, stays_open
+from semraft.system.full_memory import naming_memory_remedies
 from semraft.system.interrupts import raise_interrupt
 from semraft.system.quoting import shell_command
 from semraft.system.signals import STOP_SIGNALS
@@ -199,16 +202,24 @@ class Session:
         The first pairs are saved for the report after the last step, or if `keep_pairs` is set.
         """
         self._finish_records()
-        with self.timer.timing("validation"):
+        with self.timer.timing("validation"), logging_validation(self.processes.is_main):
             self._validate(keep_pairs)
         self.timer.write()
 
     def _validate(self, keep_pairs: bool) -> None:
         state, config = self.state, self.config
         keep_pairs |= state.step == config.optim.steps or config.tracker == "clearml"
-        scored = validate(
-            state.scored, self.validation, config, self.run, self.processes, keep_pairs, self._end_if_asked
-        )
+        remedy = f"start a new run with smaller frames in {option('data.validation')}"
+        with naming_memory_remedies(str(reference_tensor(state.model).device), "a validation", remedy):
+            scored = validate(
+                state.scored,
+                self.validation,
+                config,
+                self.run,
+                self.processes,
+                keep_pairs,
+                self._end_if_asked,
+            )
         with by_all(self.processes):
             if self.tracker is not None:
                 frozen = _frozen_parts(config)

@@ -1,6 +1,8 @@
 """The choice of a network and of its device."""
 
 import json
+import re
+import warnings
 
 import cv2
 import numpy as np
@@ -83,6 +85,19 @@ def test_an_unused_gpu_is_mentioned_unless_the_cpu_was_chosen(plugin, monkeypatc
         assert sum("device=" in str(caught.message) for caught in recwarn) == count
     with pytest.raises(ValueError, match="abacus"):
         semraft.load(device="abacus")
+
+
+@pytest.mark.parametrize("machine", ["mac", "old driver"])
+def test_a_gpu_that_auto_would_not_use_is_not_mentioned(machine, plugin, monkeypatch, recwarn):
+    def is_available():
+        if machine == "old driver":
+            warnings.warn("CUDA initialization: The NVIDIA driver on your system is too old", stacklevel=1)
+        return machine == "mac"
+
+    monkeypatch.setattr(torch.accelerator, "is_available", is_available)
+    monkeypatch.setattr(torch.accelerator, "current_accelerator", lambda *_, **__: torch.device("mps"))
+    semraft.predict(semraft.load(plugins=plugin("shift=Shift")), IMAGE, IMAGE)
+    assert [caught.message for caught in recwarn if re.search("GPU|CUDA", str(caught.message))] == []
 
 
 @pytest.mark.parametrize("options", ["", "shift", "--arch shift"])

@@ -29,6 +29,7 @@ from semraft.runs.scores import read_scores
 from semraft.sample import spread
 from semraft.storage.paths import PathName, expand_home, user_path
 from semraft.system.files import replace_file
+from semraft.system.full_memory import naming_memory_remedies
 from semraft.video.adaptation.frames import (
     Drive,
     choose_stretches,
@@ -71,6 +72,7 @@ class Adaptation(NamedTuple):
 
 
 @cpu_by_default()
+@naming_memory_remedies("", "the adaptation")  # It lacks the options of a prediction and of a run.
 def adapt(
     drives: PathName | Sequence[PathName],
     out: PathName,

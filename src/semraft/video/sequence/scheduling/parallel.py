@@ -30,6 +30,7 @@ from semraft.notices import inform, option, warn
 from semraft.plugins.folders import ADDED_FOLDERS
 from semraft.plugins.loading import import_in_worker, require_distinct_neighbors
 from semraft.plugins.registry import active_plugins
+from semraft.system.full_memory import is_out_of_memory
 from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.identity import JobKey
 from semraft.video.sequence.jobs.job_options import JobOptions
@@ -265,7 +266,9 @@ def _predict_here(task: VideoTask, packed: PackedMethod) -> JobResult | OSError 
             if is_disk_full(error):
                 return OSError(error.errno, error.strerror)
             if runtime.is_device_failure(error):
-                return SlotFailed(str(error).strip().partition("\n")[0] or type(error).__name__)
+                # The remedies for a full GPU are named only if the main process lacks memory too.
+                cause = error.__cause__ if is_out_of_memory(error.__cause__) else error
+                return SlotFailed(str(cause).strip().partition("\n")[0] or type(cause).__name__)
             if needs_traceback(error):
                 raise
             return failed_result(task.recording, error)

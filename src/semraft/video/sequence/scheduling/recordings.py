@@ -22,6 +22,7 @@ from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option
 from semraft.outputs.checks import require_writable
 from semraft.runtime import is_device_failure
+from semraft.system.full_memory import error_line, is_out_of_memory
 from semraft.video.sequence.jobs.against import Against
 from semraft.video.sequence.jobs.clips import Clip, find_recordings
 from semraft.video.sequence.jobs.job import Job
@@ -172,8 +173,8 @@ def _predict(method: Method, recording: Recording, meter: Meter) -> JobResult:
 
 def failed_result(recording: Recording, error: BaseException) -> JobResult:
     """Return the result of an input that was not predicted, with the reason in one line."""
-    reason = " ".join(str(error).split("\n"))
-    if not isinstance(error, ValueError | OSError | WorkerLost):
+    reason = " ".join(error_line(error).split("\n"))
+    if not (isinstance(error, ValueError | OSError | WorkerLost) or is_out_of_memory(error)):
         reason = f"{type(error).__name__}: {reason}"
     if not any(str(path) in reason for path in recording.paths):
         reason = f"{recording.paths[0]}: {reason}"
