@@ -37,7 +37,7 @@ class RunOptions:
     out: Annotated[str, tyro.conf.arg(metavar="DIR")] = ""
     """Output folder of the study. Default: studies/NAME."""
     jobs: int | None = None
-    """Number of runs to train in parallel. Default: one per GPU, or as many as the CPU cores allow."""
+    """Number of runs to train in parallel. Default: one per GPU, or as many as the cores and memory allow."""
     only: Annotated[str, tyro.conf.arg(metavar="NAMES")] = ""
     """Comma-separated names or patterns of the variants to run, such as `base,semantic-*`. Default: all
     variants that are not optional."""

@@ -216,6 +216,7 @@ class Environment(TypedDict, total=False):
     edits: list[CodeEdits]
     terms_without_gradient: list[str]
     """The terms that had a value, but no gradient, in the trial before the first step."""
+    threads: int
 
 
 def edits_of(environment: Mapping[str, Any]) -> list[CodeEdits]:

@@ -1,7 +1,8 @@
 """The jobs that one command has yet to finish, while other commands and failing GPUs interfere.
 
 - A job that another process has locked gives up its slot, and is queued again once the lock is free.
-- A GPU that fails its trial is retired, because the trial does not depend on the run.
+- A GPU that fails its trial is retired, because the trial does not depend on the run. Each cause is
+  reported once, however many GPUs and runs it affects.
 - An error of the device during a run may be the fault of either, so only this run avoids that GPU. A batch
   that is too large thus fails once on each GPU, and retires none.
 """
@@ -14,7 +15,7 @@ from dataclasses import fields, replace
 from time import sleep
 
 from semraft.engine.tasks import NoSlotLeft, Slot, SlotFailed, SlotUnsuitable, Submit
-from semraft.notices import inform, option, warn
+from semraft.notices import inform, warn
 from semraft.runs.device_log import read_device_log
 from semraft.studies.hardware import gpu_index
 from semraft.studies.job import STOPPED, TAKEN, Job, device_log_of, is_running, last_error, run_job
@@ -23,6 +24,9 @@ DEVICE_FAILED = TAKEN - 1
 """The result of a job whose device has failed, if Ray or a launcher chooses the devices."""
 CRASHES = {128 + number: number.name for number in (signal.SIGSEGV, signal.SIGABRT)}
 """The signal for each exit code with which a faulty GPU can end a process before it reports anything."""
+NO_GPU = "no GPU works"
+"""The error of a job that found no usable device. A warning has given the cause."""
+_GPU_NAME = re.compile(r"GPU [^\s:]+")
 
 
 class QueuedJob(Job):
@@ -52,10 +56,16 @@ class QueuedJob(Job):
         reason = facts.get("unusable") or facts.get("failure")
         if not reason and code in CRASHES:
             reason = f"the process was ended by {CRASHES[code]}"
-        if reason and slot.gpu:
+        if not reason:
+            return code
+        if slot.gpu:
             error = SlotFailed if "unusable" in facts else SlotUnsuitable
             raise error(_with_gpu(reason, slot.gpu))
-        return DEVICE_FAILED if reason and (slot.launcher or slot.worker is None) else code
+        if slot.launcher or slot.worker is None:
+            return DEVICE_FAILED
+        if "unusable" in facts:  # nvidia-smi lists no GPU if its driver is missing or broken.
+            raise SlotFailed(reason)
+        return code
 
 
 def _with_gpu(reason: str, gpu: str) -> str:
@@ -64,10 +74,23 @@ def _with_gpu(reason: str, gpu: str) -> str:
     return named if count else f"GPU {gpu}: {reason}"
 
 
-class JobQueue:
-    """Submits each job until it has finished or failed for good."""
+def _cause_of(fault: str) -> str:
+    return _GPU_NAME.sub("", fault)
 
-    def __init__(self, jobs: Sequence[Job], submit: Submit) -> None:
+
+def _failed_trial(job: Job) -> str:
+    """Return why the device of a job's last attempt has failed its trial, or "" if it has passed."""
+    return read_device_log(device_log_of(job)).get("unusable", "")
+
+
+class JobQueue:
+    """Submits each job until it has finished or failed for good.
+
+    Args:
+        reported_faults: The faults of devices that the study has already reported. New ones are added.
+    """
+
+    def __init__(self, jobs: Sequence[Job], submit: Submit, reported_faults: set[str] | None = None) -> None:
         self._submit = submit
         self._tasks = {
             job: QueuedJob(**{field.name: getattr(job, field.name) for field in fields(Job)}) for job in jobs
@@ -77,7 +100,7 @@ class JobQueue:
         self._postponed: list[Job] = []
         """The jobs that got DEVICE_FAILED. They wait until a finished run has freed a device that works."""
         self._failures: dict[Job, str] = {}
-        self._unusable = ""
+        self._reported_faults = set() if reported_faults is None else reported_faults
         self._has_announced_wait = False
         self._queue(jobs)
 
@@ -101,7 +124,7 @@ class JobQueue:
         if "" in ended.values():
             self._queue(self._postponed)
         if not self.has_jobs():
-            ended |= {job: last_error(job) for job in self._postponed}
+            ended |= {job: NO_GPU if _failed_trial(job) else last_error(job) for job in self._postponed}
         return ended
 
     def _queue(self, jobs: Sequence[Job]) -> None:
@@ -113,26 +136,38 @@ class JobQueue:
         """Return the error of a job that has ended or an empty string, or None if the job goes on."""
         error = future.exception()
         if isinstance(error, SlotFailed):
-            warn(f"{error}; the study goes on without it")
-            self._unusable = str(error)
+            self._report_fault(str(error), "the study gives it no further run")
             self._queue([job, *self._taken])  # Without any GPU, there is no point in waiting for a lock.
         elif isinstance(error, SlotUnsuitable):
             warn(f"{job.name} needs another GPU: {error}")
             self._failures[job] = str(error)
             self._queue([job])
         elif isinstance(error, NoSlotLeft):
-            advice = f"repeat the command when one is free, or pass {option('device', 'cpu')}"
-            return self._failures.get(job) or f"no GPU works ({self._unusable or error}): {advice}"
+            return self._failures.get(job, NO_GPU)
         elif error:
             return f"{type(error).__name__}: {error}"
         elif future.result() == TAKEN:
             self._taken.append(job)
         elif future.result() == DEVICE_FAILED:
-            warn(f"{job.name} is repeated if another run finishes: {last_error(job)}")
+            if fault := _failed_trial(job):
+                self._report_fault(fault, "the runs that get this GPU are repeated if another run finishes")
+            else:
+                warn(f"{job.name} is repeated if another run finishes: {last_error(job)}")
             self._postponed.append(job)
         else:
             return last_error(job) if future.result() else ""
         return None
+
+    def _report_fault(self, fault: str, consequence: str) -> None:
+        """Warn of a failed trial. A further GPU with a known cause is only named."""
+        if fault in self._reported_faults:
+            return
+        gpu = _GPU_NAME.match(fault)
+        if gpu and _cause_of(fault) in map(_cause_of, self._reported_faults):
+            warn(f"{gpu[0]} has the same fault")
+        else:
+            warn(f"{fault}; {consequence}")
+        self._reported_faults.add(fault)
 
     def _announce_wait(self) -> None:
         names = [job.name for job in self._taken if is_running(job)]

@@ -8,27 +8,37 @@ from tqdm import tqdm
 
 from semraft.engine.bytecode import cache_bytecode
 from semraft.engine.tasks import Engine
-from semraft.notices import warn
+from semraft.notices import join_some, warn
 from semraft.results.analysis.initial import NAME
 from semraft.results.analysis.study_file import INITIAL
+from semraft.runs.device_log import read_device_log
 from semraft.runs.directory import ENVIRONMENT
 from semraft.runs.schema import Environment
 from semraft.runs.scores import error_text, read_scores
 from semraft.runs.times import read_times
 from semraft.storage.records import read_json
 from semraft.studies.job import Job, device_log_of, if_idle, is_done, last_step
-from semraft.studies.job_queue import JobQueue
+from semraft.studies.job_queue import NO_GPU, JobQueue
 from semraft.studies.precision import precision_warning
 from semraft.studies.preflight import check_comparable, find_versions, started_jobs
 from semraft.system.files import remove_file
 
 WATCH_S = 1.0
+MAX_VALIDATING = 2
+"""The most runs that the progress bar names. Further names would leave no room for the bar."""
 
 
-def run_jobs(jobs: Sequence[Job], base: str, engine: Engine, announced: Sequence[str] = ()) -> dict[str, str]:
+def run_jobs(
+    jobs: Sequence[Job],
+    base: str,
+    engine: Engine,
+    announced: Sequence[str] = (),
+    reported_faults: set[str] | None = None,
+) -> dict[str, str]:
     """Run the unfinished jobs, and return the error message of each failed job by its name.
 
-    The warnings of each run's start are shown, unless they are part of a text in `announced`.
+    The warnings of each run's start are shown, unless they are part of a text in `announced`. The calls
+    of one study share the `reported_faults` of its `JobQueue`.
 
     Raises:
         ValueError, StudyStopped: If `check_comparable` rejects a run that has just started. All jobs are
@@ -44,7 +54,7 @@ def run_jobs(jobs: Sequence[Job], base: str, engine: Engine, announced: Sequence
                 remove_file(device_log_of(job))  # It may describe another machine.
     cache_bytecode()
     with engine() as submit:
-        failed = _watch(jobs, missing, JobQueue(missing, submit), base, announced)
+        failed = _watch(jobs, missing, JobQueue(missing, submit, reported_faults), base, announced)
     # Another command may have finished a run that failed here.
     return {_path_of(job): failed[job] for job in missing if job in failed and not is_done(job)}
 
@@ -67,6 +77,25 @@ def _waiting_notices(jobs: Sequence[Job]) -> set[str]:
     """Return the warnings of the runs that wait for their data, which otherwise only their logs show."""
     times = {job.name: read_times(job.run) for job in jobs}
     return {f"{name}: {own['notice']}" for name, own in times.items() if own and own["notice"]}
+
+
+def _validating(unfinished: Sequence[Job]) -> list[str]:
+    """Return the names of the jobs that are validating. The jobs without steps do nothing else."""
+    names = (
+        job.name if job.steps else "the initial weights"
+        for job in unfinished
+        if not job.steps or read_device_log(device_log_of(job)).get("is_validating")
+    )
+    return list(dict.fromkeys(names))
+
+
+def _describe_state(count: str, failures: int, validating: Sequence[str]) -> str:
+    parts = [count]
+    if failures:
+        parts.append(f"{failures} failed")
+    if validating:
+        parts.append(f"validating {join_some(validating, MAX_VALIDATING)}")
+    return ", ".join(parts)
 
 
 class _StartWarnings:
@@ -103,7 +132,12 @@ def _watch(
     jobs = [job for job in jobs if job.steps]
     done = sum(map(is_done, jobs))
     steps = sum(job.steps for job in jobs)
-    with tqdm(total=steps, initial=sum(map(last_step, jobs)), unit="step", desc="study") as bar:
+    unfinished = list(missing)
+    validating = _validating(unfinished)
+    state = _describe_state(f"{done} of {len(jobs)} runs done", 0, validating)
+    with tqdm(
+        total=steps, initial=sum(map(last_step, jobs)), unit="step", desc="study", postfix=state
+    ) as bar:
         while queue.has_jobs():
             ended = queue.advance(WATCH_S)
             failed |= {job: error for job, error in ended.items() if error}
@@ -126,12 +160,17 @@ def _watch(
                 done = sum(map(is_done, jobs))
             text = f"{done} of {len(jobs)} runs done"
             for job, error in ended.items():
+                unfinished.remove(job)
+                if error == NO_GPU:  # These jobs share one line at the end.
+                    continue
                 tqdm.write(f"{_finished_line(job, error)} ({text})")
                 sys.stdout.flush()  # A pipe or a log file would otherwise show the line at the end.
             failures = sum(job in failed for job in jobs)
-            bar.set_postfix_str(f"{text}, {failures} failed" if failures else text, refresh=False)
+            validating_before = validating
+            validating = _validating(unfinished)
+            bar.set_postfix_str(_describe_state(text, failures, validating), refresh=False)
             bar.update(sum(map(last_step, jobs)) - bar.n)
             # In a log file, do not redraw only to update the clock.
-            if sys.stderr.isatty() or not queue.has_jobs():
+            if sys.stderr.isatty() or not queue.has_jobs() or validating != validating_before:
                 bar.refresh()
     return failed

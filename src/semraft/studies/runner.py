@@ -4,9 +4,10 @@ What remains to do is derived only from the run directories, so a study can be r
 """
 
 import fnmatch
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import cache, partial
 from itertools import accumulate
 from pathlib import Path
 
@@ -14,16 +15,17 @@ from semraft.config import RunConfig
 from semraft.config.dataset_options import warn_of_unused_options
 from semraft.config.loss_warmup import describe_untested_terms, without_loss_warmup
 from semraft.engine.tasks import Engine
-from semraft.notices import collect_warnings, inform, option, warn
+from semraft.notices import collect_warnings, inform, join_some, option, warn
 from semraft.outputs.checks import require_output_folder
 from semraft.results.analysis.summary import SUMMARY, NothingToCompare
 from semraft.results.report.report import write_report
 from semraft.runs.directory import CONFIG, ENVIRONMENT, has_results
 from semraft.runs.study_layout import StudyInputs
 from semraft.studies.folder import record_started_runs, require_same_study, started_variants
-from semraft.studies.hardware import engine, require_hardware, study_gpus
+from semraft.studies.hardware import engine, require_hardware, require_valid_options, study_gpus
 from semraft.studies.inputs import InputsChanged, record_inputs
 from semraft.studies.job import Job, is_done
+from semraft.studies.job_queue import NO_GPU
 from semraft.studies.lock import lock_study
 from semraft.studies.plan import jobs_of, plan_extensions, prepare, prepare_initial
 from semraft.studies.progress import run_jobs
@@ -45,13 +47,26 @@ class Execution:
     details: bool = False
 
 
-def run_study(study: Study, folder: Path, execution: Execution, is_start: bool = False) -> dict[str, str]:
+def run_study(
+    study: Study,
+    folder: Path,
+    execution: Execution,
+    is_start: bool = False,
+    reported_faults: set[str] | None = None,
+) -> dict[str, str]:
     """Run a study and any study that it starts from, and return the error message of each failed run."""
+    reported_faults = set() if reported_faults is None else reported_faults
     given = override(study, _with_architecture)
     study = _with_stored_spellings(given, folder)
     copies = copied_weights(given, study)
     variants = _select_variants(study, execution.only)
-    chosen = engine(study, jobs=execution.jobs, ray=execution.ray, launcher=execution.launcher)
+    require_valid_options(execution.jobs, execution.ray, execution.launcher)
+    # The choice reads the data and may be announced, so it waits until a job needs it.
+    choose_engine: Callable[[], Engine] = cache(
+        partial(
+            engine, study, jobs=execution.jobs, ray=execution.ray, launcher=execution.launcher, folder=folder
+        )
+    )
     require_output_folder(folder)
     with collect_warnings() as announced, _reporting_changes(study, folder):
         if not is_start:
@@ -63,7 +78,7 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
         record_inputs(folder, inputs)
         if given.start and not variants.isdisjoint(study.continuing):
             of_start = replace(execution, only=["*"], extend=None)
-            if failed := run_study(given.start, folder / START, of_start, is_start=True):
+            if failed := run_study(given.start, folder / START, of_start, True, reported_faults):
                 return failed
         else:
             _store_starts(study, folder)
@@ -73,16 +88,33 @@ def run_study(study: Study, folder: Path, execution: Execution, is_start: bool =
         _check_kept_files(jobs)
         inform(f"Study {study.name}: {study.question or study.about}")
         first = [job for job in jobs if job.seed == study.seeds[0]]
+        run = partial(
+            run_jobs,
+            base=study.base,
+            engine=lambda: choose_engine()(),
+            announced=announced,
+            reported_faults=reported_faults,
+        )
         for part in (first, jobs) if execution.first_seed else (jobs,):
-            failed = _run_with_extensions(part, extensions, study.base, chosen, announced)
+            failed = _run_with_extensions(part, extensions, run)
             record_started_runs(folder)
             text = report(folder, study, execution.details)
             # A start shows only the path of its report, so that the command prints one answer.
             print(text.rpartition("\n")[2] if is_start else text)
-    for name, why in failed.items():
-        log = (folder / name).parent / JOBS / f"{Path(name).name}.log"
-        print(f"! {name} failed: {why}" + (f" ({log})" if log.exists() else ""))
+    _print_failures(failed, folder)
     return failed
+
+
+def _print_failures(failed: dict[str, str], folder: Path) -> None:
+    for name, why in failed.items():
+        if why != NO_GPU:
+            log = (folder / name).parent / JOBS / f"{Path(name).name}.log"
+            print(f"! {name} failed: {why}" + (f" ({log})" if log.exists() else ""))
+    if names := [name for name, why in failed.items() if why == NO_GPU]:
+        print(
+            f"! {join_some(names, 3)} failed: {NO_GPU}. Correct the fault that is named above and repeat the "
+            f"command, or pass {option('device', 'cpu')}"
+        )
 
 
 def _all_variants(study: Study) -> list[RunConfig]:
@@ -212,15 +244,15 @@ def _check_kept_files(jobs: Sequence[Job]) -> None:
 
 
 def _run_with_extensions(
-    jobs: Sequence[Job], extensions: Sequence[int], base: str, chosen: Engine, announced: Sequence[str]
+    jobs: Sequence[Job], extensions: Sequence[int], run: Callable[[Sequence[Job]], dict[str, str]]
 ) -> dict[str, str]:
     """Train the planned steps and then each extension, so that an added run takes the path of the others."""
-    failed = run_jobs(jobs, base, chosen, announced)
+    failed = run(jobs)
     for added in accumulate(extensions):
         longer = [
             replace(job, steps=job.steps + added) for job in jobs if job.steps and job.name not in failed
         ]
-        failed |= run_jobs(longer, base, chosen, announced)
+        failed |= run(longer)
     return failed
 
 

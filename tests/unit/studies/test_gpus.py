@@ -2,6 +2,7 @@
 
 import os
 import random
+import shutil
 import signal
 import subprocess
 import sys
@@ -18,6 +19,7 @@ import pytest
 
 from semraft.cli import main, stop
 from semraft.config import changed
+from semraft.engine.local import local_engine
 from semraft.engine.tasks import Slot
 from semraft.notices import SemraftWarning
 from semraft.runs.times import write_times
@@ -25,6 +27,7 @@ from semraft.studies import job as job_module
 from semraft.studies import progress, runner
 from semraft.studies.experiments.catalog import STUDIES
 from semraft.studies.job import is_done, is_running, training_command
+from semraft.studies.job_queue import NO_GPU
 from semraft.studies.lock import lock_study
 from semraft.studies.study import override
 from tests.patience import PATIENCE_S
@@ -100,10 +103,27 @@ def test_a_batch_that_is_too_large_retires_no_gpu(run_on, capsys):
     assert "large-seed0 failed: GPU 1 is out of memory" in capsys.readouterr().out
 
 
-def test_without_a_working_gpu_every_run_gets_the_cause(run_on, capsys):
-    assert run_on("broken") == 1
-    assert len(listed("tried")) == 1
-    assert "base-seed0 failed: no GPU works (GPU broken cannot be used" in capsys.readouterr().out
+@pytest.mark.parametrize("gpus", ["broken", "broken0,broken1,broken2"])
+@pytest.mark.parametrize("options", [(), ("--first-seed",)])
+def test_a_fault_of_all_gpus_is_reported_once(gpus, options, run_on, capsys):
+    assert run_on(gpus, "--seeds", "0", "1", "2", *options) == 1
+    assert len(listed("tried")) == len(gpus.split(",")) * (1 + len(options))
+    output, messages = capsys.readouterr()
+    assert (output + messages).count("ECC error") == (output + messages).count("--device cpu") == 1
+    assert all(f"GPU {gpu} " in messages for gpu in gpus.split(","))
+    assert "base-seed0" in output.splitlines()[-1]
+
+
+@pytest.mark.parametrize("launcher", [(), ("env",)])
+def test_a_fault_is_reported_once_if_the_study_assigns_no_gpus(launcher, tmp_path, monkeypatch, recwarn):
+    """nvidia-smi lists no GPU if its driver is broken."""
+    if launcher and not shutil.which("env"):
+        pytest.skip("the launcher `env` needs POSIX")
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "broken")
+    jobs = runner.prepare(STUDY, tmp_path)
+    failed = runner.run_jobs(jobs, "base", lambda: local_engine(2, [], {}, launcher))
+    assert failed == {job.name: NO_GPU for job in jobs}
+    assert sum("ECC error" in str(caught.message) for caught in recwarn) == 1
 
 
 def test_a_named_gpu_is_the_only_one_and_another_command_may_use_the_others(run_on):
@@ -141,7 +161,7 @@ def test_on_a_cluster_a_run_with_a_failed_device_is_repeated_after_each_finished
     jobs = runner.prepare(replace(STUDY, seeds=(0,)), tmp_path)
     for job in jobs:
         Path("go", job.name).touch()
-    with pytest.warns(SemraftWarning, match="base-seed0"):
+    with pytest.warns(SemraftWarning, match="ECC error"):
         assert runner.run_jobs(jobs, "base", lambda: nullcontext(submit)) == {}
     assert all(map(is_done, jobs))
 
