@@ -16,13 +16,13 @@ from semraft.system.quoting import shell_command
 
 COLUMNS = ("checkpoint", "top logit", "mean logit", "top weight", "finding", "step", "unscaled")
 STATES = {
-    rule.RISING: "The mean logit has run away since an earlier checkpoint. This precedes a collapse, and "
-    "the error grows as the weights sharpen.",
+    rule.RISING: "The mean logit has run away since an earlier checkpoint. This can precede a collapse, in "
+    "which the weights sharpen and the error grows.",
     rule.SATURATED: "One of nine neighbors gets nearly all the weight, so the flow consists of blocks.",
     rule.FLAT: "All nine neighbors get nearly the same weight, so the flow consists of blocks.",
 }
 CAUSES = {
-    rule.COLLAPSE: "A softmax in half precision drives the mean logit up (docs/divergence.md). If the "
+    rule.COLLAPSE: "A softmax in half precision can drive the mean logit up (docs/divergence.md). If the "
     f"training code has one, go back to an earlier checkpoint and {rule.REMEDY}. If its softmax is already "
     "in float32, this is not the cause.",
     rule.HIGH_RATE: "Large updates saturate the weights in any precision. Train again from an earlier "

@@ -58,7 +58,7 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
     """Roll back the run's files and return "", or return the reason why the run must stop."""
     run, config = monitor.run, monitor.config
     what = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
-    if cause.name == COLLAPSE:  # A lower rate would only delay it.
+    if cause.name == COLLAPSE:  # A lower rate does not remove the rounding.
         monitor.judge(stopped=True)
         return f"stopped at step {step} because of {option('when_worse', config.when_worse)}: {what}"
     checkpoints, before = sound_checkpoints(run), read_rollbacks(run)

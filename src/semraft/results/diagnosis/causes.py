@@ -97,8 +97,8 @@ CAUSES: dict[str, Cause] = {
         invariants.normalization,
     ),
     COLLAPSE: Cause(
-        "A softmax in half precision drives the logits of the convex upsampling up, until one neighbor gets "
-        "all the weight and the flow consists of blocks.",
+        "A softmax in half precision has a biased gradient, which can drive the logits of the convex "
+        "upsampling up. If one neighbor then gets all the weight, the flow consists of blocks.",
         (TOP_LOGIT, "upsampling_", "precision"),
         upsampling_checks.upsampling_collapse,
     ),

@@ -75,7 +75,7 @@ def upsampling_collapse(record: Record) -> Check | None:
         return Check(
             f"{_describe_mean(curve)}, without a runaway", is_conclusive=len(curve.steps) >= MIN_LINES
         )
-    weights = f"its weights have not collapsed yet (the largest averages {curve.top_weight[-1]:.2f})"
+    weights = f"its weights have not collapsed (the largest averages {curve.top_weight[-1]:.2f})"
     if (saturation := find_saturation(curve)) is not None:
         weights = f"its weights have been saturated since step {curve.steps[saturation]}"
     remedy = f"in the network's code, {REMEDY}"
