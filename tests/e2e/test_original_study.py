@@ -169,7 +169,9 @@ def test_the_initial_score_equals_the_first_validation_of_a_run(toy):
 def test_overfit_answers_with_the_error_on_its_training_pairs(toy):
     summary = read(toy / "overfit" / "summary.json")
     (start,) = [mean for mean in summary["initial"]["means"] if mean["split"] == "viper-train"]
-    assert summary["verdict"]["answer"].startswith(f"From {start['metrics']['epe']:.3f} px")
+    first_sentence = summary["verdict"]["headline"].split(". ")[0]
+    assert first_sentence.startswith("The training error")
+    assert f"{start['metrics']['epe']:.3f} px" in first_sentence
     assert "too few seeds" not in summary["verdict"]["answer"]
     assert "only 2 training pairs" in summary["setup"]
     record = read(toy / "overfit" / "runs" / "base-seed0" / "environment.json")

@@ -22,7 +22,8 @@ LEVELS = (0.7, 0.85, 1.0, 1.0, 1.15, 1.3)
 UNFINISHED = ("missing", "interrupted", "diverged")
 BREAKS = ("diverged", "worsened", "exploded", "not finite")
 """The first two have a diagnosis. All of them follow the validation in the middle of the run."""
-ACCIDENTS = ("missing", "interrupted", *BREAKS, "all missing", "all diverged", "all worsened")
+ACCIDENTS = ("missing", "interrupted", *BREAKS, "overfitted", "all missing", "all diverged", "all worsened")
+"""An overfitted run has the validations of a worsened one, but its training error falls."""
 DIAGNOSES = {"diverged": ("diverged", "non-finite"), "worsened": ("worse", "worsening")}
 EARLIER_TIMES = 1.2
 """The factor of the errors in the middle of a run."""
@@ -43,6 +44,7 @@ class Drawn:
     splits: tuple[str, ...]
     errors: dict[tuple[str, str], dict[str, float]] = field(default_factory=dict)
     accidents: dict[tuple[str, int], str] = field(default_factory=dict)
+    logs_training: bool = False
 
     def finished_seeds(self, variant: str) -> set[int]:
         seeds = self.study.seeds if variant in self.variants else ()
@@ -101,6 +103,7 @@ def draw_outcome(study: Study, variants: list[str], rng: np.random.Generator) ->
         variant = str(rng.choice(variants))
         seeds = study.seeds if accident.startswith("all ") else [int(rng.choice(study.seeds))]
         drawn.accidents |= {(variant, seed): accident.removeprefix("all ") for seed in seeds}
+    drawn.logs_training = "overfitted" in drawn.accidents.values() or rng.random() < 0.5
     if not any(map(drawn.finished_seeds, (study.base, *study.against.values()))):
         return draw_outcome(study, variants, rng)  # Without any reference, a study has no report.
     return drawn
@@ -123,10 +126,15 @@ def write_outcome(drawn: Drawn, folder: Path, rng: np.random.Generator) -> None:
             curve[0] = {split: dict.fromkeys(own, INITIAL_ERROR) for split, own in errors.items()}
         if job.steps and drawn.accidents:  # Otherwise, another validation would only take time.
             curve[drawn.middle_step] = scale(errors, EARLIER_TIMES)
+        training = {1: 2.0, drawn.middle_step: 1.0} if job.steps else {}
         if job.steps and accident not in UNFINISHED:
-            factors = {"exploded": 30, "worsened": rng.uniform(2, 8), "not finite": np.nan}
+            rise = rng.uniform(2, 8)
+            factors = {"exploded": 30, "worsened": rise, "overfitted": rise, "not finite": np.nan}
             curve[job.steps] = scale(errors, factors.get(accident, 1))
-        write_run(job.run, config, curve, diagnose(accident, drawn.middle_step + 1), rng)
+            late_error = factors[accident] if accident in ("exploded", "worsened") else 0.9
+            training |= dict.fromkeys((drawn.middle_step + 1, job.steps), late_error)
+        verdict = diagnose(accident, drawn.middle_step + 1)
+        write_run(job.run, config, curve, verdict, rng, training if drawn.logs_training else None)
 
 
 def scale(errors: dict[str, dict[str, float]], factor: float) -> dict[str, dict[str, float]]:
@@ -142,14 +150,23 @@ def diagnose(accident: str, step: int) -> dict | None:
 
 
 def write_run(
-    run: Path, config: RunConfig, curve: Curve, verdict: dict | None, rng: np.random.Generator
+    run: Path,
+    config: RunConfig,
+    curve: Curve,
+    verdict: dict | None,
+    rng: np.random.Generator,
+    training: dict[int, float] | None = None,
 ) -> None:
     run.mkdir(parents=True, exist_ok=True)
     environment = make_environment(seed=config.seed)
     draw = {"ids": SCENES, "fingerprint": "f0"}
     environment["data"]["validation"] = {split: draw for errors in curve.values() for split in errors}
     environment["data"]["left_out"] = []
-    lines = []
+    # The total loss rises in every run, as it does with a term whose weight ramps up.
+    lines = [
+        {"step": step, "split": "train", "epe": error, "total_loss": error + step}
+        for step, error in (training or {}).items()
+    ]
     rows = []
     for step, errors in curve.items():
         rows = [row for split, means in errors.items() for row in draw_rows(split, means, rng)]

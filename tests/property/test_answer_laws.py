@@ -78,7 +78,8 @@ def required_pairs(drawn, summary):
 def check_changes(answer, drawn, summary):
     stated = read_changes(answer, drawn)
     for change, places in stated.items():
-        if any(what == "worsened" for (name, _), what in drawn.accidents.items() if name in change[2:]):
+        accidents = {accident for (name, _), accident in drawn.accidents.items() if name in change[2:]}
+        if accidents & {"worsened", "overfitted"}:
             continue  # Their final errors are not the drawn ones.
         metrics = drawn.metrics(*change)
         assert metrics, f"false change: {change}"
@@ -172,6 +173,11 @@ def check_accidents(answer, drawn, summary):
     sentences = [sentence for sentence, _ in sentences_of(answer, drawn)]
     for name, remark in expected:
         assert any(f'"{name}"' in one and remark in one for one in sentences), f"omitted {remark}: {name}"
+    worse = {(entry["variant"], entry["seed"]) for entry in summary["worse_validations"]}
+    for (name, seed), accident in drawn.accidents.items():
+        if accident == "overfitted" and not drawn.study.variants[name].model.has_frozen_flow:
+            assert (name, seed) in worse, f"omitted validation: {name}"
+            assert "above its best" in answer
 
 
 def check_tables(drawn, summary, short, page):

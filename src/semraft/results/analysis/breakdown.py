@@ -4,11 +4,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from semraft.results.analysis.broken_runs import find_broken_runs
+from semraft.results.analysis.broken_runs import find_break, find_worse_validations, read_errors
 from semraft.results.analysis.comparability import count_runs
 from semraft.results.analysis.further_outcomes import compare_pairs
 from semraft.results.analysis.outcome import Outcome
-from semraft.results.analysis.records import BeforeBreak, BrokenRun
+from semraft.results.analysis.records import BeforeBreak, BrokenRun, WorseValidation
 from semraft.results.analysis.runs import Run, complete_objects
 from semraft.results.analysis.steps import at_step, validated_steps
 from semraft.results.analysis.variants import variants
@@ -21,6 +21,7 @@ class Breakdown:
     broken: dict[Path, BrokenRun]
     """The runs that broke, by their folder."""
     recovered: list[BrokenRun]
+    worse_validations: list[WorseValidation]
     seeds: dict[str, int]
     """The number of seeds of each variant."""
     step: int | None
@@ -56,12 +57,24 @@ def find_breakdown(
     """
     complete_objects(runs, metric)
     groups = variants(runs)
-    found = list(find_broken_runs(groups))
-    broken = {run.path: entry for run, entry in found if entry["kind"] != "recovered"}
+    broken: dict[Path, BrokenRun] = {}
+    recovered: list[BrokenRun] = []
+    worse_validations: list[WorseValidation] = []
+    for name, group in groups.items():
+        for run in group:
+            errors = read_errors(run)
+            entry = find_break(name, run, errors)
+            if entry is None:
+                worse_validations += find_worse_validations(name, run, errors)
+            elif entry["kind"] == "recovered":
+                recovered.append(entry)
+            else:
+                broken[run.path] = entry
     step = _last_step_before(runs, min(entry["first_step"] for entry in broken.values())) if broken else None
     return Breakdown(
         broken=broken,
-        recovered=[entry for _, entry in found if entry["kind"] == "recovered"],
+        recovered=recovered,
+        worse_validations=worse_validations,
         seeds={name: max(len(group), planned_seeds) for name, group in groups.items()},
         step=step,
         outcomes=_compare_at(step, groups, base, against, metric) if step else [],

@@ -1,25 +1,35 @@
 """Decide whether a run broke during its training, and since which step.
 
-The diagnosis decides first. Its state `worse` also covers findings that do no harm and rises that have
-passed, so the validations must confirm it. Any other run is judged only by its own variant's errors.
+`diagnosis.divergence` defines a divergence. The stored diagnosis adds the runs that were stopped, and the
+faults that did less harm. Each run is judged only by its own records, and never by other runs.
 """
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
-from statistics import median
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping
 
-from semraft.results.analysis.inputs import have_same_validation
-from semraft.results.analysis.records import BreakKind, BrokenRun
+import numpy as np
+
+from semraft.results.analysis.records import BreakKind, BrokenRun, WorseValidation
 from semraft.results.analysis.runs import Run, health_of
+from semraft.results.diagnosis.divergence import (
+    DIVERGENCE,
+    FAR_TIMES,
+    RISE_TIMES,
+    Curve,
+    Rise,
+    RunErrors,
+    collect_errors,
+    find_divergence,
+    find_rise,
+    find_settled_step,
+)
+from semraft.results.diagnosis.record import pulse_of_metrics, read_whole_lines, series
+from semraft.results.diagnosis.symptoms import WORSE_FRAC
 from semraft.results.diagnosis.upsampling import INITIAL_WEIGHTS
-from semraft.results.diagnosis.validation_symptoms import MIN_RISE_PX
+from semraft.runs.directory import PULSE
+from semraft.runs.schema import TRAIN_SUFFIX, StepLine
 from semraft.runs.scores import EPE, PHOTOMETRIC
-
-HARM_TIMES = 1.1
-"""An error confirms a diagnosis if it is this many times as high as a healthy one."""
-FAR_TIMES = 1.5
-"""An error shows a divergence if it is this many times as high as a healthy one, and MIN_RISE_PX higher."""
+from semraft.storage.records import DamagedFile
 
 NO_BREAKS = (
     "dead-term",
@@ -32,148 +42,138 @@ NO_BREAKS = (
 """The findings that a stable run can have too. V1, for example, is biased from its first step on."""
 POOR_RESULTS = ("worse-than-start", "no-better-than-zero-flow")
 """The findings that count only after a rise on every set, because a run may not suit one of them."""
+OF_VALIDATIONS = (*POOR_RESULTS, "validation-worsening")
+"""The findings that say nothing about the training, and that successful overfitting has too."""
 
 
-class _Curve(NamedTuple):
-    """A run's errors on one validation set by step, with the errors that they are judged by."""
-
-    errors: dict[int, float]
-    best_seed: dict[int, float]
-    """The lowest error among the other seeds of the run's variant, by step. It is infinite if unknown."""
-    healthy: float
-    """The median error of the runs without findings, at this run's last validation, or infinity."""
-
-    @property
-    def last(self) -> float:
-        return self.errors[max(self.errors)]
-
-    def best_before(self, step: int) -> float:
-        return min((error for at, error in self.errors.items() if at < step), default=math.inf)
-
-    def is_far(self, step: int) -> bool:
-        """Return whether an error is far above the run's earlier errors, or above another seed's error."""
-        level = min(self.best_before(step), self.best_seed[step])
-        return self.errors[step] >= max(FAR_TIMES * level, level + MIN_RISE_PX)
-
-    def ends_far(self) -> bool:
-        return self.is_far(max(self.errors))
-
-    def ends_well(self) -> bool:
-        """Return whether there are earlier or healthy errors, and the last error is about as low."""
-        level = min(self.best_before(max(self.errors)), self.healthy)
-        return math.isfinite(level) and self.last <= HARM_TIMES * level and not self.ends_far()
-
-    def high_since(self) -> int:
-        """Return the first of the high errors with which the curve ends, or else its last step."""
-        since = max(self.errors)
-        for step, error in reversed(self.errors.items()):
-            if not self.is_far(step) and error <= HARM_TIMES * self.best_before(step):
-                break
-            since = step
-        return since
-
-    def improves_after(self, step: int) -> bool:
-        """Return whether the error still fell after a step. One validation may lag behind the training."""
-        later = [error for at, error in self.errors.items() if at >= step]
-        return min(later[1:], default=math.inf) < min([self.best_before(step), *later[:1]])
-
-
-def find_broken_runs(groups: Mapping[str, Sequence[Run]]) -> Iterator[tuple[Run, BrokenRun]]:
-    """Yield each run that broke or has recovered, given the finished and unfinished runs by variant."""
-    healthy = {name: [run for run in group if not _is_flagged(run)] for name, group in groups.items()}
-    for name, group in groups.items():
-        peers = healthy[name] or [run for runs in healthy.values() for run in runs]
-        for run in group:
-            curves = {split: _curve(run, split, group, peers) for split in run.splits if _errors(run, split)}
-            if kind := _classify(run, curves):
-                harmed = {split: curve for split, curve in curves.items() if not curve.ends_well()} or curves
-                entry = BrokenRun(
-                    variant=name,
-                    seed=run.seed,
-                    kind=kind,
-                    first_step=_first_step(run, list(harmed.values())),
-                    splits=list(harmed) if len(harmed) < len(curves) else [],
-                )
-                yield run, entry
-
-
-def _is_flagged(run: Run) -> bool:
-    """Return whether the diagnosis has found something that a stable run does not show."""
-    state = health_of(run).state
-    if state != "worse":
-        return state in ("diverged", "stopped")
-    findings = [*(run.verdict.get("symptoms") or ()), *(run.verdict.get("causes") or ())]
-    return not findings or any(_is_break(found["name"], run) for found in findings)
-
-
-def _is_break(finding: str, run: Run) -> bool:
-    if finding in POOR_RESULTS:
-        return all(_has_risen(run, split) for split in run.splits)
-    return finding not in NO_BREAKS
-
-
-def _has_risen(run: Run, split: str) -> bool:
-    initial = _error(run.logged[split].get(0, {})) or math.inf
-    errors = [initial, *_errors(run, split).values()]
-    return errors[-1] > HARM_TIMES * min(errors)
-
-
-def _classify(run: Run, curves: Mapping[str, _Curve]) -> BreakKind | None:
-    state = health_of(run).state
-    if state == "diverged" or any(math.isinf(curve.last) for curve in curves.values()):
-        return "diverged"
-    if state == "stopped":
-        return "stopped"
-    if any(curve.ends_far() for curve in curves.values()):
-        return "diverged" if _is_flagged(run) else "suspected"
-    if not _is_flagged(run):
-        return None
-    is_validated_since = any(max(curve.errors) >= _first_step(run, []) for curve in curves.values())
-    has_recovered = is_validated_since and all(curve.ends_well() for curve in curves.values())
-    return "recovered" if has_recovered else "worse"
-
-
-def _first_step(run: Run, curves: Sequence[_Curve]) -> int:
-    """Return the step of the first symptom that has lasted, or else of the first high error."""
-    if not _is_flagged(run):
-        return min(curve.high_since() for curve in curves)
-    symptoms = [found for found in run.verdict.get("symptoms") or () if _is_break(found["name"], run)]
-    steps = [found["first_step"] for found in symptoms if "first_step" in found]
-    if not steps and (diagnosed := health_of(run).first_step) is not None:
-        steps = [diagnosed]
-    lasting = [step for step in steps if not any(curve.improves_after(step) for curve in curves)]
-    rises = [curve.high_since() for curve in curves if curve.ends_far()]
-    if rises and any(curve.is_far(min(curve.errors)) for curve in curves):
-        lasting = steps  # An error that was high from the start can fall without a recovery.
-    return int(min([*lasting, *rises] or steps or [run.last_step]))
-
-
-def _curve(run: Run, split: str, seeds: Sequence[Run], healthy: Sequence[Run]) -> _Curve:
-    def errors_of(others: Sequence[Run]) -> list[dict[int, float]]:
-        scored = [other for other in others if other is not run and split in other.splits]
-        return [_errors(other, split) for other in scored if have_same_validation([run, other], split)]
-
-    errors = _errors(run, split)
-    of_seeds = errors_of(seeds)
-    last_step = max(errors)
-    return _Curve(
-        errors=errors,
-        best_seed={at: min([own[at] for own in of_seeds if at in own], default=math.inf) for at in errors},
-        healthy=median([own[last_step] for own in errors_of(healthy) if last_step in own] or [math.inf]),
-    )
-
-
-def _errors(run: Run, split: str) -> dict[int, float]:
-    """Return the errors after the start and up to the run's result. A frozen flow has none that matter."""
+def read_errors(run: Run) -> RunErrors:
+    """Return a run's errors up to its result, as the diagnosis reads them."""
     if run.is_flow_frozen:
+        return RunErrors(training=None, validation={}, settled_step=0)
+    end = run.result_step or run.steps
+    try:
+        pulse = series(read_whole_lines(run.path / PULSE, StepLine))
+    except DamagedFile:  # The training lines serve too, and `semraft diagnose` names the file.
+        pulse = series(())
+    if not len(pulse.steps):
+        pulse = pulse_of_metrics({**row, "step": step} for step, row in run.logged.get("train", {}).items())
+    names = (EPE, PHOTOMETRIC, "valid", "non_finite")
+    validation = {
+        split: series(
+            {"step": step} | {name: row[name] for name in names if name in row}
+            for step, row in run.logged[split].items()
+        ).between(0, run.final(split)[0])
+        for split in run.splits
+    }
+    cycle_ends = [*(step for step, _ in run.config.get("optim.restarts", ())), run.steps]
+    settled_step = find_settled_step(
+        min(run.last_step, end), cycle_ends, run.config.get("optim.warm_up_frac", 0.0)
+    )
+    return collect_errors(pulse.between(0, end), validation, settled_step)
+
+
+def find_break(variant: str, run: Run, errors: RunErrors) -> BrokenRun | None:
+    """Return the entry of a run that broke or has recovered, or None."""
+
+    def entry(kind: BreakKind, first_step: int, splits: list[str]) -> BrokenRun:
+        some_splits = splits if len(splits) < len(errors.validation) else []
+        return BrokenRun(variant=variant, seed=run.seed, kind=kind, first_step=first_step, splits=some_splits)
+
+    state, faults = health_of(run).state, _find_faults(run, errors)
+    divergence = find_divergence(errors)
+    training = _serious_training_rise(errors, faults)
+    rises = errors.validation_rises()
+    if state in ("diverged", "stopped") or divergence:
+        kind: BreakKind = "stopped" if state == "stopped" else "diverged"
+        if divergence is None:
+            return entry(kind, training.first_step if training else _date_fault(run, faults, errors), [])
+        # A run that had to end is broken on every set, whichever of them had shown the harm.
+        has_ended = (
+            state == "stopped" or (state == "diverged" and DIVERGENCE not in faults) or "non-finite" in faults
+        )
+        return entry(kind, divergence.first_step, [] if has_ended else divergence.splits)
+    if errors.training is None and (far := _far_rises(errors)):
+        return entry(
+            "diverged" if faults else "suspected", _date_fault(run, faults, errors), list(rises | far)
+        )
+    if training and (rises or not _can_show_harm(errors, training.first_step)):
+        return entry("worse", training.first_step, list(rises))
+    if not faults:
+        return None
+    if not rises and _can_show_harm(errors, min(faults.values())):
+        return entry("recovered", min(faults.values()), [])
+    return None if errors.training else entry("worse", _date_fault(run, faults, errors), list(rises))
+
+
+def find_worse_validations(variant: str, run: Run, errors: RunErrors) -> Iterator[WorseValidation]:
+    """Yield the validation sets that end worse than they were, in a completed run that did not break."""
+    if errors.training is None or run.last_step < (run.result_step or run.steps):
+        return
+    for split, rise in errors.validation_rises().items():
+        if rise.is_clear and not split.endswith(TRAIN_SUFFIX):
+            yield WorseValidation(
+                variant=variant,
+                seed=run.seed,
+                split=split,
+                first_step=rise.first_step,
+                rise_pct=rise.size_pct,
+            )
+
+
+def _find_faults(run: Run, errors: RunErrors) -> dict[str, int]:
+    """Return the first step of each finding of the stored diagnosis that a stable run does not have."""
+    health = health_of(run)
+    if health.state not in ("worse", "diverged", "stopped"):
         return {}
-    errors = {step: _error(row) for step, row in run.logged[split].items() if 0 < step <= run.final(split)[0]}
-    return {step: error for step, error in errors.items() if error is not None}
+    diagnosed_step = run.last_step if health.first_step is None else health.first_step
+    findings = [*(run.verdict.get("symptoms") or ()), *(run.verdict.get("causes") or ())]
+    has_risen = all(
+        curve.errors[-1] > RISE_TIMES * curve.errors.min() for curve in errors.validation.values()
+    )
+    ignored = NO_BREAKS if has_risen else (*NO_BREAKS, *POOR_RESULTS)
+    faults: dict[str, int] = {}
+    for finding in findings:
+        if finding["name"] not in ignored:
+            faults.setdefault(finding["name"], finding.get("first_step", diagnosed_step))
+    is_unexplained = not findings or (health.state != "worse" and not faults)
+    return {health.state: diagnosed_step} if is_unexplained else faults
 
 
-def _error(scores: Mapping[str, float]) -> float | None:
-    """Return a validation's error, which is infinite if the flow is not finite, and None without pixels."""
-    error = scores.get(PHOTOMETRIC, scores.get(EPE))
-    if error is not None and math.isfinite(error):
-        return float(error)
-    return math.inf if scores.get("non_finite") or (error is not None and scores.get("valid")) else None
+def _serious_training_rise(errors: RunErrors, faults: Mapping[str, int]) -> Rise | None:
+    """Return a far rise of the training error, or a slight one if the diagnosis finds a fault in training."""
+    if any(name not in OF_VALIDATIONS for name in faults):
+        return errors.training_rise(1 + WORSE_FRAC)
+    rise = errors.training_rise(FAR_TIMES)
+    return rise if rise and rise.is_clear else None
+
+
+def _can_show_harm(errors: RunErrors, step: int) -> bool:
+    """Return whether a set was validated since a step, and has an earlier error to compare with."""
+    return any(len(curve.steps) > 1 and curve.steps[-1] >= step for curve in errors.validation.values())
+
+
+def _trained(errors: RunErrors) -> dict[str, Curve]:
+    """Return the validations after the start. Fine-tuning may give up the initial accuracy on purpose."""
+    curves = {split: curve.since(1) for split, curve in errors.validation.items()}
+    return {split: curve for split, curve in curves.items() if len(curve.steps)}
+
+
+def _far_rises(errors: RunErrors) -> dict[str, Rise]:
+    """Return the rises that suggest a divergence even without a training error."""
+    rises = {split: find_rise(curve, FAR_TIMES, RISE_TIMES) for split, curve in _trained(errors).items()}
+    return {split: rise for split, rise in rises.items() if rise and rise.is_clear}
+
+
+def _date_fault(run: Run, faults: Mapping[str, int], errors: RunErrors) -> int:
+    """Return the step of the first fault after which no error has improved, or else of a far rise."""
+    curves = list(_trained(errors).values())
+    harmed = [curve for curve in curves if find_rise(curve)] or curves
+    lasting = [step for step in faults.values() if not any(_improves_after(curve, step) for curve in harmed)]
+    onsets = [rise.first_step for rise in _far_rises(errors).values()]
+    return min([*lasting, *onsets] or faults.values() or [run.last_step])
+
+
+def _improves_after(curve: Curve, step: int) -> bool:
+    """Return whether an error still fell after a step. One validation may lag behind the training."""
+    lagging = int(np.searchsorted(curve.steps, step)) + 1
+    return bool(curve.errors[lagging:].min(initial=math.inf) < curve.errors[:lagging].min())

@@ -48,10 +48,12 @@ def headline(
     """
     verdict = numbers["verdict"]
     failures = [*_describe_not_finite(numbers, titles), *_describe_idle(outcomes)]
+    if verdict["checks_fit"]:  # The sentence on the training error, which precedes these, is the answer.
+        return " ".join(_sentence([clause]) for clause in failures)
     if len(numbers["variants"]) == 1:
         scores = [*_describe_scores(numbers, titles), *failures]
         return _sentence(scores or ["no score has been measured yet"])
-    if verdict["checks_fit"] or not outcomes:
+    if not outcomes:
         first = verdict["sentences"][0]
         if numbers.get("before_break"):
             first = f"At the end, {first[0].lower()}{first[1:]}"

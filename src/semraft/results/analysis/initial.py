@@ -110,12 +110,43 @@ def describe_changes(initial: InitialScores, splits: Mapping[str, ValidationSet]
         changes = [entry for entry in of_split if entry["variant"] in mean["variants"]]
         if not changes:
             continue
-        metric, pairs = changes[0]["metric"], splits[split]["pairs"]
-        place = f"the {counted(pairs, 'training pair')}" if pairs and split.endswith(TRAIN_SUFFIX) else split
+        metric, place = changes[0]["metric"], _name_pairs(split, splits)
         start = with_unit(metric, mean["metrics"][metric])
         clauses = "; ".join(_clauses(changes, is_everyone=len(changes) == len(of_split) > 1))
         sentences.append(f"From {start} with the {NAME} ({metric_label(metric)} on {place}), {clauses}.")
     return sentences
+
+
+def describe_fit(initial: InitialScores, splits: Mapping[str, ValidationSet], step: int | None) -> list[str]:
+    """State for each set of training pairs whether its error fell. `step` is None at the end of training."""
+    groups: dict[tuple[str, str, str], dict[Direction, list[str]]] = {}
+    for change in initial["changes"]:
+        if change["split"].endswith(TRAIN_SUFFIX):
+            start, end = (with_unit(change["metric"], mean) for mean in change["means"])
+            ends = groups.setdefault((change["split"], change["metric"], start), {})
+            course = _direction_of_mean(change)
+            preposition = "at" if course == "no different" else "to"
+            ends.setdefault(course, []).append(f"{preposition} {end} with {quoted(change['variant'])}")
+    sentences = []
+    for (split, metric, start), ends in groups.items():
+        verbs: dict[Direction, str] = {
+            "better": f"fell from {start}",
+            "no different": "stayed",
+            "worse": f"rose from {start}",
+        }
+        courses = ", but ".join(
+            f"{verb} {list_words(ends[key])}" for key, verb in verbs.items() if key in ends
+        )
+        subject = f"By step {step}, the" if step else "The"
+        sentences.append(
+            f"{subject} training error ({metric_label(metric)} on {_name_pairs(split, splits)}) {courses}."
+        )
+    return sentences
+
+
+def _name_pairs(split: str, splits: Mapping[str, ValidationSet]) -> str:
+    pairs = splits[split]["pairs"]
+    return f"the {counted(pairs, 'training pair')}" if pairs and split.endswith(TRAIN_SUFFIX) else split
 
 
 def direction(change: JointComparison) -> Direction:

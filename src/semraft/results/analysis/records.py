@@ -31,7 +31,7 @@ Basis = Literal["all", "corrected", "without-best-scene", "only-seeds"]
 """What an interval covers. See `conclusion.deciding_interval`."""
 
 BreakKind = Literal["diverged", "stopped", "worse", "suspected", "recovered"]
-"""What happened to a run. It is `suspected` if only its errors show a divergence, and no diagnosis does."""
+"""What happened to a run. A divergence is `suspected` if no training error and no diagnosis confirms it."""
 
 
 class Ends(TypedDict):
@@ -227,6 +227,16 @@ class BrokenRun(TypedDict):
     """The validation sets that show the harm, if only some of them do."""
 
 
+class WorseValidation(TypedDict):
+    """A validation set that ends `rise_pct` percent above its best error, in a run that did not break."""
+
+    variant: str
+    seed: int
+    split: str
+    first_step: int
+    rise_pct: float
+
+
 class BeforeBreak(TypedDict):
     """The comparisons at the last validation before any run broke."""
 
@@ -321,4 +331,5 @@ class Summary(TypedDict):
     """A line for each run and each of its loss terms that trains nothing."""
     broken: NotRequired[list[BrokenRun]]
     recovered: NotRequired[list[BrokenRun]]
+    worse_validations: NotRequired[list[WorseValidation]]
     before_break: NotRequired[BeforeBreak | None]

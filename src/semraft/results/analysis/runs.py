@@ -17,6 +17,7 @@ from jaxtyping import Bool, Float16, Float64, UInt8
 from semraft.compat.object_scores import add_objects
 from semraft.config.run import read_settings
 from semraft.metrics import OBJECTS, metric_name, split_metric_name
+from semraft.results.diagnosis.verdict import DIVERGING
 from semraft.runs.directory import CONFIG, ENVIRONMENT, METRICS, PAIRS, PER_SAMPLE, SKIPPED, VERDICT
 from semraft.runs.pair_scores import read_pair_scores
 from semraft.runs.schema import (
@@ -245,7 +246,10 @@ def health_of(run: Run) -> Health:
     if run.verdict:
         found = run.verdict.get("causes") or ()
         causes = [Cause(cause["name"].replace("-", " "), cause.get("evidence", "")) for cause in found]
-        return Health(run.name, run.verdict["state"], run.verdict.get("first_step"), tuple(causes))
+        symptoms = [symptom for symptom in run.verdict.get("symptoms") or () if "first_step" in symptom]
+        onsets = [symptom["first_step"] for symptom in symptoms if symptom["name"] in DIVERGING]
+        first_step = min(onsets, default=run.verdict.get("first_step"))
+        return Health(run.name, run.verdict["state"], first_step, tuple(causes))
     broken = list(broken_losses(run))
     state = "diverged" if broken else "finished" if run.last_step >= run.steps else "unfinished"
     causes = [Cause(f"{loss} not finite", f"at {count} logged steps") for loss, _, count in broken]

@@ -318,10 +318,13 @@ def _frame_answer(
 ) -> None:
     """Begin each form of the answer with the fit and the broken runs, and end it with the lesser findings."""
     answer = numbers["verdict"]
-    if breakdown.step and breakdown.step == numbers["step"]:
-        answer["headline"] = "Too few runs have finished to compare them, so the report shows that step."
-    opening = [*fit, *describe_breakdown(breakdown, numbers["base"], titles)]
-    closing = [*describe_worse_validations(breakdown, titles), *describe_recovered(breakdown)]
+    if answer["checks_fit"]:  # A single seed allows no comparison, before a break or after it.
+        opening = [*fit, *describe_broken(breakdown, titles)]
+    else:
+        opening = [*fit, *describe_breakdown(breakdown, numbers["base"], titles)]
+        if breakdown.step and breakdown.step == numbers["step"]:
+            answer["headline"] = "Too few runs have finished to compare them, so the report shows that step."
+    closing = [*describe_worse_validations(breakdown, titles, bool(fit)), *describe_recovered(breakdown)]
     answer["sentences"] = [*opening, *answer["sentences"], *closing]
     for form in ("headline", "answer", "text"):
         answer[form] = " ".join(filter(None, [*opening, answer[form], *closing]))

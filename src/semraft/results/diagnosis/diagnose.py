@@ -7,8 +7,10 @@ from pathlib import Path
 from typing import Any
 
 from semraft.config.loss_warmup import describe_untested_terms
+from semraft.results.diagnosis.divergence import DIVERGENCE
 from semraft.results.diagnosis.ranking import RankedCause, ranked_causes
-from semraft.results.diagnosis.record import Record, read_record, read_whole_lines, series
+from semraft.results.diagnosis.record import TAKEN as TAKEN
+from semraft.results.diagnosis.record import Record, pulse_of_metrics, read_record, read_whole_lines
 from semraft.results.diagnosis.rollback import read_rollbacks
 from semraft.results.diagnosis.run_diff import Comparison, compare_records
 from semraft.results.diagnosis.symptoms import Finding
@@ -94,6 +96,7 @@ def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
         against=compared,
         other=other,
         notes=(
+            *(symptom.evidence for symptom in verdict.symptoms_named(DIVERGENCE)),
             *rollbacks,
             *describe_untested_terms(record.config.loss.terms, record.last_step),
             *validation_notes(run),
@@ -116,28 +119,13 @@ def _learning_notes(record: Record, verdict: Verdict) -> Iterator[str]:
             yield f"the run does not beat zero flow on {curve.name} yet, which becomes a symptom {when}"
 
 
-TAKEN = {
-    "epe": "epe_px",
-    "epe_iter_000": "first_epe_px",
-    "total_loss": "total_loss",
-    "gradient_norm": "gradient_norm",
-}
-"""The name in pulse.jsonl for each training metric of metrics.jsonl."""
-
-
 def _read(run: Path) -> tuple[Record, list[str]]:
     """Read a run's logs, and list the missing ones. Fall back to metrics.jsonl if pulse.jsonl is missing."""
     record = read_record(run)
     lacks = []
     if not len(record.pulse.steps):
         lines = [line for line in read_whole_lines(run / METRICS, MetricsLine) if line["split"] == "train"]
-        unknown = {"true_length_px": 1.0, "length_px": 1.0}  # The motion of the batches was not recorded.
-        pulse = series(
-            {"step": line["step"], **unknown} | {new: line[old] for old, new in TAKEN.items() if old in line}
-            for line in lines
-            if "epe" in line
-        )
-        record = dataclasses.replace(record, pulse=pulse)
+        record = dataclasses.replace(record, pulse=pulse_of_metrics(lines))
         lacks.append(
             f"no {PULSE}: the diagnosis uses the {len(lines)} training lines of {METRICS}, and cannot check "
             "the batches, the learning rate or the optimizer"

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from semraft.results.diagnosis import evidence
 from semraft.results.diagnosis.causes import CAUSES, experiment
+from semraft.results.diagnosis.divergence import DIVERGENCE
 from semraft.results.diagnosis.evidence import Fact
 from semraft.results.diagnosis.record import Record
 from semraft.results.diagnosis.run_diff import Comparison
@@ -159,6 +160,7 @@ def _others(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
 
     seen = verdict.symptoms_named
     unstable = seen("spike", "worsening", "refinement-collapse", "non-finite", "oversized-updates")
+    unstable = unstable or seen(DIVERGENCE)
     undone, worse = seen("refinements-undone"), seen("validation-worsening", "worse-than-start")
     above_floor = seen("no-better-than-zero-flow")
     iterations = list(evidence.stable_iterations(record))

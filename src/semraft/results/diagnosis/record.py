@@ -220,6 +220,25 @@ def series(lines: Iterable[Line]) -> Series:
     return Series(steps=np.array([line["step"] for line in lines], np.int64), values=values)
 
 
+TAKEN = {
+    "epe": "epe_px",
+    "epe_iter_000": "first_epe_px",
+    "total_loss": "total_loss",
+    "gradient_norm": "gradient_norm",
+}
+"""The name in pulse.jsonl for each training metric of metrics.jsonl."""
+
+
+def pulse_of_metrics(lines: Iterable[Line]) -> Series:
+    """Convert the training lines of metrics.jsonl into a substitute for a missing pulse.jsonl."""
+    unknown = {"true_length_px": 1.0, "length_px": 1.0}  # The motion of the batches was not recorded.
+    return series(
+        {"step": line["step"], **unknown} | {new: line[old] for old, new in TAKEN.items() if old in line}
+        for line in lines
+        if "epe" in line
+    )
+
+
 def _number(line: Line, name: str) -> float:
     if name not in line:
         return math.nan

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from semraft.config import RunConfig
+from semraft.results.diagnosis.divergence import DIVERGENCE
 from semraft.results.diagnosis.record import read_whole_lines
 from semraft.results.diagnosis.symptoms import Finding, last_healthy_step
 from semraft.results.diagnosis.upsampling import COLLAPSE, INITIAL_WEIGHTS, SATURATED
@@ -38,8 +39,10 @@ NOT_VALIDATED = (
     "no-better-than-zero-flow",
     "head-worsening",
     "head-collapse",
+    DIVERGENCE,
 )
-"""Symptoms that `when_worse` ignores unless they are a lasting rise, because healthy runs have them too."""
+"""Symptoms that `when_worse` ignores unless they are a lasting rise. Healthy runs have them too, and a
+single validation can show a divergence."""
 ONLY_REPORTED = (INITIAL_WEIGHTS, SATURATED)
 """No rollback undoes a fault of the initial weights, and saturated weights do not show what to change."""
 
@@ -90,7 +93,7 @@ def acted_on(config: RunConfig, verdict: Verdict, is_last_step: bool = False) ->
     rise = next((symptom for symptom in verdict.symptoms if symptom.is_lasting_rise), None)
     if rise and verdict.collapse:
         return verdict.collapse
-    if rise and verdict.causes[0].name == COLLAPSE:  # The weights are about to saturate.
+    if rise and verdict.causes[0].name == COLLAPSE:  # The weights have begun to sharpen.
         return verdict.causes[0]
     if rise and (suspect := _find_suspect(config, verdict)):
         # The rise keeps its dates, because a term may have been biased from the start without doing harm.

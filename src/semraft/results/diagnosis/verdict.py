@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from semraft.results.diagnosis.causes import CAUSES
+from semraft.results.diagnosis.divergence import DIVERGENCE, divergence
 from semraft.results.diagnosis.head_symptoms import HEAD_SYMPTOMS
 from semraft.results.diagnosis.invariants import heavy_term
 from semraft.results.diagnosis.record import Record, by_cycle
@@ -23,6 +24,9 @@ from semraft.storage.pickles import accepts_old_pickles
 from semraft.storage.records import read_json
 
 State = Literal["healthy", "worse", "diverged", "stopped"]
+
+DIVERGING = ("non-finite", DIVERGENCE)
+"""The symptoms that date a divergence. Its likely cause, such as a biased term, can be much older."""
 
 SATURATING = ("oversized-updates", "learning-rate", "half-overflow", "term-too-heavy")
 """The causes that can saturate the mask of the upsampling although its softmax is exact."""
@@ -69,7 +73,8 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
     found = [one if one.first_step > begin else replace(one, is_lasting_rise=False) for one in found]
     # These read the whole run, because an extension can beat zero flow after the first cycle.
     found += [*oversized_updates(record), *no_better_than_zero(record), *saturated_upsampling(record)]
-    symptoms = tuple(sorted(found, key=by_step))
+    # A divergence comes last, because it sums up the other symptoms and does not point to a cause.
+    symptoms = (*sorted(found, key=by_step), *divergence(record))
     broken = (
         Finding(name, check.first_step, check.text)
         for name, cause in CAUSES.items()
@@ -85,6 +90,8 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
         state = "diverged"
     elif stopped:
         state = "stopped"
+    elif any(symptom.name == DIVERGENCE for symptom in symptoms):
+        state = "diverged"
     first_step = causes[0].first_step if causes else None
     return Verdict(state=state, first_step=first_step, causes=causes, symptoms=symptoms)
 

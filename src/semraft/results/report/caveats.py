@@ -19,7 +19,14 @@ from semraft.results.analysis.inputs import (
 )
 from semraft.results.analysis.metric_names import metric_label
 from semraft.results.analysis.records import Summary
-from semraft.results.analysis.runs import Run, broken_losses, describe_dead_terms, have_same_truth, health_of
+from semraft.results.analysis.runs import (
+    Health,
+    Run,
+    broken_losses,
+    describe_dead_terms,
+    have_same_truth,
+    health_of,
+)
 from semraft.results.analysis.variants import covers_same_pixels, variants
 from semraft.runs.data_records import validation_record
 from semraft.runs.schema import warnings_of
@@ -128,6 +135,15 @@ def _metric_caveats(numbers: Summary) -> Iterable[Caveat]:
         yield Caveat("warning", f"{text}, so the overall EPE decides there.")
 
 
+def _describe_health(health: Health) -> str:
+    since = "" if health.first_step is None else f" since step {health.first_step}"
+    causes = {cause.name for cause in health.causes}
+    if health.state == "worse" and causes and causes <= {"worse than start", "validation worsening"}:
+        return f"a validation error has been higher{since}"  # Successful overfitting looks like this too.
+    likely = f", likely cause: {health.causes[0].name}" if health.causes else ""
+    return f"the run {'has' if health.state == 'diverged' else 'is'} {health.state}{since}{likely}"
+
+
 def _about_one(run: Run) -> Iterable[str]:
     if run.last_step < (run.result_step or run.steps):
         yield f"stopped or still running at step {run.last_step} of {run.steps}."
@@ -137,9 +153,7 @@ def _about_one(run: Run) -> Iterable[str]:
             f"learning rate rose again after step {entry['after_step']}."
         )
     if run.verdict and (health := health_of(run)).state != "healthy":
-        since = "" if health.first_step is None else f" since step {health.first_step}"
-        likely = f", likely cause: {health.causes[0].name}" if health.causes else ""
-        yield f"the run is {health.state}{since}{likely} (see `semraft diagnose`)."
+        yield f"{_describe_health(health)} (see `semraft diagnose`)."
     yield from (f"a loss term trains nothing: {text}." for text in describe_dead_terms(run))
     yield from (f"{text}." for text in run.verdict.get("rollbacks", []))
     if not run.splits:

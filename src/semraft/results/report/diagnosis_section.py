@@ -16,6 +16,7 @@ from semraft.results.diagnosis.record import Series, has_lengths, lines_with_tru
 from semraft.results.diagnosis.run_diff import Comparison
 from semraft.results.diagnosis.symptoms import MIN_LINES
 from semraft.results.diagnosis.validation_symptoms import main_metric
+from semraft.results.diagnosis.verdict import DIVERGING
 from semraft.results.diagnosis.zero_flow import zero_flow_curves
 from semraft.results.report.figures import (
     Chart,
@@ -100,7 +101,10 @@ def overview(folder: Path | None, diagnoses: Sequence[Diagnosis]) -> str:
 def state_of(diagnosis: Diagnosis) -> str:
     """Describe the state and the progress of a run in one line."""
     record, verdict = diagnosis.record, diagnosis.verdict
-    since = f" since step {verdict.first_step}" if verdict.first_step is not None else ""
+    first_step = min(
+        (sign.first_step for sign in verdict.symptoms_named(*DIVERGING)), default=verdict.first_step
+    )
+    since = "" if first_step is None else f" since step {first_step}"
     return f"{verdict.state}{since} (step {record.last_step} of {record.config.optim.steps})"
 
 

@@ -13,6 +13,7 @@ from semraft.config import RunConfig
 from semraft.distributed import StopReason
 from semraft.models.network import FlowNetwork
 from semraft.notices import inform, option, warn
+from semraft.results.diagnosis.divergence import DIVERGENCE
 from semraft.results.diagnosis.record import RecordReader
 from semraft.results.diagnosis.rollback import acted_on, read_rollbacks
 from semraft.results.diagnosis.verdict import Verdict, judge, write_verdict
@@ -135,7 +136,7 @@ class Monitor:
             self._warn_of(self._unreported.popleft())
 
     def _warn_of(self, verdict: Verdict) -> None:
-        for cause in (*verdict.causes, *verdict.symptoms_named("dead-term")):
+        for cause in (*verdict.causes, *verdict.symptoms_named("dead-term", DIVERGENCE)):
             if (cause.name, cause.term) not in self._named_causes:
                 self._named_causes.add((cause.name, cause.term))
                 what = f"{cause.name} since step {cause.first_step}: {cause.evidence}"

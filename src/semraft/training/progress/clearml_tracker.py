@@ -143,7 +143,7 @@ class ClearMLSession:
             self._status = "failed"
         elif error or not is_finished:
             self._status = "stopped"
-        elif verdict.exists() and read_json(verdict, VerdictFile)["state"] == "diverged":
+        elif verdict.exists() and _has_non_finite_loss(read_json(verdict, VerdictFile)):
             self._status, self._reason = "failed", f"the run diverged: see {verdict}"
 
     def close(self) -> None:
@@ -265,3 +265,8 @@ def _prepared_for_init(cache: Path | None) -> Iterator[None]:
         for number, handler in handlers.items():
             if signal.getsignal(number) != handler:  # Outside the main thread, none can have changed.
                 signal.signal(number, handler)
+
+
+def _has_non_finite_loss(verdict: VerdictFile) -> bool:
+    """Return whether a run has failed. One whose errors have only risen must not stop a pipeline."""
+    return any(symptom["name"] == "non-finite" for symptom in verdict.get("symptoms") or ())

@@ -68,8 +68,8 @@ def test_v1_led_and_then_diverged(tmp_path):
         ((3.6, 3.15), diagnosis("stopped", worsening=50_000), "stopped", 50_000, 25_000),
         ((3.6, 3.15), diagnosis("worse", worsening=60_000), "worse", 60_000, 50_000),
         ((), diagnosis("diverged", non_finite=7), "diverged", 7, None),
-        ((30, 25, 22, 20), diagnosis("worse", spike=900), "diverged", 900, None),
         ((3.6, 3.15, 3.6, 9), None, "suspected", 75_000, 50_000),
+        ((3.6, 3.15, 3.3, 9), None, "suspected", 100_000, 75_000),
         ((3.6, 3.15, 2.9, 9), {"state": "healthy"}, "suspected", 100_000, 75_000),
         ((3.6, 3.15, np.nan, np.nan), None, "diverged", 75_000, 50_000),
         ((3.6, 3.15, 3.4, 3.7), diagnosis("worse", term_biased=1, worsening=55_000), "worse", 55_000, 50_000),
@@ -89,12 +89,15 @@ def test_the_kind_and_the_step_of_a_break(errors, verdict, kind, first_step, bef
     assert summary["verdict"]["headline"].startswith("1 of 3") == (kind not in (None, "recovered"))
 
 
-@pytest.mark.parametrize("name", ["base", "v1"])
-@pytest.mark.parametrize(("errors", "count"), [((1, 1, 5), 1), ((2, 5, 5.5), 2), ((1, 5, 5), 2)])
-def test_without_a_diagnosis_each_variant_is_judged_by_its_own_seeds(name, errors, count, tmp_path):
-    finals = {"base": (1, 1.01, 0.99), "v1": (1, 1.01, 0.99), name: errors}
-    runs = {variant: [((None, None, None, end), None) for end in own] for variant, own in finals.items()}
-    assert [entry["variant"] for entry in summarize(tmp_path, **runs)["broken"]] == [name] * count
+def test_a_lucky_seed_does_not_break_the_others(tmp_path):
+    ends = {"base": (5.0, 5.01, 4.3), "v1": (2.0, 2.02, 1.3), "v1_no_labels": (5.02, 5.0, 4.31)}
+    runs = {
+        name: [((end + 3, end + 1.5, end + 0.5, end), None) for end in of_seeds]
+        for name, of_seeds in ends.items()
+    }
+    summary = summarize(tmp_path, **runs)
+    assert summary["broken"] == summary["recovered"] == []
+    assert [test["claim"] for test in summary["controls"]] == ["better"]
 
 
 def test_a_broken_control_earns_the_labels_no_credit(tmp_path):

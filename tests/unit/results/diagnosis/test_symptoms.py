@@ -276,8 +276,8 @@ def test_the_new_rate_of_an_extension_is_no_symptom() -> None:
     (worse,) = judge(changed(record, "true_length_px", from_step(400, 0.6))).symptoms
     assert (worse.name, abs(worse.first_step - 400) <= 10) == ("worsening", True)
     ended = Series(steps=steps, values={"epe": np.where(steps <= 200, 2.0, 2.5)})
-    (worse,) = judge(replace(record, validation={"world-val": ended})).symptoms
-    assert (worse.name, worse.first_step) == ("worse-than-start", 240)
+    worse, diverged = judge(replace(record, validation={"world-val": ended})).symptoms
+    assert (worse.name, worse.first_step, diverged.name) == ("worse-than-start", 240, "divergence")
     assert "2.00 at step 200, before the extension" in worse.evidence
 
 

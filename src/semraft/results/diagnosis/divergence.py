@@ -1,0 +1,246 @@
+"""The definition of a divergence, which the diagnosis of a run and the answer of a study share.
+
+A run has diverged if its training error and a validation error both end clearly above their best levels, or
+if a value is not finite. Only the run's own errors count. The training error is an endpoint error and not the
+loss, which also rises when a term's weight does.
+"""
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+from jaxtyping import Int64
+from numpy.lib.stride_tricks import sliding_window_view
+
+from semraft.results.diagnosis.record import Record, Series, Values, with_truth
+from semraft.results.diagnosis.symptoms import Finding
+from semraft.results.diagnosis.validation_symptoms import MIN_CHANGE, MIN_RISE_PX, main_metric
+from semraft.runs.schema import TRAIN_SUFFIX
+
+DIVERGENCE = "divergence"
+
+RISE_TIMES = 1.1
+"""An error has risen if it ends this many times as high as its best level."""
+FAR_TIMES = 1.5
+"""The factor that a rise needs if a harmless cause, such as the warm-up, could explain a smaller one."""
+NOISE_TIMES = 3.5
+"""A rise must also exceed this many standard deviations of the noise, beyond the luck of the best level."""
+MIN_NOISY = 8
+"""Minimum number of errors from which their noise can be estimated."""
+MIN_TURNS_FRAC = 0.25
+"""A curve that changes its direction less often is smooth. Pure noise turns at two of three errors."""
+MIN_BATCHES = 3
+MIN_BATCHES_FRAC = 0.01
+"""A window has at least this number and this fraction of the batches' errors, to ignore single hard ones."""
+TRIMMING_COST = 1.15
+"""The noise of a mean without the outer thirds of its values, relative to the noise of their plain mean."""
+
+
+class Curve(NamedTuple):
+    """The errors of a run at ascending steps. An error is infinite if the flow was not finite."""
+
+    steps: Int64[np.ndarray, " N"]
+    errors: Values
+    is_of_batches: bool = False
+    """Whether each error belongs to other pairs, so that a single high error means nothing."""
+
+    def since(self, step: float) -> "Curve":
+        """Select the errors from a step on."""
+        return self._replace(steps=self.steps[self.steps >= step], errors=self.errors[self.steps >= step])
+
+
+class Rise(NamedTuple):
+    """An error that has stayed above its best level from `first_step` to the end of its curve."""
+
+    first_step: int
+    best: float
+    last: float
+
+    @property
+    def is_clear(self) -> bool:
+        """Whether the rise matters in absolute terms too. The tiny error of a memorized pair wavers."""
+        return self.last - self.best >= MIN_RISE_PX
+
+    @property
+    def size_pct(self) -> float:
+        """The distance of the last level from the best one, in percent."""
+        return 100 * (self.last / self.best - 1)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RunErrors:
+    """The training error and the validation errors of one run."""
+
+    training: Curve | None
+    """None if the run has recorded fewer than two training errors, as without ground truth."""
+    validation: dict[str, Curve]
+    """The errors on each validation set, including the sets of training pairs."""
+    settled_step: float
+    """The end of the present cycle's warm-up, which raises the errors for a while, or 0 in a finished run."""
+
+    def rise_of(self, curve: Curve, times: float = RISE_TIMES) -> Rise | None:
+        """Return the rise with which one of the run's curves ends, or None."""
+        settled = find_rise(curve.since(self.settled_step), times)
+        return (find_rise(curve, FAR_TIMES) or settled) if self.settled_step else settled
+
+    def training_rise(self, times: float = RISE_TIMES) -> Rise | None:
+        """Return the rise of the training error, or None."""
+        return None if self.training is None else self.rise_of(self.training, times)
+
+    def validation_rises(self) -> dict[str, Rise]:
+        """Return the rise of each validation set that has one."""
+        return {split: rise for split, curve in self.validation.items() if (rise := self.rise_of(curve))}
+
+
+class Divergence(NamedTuple):
+    """The first step of a divergence, the validation sets that show it, and its measured values."""
+
+    first_step: int
+    splits: list[str]
+    evidence: str
+
+
+def collect_errors(pulse: Series, validation: Mapping[str, Series], settled_step: float) -> RunErrors:
+    """Extract a run's errors. A validation on the training pairs is preferred to the noisy batches."""
+    curves = {split: _validation_curve(scores) for split, scores in validation.items()}
+    curves = {split: curve for split, curve in curves.items() if len(curve.steps)}
+    candidates = [curve for split, curve in curves.items() if split.endswith(TRAIN_SUFFIX)]
+    training = next((curve for curve in (*candidates, _batch_curve(pulse)) if len(curve.steps) > 1), None)
+    return RunErrors(training=training, validation=curves, settled_step=settled_step)
+
+
+def find_settled_step(last_step: int, cycle_ends: Sequence[int], warm_up_frac: float) -> float:
+    """Return the end of the warm-up of the cycle that a run is in, or 0 if it has just completed one."""
+    if last_step in cycle_ends or last_step > cycle_ends[-1]:
+        return 0
+    begin = max((end for end in cycle_ends if end < last_step), default=0)
+    return begin + warm_up_frac * (min(end for end in cycle_ends if end > last_step) - begin)
+
+
+def find_divergence(errors: RunErrors) -> Divergence | None:
+    """Return the divergence that a run's errors show, or None. The diagnosis also checks the losses."""
+    rising = _find_joint_rise(errors)
+    not_finite = {
+        split: int(curve.steps[np.flatnonzero(np.isfinite(curve.errors)).max(initial=-1) + 1])
+        for split, curve in errors.validation.items()
+        if np.isinf(curve.errors[-1])
+    }
+    if not not_finite:
+        return rising
+    first_step = min(*not_finite.values(), rising.first_step if rising else math.inf)
+    splits = list(dict.fromkeys([*not_finite, *(rising.splits if rising else ())]))
+    return Divergence(int(first_step), splits, f"the flow on {' and '.join(not_finite)} is not finite")
+
+
+def divergence(record: Record) -> Iterator[Finding]:
+    """Detect a divergence in the errors of a run. A frozen flow has none that matter."""
+    if record.config.model.has_frozen_flow:
+        return
+    optim = record.config.optim
+    validated = [int(scores.steps[-1]) for scores in record.validation.values() if len(scores.steps)]
+    cycle_ends = [cycle.end for cycle in optim.cycles]
+    settled_step = find_settled_step(max([record.last_step, *validated]), cycle_ends, optim.warm_up_frac)
+    if diverged := find_divergence(collect_errors(record.pulse, record.validation, settled_step)):
+        yield Finding(DIVERGENCE, diverged.first_step, diverged.evidence)
+
+
+def find_rise(curve: Curve, times: float = RISE_TIMES, onset_times: float = 1 + MIN_CHANGE) -> Rise | None:
+    """Return the rise with which the finite errors of a curve end, if it exceeds `times` and their noise.
+
+    The rise begins where the errors exceed `onset_times` their best level for good. A narrow window finds a
+    sudden rise, and a wide one finds a slow rise. Both noise and smoothing delay a rise, so the window with
+    the earliest date decides.
+    """
+    is_finite = np.isfinite(curve.errors)
+    steps, log_errors = curve.steps[is_finite], np.log(np.maximum(curve.errors[is_finite], 1e-6))
+    if len(steps) < 2:
+        return None
+    least = math.log(times)
+    if len(steps) < MIN_NOISY:  # The only sign of their noise is how far the errors have wavered.
+        least = max(least, min(2 * _largest_passed_rise(log_errors), math.log(FAR_TIMES)))
+    has_outliers = curve.is_of_batches and len(steps) >= MIN_NOISY
+    narrowest = max(MIN_BATCHES, int(MIN_BATCHES_FRAC * len(steps))) if has_outliers else 1
+    rises = []
+    ceiling = math.inf  # A wide window must not count a rise that a narrower one has seen pass.
+    for width, levels, noise in _smooth(log_errors, narrowest):
+        best, last = float(levels[:-width].min()), min(float(levels[-1]), ceiling)
+        luck = noise * math.sqrt(math.log(len(steps) / width))  # Chance lowers the best level by this much.
+        if last - best > max(least, luck + NOISE_TIMES * noise):
+            limit = best + max(math.log(onset_times), luck + 1.5 * noise)
+            begin = int(np.flatnonzero(levels <= limit)[-1])
+            # The sum turns where the errors begin to stay above the limit.
+            onset = begin + int(np.cumsum(log_errors[begin:-1] - limit).argmin()) + 1
+            rises.append(Rise(int(steps[onset]), math.exp(best), math.exp(last)))
+        ceiling = min(ceiling, float(levels[-1]) + 2 * noise)
+    return min(rises, default=None)
+
+
+def _find_joint_rise(errors: RunErrors) -> Divergence | None:
+    rises = {split: rise for split, rise in errors.validation_rises().items() if rise.is_clear}
+    held_out = [split for split in rises if not split.endswith(TRAIN_SUFFIX)]
+    training = errors.training_rise() if held_out else None
+    if training is None or not training.is_clear:
+        return None
+    first_step = min(_date_harm(errors.validation[split], training.first_step) for split in held_out)
+    sizes = ", ".join(f"{rises[split].size_pct:.0f}% on {split}" for split in held_out)
+    evidence = f"the errors have risen above their best levels: {training.size_pct:.0f}% in training, {sizes}"
+    return Divergence(first_step, list(rises), evidence)
+
+
+def _date_harm(validation: Curve, training_step: int) -> int:
+    """Return the step at which the training got worse, unless a validation kept improving after it."""
+    later = validation.since(training_step)
+    best = int(later.errors.argmin()) if len(later.steps) else 0
+    # One validation may lag behind the training.
+    has_improved = best > 0 and later.errors[best] == validation.errors.min()
+    return int(later.steps[best + 1]) if has_improved else training_step
+
+
+def _smooth(log_errors: Values, width: int) -> Iterator[tuple[int, np.ndarray, float]]:
+    """Yield doubling widths, each with the trimmed means of its windows and their standard deviation."""
+    noise = _noise(log_errors, 1) * min(1.0, TRIMMING_COST / math.sqrt(width))
+    while True:
+        windows = np.sort(sliding_window_view(log_errors, width), axis=1)
+        levels = windows[:, width // 3 : width - width // 3].mean(axis=1)
+        noise = max(noise, _noise(levels, width))  # It is higher if neighboring errors are correlated.
+        yield width, levels, noise
+        width *= 2
+        noise /= math.sqrt(2)
+        if 3 * width > len(log_errors):
+            return
+
+
+def _noise(levels: np.ndarray, lag: int) -> float:
+    """Estimate the standard deviation of noise from second differences, which a trend hardly affects."""
+    if len(levels) < MIN_NOISY * lag:
+        return 0.0
+    changes = levels[lag:] - levels[:-lag]
+    if np.mean(changes[lag:] * changes[:-lag] < 0) < MIN_TURNS_FRAC:
+        return 0.0
+    median_of_unit_noise = 0.6745 * math.sqrt(6)
+    return float(np.median(np.abs(changes[lag:] - changes[:-lag]))) / median_of_unit_noise
+
+
+def _largest_passed_rise(log_errors: Values) -> float:
+    """Return the height of the highest peak from which the errors have fallen again."""
+    lowest_before = np.minimum.accumulate(log_errors)
+    lowest_after = np.minimum.accumulate(log_errors[::-1])[::-1]
+    return float((log_errors - np.maximum(lowest_before, lowest_after)).max())
+
+
+def _validation_curve(scores: Series) -> Curve:
+    errors = scores.get(main_metric(scores))
+    # An error is also undefined if a set has no pixels to score.
+    has_failed = (scores.get("non_finite") > 0) | (np.isinf(errors) & (scores.get("valid") > 0))
+    is_known = np.isfinite(errors) | has_failed
+    return Curve(scores.steps[is_known], np.where(np.isfinite(errors), errors, np.inf)[is_known])
+
+
+def _batch_curve(pulse: Series) -> Curve:
+    """Return the batches' errors at their typical motion, because the varying motion is half of the noise."""
+    steps, epe_px, true_px = with_truth(pulse, "epe_px", "true_length_px")
+    motion_px = np.maximum(true_px, 0.1)
+    typical_px = np.median(motion_px) if len(steps) else 1.0
+    return Curve(steps, epe_px / motion_px * typical_px, is_of_batches=True)
