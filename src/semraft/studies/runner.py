@@ -88,13 +88,10 @@ def run_study(
         _check_kept_files(jobs)
         inform(f"Study {study.name}: {study.question or study.about}")
         first = [job for job in jobs if job.seed == study.seeds[0]]
-        run = partial(
-            run_jobs,
-            base=study.base,
-            engine=lambda: choose_engine()(),
-            announced=announced,
-            reported_faults=reported_faults,
-        )
+
+        def run(part: Sequence[Job]) -> dict[str, str]:
+            return run_jobs(part, study.base, lambda: choose_engine()(), announced, reported_faults)
+
         for part in (first, jobs) if execution.first_seed else (jobs,):
             failed = _run_with_extensions(part, extensions, run)
             record_started_runs(folder)
