@@ -25,6 +25,7 @@ from PIL.WebPImagePlugin import WebPImageFile
 from semraft.data.files import jpeg, png
 from semraft.data.files.orientation import UPRIGHT, orientation_in, turn_upright, upright_size
 from semraft.data.labels.label_sizes import is_rescaled
+from semraft.notices import warn
 from semraft.sample import Choose, DamagedFile, FramePart, Window
 from semraft.storage.atomic import write_bytes
 from semraft.storage.npz import MAX_PIXELS, require_size
@@ -318,19 +319,24 @@ def read_colors(path: Path | str, part: FramePart | None = None) -> UInt8[np.nda
 
 
 def read_mask(path: Path | str, part: FramePart | None = None) -> Bool[np.ndarray, "H W"]:
-    """Read a PNG file as a mask that is True where a pixel is not zero, or not black."""
-    is_numbered = holds_ids(path) and not _has_reordered_palette(Path(path))
-    values = read_ids(path, part)[..., None] if is_numbered else read_colors(path, part)
-    mask: Bool[np.ndarray, "H W"] = np.any(values != 0, axis=-1)
-    return mask
+    """Read a PNG file as a mask that is True where a pixel is not zero, or not black.
 
-
-def _has_reordered_palette(path: Path) -> bool:
-    """Return whether a gray palette does not start with black, as Pillow and optimizers write it."""
-    if is_grayscale(path):
-        return False
-    colors = png.palette_entries(png.split_png(path, read_bytes(path)))[:, :3]
-    return bool(colors[0].any() and not np.ptp(colors, axis=1).any())
+    A palette stands for its colors, because Pillow and optimizers choose its order freely.
+    """
+    path = Path(path)
+    if not holds_ids(path):
+        return np.asarray(read_colors(path, part).any(axis=-1))
+    if is_grayscale(path) or png.has_blank_palette(chunks := png.split_png(path, read_bytes(path))):
+        return np.asarray(read_ids(path, part) != 0)
+    entries = png.palette_entries(chunks)
+    is_colored = entries[:, :3].any(axis=1)
+    is_opaque = entries[:, 3:].all(axis=1)
+    is_stencil = not is_colored.any() and not is_opaque.all()  # It is black on a transparent background.
+    indices = read_ids(path)
+    mask: Bool[np.ndarray, "H W"] = (is_opaque & (is_colored | is_stencil))[indices]
+    if mask.all() and indices.min() == 0 < indices.max():
+        warn(f"{path} has no black pixel, so the whole mask is set: save its background as black")
+    return mask if part is None else part.of(path, mask)
 
 
 def write_mask(path: Path | str, mask: Bool[np.ndarray, "H W"]) -> None:

@@ -112,6 +112,12 @@ def palette_entries(chunks: Chunks) -> UInt8[np.ndarray, "256 C"]:
     return np.column_stack([colors, np.frombuffer(bodies[b"tRNS"].ljust(256, b"\xff"), np.uint8, 256)])
 
 
+def has_blank_palette(chunks: Chunks) -> bool:
+    """Return whether a palette has several entries that are all alike, so that only its indices count."""
+    count = len(dict(chunks).get(b"PLTE", b"")) // 3
+    return count != 1 and len(np.unique(palette_entries(chunks)[:count], axis=0)) <= 1
+
+
 def peek_header(data: bytes) -> Header | None:
     """Parse the header from the first `HEAD_BYTES` of a file, unverified. Any other format gives None."""
     if not data.startswith(SIGNATURE) or len(data) < HEAD_BYTES:

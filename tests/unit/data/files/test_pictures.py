@@ -7,7 +7,9 @@ from pathlib import Path
 import cv2
 import numpy as np
 import pytest
+from PIL import Image
 
+from semraft import SemraftWarning
 from semraft.data.files.pictures import (
     holds_ids,
     read_colors,
@@ -187,6 +189,32 @@ def test_masks_round_trip_and_colour_masks_are_read(tmp_path: Path, mask: np.nda
         colors[mask, channel] = 9
         write_image(tmp_path / "b.png", colors)
         np.testing.assert_array_equal(read_mask(tmp_path / "b.png"), mask)
+
+
+@pytest.mark.parametrize(
+    ("background", "foreground"),
+    [
+        ((0, 0, 0, 255), (255, 0, 0, 255)),
+        ((0, 0, 0, 255), (255, 255, 255, 255)),
+        ((255, 0, 255, 0), (0, 9, 0, 255)),
+        ((0, 0, 0, 0), (0, 0, 0, 255)),
+    ],
+)
+@pytest.mark.parametrize("order", [(0, 1), (1, 0), (2, 1)])
+def test_a_palette_of_a_mask_means_its_colors(tmp_path, mask, background, foreground, order) -> None:
+    palette = np.tile(np.uint8(foreground), (3, 1))
+    palette[order[0]] = background
+    for truth in (mask, np.ones_like(mask), np.zeros_like(mask)):
+        image = Image.fromarray(np.uint8(order)[1 * truth])
+        image.putpalette(palette.tobytes(), "RGBA")
+        image.save(tmp_path / "a.png")
+        np.testing.assert_array_equal(read_mask(tmp_path / "a.png"), truth)
+
+
+def test_a_palette_mask_without_black_is_reported(tmp_path: Path, mask: np.ndarray) -> None:
+    write_palette(tmp_path / "a.png", np.uint8(mask), np.uint8([[255, 255, 255], [255, 0, 0]]))
+    with pytest.warns(SemraftWarning, match=r"a\.png.*black"):
+        assert read_mask(tmp_path / "a.png").all()
 
 
 # --- invalid arguments

@@ -1,7 +1,7 @@
 """Recognition of the encoding of label images: a mask, object numbers, classes, or a dataset's format."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -55,6 +55,7 @@ MIN_PART_PIXELS = 100
 OUTLINE_FRAC = 0.01
 """Half the width of the widest void outline, as a fraction of the image."""
 _WHITE = (255, 65535, -1)
+_MASK_FORMATS = "mask", "inverted-mask"
 _TABLE_NEEDS = "it needs class ids from 0 to 255 as in a PNG, without lossy compression or interpolation"
 _STATE_THE_ARRAY = (
     "Pass `objects=array > 0` for classes, or `objects=semraft.Instances(array)` if each number is one object"
@@ -101,7 +102,7 @@ def recognize_values(
         name: The name of the images in warnings.
         stated: The format that the user has stated.
     """
-    if stated in ("mask", "inverted-mask"):
+    if stated in _MASK_FORMATS:
         return Encoding(f"a mask ({stated})", 0 if stated == "mask" else None, is_mask=True)
     numbers, sizes = np.unique(np.concatenate(images, axis=None), return_counts=True)
     counts = Counter(dict(zip(numbers.tolist(), sizes.tolist(), strict=True)))
@@ -253,9 +254,10 @@ def choose_reader(files: Sequence[Path], options: ObjectOptions, known: KnownTab
         ValueError: The images are photographs, or hold classes that no known table can read.
     """
     meaning = _settle_meaning(files, options, known)
-    pixels = [read_pixels(file, meaning) for file in files]
-    is_binary = all(image.dtype == bool for image in pixels)
     stated = options.objects_format
+    read = partial(read_pixels, known=meaning, is_mask=stated in _MASK_FORMATS)
+    pixels = list(map(read, files))
+    is_binary = all(image.dtype == bool for image in pixels)
     table = options.label_table
     if stated == "auto" and (bitmasks := find_bitmask_reader(pixels)):
         return bitmasks
@@ -293,7 +295,7 @@ def choose_reader(files: Sequence[Path], options: ObjectOptions, known: KnownTab
             )
     if table:
         warn(f"{files[0]}: {option('label_table')} is not applied, because {_TABLE_NEEDS}")
-    return partial(_read_encoded, encoding, meaning, blending), encoding.description
+    return partial(_read_encoded, encoding, read, blending), encoding.description
 
 
 def _settle_meaning(files: Sequence[Path], options: ObjectOptions, known: KnownTable) -> Meaning:
@@ -304,8 +306,10 @@ def _settle_meaning(files: Sequence[Path], options: ObjectOptions, known: KnownT
     return "classes" if known.meaning == "unknown" and options.object_classes else known.meaning
 
 
-def _read_encoded(encoding: Encoding, meaning: Meaning, blending: Blending, file: Path) -> Instances:
-    values, _ = to_values(read_pixels(file, meaning), blending)
+def _read_encoded(
+    encoding: Encoding, read: Callable[[Path], np.ndarray], blending: Blending, file: Path
+) -> Instances:
+    values, _ = to_values(read(file), blending)
     return encoding.decode(values)
 
 

@@ -84,7 +84,7 @@ class MaskFiles:
         return resized.select(np.array(wanted) if wanted else None)
 
     def _one_object(self, file: Path) -> Detection:
-        values = to_values(read_pixels(file))[0]
+        values = to_values(read_pixels(file, is_mask=True))[0]
         mask = values == 0 if self.options.objects_format == "inverted-mask" else values != 0
         if len(np.unique(values)) > 2:
             raise ValueError(

@@ -12,9 +12,9 @@ from semraft.data.files import jpeg, png
 from semraft.data.files.channels import alpha_holds_ids, read_samples
 from semraft.data.files.pictures import holds_ids, read_full_depth, read_ids
 from semraft.inference.objects.checks import check_edges
-from semraft.inference.objects.instances import Instances, number_values, split_into_parts
+from semraft.inference.objects.instances import number_values, split_into_parts
 from semraft.inference.objects.readers.class_scores import as_stack, without_batch_axes
-from semraft.inference.objects.readers.nesting import has_void, holds_8_bit_scores
+from semraft.inference.objects.readers.nesting import fills_box, has_void, holds_8_bit_scores
 from semraft.inference.objects.readers.score_maps import Meaning, cut_score_map, interpret_floats
 from semraft.notices import warn
 from semraft.storage.npz import ANY_SHAPE, read_npy
@@ -30,8 +30,6 @@ MIN_FLAT_FRAC = 0.5
 """In a soft mask, at least this fraction of the pixels has almost exactly the color of a region."""
 MIN_BLENDED_FRAC = 0.15
 """Edges are soft if this fraction of their pixels has a value that fills no area anywhere."""
-MIN_FILL_FRAC = 0.3
-"""An object fills this fraction of its box, however small it is. A blended value forms rings or specks."""
 SOFT_NOTICE = "objects: the values are blended along the edges, so they are read as a soft mask, not as ids"
 Blending = Literal["none", "levels", "any"]
 """What may have been blended: nothing, the gray levels or colors of a mask, or also small object numbers."""
@@ -42,8 +40,11 @@ class NotAMask(ValueError):
     """An image that has no flat regions."""
 
 
-def read_pixels(path: Path, known: Meaning = "unknown") -> np.ndarray:
-    """Read a mask file as an array (H, W) or (H, W, C). Scores are reduced to a mask or to classes."""
+def read_pixels(path: Path, known: Meaning = "unknown", is_mask: bool = False) -> np.ndarray:
+    """Read a mask file as an array (H, W) or (H, W, C). Scores are reduced to a mask or to classes.
+
+    With `is_mask`, the file is known to be a binary mask, so the indices of its palette are no ids.
+    """
     if path.suffix.lower() == ".npy":
         array = _read_array(path)
         stack = as_stack(array)
@@ -58,8 +59,9 @@ def read_pixels(path: Path, known: Meaning = "unknown") -> np.ndarray:
         colors, alpha = samples[..., :3], samples[..., 3:]
         is_black = colors.max(axis=2) == 0
         if is_black.all():
-            return samples if alpha[indices == 0].any() and not alpha.all() else indices
-        if np.ptp(colors, axis=2).any() and is_black[indices == 0].all():
+            is_cut_out = alpha[indices == 0].any() and not alpha.all()
+            return samples if is_cut_out or not np.ptp(indices) else indices
+        if not is_mask and np.ptp(colors, axis=2).any() and is_black[indices == 0].all():
             return indices
     return samples
 
@@ -120,8 +122,10 @@ def to_values(pixels: np.ndarray, blending: Blending = "any") -> tuple[np.ndarra
         warn(SOFT_NOTICE)
         return 255 * (values > 127), True
     has_levels = top in range(64, 256) if has_8_bits else pixels.dtype == np.uint16 and top >= 60000
-    if blending != "none" and (pixels.ndim == 3 or has_levels) and _is_soft(values):
-        levels = pixels if pixels.ndim == 3 or top < 256 else values >> 8
+    # In 16 bits, most blended values have a single pixel, which looks like a tiny object.
+    coarse = values if pixels.ndim == 3 or top < 256 else values >> 8
+    if blending != "none" and (pixels.ndim == 3 or has_levels) and _is_soft(coarse):
+        levels = pixels if pixels.ndim == 3 else coarse
         return _sharpen(np.atleast_3d(levels).clip(0).astype(np.uint8)), True
     if blending == "any" and has_8_bits and 1 < top < 64 and values.min() == 0 and _has_ramps(values):
         return _without_seams(values, top + 1), True
@@ -153,14 +157,8 @@ def _is_soft(values: np.ndarray) -> bool:
     areas, inner = (np.bincount(part, minlength=len(found) + 1) for part in (ids.ravel(), ids[~on_edge]))
     is_thin = (areas > 0) & (inner <= 0.1 * areas)
     if len(found) < 256:  # Among thousands of colors, most have a single pixel, which fills its box.
-        is_thin[1:] &= ~_fills_box(ids)
+        is_thin[1:] &= ~fills_box(ids)
     return bool(is_thin.sum() >= 3 and areas[is_thin].sum() >= MIN_BLENDED_FRAC * on_edge.sum())
-
-
-def _fills_box(ids: np.ndarray) -> np.ndarray:
-    """Return whether each object of an image of the numbers 1 to N is compact."""
-    boxes = Instances(ids).boxes
-    return np.asarray(np.bincount(ids.ravel())[1:] >= MIN_FILL_FRAC * (boxes[:, 2:] - boxes[:, :2]).prod(1))
 
 
 def _has_ramps(values: np.ndarray) -> bool:
@@ -174,7 +172,7 @@ def _has_ramps(values: np.ndarray) -> bool:
     parts, found = split_into_parts(values)
     sizes, largest = np.bincount(parts.ravel())[1:], np.zeros(ids.max() + 1, np.int64)
     np.maximum.at(largest, found, sizes)
-    is_ramp &= ~np.append(False, (sizes == largest[found]) & _fills_box(parts))[parts]
+    is_ramp &= ~np.append(False, (sizes == largest[found]) & fills_box(parts))[parts]
     return bool(is_ramp.sum() > MIN_BLENDED_FRAC * on_edge.sum())
 
 
@@ -191,24 +189,37 @@ def _sharpen(image: np.ndarray) -> np.ndarray:
     while len(colors) and len(levels) <= MAX_LEVELS:
         levels.append(colors[0])
         colors = colors[np.abs(colors - colors[0]).max(axis=1) >= LEVEL_TOLERANCE]
-    nearest, distance = np.zeros(ranges.shape, np.uint8), np.full(ranges.shape, 255, np.uint8)
-    for at, level in enumerate(levels):
-        own = np.abs(image - level).max(axis=2).astype(np.uint8)
-        nearest[own < distance], distance = at, np.minimum(own, distance)
+    nearest, distance = _find_nearest(image, levels)
     if len(levels) > MAX_LEVELS or np.mean(distance <= 4) < MIN_FLAT_FRAC * (1 if len(levels) > 2 else 0.2):
         raise NotAMask(
             "looks like a photograph, or like labels drawn over one: save the masks on a plain background"
         )
     # A flat region may lose its level, and a blur may add one. JPEG shifts levels only in blocks of 8 px.
     is_lost = (distance[near == 0] > LEVEL_TOLERANCE / 4).any() or (distance[far == 0] > 2).any()
-    if is_lost or (image.shape[2] == 1 and len(levels) > max(2, len(np.unique(nearest[ranges == 0])))):
+    flat_levels = [levels[at] for at in np.unique(nearest[ranges == 0])]
+    is_added = image.shape[2] == 1 and len(levels) > max(2, len(flat_levels))
+    if is_lost or is_added:
         check_edges(image)
+    if is_added and [level.item() for level in sorted(flat_levels)] == [0, 255]:
+        # The other levels are the peaks of small objects that the blur has dimmed.
+        levels = flat_levels
+        nearest, _ = _find_nearest(image, levels)
     if len(levels) > 2:
         nearest = _without_seams(nearest, len(levels))
     exact = np.array(levels)
     exact[exact.max(axis=1) < LEVEL_TOLERANCE] = 0
     exact[exact.min(axis=1) > 255 - LEVEL_TOLERANCE] = 255
     return np.asarray(_pack(exact)[cv2.medianBlur(nearest, 3)])
+
+
+def _find_nearest(image: np.ndarray, levels: Sequence[np.ndarray]) -> tuple[np.ndarray, np.ndarray]:
+    """Return the index of the level that is nearest to each pixel of an image (H, W, C), and its distance."""
+    nearest, distance = np.zeros(image.shape[:2], np.uint8), np.full(image.shape[:2], 255, np.uint8)
+    for at, level in enumerate(levels):
+        difference = np.abs(image - level).max(axis=2).astype(np.uint8)
+        nearest[difference < distance] = at
+        distance = np.minimum(difference, distance)
+    return nearest, distance
 
 
 def _without_seams(nearest: np.ndarray, count: int) -> np.ndarray:

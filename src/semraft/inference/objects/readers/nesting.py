@@ -6,12 +6,14 @@ from typing import NamedTuple
 import numpy as np
 
 from semraft.data.labels.label_levels import find_plateaus, is_interpolated, snap_to_plateaus
-from semraft.inference.objects.instances import split_into_parts
+from semraft.inference.objects.instances import Instances, number_values, split_into_parts
 
 MIN_RIM_FRAC = 0.3
 """A region is a rim if higher levels lie along this fraction of its outline."""
 MIN_ENCLOSED_FRAC = 0.9
 """Cores are enclosed if this fraction of their outline borders on other levels than the background."""
+MIN_FILL_FRAC = 0.3
+"""An object fills this fraction of its box, however small it is. A blended value forms rings or specks."""
 MAX_STRIDE = 32
 """A segmenter's output is at most this many times smaller than its input."""
 MIN_8_BIT_PEAK = 192
@@ -67,11 +69,21 @@ def _are_blocks(regions: np.ndarray) -> bool:
 def has_void(values: np.ndarray, voids: tuple[int, ...] = (255,)) -> bool:
     """Return whether an image holds exact ids and a void value, which is not the peak of a soft mask."""
     if values.max() == 255 and are_small_ids(set(np.unique(values[values > 0]).tolist()) - {255}):
-        return True
+        # The faint rim of a saturated mask has such values too, but each of them is scattered around it.
+        ids = number_values(np.where(values == 255, 0, values).astype(np.int64))[0]
+        if np.mean(fills_box(ids)[ids[ids > 0] - 1]) > 0.5:
+            return True
     # A soft mask has its lower levels next to the background, whereas an outline keeps the ids away from it.
     lower, higher = _values_at_edges(values)
-    outer = np.unique(higher[lower == 0]).tolist()
-    return len(outer) == 1 and outer[0] in voids and bool(np.mean(values[values > 0] == outer[0]) < 0.5)
+    outer = higher[lower == 0]
+    labeled = values[values > 0]
+    return any(2 * np.sum(outer == void) > len(outer) and np.mean(labeled == void) < 0.5 for void in voids)
+
+
+def fills_box(ids: np.ndarray) -> np.ndarray:
+    """Return whether each object of an image of the numbers 1 to N is compact."""
+    boxes = Instances(ids).boxes
+    return np.asarray(np.bincount(ids.ravel())[1:] >= MIN_FILL_FRAC * (boxes[:, 2:] - boxes[:, :2]).prod(1))
 
 
 def are_small_ids(values: Collection[float]) -> bool:

@@ -1,5 +1,7 @@
 """Label images as tools and datasets save them."""
 
+from itertools import product
+
 import cv2
 import numpy as np
 import pytest
@@ -7,8 +9,9 @@ import pytest
 from semraft import SemraftWarning
 from semraft.data.files.pictures import write_palette
 from semraft.data.labels.taxonomy import PALETTE
+from semraft.inference.objects import to_instances
 from semraft.sample import DamagedFile
-from tests.unit.inference.objects.drawn import CARS, FRAME, assert_two_cars, open_for_video
+from tests.unit.inference.objects.drawn import CARS, FRAME, SIZE, assert_two_cars, open_for_video
 from tests.unit.inference.objects.readers.mask_forms import (
     CITYSCAPES,
     COLORS,
@@ -134,3 +137,45 @@ def test_the_fingerprint_follows_the_content(tmp_path):
         cv2.imwrite(str(tmp_path / "0.png"), image)
         prints.append(open_for_video(tmp_path).fingerprint)
     assert prints[0] == prints[1] != prints[2]
+
+
+@pytest.mark.filterwarnings("ignore:.*blended along")
+@pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
+@pytest.mark.parametrize(("sigma_px", "cut"), [(0.5, 0.12), (1, 0.3), (2, 0.499), (4, 0.499)])
+def test_a_saturated_core_with_a_faint_rim_is_a_mask(sigma_px, cut, dtype, tmp_path):
+    scores = cv2.GaussianBlur(np.float32(CARS > 0), (0, 0), sigma_px)
+    scores[scores > cut] = 1
+    image = np.rint(scores * np.iinfo(dtype).max).astype(dtype)
+    for objects in (to_instances(image, SIZE), read(tmp_path, image)):
+        assert objects.count == 2
+        assert np.mean((objects.ids > 0) != (scores == 1)) < 0.002  # Sharpening rounds the corners.
+
+
+@pytest.mark.filterwarnings("ignore:.*blended along")
+def test_the_dimmed_peak_of_a_small_object_is_no_level_of_its_own(tmp_path):
+    scores = np.float32(CARS > 0)
+    scores[10:20, 70:80] = 1
+    scores = cv2.GaussianBlur(scores, (0, 0), 6)
+    scores[scores > 0.5] = 1
+    objects = read(tmp_path, np.rint(255 * scores).astype(np.uint8))
+    assert objects.count == 2
+    assert np.mean((objects.ids > 0) != (scores == 1)) < 0.002
+
+
+def test_a_binary_mask_is_read_by_the_colors_of_its_palette(tmp_path):
+    palette = np.uint8([[0, 255, 0], [0, 0, 0], [255, 0, 0]])
+    indices = np.uint8(1 + (CARS > 0))
+    write_palette(tmp_path / "mask.png", indices, palette)
+    assert_two_cars(open_for_video(tmp_path / "mask.png", objects_format="mask").instances(0, FRAME))
+    (tmp_path / "each").mkdir()
+    for frame, number in product(range(3), (1, 2)):
+        write_palette(tmp_path / f"each/{frame:06}_{number}.png", np.uint8(1 + (number == CARS)), palette)
+    assert_two_cars(open_for_video(tmp_path / "each", 3).instances(0, FRAME))
+
+
+def test_a_black_frame_has_no_objects_whatever_its_index(tmp_path):
+    palette = np.uint8([[255, 0, 0], [0, 0, 0]])
+    write_palette(tmp_path / "0.png", np.uint8(CARS == 0), palette)
+    write_palette(tmp_path / "1.png", np.ones_like(CARS), palette)
+    source = open_for_video(tmp_path, 3, objects_format="mask")
+    assert [source.instances(number, FRAME).count for number in (0, 1)] == [2, 0]
