@@ -9,6 +9,7 @@ import torch
 from torch.nn.functional import interpolate
 
 from semraft.data.labels.taxonomy import LABEL_TABLES
+from semraft.inference.objects import Instances
 from tests.property import box_forms
 from tests.unit.inference.objects.drawn import HEIGHT, SIZE, WIDTH
 
@@ -39,6 +40,8 @@ class Labels(NamedTuple):
     has_names: bool = False
     ids: np.ndarray | None = None
     """The exact objects, if they are not the street's."""
+    boxes: np.ndarray | None = None
+    """The boxes of the objects, if they are not the street's and their outlines may be smoothed."""
 
 
 class Choices:
@@ -273,6 +276,19 @@ def pooled_mask(street, choices):
     return cut_at(scores, 0.5, choices.pick)
 
 
+def saturated_mask(street, choices):
+    """Return a soft mask whose upper levels are raised to the maximum, which leaves a faint rim."""
+    bodies = draw_bodies(street) if choices.pick("round", "square") == "round" else np.float32(street.ids > 0)
+    scores = cv2.GaussianBlur(bodies, (0, 0), choices.pick(0.5, 1, 2, 3))
+    if choices.pick("whole", "whole", "enlarged") == "enlarged":
+        scores = cv2.resize(scores[::2, ::2], SIZE[::-1], interpolation=cv2.INTER_NEAREST)
+    scores[scores > choices.pick(0.15, 0.3, 0.49, 0.49)] = 1
+    depth = choices.pick("uint8", "uint8", "uint16", "float32")
+    image = np.rint(scores * (65535 if depth == "uint16" else 255)).astype(depth)
+    boxes = Instances(cv2.connectedComponents(np.uint8(scores == 1))[1]).boxes
+    return Labels(image / 255 if depth == "float32" else image, boxes=boxes)
+
+
 def masks_times_scores(street, choices):
     scores = choices.rng.uniform(0.05, 0.99, len(street.boxes)).round(choices.pick(2, 6))
     image = np.float32([0, *scores])[street.ids]
@@ -350,6 +366,27 @@ def boxes_with_points(street, choices):
     return Labels({"0.csv": "\n".join(",".join(map(str, line)) for line in lines)})
 
 
+def boxes_with_numbered_points(street, choices):
+    titles, shape = choices.pick(
+        ("left top width height", box_forms.sized),
+        ("xmin ymin xmax ymax", list),
+        ("x_center y_center w h", box_forms.centered),
+        ("cx cy width height", box_forms.centered),
+    )
+    first, count = choices.pick(0, 1, 1), choices.pick(3, 4, 5, 17)
+    style = choices.pick("x{} y{}", "X{} Y{}", "x_{} y_{}")
+    lines = [
+        [
+            *titles.split(),
+            *(title for at in range(count) for title in style.format(*[first + at] * 2).split()),
+        ]
+    ]
+    for box in street.boxes:
+        points = choices.rng.uniform(box[:2] + 3, box[2:] - 3, (count, 2)).round(1)
+        lines.append([*shape(box), *points.ravel()])
+    return Labels({"0.csv": "\n".join(",".join(map(str, line)) for line in lines)})
+
+
 def change_units(street, choices):
     """Return the boxes in pixels, or with a mistake that must be reported."""
     boxes = street.boxes * 1.0
@@ -406,9 +443,11 @@ FORMS = (
     logits,
     mean_of_masks,
     pooled_mask,
+    saturated_mask,
     masks_times_scores,
     box_table,
     boxes_with_points,
+    boxes_with_numbered_points,
     box_files,
     box_array,
 )

@@ -26,9 +26,10 @@ def is_same(found, street, labels):
         pairs = np.unique(found.ids * (labels.ids.max() + 1) + labels.ids)
         has_same_parts = len(pairs) == len(np.unique(labels.ids)) == found.count + 1
         return has_same_parts and np.array_equal(found.ids > 0, labels.ids > 0)
-    if found.count != len(street.boxes):
+    boxes = street.boxes if labels.boxes is None else labels.boxes
+    if found.count != len(boxes):
         return False
-    errors = np.abs(street.boxes[:, None] - found.boxes).max(axis=2)
+    errors = np.abs(boxes[:, None] - found.boxes).max(axis=2)
     names = found.classes and [
         found.classes[at].replace("pedestrian", "person") for at in errors.argmin(axis=1)
     ]

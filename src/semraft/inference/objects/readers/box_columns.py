@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Container, Iterable, Sequence
+from functools import lru_cache
 
 from semraft.storage.table_rows import keyword
 
@@ -66,8 +67,34 @@ def rank_titles(name: str, titles: Iterable[str]) -> dict[str, int]:
     return ranks
 
 
+@lru_cache
+def find_points(titles: tuple[str, ...]) -> dict[int, tuple[str, str]]:
+    """Return the titles of x and y for each numbered point, unless there are only a box's corners 1 and 2."""
+    axes: dict[str, dict[int, str]] = {"x": {}, "y": {}}
+    for title in titles:
+        if numbered := re.fullmatch(r"([xy])(\d{1,9})", keyword(title.strip("<>"))):
+            axes[numbered[1]].setdefault(int(numbered[2]), title)
+    xs, ys = axes.values()
+    points = {number: (xs[number], ys[number]) for number in sorted(xs.keys() & ys.keys())}
+    return {} if points.keys() <= {1, 2} else points
+
+
+def without_points(titles: Iterable[str]) -> list[str]:
+    """Replace the titles of numbered points with empty ones."""
+    titles = tuple(titles)
+    of_points = {keyword(title) for point in find_points(titles).values() for title in point}
+    return ["" if keyword(title) in of_points else title for title in titles]
+
+
 def find_columns(titles: Sequence[str], rejected: Container[tuple[str, str]] = ()) -> dict[str, int]:
-    """Return the index of each known column, or an empty dict if the titles lack the columns of a box."""
+    """Return the index of each known column, or an empty dict if the titles lack the columns of a box.
+
+    Numbered points count only if there is no other box, because they may be the corners of an oriented one.
+    """
+    return _match_columns(without_points(titles), rejected) or _match_columns(titles, rejected)
+
+
+def _match_columns(titles: Sequence[str], rejected: Container[tuple[str, str]]) -> dict[str, int]:
     at = {}
     for name in _TITLES:
         if found := rank_titles(name, [title for title in titles if (name, title) not in rejected]):

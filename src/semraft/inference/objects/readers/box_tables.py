@@ -11,7 +11,7 @@ import numpy as np
 
 from semraft.config.formats import IMAGES
 from semraft.inference.objects.detections import Detection, DetectionFile, FrameDetections, box_around
-from semraft.inference.objects.readers.box_columns import KNOWN_TITLES, NUMBER, find_columns
+from semraft.inference.objects.readers.box_columns import KNOWN_TITLES, NUMBER, find_columns, find_points
 from semraft.inference.objects.readers.box_rows import has_box, located, parse_row, parse_whole, with_point
 from semraft.inference.objects.readers.column_choice import ROUNDING_PX, Columns
 from semraft.inference.objects.readers.mixed_sequences import SourcedRow, check_one_sequence
@@ -195,10 +195,12 @@ def _frame_of(cells: Sequence[str], columns: dict[str, int]) -> int | str | None
 
 def _with_outline(found: Detection, row: dict[str, Any], of_box: Sequence[str]) -> Detection:
     """Add the polygon of a segment, or the corners of an oriented box. Keypoints leave the box as it is."""
+    numbered = find_points(tuple(row))
+    are_corners = 1 in numbered and numbered[1][0] in of_box
     if isinstance(outline := row.get("segments"), dict) and outline:
         xs, ys = outline["x"], outline["y"]
-    elif "x4" in row:
-        xs, ys = ([row.get(f"{axis}{number}") for number in "1234"] for axis in "xy")
+    elif list(numbered)[: 4 if are_corners else None] == [1, 2, 3, 4]:
+        xs, ys = ([_cell(row[numbered[number][axis]]) for number in (1, 2, 3, 4)] for axis in (0, 1))
     else:
         return found
     if len(xs) < 3 or None in xs or "" in xs:
@@ -207,4 +209,4 @@ def _with_outline(found: Detection, row: dict[str, Any], of_box: Sequence[str]) 
     box = box_around(points)
     before, after = np.subtract(box, found.box).reshape(2, 2)
     is_turned_box = np.abs(before + after).max() <= ROUNDING_PX and (before - after).sum() <= 2 * ROUNDING_PX
-    return found._replace(box=box, outline=[points]) if outline or "x1" in of_box or is_turned_box else found
+    return found._replace(box=box, outline=[points]) if outline or are_corners or is_turned_box else found

@@ -18,7 +18,9 @@ from semraft.inference.objects.readers.box_columns import (
     STARTS,
     find_columns,
     find_family,
+    find_points,
     rank_titles,
+    without_points,
 )
 from semraft.ops.classes import THINGS
 from semraft.storage.table_rows import keyword
@@ -86,7 +88,10 @@ class Columns:
 
     def _choose_box(self) -> list[str]:
         """Use the first family of titles that gives boxes in pixels, and return its titles."""
-        options = sorted(_list_boxes(self._cells), key=lambda option: option.rank)
+        options = list(_list_boxes(self._cells, without_points(self._cells)))
+        if not any(option.are_pixels for option in options):
+            options = list(_list_boxes(self._cells, _find_corners(self._cells, bool(options)))) or options
+        options.sort(key=lambda option: option.rank)
         if not options:
             return []
         best = options[0]
@@ -126,9 +131,30 @@ class _Boxes:
         self.rank = not self.are_pixels, np.sum(~is_filled), self.family, within_family, size.mean()
 
 
-def _list_boxes(cells: Cells) -> Iterator[_Boxes]:
-    """Yield each way to form a box from the columns."""
-    known = {name: rank_titles(name, cells) for name in COORDINATES}
+def _find_corners(cells: Cells, has_other_box: bool) -> list[str]:
+    """Return the titles of the numbered points if they are the two or four corners of a box.
+
+    Raises:
+        ValueError: The table has other points, and no box.
+    """
+    points = find_points(tuple(cells))
+    filled = {number: (cells[x], cells[y]) for number, (x, y) in points.items() if any(cells[x])}
+    if 5 in filled and filled[5] == filled.get(1):  # A closed outline repeats its first corner.
+        del filled[5]
+    if list(filled) in ([1, 2], [1, 2, 3, 4]):
+        return [*points[1], *points[2]]
+    if filled and not has_other_box:
+        first, last = points[min(filled)][0], points[max(filled)][1]
+        raise ValueError(
+            f"the columns {first!r} to {last!r} hold {len(filled)} points, which are not a box: add the "
+            "columns xmin, ymin, xmax and ymax"
+        )
+    return []
+
+
+def _list_boxes(cells: Cells, candidates: Sequence[str]) -> Iterator[_Boxes]:
+    """Yield each way to form a box from the columns with some titles."""
+    known = {name: rank_titles(name, candidates) for name in COORDINATES}
     numbers = {title: _to_numbers(cells[title]) for name in COORDINATES for title in known[name]}
     for start, size in product(STARTS, SIZES):
         names = (*start, *size)

@@ -41,7 +41,6 @@ def test_further_columns_leave_a_complete_table_as_it_is(further, tmp_path):
     ("box", "titles", "cells"),
     [
         ("left,top,width,height", "x1,y1,x2,y2", "25,50,55,58"),
-        ("left,top,width,height", "x1,y1,x2,y2,x3,y3,x4,y4", "25,50,55,58,50,40,30,42"),
         ("x,y,w,h", "cx,cy", "33.2,50.4"),
         ("x1,y1,w,h", "cx,cy", "33.2,50.4"),
         ("bb_left,bb_top,bb_width,bb_height", "xmin,ymin,xmax,ymax", "20,30,50,50"),
@@ -74,6 +73,38 @@ def test_the_corners_of_an_oriented_box_outline_it(box, tmp_path):
     with warnings.catch_warnings(action="ignore"):
         found = read_lines(tmp_path, map(",".join, zip(lines, box, strict=True)))
     assert found.ids[[50, 37], [82, 87]].tolist() == [1, 0]
+
+
+def number_points(style, numbers):
+    """Return the titles and the cells of points inside the box [20, 30, 70, 80]."""
+    titles = ",".join(style.format(number, number) for number in numbers)
+    return titles, ",".join(f"{35 + 2 * number},{40 + 7 * number % 30}" for number in numbers)
+
+
+@pytest.mark.parametrize("style", ["x{},y{}", "X_{},Y_{}"])
+@pytest.mark.parametrize("numbers", [range(1, 4), range(1, 5), range(1, 6), range(17), range(2)], ids=str)
+@pytest.mark.parametrize("box", [("xmin,ymin,xmax,ymax", "20,30,70,80"), ("cx,cy,w,h", "45,55,50,50")])
+def test_numbered_points_leave_the_box_as_it_is(box, numbers, style, tmp_path):
+    lines = zip(("frame", "0"), number_points(style, numbers), box, strict=True)
+    with warnings.catch_warnings(action="error"):
+        assert read_lines(tmp_path, map(",".join, lines)).boxes.tolist() == [[20, 30, 70, 80]]
+
+
+@pytest.mark.parametrize("numbers", [range(1, 4), range(1, 6), range(4)], ids=str)
+def test_numbered_points_alone_are_no_box(numbers, tmp_path):
+    with pytest.raises(ValueError, match=f"'x{numbers[0]}' to 'y{numbers[-1]}'.*xmin"):
+        read_lines(tmp_path, number_points("x{},y{}", numbers))
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ("frame,X_1,Y_1,X_2,Y_2,X_3,Y_3,X_4,Y_4", "0,80,50,100,30,120,50,100,70"),
+        ("frame,x1,y1,x2,y2,x3,y3,x4,y4,x5,y5", "0,80,50,100,30,120,50,100,70,80,50"),
+    ],
+)
+def test_four_corners_alone_are_an_oriented_box(lines, tmp_path):
+    assert read_lines(tmp_path, lines).ids[[50, 37, 65], [82, 87, 100]].tolist() == [1, 0, 1]
 
 
 def test_the_size_of_the_image_does_not_replace_fractions(tmp_path):
