@@ -70,9 +70,9 @@ def to_fixed_mask(fixed: ArrayLike | None, size: tuple[int, ...]) -> Mask | None
     return mask
 
 
-def to_pinhole(lens: StatedLens, image: Image) -> Pinhole | None:
+def to_pinhole(lens: StatedLens, image: Image, may_be_cropped: bool = False) -> Pinhole | None:
     """Return the pinhole of a stated lens, or None if no lens is stated."""
-    return Pinhole(lens.for_frames(FrameShape.of(image))) if lens.options else None
+    return Pinhole(lens.for_frames(FrameShape.of(image), may_be_cropped)) if lens.options else None
 
 
 def names_model(objects: AnyObjects) -> bool:

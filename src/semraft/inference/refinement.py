@@ -168,6 +168,7 @@ def _refine_pair(pair: PairInputs, flow: np.ndarray | None, lens: StatedLens, re
             raise ValueError(f"flow has height and width {flow.shape[:2]}, but the images have {size}")
         pair = pair._replace(flow=np.array(flow.clip(-1e9, 1e9), np.float32, order="C"))
     settings = settings_without_network("rigid", request.options.car_shape)
-    scene = required(estimate_pair(None, pair, settings, request, to_pinhole(lens, pair.image1)).scene)
+    pinhole = to_pinhole(lens, pair.image1, may_be_cropped=True)
+    scene = required(estimate_pair(None, pair, settings, request, pinhole).scene)
     warn_if_rejected(scene)
     return scene

@@ -1,6 +1,7 @@
 """An unknown lens is measured from upright edges, in pairs, streams and jobs."""
 
 import logging
+import warnings
 
 import cv2
 import numpy as np
@@ -8,6 +9,7 @@ import pytest
 import yaml
 
 import semraft
+from semraft import SemraftWarning
 from semraft.geometry.camera import scale_focal_length
 from semraft.geometry.rectification import Rectifier
 from semraft.inference.optics.bending import CORNER_ANGLES, Evidence, examine_pair, with_bending
@@ -148,6 +150,46 @@ def test_a_typed_focal_length_keeps_the_measured_bending(tmp_path):
     np.testing.assert_allclose(
         read_camera(tmp_path / "camera.yaml").to_rays(corner) * 340, expected, atol=0.1
     )
+
+
+def write_scaled(path, camera, zoom, focal_change=1, notes_width=True):
+    """Write a camera file whose size and matrix a user has scaled and rounded."""
+    entries = yaml.safe_load(format_camera(camera))
+    entries.update(image_width=round(camera.size[1] * zoom), image_height=round(camera.size[0] * zoom))
+    matrix = camera.intrinsics[:2] * zoom * (focal_change, focal_change, 1)
+    entries["camera_matrix"]["data"][:6] = matrix.round().ravel().tolist()
+    if not notes_width:
+        del entries["semraft"]["focal_length"]["image_width"]
+    path.write_text(yaml.safe_dump(entries), "utf-8")
+    return path
+
+
+MEASURED_BENDING = with_bending(assume_camera(FrameShape((720, 1280), (720, 1280), 1.0), False), 20)
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("notes_width", [True, False])
+@pytest.mark.parametrize("zoom", [1 / 3, 0.5, 1.5])
+def test_a_camera_file_that_is_scaled_as_a_whole_keeps_its_lens(tmp_path, zoom, notes_width):
+    camera = read_camera(write_scaled(tmp_path / "camera.yaml", MEASURED_BENDING, zoom, 1, notes_width))
+    assert camera.distortion == MEASURED_BENDING.distortion
+    assert camera.focal_certainty == MEASURED_BENDING.focal_certainty
+
+
+def test_a_focal_length_that_is_typed_for_another_size_keeps_the_bending(tmp_path):
+    camera = read_camera(write_scaled(tmp_path / "camera.yaml", MEASURED_BENDING, 0.5, 1.2))
+    assert camera.distortion[0] == pytest.approx(1.2**2 * MEASURED_BENDING.distortion[0], rel=0.003)
+    assert camera.focal_certainty.source == "stated"
+    with pytest.warns(SemraftWarning, match=r"camera\.yaml.*image_width"):
+        read_camera(write_scaled(tmp_path / "camera.yaml", MEASURED_BENDING, 0.5, 1.2, notes_width=False))
+
+
+def test_a_scene_accepts_the_principal_point_of_a_crop():
+    frames = [frame[:, :288] for frame in corridor().frames]
+    with warnings.catch_warnings(record=True, action="always") as caught:
+        scene = semraft.estimate_scene(*frames, None, intrinsics=(267, 267, 223.5, 95.5))
+    assert scene.camera.intrinsics[0, 2] == 223.5
+    assert not [notice for notice in caught if "principal point" in str(notice.message)]
 
 
 def test_the_black_corners_of_a_fisheye_rest_but_a_dark_sky_does_not():

@@ -26,7 +26,7 @@ from semraft.inference.optics.camera_syntax import (
     read_text,
     reject_unsupported_format,
 )
-from semraft.inference.optics.frames import check_principal_point
+from semraft.inference.optics.frames import ASPECT_TOLERANCE, FrameShape, assume_camera, check_principal_point
 from semraft.notices import inform, option, warn
 from semraft.storage.atomic import write_text
 
@@ -91,7 +91,7 @@ def _parse_camera(text: str, path: Path) -> Camera:
         reject_unsupported_format(text)
         found = f", and these keys are not read: {', '.join(unread)}" if unread else ""
         raise ValueError(f"camera_matrix is missing{found}")
-    camera = _with_certainties(_to_camera(entries, path), entries.get("semraft"))
+    camera = _with_certainties(_to_camera(entries, path), entries.get("semraft"), path)
 
     if "camera_height_m" not in entries and (line := _HEIGHT_LINE.search(text)):
         unread = [key for key in unread if not _HEIGHT_LINE.match(key)]
@@ -241,7 +241,7 @@ def _read_distortion(entries: Mapping[str, Any], path: Path) -> tuple[LensModel,
     return model, tuple(read_numbers({name: values}, name, *counts).tolist())
 
 
-def _with_certainties(camera: Camera, notes: object) -> Camera:
+def _with_certainties(camera: Camera, notes: object, path: Path) -> Camera:
     """Apply what semraft has noted about each value. A value that the user has changed since is stated."""
     if not isinstance(notes, dict):
         return camera
@@ -255,16 +255,23 @@ def _with_certainties(camera: Camera, notes: object) -> Camera:
             Certainty(note["source"], abs(float(read_numbers(note, "std", 1)[0]))) if is_unchanged else None
         )
 
+    distortion = noted("distortion", camera.distortion[0]) or STATED
     focal_px = camera.intrinsics[0, 0]
+    focal_note = notes.get("focal_length")
+    if isinstance(focal_note, dict) and focal_note.get("source") in get_args(Source):
+        noted_px = max(float(read_numbers(focal_note, "value", 1)[0]), 1)
+        factor = _find_focal_change(camera, noted_px, focal_note)
+        focal_px = focal_px if factor is None else factor * noted_px  # These are the pixels of the notes.
+        if focal_note["source"] == "assumed" and distortion.source == "measured":
+            # The coefficients are relative to the focal length that the user has replaced.
+            camera = scale_bending(camera, focal_px / noted_px)
+            if factor is None:
+                warn(
+                    f"{path}: the distortion is converted to the edited focal length. If the image size was "
+                    "edited too, add the former width as `image_width` to the entry `focal_length`"
+                )
     scale = noted("scale", focal_px * camera.height_m)
     focal = noted("focal_length", focal_px)
-    distortion = noted("distortion", camera.distortion[0]) or STATED
-    earlier = notes.get("focal_length")
-    was_assumed = isinstance(earlier, dict) and earlier.get("source") == "assumed"
-    if focal is None and was_assumed and distortion.source == "measured":
-        # The coefficients are relative to the focal length that the user has replaced.
-        earlier_px = float(read_numbers(notes["focal_length"], "value", 1)[0])
-        camera = scale_bending(camera, focal_px / max(earlier_px, 1))
     return replace(
         camera,
         focal_certainty=focal or STATED,
@@ -272,6 +279,30 @@ def _with_certainties(camera: Camera, notes: object) -> Camera:
         height_certainty=noted("height", camera.height_m) or camera.height_certainty,
         measured_scale_std=None if scale is None else scale.std,
     )
+
+
+def _find_focal_change(camera: Camera, noted_px: float, note: Mapping[str, Any]) -> float | None:
+    """Return the factor by which a user has changed the focal length, relative to the image's width.
+
+    It is 1 for a file that was scaled as a whole, and None if the width of the note is unknown.
+    """
+    factor = float(camera.intrinsics[0, 0]) / noted_px
+    if np.isclose(factor, 1, rtol=1e-5):
+        return 1
+    if camera.size is None:
+        return factor
+    if "image_width" in note:
+        zoom = camera.size[1] / max(float(read_numbers(note, "image_width", 1)[0]), 1)
+    elif note["source"] == "assumed":  # It follows from the size, unless the frames have black bars.
+        assumed = assume_camera(FrameShape(camera.size, camera.size, 1.0), camera.model == "equidistant")
+        zoom = float(assumed.intrinsics[0, 0]) / noted_px
+    else:
+        return None
+    if np.isclose(zoom, 1, rtol=1e-5):
+        return factor
+    if abs(factor / zoom - 1) < ASPECT_TOLERANCE:  # Scaled sizes and matrices are rounded.
+        return 1
+    return factor / zoom if "image_width" in note else None
 
 
 def format_camera(camera: Camera) -> str:
@@ -291,6 +322,8 @@ def format_camera(camera: Camera) -> str:
     }
     if camera.measured_scale_std is not None:
         notes["scale"] = note(focal_px * camera.height_m, Certainty("measured", camera.measured_scale_std))
+    if camera.size is not None:
+        notes["focal_length"]["image_width"] = camera.size[1]
     size = {} if camera.size is None else {"image_width": camera.size[1], "image_height": camera.size[0]}
     entries = {
         **size,

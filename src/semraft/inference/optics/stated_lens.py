@@ -62,17 +62,25 @@ class StatedLens:
         if len(rivals) > 1:
             raise ValueError(f"{option(rivals[0])} and {option(rivals[1])} both describe the lens: omit one")
 
-    def for_frames(self, shape: FrameShape) -> Camera:
+    def for_frames(self, shape: FrameShape, may_be_cropped: bool = False) -> Camera:
         """Return the camera for frames of a shape. What is not stated is assumed.
+
+        Unless the frames may be cropped, a principal point far from their center causes a warning.
 
         Raises:
             ValueError: The camera is for frames of another aspect ratio.
         """
         if self.camera is not None:
-            return _from_file(self.camera, shape)
+            camera = _from_file(self.camera, shape)
+            if self.camera.size is None and not may_be_cropped:
+                check_principal_point(
+                    camera, option("camera"), "add image_width and image_height to the file"
+                )
+            return camera
         if self.intrinsics is not None:
             camera = Camera(size=shape.size, intrinsics=self.intrinsics)
-            check_principal_point(camera, option("intrinsics"), "scale the values to this size")
+            if not may_be_cropped:
+                check_principal_point(camera, option("intrinsics"), "scale the values to this size")
             return as_fisheye(camera) if self.fisheye else camera
         if self.field_of_view is None:
             return assume_camera(shape, self.fisheye)
@@ -100,8 +108,6 @@ def _from_file(stated: Camera, shape: FrameShape) -> Camera:
             f"but the input has another aspect ratio at {shape.size[1]}x{shape.size[0]}: pass the file "
             "of this video mode, or measure one with `semraft calibrate`"
         )
-    if stated.size is None:
-        check_principal_point(camera, option("camera"), "add image_width and image_height to the file")
     return camera
 
 
