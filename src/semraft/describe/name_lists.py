@@ -9,7 +9,7 @@ from typing import NamedTuple
 from semraft.data.labels.class_table import color_text, read_color, read_id
 from semraft.ops.classes import Color
 from semraft.sample import IGNORE_LABEL
-from semraft.storage.table_rows import Row, find_header, read_lines, rows_below
+from semraft.storage.table_rows import Row, find_header, read_class_lines, read_lines, rows_below
 
 FILE_NAMES = (
     "labelmap.txt",  # CVAT
@@ -91,8 +91,9 @@ def _table_rows(path: Path) -> Iterator[Row]:
 
 
 def _text_rows(path: Path) -> Iterator[Row]:
-    stripped = enumerate(map(str.strip, read_lines(path)), 1)
-    lines = {number: line for number, line in stripped if line and not line.startswith(("# ", "#label"))}
+    lines = {
+        number: line for number, line in read_class_lines(path) if line and not line.startswith("#label")
+    }
     is_numbered = all(re.fullmatch(_NUMBERED_LINE, line) for line in lines.values())
     patterns = (*_COLORED_LINES, _NUMBERED_LINE if is_numbered else r"(?P<name>.+)")
     for number, line in lines.items():

@@ -60,6 +60,16 @@ def is_same_path(one: PathName, other: PathName) -> bool:
     return os.path.exists(one) and os.path.exists(other) and os.path.samefile(one, other)
 
 
+def find_in_any_case(folder: Path, names: Sequence[str]) -> list[Path]:
+    """Return the files of a folder that have some lowercase names in any letter case, in their order."""
+    try:
+        spellings = [name for name in os.listdir(folder) if name.lower() in names]
+    except OSError:  # The files of a folder may be readable although it cannot be listed.
+        spellings = list(names)
+    spellings.sort(key=lambda name: (names.index(name.lower()), name not in names, name))
+    return [folder / name for name in spellings if os.path.isfile(folder / name)]
+
+
 def with_slashes(path: str) -> str:
     """Replace this system's separator by `/`. On Linux and macOS, a backslash is part of a name."""
     return path.replace(os.sep, "/")

@@ -28,6 +28,7 @@ _NO_VALUE = {"na", "n/a", "#n/a", "nan", "null", "none", "<na>", "-"}
 """Placeholders for a missing value, as R, pandas, databases and users write them."""
 _TRUE = ("yes", "y", "true", "1", "1.0", "1,0", "x", "ja", "wahr", "vrai", "verdadero")
 _FALSE = ("no", "n", "false", "0", "0.0", "0,0", "nein", "falsch", "faux", "falso")
+_CLASS_HEADERS = "name", "names", "class", "classes", "classname", "classnames"
 _SYNONYMS = {"colour": "color", "r": "red", "g": "green", "b": "blue"}
 """Other spellings of column names."""
 
@@ -84,6 +85,13 @@ class Header(NamedTuple):
     cells: list[str]
 
 
+class ListEntry(NamedTuple):
+    """The number and the value of a line in a list."""
+
+    line: int
+    text: str
+
+
 @functools.lru_cache(maxsize=1024)
 def keyword(text: str) -> str:
     """Normalize a column name or a keyword, so that `Image 1`, `image_1` and `IMAGE1` are equal."""
@@ -133,6 +141,32 @@ def read_lines(path: Path) -> list[str]:
 def split_lines(text: str) -> list[str]:
     """Split a text into its lines, each with its line ending."""
     return list(io.StringIO(text, newline=""))  # `splitlines` would also split at characters of file names.
+
+
+def read_list(path: Path) -> list[ListEntry]:
+    """Read a file with one value in each line, without the quotes and empty cells that a spreadsheet adds.
+
+    Comments and the blank lines at the end are left out. Other blank lines have an empty text.
+    """
+    # On Windows, a CSV writer doubles the carriage return unless its file was opened with `newline=""`.
+    lines = split_lines("".join(read_lines(path)).replace("\r\r\n", "\n"))
+    entries = []
+    for number, line in enumerate(lines, 1):
+        text = line.replace("\u200b", "").replace("\xa0", " ").strip().rstrip(DELIMITERS).strip()
+        if quoted := re.fullmatch(r'"((?:[^"]|"")*)"', text):
+            text = quoted[1].replace('""', '"').strip()
+        if not text.startswith(("# ", "sep=", "```")) and text != "#":
+            entries.append(ListEntry(number, text))
+    while entries and not entries[-1].text:
+        entries.pop()
+    return entries
+
+
+def read_class_lines(path: Path) -> list[ListEntry]:
+    """Read a list with a class in each line, without a header such as `name`."""
+    entries = read_list(path)
+    has_header = bool(entries) and keyword(entries[0].text).rstrip(":") in _CLASS_HEADERS
+    return entries[has_header:]
 
 
 def read_rows(path: Path, columns: Collection[str], needed: Collection[str]) -> list[Row]:

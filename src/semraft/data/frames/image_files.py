@@ -74,7 +74,8 @@ def folder_pairs(folder: Path, frames_per_s: float | None, cut: Cut = WHOLE) -> 
             f"the names in {folder} do not number the frames, so the flow leads from {first} to {second}: "
             "pass both files to choose their order"
         )
-    found.times_s, found.origins_s, found.timing = time_files(numbered, frames_per_s)
+    found.times_s, found.origins_s, found.timing, unread_lists = time_files(numbered, frames_per_s)
+    found.notices += unread_lists
     paired = {path for sequence in sequences for pair in sequence for path in pair}
     found.frame_numbers = _number_files(images, sequences)
     in_range = files_in_range(found.frame_numbers, cut)

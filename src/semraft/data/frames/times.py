@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import date
+from functools import cache
 from itertools import pairwise
 from pathlib import Path
 from statistics import median_low
@@ -18,14 +19,14 @@ from semraft.data.frames.sequences import (
     NumberedFrame,
     is_slower_rate,
 )
+from semraft.data.frames.time_lists import TIME_LISTS, read_times
 from semraft.notices import option
+from semraft.storage.paths import find_in_any_case
 
 MIN_FRAMES_PER_S, MAX_FRAMES_PER_S = 1.0, 500.0
 """The range of the frame rates at which cameras record a drive."""
 MAX_PAIR_S = 1.0
 """A pair of a video spans dropped frames if they last at most this long. A longer gap is a pause."""
-TIME_LISTS = ("timestamps.txt", "times.txt")
-"""Files with the time of frame n in line n, beside the folder of the frames, as in KITTI raw and odometry."""
 
 
 class Gap(NamedTuple):
@@ -54,6 +55,8 @@ class FileTimes(NamedTuple):
     origins_s: dict[Path, float]
     """For each file, the start of its sequence on the input's own clock."""
     timing: Timing
+    notices: list[str]
+    """Why lists of times were not used."""
 
 
 class _SequenceTimes(NamedTuple):
@@ -121,17 +124,26 @@ def time_files(
     origins: dict[Path, float] = {}
     steps: list[float] = []
     source = ""
+    notices: dict[Path, str] = {}
+    find_lists = cache(_find_lists)  # A folder may hold thousands of sequences.
     numbers: dict[Path, set[int]] = {}
     for frame in (frame for pairs in sequences for pair in pairs for frame in pair):
         numbers.setdefault(frame.path.parent, set()).add(frame.number)
     for pairs in filter(None, sequences):
         frames = list(dict.fromkeys(frame for pair in pairs for frame in pair))
         step = median_low(other.number - one.number for one, other in pairs)
+        folder = frames[0].path.parent
         clock: _SequenceTimes | None
         if frames_per_s:
             clock = _stated_times(frames, set(pairs), step, frames_per_s)
         else:
-            clock = _listed_times(frames, numbers[frames[0].path.parent]) or _named_times(frames, step)
+            clock = _named_times(frames, step)
+            for path in find_lists(folder) + find_lists(folder.absolute().parent):
+                try:
+                    clock = _listed_times(path, frames, numbers[folder])
+                    break
+                except (OSError, ValueError) as error:
+                    notices.setdefault(path, f"a list of times is not used: {error}")
         if clock is None:
             continue
         paths = [frame.path for frame in frames]
@@ -140,7 +152,7 @@ def time_files(
         steps += [times[other.path] - times[one.path] for one, other in pairs]
         source = clock.source
     rate = frames_per_s or (1 / usual_step(np.array(steps)) if steps else None)
-    return FileTimes(times, origins, Timing(rate, source))
+    return FileTimes(times, origins, Timing(rate, source), list(notices.values()))
 
 
 def _stated_times(
@@ -153,32 +165,19 @@ def _stated_times(
     return _SequenceTimes(seconds, 0.0, option("frames_per_s"))
 
 
-def _listed_times(frames: Sequence[NumberedFrame], numbers: set[int]) -> _SequenceTimes | None:
-    """Read the frames' times from one of `TIME_LISTS`, in seconds or as dates.
+def _find_lists(folder: Path) -> list[Path]:
+    return find_in_any_case(folder.absolute(), TIME_LISTS)
 
-    Args:
-        numbers: The numbers of all frames in their folder. If the list has just enough lines for their range,
-            it starts with the first of them, which FFmpeg numbers 1.
-    """
-    folder = frames[0].path.absolute().parent
-    for path in (place / name for place in (folder, folder.parent) for name in TIME_LISTS):
-        try:
-            lines = path.read_text(encoding="utf-8-sig").rstrip().splitlines()
-            first = min(numbers) if max(numbers) - min(numbers) + 1 == len(lines) else 0
-            lines = [lines[frame.number - first].strip() for frame in frames]
-            if ":" in lines[0]:
-                dates = np.array(lines, "datetime64[ns]")
-                origin_s = int(dates[0].astype(np.int64)) / 10**9
-                seconds = (dates - dates[0]) / np.timedelta64(1, "s")
-            else:
-                origin_s = float(lines[0])
-                seconds = np.array(lines, float) - origin_s
-        except (OSError, ValueError, IndexError):
-            continue
-        # Longer steps are in another unit, such as milliseconds.
-        if (np.diff(seconds) > 0).all() and usual_step(np.diff(seconds)) <= 2 * MAX_PAIR_S:
-            return _SequenceTimes(seconds.tolist(), origin_s, str(path))
-    return None
+
+def _listed_times(path: Path, frames: Sequence[NumberedFrame], numbers: set[int]) -> _SequenceTimes:
+    """Return the frames' times in a list. `numbers` are those of all frames in their folder."""
+    seconds, origin_s = read_times(path, [frame.number for frame in frames], min(numbers), max(numbers))
+    if (step := usual_step(np.diff(seconds))) > 2 * MAX_PAIR_S:
+        raise ValueError(
+            f"{path}: its times are {step:g} apart, which is too long for seconds between frames: convert "
+            f"them to seconds, or pass {option('frames_per_s')}"
+        )
+    return _SequenceTimes(seconds.tolist(), origin_s, str(path))
 
 
 def _named_times(frames: Sequence[NumberedFrame], step: int) -> _SequenceTimes | None:

@@ -138,6 +138,52 @@ def test_a_list_with_a_line_for_each_frame_starts_at_the_first_frame(tmp_path, f
     assert [pair.duration_s for pair in frame_pairs([folder]).pairs] == pytest.approx([0.1, 0.11, 0.12])
 
 
+def pair_with_list(folder, name, content):
+    write_files(folder, [f"{number:06}" for number in range(3)])
+    (folder / name).write_bytes(content)
+    return frame_pairs([folder])
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("Times.TXT", b"1.0\n1.1\n1.25\n"),
+        ("times.txt", b"Drive 12\n\ntime [s]\n1.0\n1.1\n1.25\n1.3\n"),
+        ("times.txt", "1.0\r\n1.1\r\n1.25".encode("utf-16")),
+        ("times.txt", b'"1,000";\n"1,100";\n"1,250";\n'),
+        ("times.txt", b"\n1.0\n\n1.1\n# A comment\n1.25\n"),
+        ("times.txt", b"1.0\n1.1\n1.25\n\n1.5\n"),
+        ("TIMESTAMPS.txt", b"date\n2011-09-26 13:10:01\n2011-09-26 13:10:01,1\n2011-09-26 13:10:01,25\n"),
+    ],
+)
+def test_a_list_of_times_is_read_as_people_save_it(tmp_path, name, content):
+    pairs = pair_with_list(tmp_path / "data", name, content)
+    assert [pair.duration_s for pair in pairs.pairs] == pytest.approx([0.1, 0.15])
+    assert not pairs.notices
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        (b"", "0 times"),
+        (b"0.0\n0.1\n", "2 times"),
+        (b"0\n100\n200\n", "100 apart"),
+        (b"0.0\n0.1\n0.1\n", "line 3"),
+        (b"0.0\n\n0.2\n0.3\n0.4\n", "line 2"),
+        (b"#DIV/0!\n0.1\n0.2\n0.3\n", "line 1"),
+        (b"0,0\n1,33\n2,67\n", "'2,67'"),
+        (b"26.09.2011 13:10:01\n" * 3, "line 1"),
+        (b"PK\x03\x04", "workbook"),
+    ],
+)
+def test_an_unreadable_list_of_times_is_named_with_the_cause(tmp_path, content, cause):
+    pairs = pair_with_list(tmp_path / "data", "times.txt", content)
+    assert [pair.duration_s for pair in pairs.pairs] == [None, None]
+    (notice,) = pairs.notices
+    assert "times.txt" in notice
+    assert cause in notice
+
+
 @pytest.mark.parametrize(
     "encoder",
     [

@@ -1,5 +1,6 @@
 """A set of text or JSON files of detections, and the decisions that need all of them."""
 
+import re
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
@@ -28,8 +29,8 @@ from semraft.inference.objects.readers.matching import FrameKey, InputFrames, La
 from semraft.inference.objects.readers.text_files import find_yolo_layout, read_text_file, read_user_text
 from semraft.notices import option, warn
 from semraft.sample import DamagedFile, spread
-from semraft.storage.paths import absolute_path
-from semraft.storage.table_rows import report_unknown
+from semraft.storage.paths import absolute_path, find_in_any_case
+from semraft.storage.table_rows import as_damaged, read_class_lines, report_unknown
 
 CLASS_LISTS = ("classes.txt", "obj.names", "labels.txt", "class_names.txt", "data.yaml", "dataset.yaml")
 SAMPLED_FRAMES = 8
@@ -45,8 +46,10 @@ class DetectionFiles:
         self.options = options
         self.formats: dict[str, None] = {}
         self.class_list = _find_class_list(folder, files)
-        self.classes = _read_classes(self.class_list) if self.class_list else {}
         self.yolo = find_yolo_layout(files, options.objects_format)
+        self.classes: dict[str, str] = {}
+        if self.class_list:
+            self.classes = self._read_classes(self.class_list, files)
         files = self._choose_tables(folder, files, frames)
         self.files: dict[str, Path] = {}
         self.held: dict[str, list[Detection]] = {}
@@ -58,6 +61,7 @@ class DetectionFiles:
         """The names that stand for images which a file lists, and not for the file itself."""
         own_tables = {}
         empty: list[str] = []
+        unnamed: set[str] = set()
         tally = Counter[str]()
         are_rows, first_number, plain = False, None, []
         for file in files:
@@ -89,6 +93,7 @@ class DetectionFiles:
                 kept, place = self._select(found), file.name if key is None else f"frame {key} of {file.name}"
                 self.files[name], self.counts[name] = file, (sum(one.has_area for one in found), len(kept))
                 self.found_classes.update(one.name for one in found)
+                unnamed.update(one.name for one in found if one.name == one.number)
                 tally["reversed"] += sum(one.is_reversed for one in found)
                 tally["untracked"] += sum(one.track < 0 for one in found)
                 tally["scored"] += sum(one.score is not None for one in found)
@@ -105,8 +110,28 @@ class DetectionFiles:
         self.has_usable_ids = self.has_tracks and tally["tracked"] > 0
         if len(files) == 1:
             report_unknown(files[0], content.unused, ("frame", "filename"))
+        if self.classes and (unnamed := unnamed - set(self.classes.values())):
+            warn(f"{self.class_list} has no name for the class {min(unnamed)}, which stays a number")
         if empty:
             warn(f"detections without area are left out: {len(empty)} of {total}, first in {empty[0]}")
+
+    def _read_classes(self, path: Path, files: Sequence[Path]) -> dict[str, str]:
+        """Return the name of each class number in a list."""
+        if path.suffix.lower() == ".yaml":
+            return _read_yaml_classes(path)
+        with as_damaged(path):
+            entries = read_class_lines(path)
+        if not entries:
+            warn(f"{path} names no class, so the classes stay numbers: write one name in each line")
+        if blanks := {str(at): entry.line for at, entry in enumerate(entries) if not entry.text}:
+            # A blank line may stand for an unused number, unless a detection has that number.
+            frames = (frame for file in files for frame in self._read(file).frames.values())
+            if any(detection.name in blanks for frame in frames for detection in frame):
+                entries = [entry for entry in entries if entry.text]
+            else:
+                warn(f"{path} line {min(blanks.values())} is blank, but counts as a class: delete or fill it")
+        # A line may begin with its own number, as in `0: person`.
+        return {str(at): re.sub(rf"^{at}[\s,;:]+", "", entry.text) for at, entry in enumerate(entries)}
 
     def _choose_tables(self, folder: Path, files: list[Path], frames: InputFrames) -> list[Path]:
         """Leave out the tables of other drives, whose frames may have the same names and numbers."""
@@ -176,22 +201,27 @@ class DetectionFiles:
 def _find_class_list(folder: Path, files: Sequence[Path]) -> Path | None:
     """Return the list of classes beside the files or a YOLO dataset's YAML, if there is one."""
     whole = absolute_path(folder)
-    lists = [place / name for place in (folder, files[0].parent, whole.parent) for name in CLASS_LISTS]
-    lists += [whole.parent.parent / "data.yaml"] * ("labels" in whole.parts[-2:])  # As in train/labels.
-    return next((path for path in lists if path.is_file() and path not in files), None)
+    places = dict.fromkeys((folder, files[0].parent, whole.parent))
+    lists = [path for place in places for path in find_in_any_case(place, CLASS_LISTS)]
+    if "labels" in whole.parts[-2:]:  # As in train/labels.
+        lists += find_in_any_case(whole.parent.parent, ["data.yaml"])
+    return next((path for path in lists if path not in files), None)
 
 
-def _read_classes(path: Path) -> dict[str, str]:
+def _read_yaml_classes(path: Path) -> dict[str, str]:
     """Return the name of each class number."""
-    if path.suffix != ".yaml":
-        return {str(number): line.strip() for number, line in enumerate(read_user_text(path).splitlines())}
+    cause = "has no valid `names`"
     try:
         names = yaml.load(read_user_text(path), yaml.BaseLoader)["names"]
         pairs = enumerate(names) if isinstance(names, list) else names.items()
-        return {str(number): str.strip(name) for number, name in pairs}
+        if classes := {str(number): " ".join(name.split()) for number, name in pairs}:
+            return classes
+    except yaml.MarkedYAMLError as error:
+        cause += f" (line {error.problem_mark.line + 1}: {error.problem})" if error.problem_mark else ""
     except (yaml.YAMLError, RecursionError, TypeError, KeyError, AttributeError):
-        warn(f"{path} has no valid `names`, so the classes stay numbers")
-        return {}
+        pass
+    warn(f"{path} {cause}, so the classes stay numbers")
+    return {}
 
 
 def _centered(boxes: np.ndarray) -> np.ndarray:

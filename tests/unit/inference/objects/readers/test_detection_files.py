@@ -229,3 +229,41 @@ def test_a_minimum_score_for_labels_without_scores_is_reported(tmp_path):
     for path in (tmp_path / "a.txt", tmp_path / "ids.npy"):
         with pytest.warns(SemraftWarning, match="min_score has no effect"):
             assert_two_cars(open_for_video(path, min_score=0.5).instances(0, FRAME))
+
+
+def read_two_classes(folder, name, content):
+    (folder / "0.txt").write_text("0 0.2 0.5 0.1 0.2\n1 0.6 0.5 0.1 0.2\n", "utf-8")
+    (folder / name).write_bytes(content)
+    return open_for_video(folder / "0.txt").instances(0, FRAME).classes
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("Classes.TXT", b"person\ncar\n"),
+        ("OBJ.NAMES", "person\r\ncar".encode("utf-16")),
+        ("data.YAML", b"names: [person, car]"),
+        ("classes.txt", b'# Classes\nName\n"person";\n"car";\n'),
+        ("classes.txt", b"\nperson\n  \ncar\n"),
+        ("classes.txt", b"person\r\r\ncar\r\r\n"),
+        ("classes.txt", b"0: person\n1: car\n"),
+    ],
+)
+def test_a_list_of_classes_is_read_as_people_save_it(name, content, tmp_path):
+    assert read_two_classes(tmp_path, name, content) == ("person", "car")
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "cause", "classes"),
+    [
+        ("classes.txt", b"", "no class", ("0", "1")),
+        ("classes.txt", b"person\n", "class 1", ("person", "1")),
+        ("classes.txt", b"person\ncar\n\ntruck\n", "line 3", ("person", "car")),
+        ("data.yaml", b"names: []", "names", ("0", "1")),
+        ("data.yaml", b"names:\n\t0: person", "line 2", ("0", "1")),
+    ],
+)
+def test_a_doubtful_list_of_classes_is_named_with_the_cause(name, content, cause, classes, tmp_path):
+    with pytest.warns(SemraftWarning, match=f"{name}.*{cause}"):
+        assert read_two_classes(tmp_path, name, content) == classes
