@@ -37,6 +37,11 @@ def test_the_warning_of_an_old_driver_is_hidden(monkeypatch, recwarn):
     assert not recwarn
 
 
+def test_a_command_on_the_cpu_is_silent_about_an_old_driver(as_command, capsys):
+    warnings.warn("CUDA initialization: The NVIDIA driver on your system is too old", stacklevel=1)
+    assert capsys.readouterr().err == ""
+
+
 @pytest.fixture
 def busy_gpu(monkeypatch):
     """Make torch report a CUDA device, and return the mock of the calls that would create a context on it."""

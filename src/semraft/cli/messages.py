@@ -43,6 +43,8 @@ def command_messages() -> Iterator[None]:
     try:
         with warnings.catch_warnings(action="default", category=notices.SemraftWarning):
             warnings.showwarning = show_warning  # type: ignore[assignment]
+            # Autograd triggers this warning even on the CPU. `runtime` reports it if a GPU is wanted.
+            warnings.filterwarnings("ignore", "CUDA initialization", UserWarning)
             yield
     except (RuntimeError, MemoryError) as error:
         if is_out_of_memory(error.__cause__):  # The library has named its remedies.
