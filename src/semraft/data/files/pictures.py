@@ -333,7 +333,7 @@ def read_mask(path: Path | str, part: FramePart | None = None) -> Bool[np.ndarra
     is_opaque = entries[:, 3:].all(axis=1)
     is_stencil = not is_colored.any() and not is_opaque.all()  # It is black on a transparent background.
     indices = read_ids(path)
-    mask: Bool[np.ndarray, "H W"] = (is_opaque & (is_colored | is_stencil))[indices]
+    mask: Bool[np.ndarray, "H W"] = np.asarray(is_opaque & (is_colored | is_stencil))[indices]
     if mask.all() and indices.min() == 0 < indices.max():
         warn(f"{path} has no black pixel, so the whole mask is set: save its background as black")
     return mask if part is None else part.of(path, mask)

@@ -126,10 +126,13 @@ class DetectionFiles:
         if blanks := {str(at): entry.line for at, entry in enumerate(entries) if not entry.text}:
             # A blank line may stand for an unused number, unless a detection has that number.
             frames = (frame for file in files for frame in self._read(file).frames.values())
-            if any(detection.name in blanks for frame in frames for detection in frame):
-                entries = [entry for entry in entries if entry.text]
-            else:
-                warn(f"{path} line {min(blanks.values())} is blank, but counts as a class: delete or fill it")
+            are_skipped = any(detection.name in blanks for frame in frames for detection in frame)
+            entries = [entry for entry in entries if entry.text or not are_skipped]
+            reading = "is skipped" if are_skipped else "counts as a class"
+            warn(
+                f"{path} line {min(blanks.values())} is blank and {reading}, and the first class is "
+                f"{entries[0].text!r}: write a name in each line, without a title"
+            )
         # A line may begin with its own number, as in `0: person`.
         return {str(at): re.sub(rf"^{at}[\s,;:]+", "", entry.text) for at, entry in enumerate(entries)}
 
