@@ -181,21 +181,19 @@ def _find_joint_rise(errors: RunErrors) -> Divergence | None:
     rises = {split: rise for split, rise in errors.validation_rises().items() if rise.is_clear}
     held_out = [split for split in rises if not split.endswith(TRAIN_SUFFIX)]
     training = errors.training_rise() if held_out else None
-    if training is None or not training.is_clear:
+    if errors.training is None or training is None or not training.is_clear:
         return None
-    first_step = min(_date_harm(errors.validation[split], training.first_step) for split in held_out)
+    # Noisy batches can date a rise too early, but a validation at its best shows that no harm had begun.
+    unharmed_step = min(_last_best_step(errors.validation[split]) for split in held_out)
+    later = errors.training.since(max(training.first_step, unharmed_step + 1)).steps
+    first_step = int(later[0]) if len(later) else unharmed_step + 1
     sizes = ", ".join(f"{rises[split].size_pct:.0f}% on {split}" for split in held_out)
     evidence = f"the errors have risen above their best levels: {training.size_pct:.0f}% in training, {sizes}"
     return Divergence(first_step, list(rises), evidence)
 
 
-def _date_harm(validation: Curve, training_step: int) -> int:
-    """Return the step at which the training got worse, unless a validation kept improving after it."""
-    later = validation.since(training_step)
-    best = int(later.errors.argmin()) if len(later.steps) else 0
-    # One validation may lag behind the training.
-    has_improved = best > 0 and later.errors[best] == validation.errors.min()
-    return int(later.steps[best + 1]) if has_improved else training_step
+def _last_best_step(validation: Curve) -> int:
+    return int(validation.steps[validation.errors <= (1 + MIN_CHANGE) * validation.errors.min()][-1])
 
 
 def _smooth(log_errors: Values, width: int) -> Iterator[tuple[int, np.ndarray, float]]:

@@ -58,6 +58,12 @@ def test_the_diagnosis_dates_a_divergence_and_not_its_older_cause(tmp_path):
     assert any("122% on world-val" in remark for remark in remarks)
 
 
+def test_a_divergence_begins_after_the_last_unharmed_validation(tmp_path):
+    scores = validation((2, 1.9, 1.8, 1.81, 4, 4))
+    verdict = judge(record_of(tmp_path / "run", pulses=pulse({"epe_px": 3.0}), metrics=scores))
+    assert [symptom.first_step for symptom in verdict.symptoms_named("divergence")] == [81]
+
+
 def test_when_worse_waits_for_a_lasting_rise(tmp_path):
     record = record_of(tmp_path / "run", pulses=pulse({"epe_px": 3.0}), metrics=validation((2, 1.9, 1.8, 4)))
     verdict = judge(record)
