@@ -27,6 +27,8 @@ FAR_TIMES = 1.5
 """The factor that a rise needs if a harmless cause, such as the warm-up, could explain a smaller one."""
 NOISE_TIMES = 3.5
 """A rise must also exceed this many standard deviations of the noise, beyond the luck of the best level."""
+MAX_NOISE = 0.3
+"""The most noise of a level's logarithm. The wild errors after a divergence must not pass for noise."""
 MIN_NOISY = 8
 """Minimum number of errors from which their noise can be estimated."""
 MIN_TURNS_FRAC = 0.25
@@ -203,7 +205,7 @@ def _smooth(log_errors: Values, width: int) -> Iterator[tuple[int, np.ndarray, f
         windows = np.sort(sliding_window_view(log_errors, width), axis=1)
         levels = windows[:, width // 3 : width - width // 3].mean(axis=1)
         noise = max(noise, _noise(levels, width))  # It is higher if neighboring errors are correlated.
-        yield width, levels, noise
+        yield width, levels, min(noise, MAX_NOISE)
         width *= 2
         noise /= math.sqrt(2)
         if 3 * width > len(log_errors):

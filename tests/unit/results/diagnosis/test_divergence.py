@@ -47,6 +47,11 @@ def test_one_hard_batch_is_no_rise_but_one_validation_is(rng):
     assert find_rise(curve._replace(is_of_batches=False)).first_step == 20
 
 
+def test_the_wild_errors_of_a_diverged_run_are_not_taken_for_noise():
+    errors = np.array([2.3, 2.7, 2.2, 3, 3.1, 2.2, 5.1, 2, 3, 8.1, 41.9, 11.6, 72.5, 14.4, 46, 18.7])
+    assert find_rise(Curve(np.arange(1, 17), errors, is_of_batches=True)).first_step == 10
+
+
 def test_the_diagnosis_dates_a_divergence_and_not_its_older_cause(tmp_path):
     pulses = set_from(pulse({"epe_px": 3.0}), 1, rate_ratio=3.0)
     diagnosis = diagnose(
