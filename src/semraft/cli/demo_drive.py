@@ -14,6 +14,7 @@ from semraft.notices import logger
 from semraft.storage.atomic import write_text
 from semraft.storage.records import read_json
 from semraft.system.files import replace_file
+from semraft.system.full_memory import naming_memory_remedies
 
 VIDEO = "drive.mp4"
 OVERLAY = "flow.mp4"
@@ -43,6 +44,7 @@ def predict_drive(folder: Path, device: str) -> None:
     with (
         tempfile.TemporaryDirectory(prefix=f"{folder.name}.partial-", dir=folder.parent) as partial,
         _only_warnings(),
+        naming_memory_remedies("", "the demo"),  # It lacks the options that a prediction would name.
     ):
         video = Path(partial, "kept", VIDEO)
         flows = Path(partial, "flow")

@@ -62,6 +62,7 @@ def test_other_errors_pass(error):
         ("predict a.mp4 b.mp4 --out flow --finish none --jobs 1", "models.raft.make_lookup", "--max-side"),
         ("predict a.png b.png --out flow", "inference.loading.load_model", "--device cpu"),
         ("evaluate small --dataset world --size 64 96 --pairs 1", "models.raft.make_lookup", "--max-side"),
+        ("demo", "models.raft.make_lookup", "--device cpu"),
         (TRAIN, "models.raft.make_lookup", "--optim.micro-batch 1"),
         (TRAIN, "training.step.update_weights", "--device cpu"),
         (f"{TRAIN} --data.validation-pairs 1", "inference.network.shared_features", "--data.validation"),
@@ -69,6 +70,8 @@ def test_other_errors_pass(error):
 )
 def test_a_command_names_its_own_remedy(command, failing, remedy, error, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("semraft.cli.demo_drive.FRAMES", 2)
+    monkeypatch.setattr("semraft.cli.demo_helper.usable_cores", lambda: 1)
     for number, name in enumerate("ab"):
         write_image(tmp_path / f"{name}.png", frame(number))
         write_clip(tmp_path / f"{name}.mp4", [frame(0), frame(1)])
