@@ -205,10 +205,11 @@ def join_chapters(chapters: Sequence[VideoIndex]) -> VideoIndex:
 
 def open_container(path: Path) -> InputContainer:
     """Open a media file for reading, even if its metadata is not UTF-8."""
-    # PyAV 19 accepts such metadata by itself, and has no option for it.
-    options: dict[str, Any] = {"metadata_errors": "replace"} if av.__version__.startswith("18.") else {}
     # FFmpeg would read the start of a relative path such as `12:30.mp4` as the name of a protocol.
-    return av.open(str(path.absolute()), "r", **options)
+    file = str(path.absolute())
+    if av.__version__.startswith("18."):
+        return av.open(file, metadata_errors="replace")
+    return av.open(file)  # PyAV 19 accepts such metadata by itself, and has no option for it.
 
 
 @contextmanager
