@@ -17,6 +17,7 @@ from torch import Tensor
 from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler
 
+from semraft.models.legacy_files import MAGIC_NUMBER, convert_to_zip
 from semraft.storage.records import DamagedFile
 from semraft.storage.versions import check_format_version
 
@@ -97,8 +98,9 @@ def read_tensors(path: Path | str) -> Any:
                 deflated = any(part.compress_type != zipfile.ZIP_STORED for part in archive.infolist())
             if deflated:  # A few compressed bytes could expand to gigabytes.
                 raise DamagedFile(path, "is not a valid weights file: it is compressed, unlike torch's files")
+        source = convert_to_zip(Path(path).read_bytes()) if MAGIC_NUMBER in start else path
         with torch.serialization.safe_globals(_STAND_INS):
-            return _check_version(path, torch.load(path, map_location="cpu", weights_only=True))
+            return _check_version(path, torch.load(source, map_location="cpu", weights_only=True))
     except (
         *(pickle.UnpicklingError, EOFError, RuntimeError, ValueError, TypeError, AttributeError),
         *(LookupError, ArithmeticError, AssertionError, MemoryError, OSError, zipfile.BadZipFile),

@@ -57,6 +57,33 @@ def test_scores_paths_and_settings_beside_the_weights_are_ignored(state, tmp_pat
     assert digest_of(semraft.load(tmp_path / "best.pth").state_dict()) == digest_of(state)
 
 
+def save_in_the_old_format(content, path):
+    torch.save(content, path, _use_new_zipfile_serialization=False)
+    return path
+
+
+def test_the_format_before_torch_1_6_needs_no_support_by_torch(tmp_path, monkeypatch):
+    """torch 2.16 refuses to read that format safely."""
+    monkeypatch.delattr(torch.serialization, "_legacy_load")
+    grid = torch.arange(300 * 24.0).reshape(300, 4, 6)
+    dtypes = torch.float64, torch.float16, torch.bfloat16, torch.int64, torch.uint8, torch.bool
+    tensors = {str(dtype): grid[0].to(dtype) for dtype in dtypes}
+    tensors |= {f"copy{number}": row.clone() for number, row in enumerate(grid)}
+    tensors |= {"view": grid[1:, 2].T, "empty": torch.empty(0), "parameter": nn.Parameter(grid[2])}
+    loaded = read_tensors(save_in_the_old_format(tensors, tmp_path / "old.pth"))
+    torch.testing.assert_close(loaded, tensors, rtol=0, atol=0)
+
+
+def test_an_old_file_that_is_cut_off_or_holds_code_is_rejected(tmp_path):
+    whole = save_in_the_old_format({"weight": torch.ones(50)}, tmp_path / "old.pth").read_bytes()
+    for length in range(15, len(whole), 7):
+        (tmp_path / "cut.pth").write_bytes(whole[:length])
+        with pytest.raises(DamagedFile, match=r"cut\.pth"):
+            read_tensors(tmp_path / "cut.pth")
+    with pytest.raises(DamagedFile, match="print"):
+        read_tensors(save_in_the_old_format({"hook": print}, tmp_path / "code.pth"))
+
+
 @pytest.mark.parametrize("kind", [torch.optim.AdamW, torch.optim.SGD])
 def test_a_scheduler_whose_state_holds_its_method_is_ignored(state, tmp_path, kind):
     layer = nn.Linear(1, 1)
