@@ -11,6 +11,7 @@ from torch.func import functional_call
 
 import semraft
 from semraft.models.kernel_choice import prefers_plain, use_kernels
+from tests.helpers import needs_tracing
 from tests.unit.models.networks import CPU, NETWORKS, assert_same, build, frames
 
 pytestmark = pytest.mark.filterwarnings(
@@ -41,6 +42,7 @@ def second_derivative(loss, image):
 
 
 @NETWORKS
+@needs_tracing
 @pytest.mark.extended
 def test_a_trace_runs_on_other_images_of_another_size(arch, monkeypatch):
     monkeypatch.setattr(jaxtyping.config, "jaxtyping_disable", True)  # It would compare the traced sizes.

@@ -6,6 +6,7 @@ import torch
 
 import semraft
 from semraft.geometry import sizes
+from tests.helpers import needs_tracing
 
 
 @pytest.mark.parametrize("mark", [(1e10, 1e10), (0, -1.67e9)])
@@ -40,6 +41,7 @@ def test_a_flow_is_resized_as_predictions_are(size, rng):
         semraft.resize_flow(flow, flow.shape)
 
 
+@needs_tracing
 @pytest.mark.filterwarnings("ignore")
 def test_a_traced_warp_follows_its_inputs():
     image, flow = torch.rand(2, 3, 5, 7), torch.rand(2, 2, 5, 7)
