@@ -106,3 +106,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def pytest_collection_finish() -> None:
     gc.freeze()  # Each full garbage collection would scan the modules and the tests for a second.
+
+
+def pytest_unconfigure() -> None:
+    gc.unfreeze()  # Triton would list its frozen objects as leaks.

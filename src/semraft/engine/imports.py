@@ -1,5 +1,6 @@
 """Faster imports of large packages, for the commands and for the workers."""
 
+import atexit
 import gc
 import sys
 from collections.abc import Iterator
@@ -23,3 +24,5 @@ def fast_imports() -> Iterator[None]:
     finally:
         gc.freeze()
         gc.enable()
+        if "triton" in sys.modules:  # At exit, it would list its frozen objects as leaks.
+            atexit.register(gc.unfreeze)
