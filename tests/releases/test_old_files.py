@@ -22,6 +22,7 @@ from tests.releases.stored import (
     assert_same_protocols,
     files_of,
     last_checkpoint,
+    read_json,
     rows_of,
     training_lines,
 )
@@ -62,6 +63,7 @@ def test_a_stopped_run_ends_as_the_uninterrupted_one():
         [line["flow_loss"] for line in training_lines(folder)] for folder in ("stopped", "finished")
     )
     assert resumed == pytest.approx(uninterrupted, rel=1e-2)
+    assert not read_json("stopped/environment.json").get("edits")
 
 
 @files_of("training")

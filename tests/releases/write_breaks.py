@@ -9,6 +9,7 @@ from itertools import count
 from pathlib import Path
 from unittest.mock import Mock, patch
 
+import torch
 from torch.optim.optimizer import register_optimizer_step_post_hook
 
 import semraft
@@ -29,10 +30,16 @@ STUDY = f"""\
 {write_files.STUDY_FILE.format(recipes="semraft.config.recipes")}
 from semraft.config import changed
 
-variants = {{
-    name: changed(config, optim=dict(steps=16), validate_every=4) for name, config in study.variants.items()
-}}
-study = replace(study, variants=variants)
+# All runs but one keep the error of their initial weights.
+settings = dict(
+    data=dict(validation_pairs=8, world=dict(scenes=8)),
+    model=dict(weights="tiny.pt"),
+    optim=dict(steps=16, learning_rate=1e-7),
+    validate_every=4,
+    validate_start=True,
+)
+variants = {{name: changed(config, **settings) for name, config in study.variants.items()}}
+study = replace(study, variants=variants, seeds=(0, 1, 2))
 """
 
 
@@ -52,14 +59,15 @@ def train_and_diverge(command: str) -> None:
 
 
 def write_study() -> None:
-    """Write a finished study in which one run diverges, and a stopped run with the same settings."""
+    """Write a finished study in which one run diverges."""
+    torch.manual_seed(0)
+    torch.save(semraft.raft_tiny().state_dict(), "tiny.pt")
     Path("mine.py").write_text(STUDY, "utf-8")
     for job in runner.prepare(load_study(Path("mine.py")), Path("study")):
         train = train_and_diverge if job.run.name == DIVERGED_RUN else run
         train(f"train --from {job.config} --output {job.run}")
         job.log.touch()  # As the runner would.
     run("study run mine.py --out study")
-    write_files.run_and_stop("train --from study/runs/v1-seed1 --output stopped")
 
 
 def begin_demo() -> Mock:
