@@ -23,9 +23,7 @@ from semraft.training.step_result import StepResult
 REAL_DATA = Path(os.environ.get("SEMRAFT_REAL_DATA") or os.devnull)
 """The folder of the real frames. Without the variable, it is a path that holds no files."""
 
-needs_tracing = pytest.mark.skipif(
-    not hasattr(torch.jit, "trace"), reason="needs torch.jit.trace"
-)
+needs_tracing = pytest.mark.skipif(not hasattr(torch.jit, "trace"), reason="needs torch.jit.trace")
 needs_real_data = pytest.mark.skipif(
     not REAL_DATA.is_dir(), reason="needs real frames: set SEMRAFT_REAL_DATA to their folder"
 )
