@@ -76,7 +76,7 @@ class RunErrors:
     """The training error and the validation errors of one run."""
 
     training: Curve | None
-    """None if the run has recorded fewer than two training errors, as without ground truth."""
+    """None if the run has too few training errors, as without ground truth."""
     validation: dict[str, Curve]
     """The errors on each validation set, including the sets of training pairs."""
     settled_step: float
@@ -109,7 +109,9 @@ def collect_errors(pulse: Series, validation: Mapping[str, Series], settled_step
     curves = {split: _validation_curve(scores) for split, scores in validation.items()}
     curves = {split: curve for split, curve in curves.items() if len(curve.steps)}
     candidates = [curve for split, curve in curves.items() if split.endswith(TRAIN_SUFFIX)]
-    training = next((curve for curve in (*candidates, _batch_curve(pulse)) if len(curve.steps) > 1), None)
+    if pulse.steps.max(initial=0) >= MIN_NOISY:  # The errors of fewer batches differ mostly by their pairs.
+        candidates.append(_batch_curve(pulse))
+    training = next((curve for curve in candidates if len(curve.steps) > 1), None)
     return RunErrors(training=training, validation=curves, settled_step=settled_step)
 
 
