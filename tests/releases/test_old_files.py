@@ -63,7 +63,7 @@ def test_a_stopped_run_ends_as_the_uninterrupted_one():
         [line["flow_loss"] for line in training_lines(folder)] for folder in ("stopped", "finished")
     )
     assert resumed == pytest.approx(uninterrupted, rel=1e-2)
-    assert not read_json("stopped/environment.json").get("edits")
+    assert [record["files"] for record in read_json("stopped/environment.json")["edits"]] == [{}]
 
 
 @files_of("training")
