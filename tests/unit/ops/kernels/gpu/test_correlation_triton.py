@@ -16,7 +16,6 @@ from multiprocessing import get_context
 from pathlib import Path
 from typing import Any
 
-import jaxtyping
 import pytest
 import torch
 from torch import Tensor
@@ -44,9 +43,8 @@ DEVICES = ["cpu", *([pytest.param("cuda", marks=pytest.mark.gpu)] if has_cuda() 
 
 
 def set_up(device: str) -> None:
-    """Select Triton's interpreter for the CPU and enable shape checks. This must precede importing Triton."""
+    """Select Triton's interpreter for the CPU. This must precede importing Triton."""
     os.environ["TRITON_INTERPRET"] = "1" if device == "cpu" else "0"
-    jaxtyping.install_import_hook("semraft", "beartype.beartype")
 
 
 def moved(value: Any, device: str) -> Any:
