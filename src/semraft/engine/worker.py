@@ -173,6 +173,10 @@ def _describe_end(code: int) -> str:
 
 def serve() -> None:
     """Import the modules in `sys.argv`, and answer the calls that arrive on standard input."""
+    from tqdm import tqdm
+
+    # tqdm's own lock is a semaphore, which Python would report as leaked after `os._exit`.
+    tqdm.set_lock(threading.RLock())
     requests = os.fdopen(os.dup(0), "rb")
     results = os.fdopen(os.dup(1), "wb")
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
