@@ -3,6 +3,8 @@
 from functools import cache
 from itertools import pairwise
 
+import cv2
+import numpy as np
 from benchmarks.tools.footage import Dashcam, Footage, Motion, drive
 
 from semraft.video.drive.camera.follower import CameraFollower
@@ -22,6 +24,17 @@ def film(kind):
     street, frames = (1, 18) if kind == "flat" else (4, 7)
     pairs = list(drive(1, street, SIZE, "val", frames=frames, footage=FOOTAGE[kind]))
     return pairs, [pairs[0].sample.image1, *(pair.sample.image2 for pair in pairs)]
+
+
+def dark_road(travelled, truck_x=None):
+    """Draw a dashed and a solid line in the headlights. Lengths are in camera heights."""
+    y, x = np.indices(SIZE) - np.array([80, 170])[:, None, None]
+    aside, ahead = x / y.clip(0.5), 190 / y.clip(0.5)
+    marks = (np.abs(aside - 1.3) < 0.06) | ((np.abs(aside + 1.2) < 0.06) & ((ahead + travelled) % 4 < 1.5))
+    gray = 4 + np.exp(-ahead / 6) * (y > 0) * (40 + 150 * marks)
+    if truck_x is not None:
+        gray[60:130, truck_x : truck_x + 90] = 60
+    return cv2.cvtColor(cv2.GaussianBlur(gray, (0, 0), 0.8).astype(np.uint8), cv2.COLOR_GRAY2RGB)
 
 
 def observe(frames, learner=None, rate=20):

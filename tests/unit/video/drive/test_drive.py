@@ -17,7 +17,7 @@ from semraft.video.drive.camera.follower import CameraFollower
 from semraft.video.drive.camera.road import road_homography
 from semraft.video.drive.camera.travel import Travel, metric_depth
 from semraft.video.drive.objects.marks import confirm_moving
-from tests.unit.video.drive.dashcam import SIZE, film, observe
+from tests.unit.video.drive.dashcam import SIZE, dark_road, film, observe
 
 PIXELS = np.indices(SIZE, np.float32)[::-1].transpose(1, 2, 0).copy()
 
@@ -64,17 +64,6 @@ def test_a_camera_without_fixed_parts_gets_none():
 def test_a_standing_camera_learns_nothing_from_traffic():
     for step in observe(film("standing")[1]):
         assert (step.hints.road, step.hints.fixed, step.is_cut) == (None, None, False)
-
-
-def dark_road(travelled, truck_x=None):
-    """Draw a dashed and a solid line in the headlights. Lengths are in camera heights."""
-    x, y = (PIXELS - (170, 80)).transpose(2, 0, 1)
-    aside, ahead = x / y.clip(0.5), 190 / y.clip(0.5)
-    marks = (np.abs(aside - 1.3) < 0.06) | ((np.abs(aside + 1.2) < 0.06) & ((ahead + travelled) % 4 < 1.5))
-    gray = 4 + np.exp(-ahead / 6) * (y > 0) * (40 + 150 * marks)
-    if truck_x is not None:
-        gray[60:130, truck_x : truck_x + 90] = 60
-    return cv2.cvtColor(cv2.GaussianBlur(gray, (0, 0), 0.8).astype(np.uint8), cv2.COLOR_GRAY2RGB)
 
 
 @pytest.mark.extended

@@ -7,6 +7,7 @@ import numpy as np
 from jaxtyping import Bool, Float
 
 from semraft.geometry.camera import to_homogeneous
+from semraft.geometry.levels import Levels
 from semraft.geometry.rectification import Rectifier
 from semraft.geometry.sizes import Matrix
 from semraft.inference.scene.correspondence.matching import Gray, Region, dilate
@@ -64,6 +65,8 @@ class GrayPair(NamedTuple):
     """Whether crossing traffic, whose tracks are left out, hides a part of a motionless background."""
     rectifier: Rectifier | None = None
     """The rectifier that has made the images, before they were reduced."""
+    levels: Levels = Levels()
+    """The levels of the frames, which tell their noise and their compression."""
 
 
 def to_regions(points: Points, size: tuple[int, ...]) -> np.ndarray:

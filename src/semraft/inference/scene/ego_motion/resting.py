@@ -5,8 +5,11 @@ drive has motionless texture only far ahead, in the sky and on the hood, and its
 The test uses corners, because a lane line looks the same at any speed, and dense flow blurs across outlines.
 """
 
+from typing import NamedTuple
+
+import cv2
 import numpy as np
-from jaxtyping import Bool
+from jaxtyping import Bool, Int
 
 from semraft.geometry.sizes import reduced_size, resize_mask, shrink
 from semraft.inference.scene.correspondence.corners import (
@@ -21,7 +24,8 @@ from semraft.inference.scene.correspondence.corners import (
     to_regions,
     track_corners,
 )
-from semraft.inference.scene.correspondence.matching import Gray, ImagePair, Region
+from semraft.inference.scene.correspondence.matching import HALF, Gray, ImagePair, Region
+from semraft.sample import required
 
 CLEAR_CORNER = 2e-4
 """The minimum corner response. Clouds and frozen compression blocks are fainter."""
@@ -47,6 +51,22 @@ The less that direction suits a vehicle, the less evidence is needed. Reflection
 """
 STEEP_SINE = 0.4
 """A vehicle's camera is tilted by less against its path. Traffic that is seen from above fits such a path."""
+NOISE_RATIO = 5.0
+"""Noise changes no point by this multiple of the upper quartile of the changes, or of the noise's limit."""
+CHANGE_BAND = 2
+"""The band of the noise that has the scale of those changes."""
+
+
+class RestingRegions(NamedTuple):
+    """The numbers of regions in the upper, the middle and the lower third of the rows."""
+
+    resting: Int[np.ndarray, " 3"]
+    tracked: Int[np.ndarray, " 3"]
+
+    @property
+    def lowest_frac(self) -> float:
+        """The resting fraction of the worst third. The sky, the distance and the hood each fill only one."""
+        return float((self.resting / np.maximum(self.tracked, MIN_REGIONS)).min())
 
 
 def is_background_at_rest(pair: ImagePair, direction: Values | None, on_road: Region | None) -> bool:
@@ -65,18 +85,28 @@ def is_background_at_rest(pair: ImagePair, direction: Values | None, on_road: Re
         return True
     is_steep = direction is not None and abs(direction[1]) > STEEP_SINE
     needed_frac = STEEP_FRAC if is_steep else LEVEL_FRAC
-    return rate_resting(track_corners(gray1, gray2, fixed), size) >= needed_frac
+    return count_resting_regions(track_corners(gray1, gray2, fixed), size).lowest_frac >= needed_frac
 
 
-def rate_resting(tracks: CornerTracks, size: tuple[int, ...]) -> float:
-    """Return the fraction of the regions that hold a motionless track, in the worst third of the rows.
-
-    The sky, the distance and the hood each fill only one third.
-    """
+def count_resting_regions(tracks: CornerTracks, size: tuple[int, ...]) -> RestingRegions:
+    """Count the regions that hold a motionless track, and those that hold any track."""
     rests = _find_resting(tracks.ends - tracks.starts, FAINT_STILL_PX)
     regions = to_regions(tracks.starts, size)
-    thirds = (3 * tracks.starts[:, 1] // size[0] == third for third in range(3))
-    return min(len(set(regions[one & rests])) / max(len(set(regions[one])), MIN_REGIONS) for one in thirds)
+    thirds = [3 * tracks.starts[:, 1] // size[0] == third for third in range(3)]
+    return RestingRegions(
+        resting=np.array([len(set(regions[third & rests])) for third in thirds]),
+        tracked=np.array([len(set(regions[third])) for third in thirds]),
+    )
+
+
+def find_changed(pair: ImagePair, textured: Region) -> Region:
+    """Return the points of a noisy pair whose brightness changes by far more than the noise explains.
+
+    The filter leaves the most noise on texture, and the gain may amplify it in only a part of the image.
+    """
+    changes = np.abs(cv2.GaussianBlur(pair.features[1][HALF][..., 3] - pair.sources[..., 3], (0, 0), 1.5))
+    amplified = pair.levels.gain * max(required(pair.levels.sensor_noise).limits[CHANGE_BAND])
+    return np.asarray(changes > NOISE_RATIO * max(np.quantile(changes[textured], 0.75), amplified))
 
 
 def _rests_at_sides(gray1: Gray, gray2: Gray, fixed: Region, on_road: Region | None) -> bool:

@@ -25,6 +25,7 @@ from semraft.inference.scene.correspondence.corners import (
 from semraft.inference.scene.correspondence.matching import Gray
 from semraft.sample import Image
 from semraft.video.drive.camera import speed
+from semraft.video.drive.camera.cadence import Cadence
 from semraft.video.drive.camera.fixed_parts import FixedParts
 from semraft.video.drive.camera.repeats import ASSUMED_STEP_S, Repeats, measure_change
 from semraft.video.drive.camera.state import DriveState, Step, find_road, update_speed, update_state
@@ -117,14 +118,16 @@ class CameraFollower:
             belief = state.belief
         if self.state is None:
             return
-        back = replace(self.state, belief=belief)
+        back = replace(self.state, belief=belief, odometry=None, cadence=Cadence())
         for pair, frozen_s in reversed(seen):
-            back = replace(back, odometry=None, repeats=Repeats(frozen_s=frozen_s))
-            back, _ = find_road(*update_speed(back, pair))
+            back = replace(back, repeats=Repeats(frozen_s=frozen_s))
+            back, _ = find_road(*update_speed(back, pair, is_backward=True))
         # The clip may begin with a repeat, which is recognized by the change of the pairs around it.
         change = measure_change(*seen[0][0].grays) if seen else 0.0
         repeats = replace(self.state.repeats, frozen_s=0.0, change=change)
-        self.state = replace(back, odometry=None, repeats=repeats)
+        # The clip shows the same pairs again, so a few dropped frames would be counted twice.
+        cadence = back.cadence if back.cadence.unevenness > 0.5 else Cadence()
+        self.state = replace(back, odometry=None, repeats=repeats, cadence=cadence)
 
     def _look_ahead(self, pairs: Iterable[FramePair]) -> list[tuple[GrayPair, float]]:
         """Learn from pairs until the speed is known. Return each with the time of the repeats before it."""
@@ -173,7 +176,14 @@ class CameraFollower:
         step_s = duration_s or ASSUMED_STEP_S
         reduced = scaling(full, size) @ intrinsics
         return state, GrayPair(
-            grays, ignored, reduced, tracks, step_s, self.height_m, rectifier=self.rectifier
+            grays,
+            ignored,
+            reduced,
+            tracks,
+            step_s,
+            self.height_m,
+            rectifier=self.rectifier,
+            levels=self.levels,
         )
 
 

@@ -12,12 +12,19 @@ from semraft.video.drive.camera import speed
 from semraft.video.drive.camera.fixed_parts import Exposure
 from semraft.video.drive.camera.odometry import UNKNOWN_STD, Odometry, Prior, fit_odometry
 from semraft.video.drive.camera.road import LEVELS, MIN_FORWARD_COSINE, RoadMatches, Tilt, match_road
-from semraft.video.drive.camera.stationary import count_still_landmarks, fit_rotation
+from semraft.video.drive.camera.stationary import (
+    count_still_landmarks,
+    fit_rotation,
+    has_driven,
+    has_motionless_scenery,
+)
 
 MIN_LANDMARKS = 6
 """The number of regions with motionless landmarks that indicates a stationary camera."""
 KEPT_LANDMARKS = 4
 """The same threshold for a camera that was already slow."""
+MAX_NOISE_TRACKS = 32
+"""This many tracks of noise may fit a drive by chance."""
 MEAN_FRAMES = 20
 """The mean image of this many frames shows the reflections and little of the street."""
 
@@ -34,6 +41,8 @@ class Measurements(NamedTuple):
     road: RoadMatches | None
     evidence: Values
     """The log-likelihood of each of `LEVELS`, whose three terms the module `speed` describes."""
+    may_be_traffic: bool
+    """Whether nothing but the road could show a drive. Traffic imitates that, so the road is not matched."""
 
 
 def measure_pair(
@@ -42,7 +51,8 @@ def measure_pair(
     """Fit a drive and a rest to a pair, and weigh all distances. `before` is the preceding pair's speed."""
     was_slow = before.below(speed.SLOW_M_S) > speed.CERTAIN
     odometry = fit_odometry(pair, prior)
-    if odometry is not None and not odometry.is_driving:
+    chance_tracks = MAX_NOISE_TRACKS * pair.levels.noisiness
+    if odometry is not None and (not odometry.is_driving or len(odometry.starts) <= chance_tracks):
         odometry = None
 
     rotation = np.eye(3)
@@ -66,13 +76,18 @@ def measure_pair(
 
     camera = CameraMotion(pair.intrinsics, rotation, -prior.heading) if odometry is None else odometry.camera
     road = None
-    if abs(camera.translation[2]) > MIN_FORWARD_COSINE and prior.heading_std < UNKNOWN_STD:
-        road = match_road(_subtract_mean(pair, exposure), pair, camera, tilt)
+    faces_road = abs(camera.translation[2]) > MIN_FORWARD_COSINE and prior.heading_std < UNKNOWN_STD
+    was_driving = has_driven(exposure) and before.below(speed.STATIONARY_M_S) < 1 - speed.CERTAIN
+    may_be_traffic = odometry is None and not was_driving and has_motionless_scenery(pair)
+    if faces_road and not may_be_traffic:
+        # An encoder keeps noise as grain. The little that a filter leaves matters only if no drive is seen.
+        graininess = max(pair.levels.copied_texture, pair.levels.noisiness if odometry is None else 0.0)
+        road = match_road(_subtract_mean(pair, exposure), pair, camera, tilt, graininess)
         has_landmarks = before.below(speed.DRAG_M_S) > speed.CERTAIN and still + moving >= KEPT_LANDMARKS
         may_be_drag = odometry is None and not has_landmarks
-        evidence += _weigh_road(road, distances_m / pair.step_s, lowest, may_be_drag)
+        evidence += _weigh_road(road, pair, lowest, may_be_drag)
     stationary = CameraMotion(pair.intrinsics, rotation, np.zeros(3))
-    return Measurements(camera, stationary, odometry, road, evidence)
+    return Measurements(camera, stationary, odometry, road, evidence, may_be_traffic)
 
 
 def _subtract_mean(pair: GrayPair, exposure: Exposure | None) -> list[Map]:
@@ -83,11 +98,17 @@ def _subtract_mean(pair: GrayPair, exposure: Exposure | None) -> list[Map]:
     return [cv2.GaussianBlur(gray.astype(np.float32) - mean, (5, 5), 0.8) for gray in pair.grays]
 
 
-def _weigh_road(matches: RoadMatches, speeds_m_s: Values, lowest: float, may_be_drag: bool) -> Values:
+def _weigh_road(matches: RoadMatches, pair: GrayPair, lowest: float, may_be_drag: bool) -> Values:
     """Favor the distances at which the road's patches match better than chance explains."""
+    speeds_m_s = pair.height_m * LEVELS / pair.step_s
     matched = matches.log_likelihood()
     usual = np.median(matched[lowest / 2 <= LEVELS])
-    evidence = np.maximum(matched - usual - speed.ROAD_CHANCE, 0)
+    chance = np.full(len(LEVELS), speed.ROAD_CHANCE)
+    if lowest:  # The corners show a drive, so even the faint marks that an encoder leaves may decide.
+        ends = speed.DRAG_CHANCE, min(speed.ROAD_CHANCE, usual / 2)
+        copied_chance = np.interp(speeds_m_s, (speed.SLOW_M_S, speed.DRAG_M_S), ends)
+        chance += pair.levels.copied_texture * (copied_chance - chance)
+    evidence = np.maximum(matched - usual - chance, 0)
     if may_be_drag:
         evidence *= np.clip(2 * speeds_m_s / speed.DRAG_M_S - 2, 0, 1)
     return np.asarray(evidence * speed.MAX_EVIDENCE / max(evidence.max(), speed.MAX_EVIDENCE))

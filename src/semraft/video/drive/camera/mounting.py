@@ -53,7 +53,7 @@ MIN_BEARING_WEIGHT = 0.31
 """A bearing with a higher weight comes from most of the corners, and not from the lane or from a truck."""
 MIN_BEARINGS = 6
 LOOSE_RAD = np.radians(6)
-"""A camera is loose if half of those bearings are farther from its heading."""
+"""A camera is loose if half of those bearings, and half of all bearings, are farther from its heading."""
 TURNED_RAD = np.radians(10)
 """The camera is also loose if one of the last two bearings deviates by more and the misfit is high."""
 
@@ -94,7 +94,11 @@ def check_mounting(
     weights = np.linalg.norm(heading.bearings, axis=1)
     deviations = np.arccos(np.minimum(np.abs(heading.bearings @ heading.direction) / weights, 1))
     is_reliable = weights > MIN_BEARING_WEIGHT
-    is_scattered = is_reliable.sum() >= MIN_BEARINGS and np.median(deviations[is_reliable]) > LOOSE_RAD
+    # A wrong fit can explain more corners than the right one, so the weaker bearings may confirm the heading.
+    is_scattered = (
+        is_reliable.sum() >= MIN_BEARINGS
+        and min(np.median(deviations[is_reliable]), np.median(deviations)) > LOOSE_RAD
+    )
     is_turned = (is_reliable & (deviations > TURNED_RAD))[-2:].any() and misfit_px > MAX_MISFIT_PX
 
     fault: Fault | None = None

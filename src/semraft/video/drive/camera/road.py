@@ -15,10 +15,11 @@ import numpy as np
 from jaxtyping import Float
 
 from semraft.geometry.camera import to_homogeneous
+from semraft.geometry.noise import GROUPS, QUIET_FRAC
 from semraft.geometry.sizes import Matrix
 from semraft.geometry.types import CameraMotion, RoadMotion
 from semraft.inference.scene.correspondence.corners import GrayPair, Values
-from semraft.inference.scene.correspondence.matching import Map, dilate, sample
+from semraft.inference.scene.correspondence.matching import Gray, Map, dilate, sample
 from semraft.inference.scene.ego_motion.robust import cauchy_weight
 from semraft.video.drive.drive_numba import match_patches, smooth_rows
 
@@ -34,6 +35,8 @@ MIN_DIP = 0.05
 """The angle below the horizon from which the road is used, in radians."""
 MIN_SLOPE = 0.5
 """The minimum gradient along the flow, in gray levels per pixel. Compression corrupts fainter texture."""
+GRAIN_RATIO = 6.0
+"""In grainy images, the squared gradient must also exceed this multiple of the grain's."""
 NOISE = 1.0
 """The noise of a correct match, in gray levels."""
 MISFIT = 0.06
@@ -116,8 +119,13 @@ def ground_axes(camera: CameraMotion, tilt: Tilt) -> Matrix:
     return np.stack([ahead, side, down / np.linalg.norm(down)], axis=1)
 
 
-def match_road(images: Sequence[Map], pair: GrayPair, camera: CameraMotion, tilt: Tilt) -> RoadMatches:
-    """Match the patches of the road of two smoothed gray images at all `LEVELS`."""
+def match_road(
+    images: Sequence[Map], pair: GrayPair, camera: CameraMotion, tilt: Tilt, graininess: float
+) -> RoadMatches:
+    """Match the patches of the road of two smoothed gray images at all `LEVELS`.
+
+    `graininess` is the degree, from 0 to 1, to which a patch must stand out from the images' grain.
+    """
     near, far = images
     axes = ground_axes(camera, tilt)
     rotation, translation = camera.rotation, camera.translation
@@ -129,7 +137,7 @@ def match_road(images: Sequence[Map], pair: GrayPair, camera: CameraMotion, tilt
     to_ground = axes.T @ np.linalg.inv(camera.intrinsics)
     epipole = camera.intrinsics @ translation
     focus = camera.intrinsics @ axes[:, 0]
-    centers, priors = _choose_patches(near, far, pair, to_ground, focus[:2] / focus[2])
+    centers, priors = _choose_patches(near, far, pair, to_ground, focus[:2] / focus[2], graininess)
     if not len(centers):
         return RoadMatches(np.zeros((0, len(LEVELS))), np.zeros((0, 2)))
     along = (centers - focus[:2] / focus[2]).T[..., None, None]
@@ -175,7 +183,7 @@ def _odds_of_road(
 
 
 def _choose_patches(
-    near: Map, far: Map, pair: GrayPair, to_ground: Matrix, focus: Values
+    near: Map, far: Map, pair: GrayPair, to_ground: Matrix, focus: Values, graininess: float
 ) -> tuple[Float[np.ndarray, "P 2"], Values]:
     """Return the positions of the most informative road patches, and the prior odds that each is road."""
     height, width = near.shape
@@ -198,9 +206,25 @@ def _choose_patches(
     lane_line = np.maximum(dip * dip / (dip * dip + aside * aside + 1e-9), 0.3)
     priors *= np.clip(1 - 4 * (upright - lane_line - 0.1), 0, 1)
     is_candidate = ~dilate(pair.ignored[grid], 7) & (dip > MIN_DIP) & (priors > 0.02)
-    scores = np.log(np.maximum(slopes / MIN_SLOPE**2, 1)) * priors * is_candidate
+    # The many patches of grain would crowd out the lane marks, and some of them would match by chance.
+    lowest: Map | float = MIN_SLOPE**2
+    if graininess:
+        grain = _measure_grain(pair.grays[1][grid], x, y)
+        lowest = np.maximum(lowest, GRAIN_RATIO * graininess * grain)
+    scores = np.log(np.maximum(slopes / lowest, 1)) * priors * is_candidate
     side = CELL_PX // 2 + 1
     row, column = np.nonzero((scores > 0) & (scores == cv2.dilate(scores, np.ones((side, side), np.uint8))))
     best = np.argsort(-scores[row, column], kind="stable")[:MAX_PATCHES]
     row, column = row[best], column[best]
     return np.c_[columns[0, column], rows[row, 0]].astype(float), priors[row, column]
+
+
+def _measure_grain(gray: Gray, x: Map, y: Map) -> Map:
+    """Return the variance of the gradient (x, y) in the quiet places that have each pixel's brightness."""
+    brightness = cv2.blur(gray, (5, 5))
+    variances = cv2.blur((x - cv2.blur(x, (5, 5))) ** 2 + (y - cv2.blur(y, (5, 5))) ** 2, (5, 5))
+    levels, variances = (values[::3, ::3].ravel() for values in (brightness, variances))
+    groups = np.argsort(levels, kind="stable")[len(levels) % GROUPS :].reshape(GROUPS, -1)
+    quiet = np.sort(variances[groups])[:, int(QUIET_FRAC * groups.shape[1])]
+    by_level = np.interp(np.arange(256), levels[groups].mean(axis=1), quiet)
+    return np.asarray(cv2.LUT(brightness, by_level.astype(np.float32)))

@@ -8,6 +8,7 @@ import numpy as np
 from semraft.geometry.types import Hints, RoadMotion
 from semraft.inference.scene.correspondence.corners import GrayPair
 from semraft.video.drive.camera import speed
+from semraft.video.drive.camera.cadence import Cadence
 from semraft.video.drive.camera.fixed_parts import Exposure, FixedParts, find_veiled_road, learn_fixed_parts
 from semraft.video.drive.camera.heading import Heading, observe_heading
 from semraft.video.drive.camera.measurements import Measurements, measure_pair
@@ -15,12 +16,10 @@ from semraft.video.drive.camera.mounting import Fault, Mounting, check_mounting
 from semraft.video.drive.camera.odometry import Odometry, Prior, distance_ratio
 from semraft.video.drive.camera.repeats import Repeats, is_repeat, measure_change
 from semraft.video.drive.camera.road import LEVELS, Tilt, ground_axes
-from semraft.video.drive.camera.speed import CERTAIN, SLOW_M_S
+from semraft.video.drive.camera.speed import CERTAIN, SLOW_M_S, STATIONARY_M_S
 from semraft.video.drive.camera.stationary import drop_crossing_traffic, may_be_fixed
 from semraft.video.drive.camera.travel import Travel
 
-STATIONARY_M_S = 0.25
-"""A camera below this speed is considered stationary."""
 USUAL_M_S = 10.0
 """The speed that is assumed while the speed is unknown."""
 ROCKING = 0.003
@@ -59,6 +58,12 @@ class DriveState:
     repeats: Repeats = field(default_factory=Repeats)
     odometry: Odometry | None = None
     """The odometry of the last pair, whose depths are compared with the next pair's depths."""
+    cadence: Cadence = field(default_factory=Cadence)
+
+    @property
+    def duration_s(self) -> float:
+        """The time between the last pair's exposures, allowing for a padded or resampled video."""
+        return self.belief.duration_s * self.repeats.stretch / self.cadence.mean_span
 
     @property
     def is_stationary(self) -> bool:
@@ -98,8 +103,10 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
         mounting = check_mounting(state.mounting, measured.odometry, pair, state.heading, level, duration_s)
         state = replace(state, mounting=mounting)
     fault = state.mounting.fault
-    if not state.is_stationary and (fault is not None or (is_slow and may_be_fixed(pair, state.exposure))):
-        return state, Step(Hints(), travel=Travel(duration_s=duration_s * state.repeats.stretch), fault=fault)
+    if not state.is_stationary and (
+        fault is not None or measured.may_be_traffic or (is_slow and may_be_fixed(pair, state.exposure))
+    ):
+        return state, Step(Hints(), travel=Travel(duration_s=state.duration_s), fault=fault)
 
     # The speed gives the road's flow, which shows where the road ends and the hood begins.
     state, road = find_road(state, measured, level)
@@ -116,8 +123,13 @@ def update_state(state: DriveState, pair: GrayPair) -> tuple[DriveState, Step]:
     return state, Step(hints, travel=_travel(state, measured))
 
 
-def update_speed(state: DriveState, pair: GrayPair) -> tuple[DriveState, Measurements, float | None]:
-    """Measure a pair and run the speed filter. Also return the distance on the road, in camera heights."""
+def update_speed(
+    state: DriveState, pair: GrayPair, is_backward: bool = False
+) -> tuple[DriveState, Measurements, float | None]:
+    """Measure a pair and run the speed filter. Also return the distance on the road, in camera heights.
+
+    With `is_backward`, the pair precedes the state's last pair.
+    """
     distance_m = _rough_distance_m(state, pair.step_s)
     may_reverse = state.belief.below(SLOW_M_S) > 0.05
     prior = Prior(state.heading.direction, state.heading.std, distance_m, may_reverse)
@@ -125,14 +137,22 @@ def update_speed(state: DriveState, pair: GrayPair) -> tuple[DriveState, Measure
 
     ratio = None
     if state.odometry is not None and measured.odometry is not None:
-        ratio = distance_ratio(state.odometry, measured.odometry)
-    predicted = speed.predict(state.belief, pair.step_s, state.repeats.frozen_s, ratio)
+        if not is_backward:
+            ratio = distance_ratio(state.odometry, measured.odometry)
+        elif (inverse := distance_ratio(measured.odometry, state.odometry)) is not None:
+            ratio = -inverse[0], inverse[1]
+    predicted = speed.predict(state.belief, pair.step_s, state.repeats.frozen_s, ratio, state.cadence.odds)
     belief = speed.update(predicted, pair.height_m * LEVELS, measured.evidence)
 
     heading = state.heading.facing(measured.odometry)
     state = replace(state, heading=heading, belief=belief, odometry=measured.odometry)
     known = None if measured.road is None else state.speed_within(MAX_ROAD_STD_FRAC)
-    return state, measured, None if known is None else known.speed_m_s * belief.duration_s / pair.height_m
+    if known is None:
+        return state, measured, None
+    if not state.repeats.frozen_s:  # A pair that makes up for a stall is no uneven step.
+        cadence = state.cadence.advance(belief.duration_s / pair.step_s, known.speed_m_s)
+        state = replace(state, cadence=cadence)
+    return state, measured, known.speed_m_s * belief.duration_s / pair.height_m
 
 
 def find_road(
@@ -154,7 +174,7 @@ def _rough_distance_m(state: DriveState, step_s: float) -> float:
 def _travel(state: DriveState, measured: Measurements) -> Travel:
     """Return the ego-motion of a pair, with None for the values that are unknown."""
     seconds = state.belief.duration_s
-    duration_s = seconds * state.repeats.stretch
+    duration_s = state.duration_s
     if state.is_stationary:
         std_m = STATIONARY_M_S / 2 * seconds
         return Travel(camera=measured.stationary, distance_m=0.0, distance_std_m=std_m, duration_s=duration_s)

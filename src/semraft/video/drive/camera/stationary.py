@@ -17,7 +17,7 @@ from semraft.inference.scene.correspondence.corners import (
     to_regions,
 )
 from semraft.inference.scene.ego_motion.camera import is_across
-from semraft.inference.scene.ego_motion.resting import rate_resting
+from semraft.inference.scene.ego_motion.resting import CLEAR_CORNER, count_resting_regions
 from semraft.inference.scene.ego_motion.robust import RobustLoss, fit_robustly
 from semraft.video.drive.camera.fixed_parts import MIN_FRAMES, Exposure
 from semraft.video.drive.camera.odometry import MIN_TRACKS, UNKNOWN_STD, Prior, fit_odometry
@@ -33,7 +33,11 @@ MIN_OFF_AXIS = 0.15
 SUDDEN_PX = 1.5
 """A vehicle that starts has less flow than this at first."""
 MAX_CREEPING_REST = 0.5
-"""The highest `rate_resting` of a vehicle that creeps."""
+"""The highest `RestingRegions.lowest_frac` of a vehicle that creeps."""
+MAX_DISTANT_REGIONS = 11
+"""The distant lights of a drive are motionless in at most this many of the middle third's 20 regions."""
+MIN_CLEAR_FRAC = 0.25
+"""The fraction of the corners that must be clear in a motionless scenery."""
 
 
 def fit_rotation(pair: GrayPair) -> tuple[Matrix, Values]:
@@ -48,10 +52,30 @@ def fit_rotation(pair: GrayPair) -> tuple[Matrix, Values]:
     return cv2.Rodrigues(angles)[0], np.sqrt(squares)
 
 
+def has_driven(exposure: Exposure | None) -> bool:
+    """Return whether a camera has been seen to drive, so that it is not on a pole."""
+    return exposure is not None and exposure.frames >= MIN_FRAMES
+
+
 def may_be_fixed(pair: GrayPair, exposure: Exposure | None) -> bool:
     """Return whether a camera that has never driven has a resting background. Walkers imitate a road."""
-    has_driven = exposure is not None and exposure.frames >= MIN_FRAMES
-    return not has_driven and rate_resting(pair.tracks, pair.ignored.shape) > MAX_CREEPING_REST
+    if has_driven(exposure):
+        return False
+    return count_resting_regions(pair.tracks, pair.ignored.shape).lowest_frac > MAX_CREEPING_REST
+
+
+def has_motionless_scenery(pair: GrayPair) -> bool:
+    """Return whether clear corners are motionless all over the image, or all across it below a blank sky.
+
+    Unlike landmarks, they prove no stop. The faint corners of a reflection do not count.
+    """
+    regions = count_resting_regions(pair.tracks, pair.ignored.shape)
+    if regions.lowest_frac <= MAX_CREEPING_REST and regions.resting[1] <= MAX_DISTANT_REGIONS:
+        return False
+    columns, rows = pair.tracks.starts.astype(int).T
+    response = np.quantile(cv2.cornerMinEigenVal(pair.grays[0], 5)[rows, columns], 1 - MIN_CLEAR_FRAC)
+    missing_gain = pair.levels.gain / pair.levels.without_amplified_artifacts().gain
+    return bool(response * missing_gain**2 > CLEAR_CORNER)
 
 
 def drop_crossing_traffic(pair: GrayPair, heading: Values, distance_m: float) -> GrayPair:

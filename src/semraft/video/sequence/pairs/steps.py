@@ -7,7 +7,7 @@ may run for several pairs at once, so `prepare` may be several pairs ahead of `c
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from itertools import takewhile
+from itertools import chain, takewhile
 
 import numpy as np
 
@@ -24,7 +24,7 @@ from semraft.inference.optics.frames import FrameShape, scale_camera
 from semraft.inference.optics.pinhole import Pinhole
 from semraft.inference.pair import estimate_pair
 from semraft.inference.pair_inputs import PairInputs, Request, split_objects
-from semraft.inference.scene.picture.quality import measure_apart
+from semraft.inference.scene.picture.quality import measure_picture
 from semraft.inference.scene.pipeline import precompute
 from semraft.inference.segmentation import has_decoder
 from semraft.inference.settings import Settings, working_size
@@ -136,9 +136,13 @@ class Steps:
         """Start a sequence with what its first pairs show, and if they are few, the pairs before them."""
         pinhole = self.pinhole_for(first)
         alike = takewhile(lambda pair: pair.image1.shape == first.shape, pairs)
-        self._follower.levels = measure_apart(first, first)
+        if (pair := next(alike, None)) is None:
+            self._follower.state = None
+            return
+        self._follower.levels = measure_picture(pair.image1, pair.image2)
         before = (pair for pair in earlier if pair.image1.shape == first.shape)
-        self._follower.warm_up(map(pinhole.rectify_pair, alike), map(pinhole.rectify_pair, before))
+        ahead = chain([pair], alike)
+        self._follower.warm_up(map(pinhole.rectify_pair, ahead), map(pinhole.rectify_pair, before))
         self._is_warm = True
 
     def forget_camera(self) -> None:
