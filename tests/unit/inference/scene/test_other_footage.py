@@ -3,6 +3,7 @@
 from functools import cache
 from itertools import pairwise
 
+import cv2
 import numpy as np
 import pytest
 
@@ -42,6 +43,33 @@ def test_traffic_that_fits_one_translation_does_not_move_the_camera(sway_px):
     assert scene.status == "standing"
     assert scene.moving[flow.any(axis=2)].mean() > 0.7
     assert scene.moving[~flow.any(axis=2)].mean() < 0.1
+
+
+def add_noise(image, seed, strength=14):
+    noise = cv2.GaussianBlur(np.random.default_rng(seed).normal(0, strength, image.shape[:2]), (0, 0), 0.7)
+    return (image + noise[..., None]).clip(0, 255).astype(np.uint8)
+
+
+@pytest.mark.extended
+def test_dis_alone_moves_a_blank_truck_but_no_blank_sky():
+    """DIS finds only a part of the truck's 6 px in its interior."""
+    truck = np.full((100, 150, 3), 200, np.uint8)
+    frames = [film([(truck, 140, 58, 6)], time)[0] for time in (0, 1)]
+    for seed, frame in enumerate(frames):
+        frame[:50] = add_noise(np.full_like(frame[:50], 30), seed, 3)
+    flow = semraft.estimate_scene(*frames, None).flow
+    assert np.abs(flow[:45]).mean() < 0.2
+    assert np.median(flow[100:150, 150:280, 0]) > 1.5
+
+
+@pytest.mark.extended
+def test_noise_along_edges_is_no_drive():
+    image = np.full((HEIGHT, WIDTH, 3), 15, np.uint8)
+    image[:50] = 40
+    for x in (20, WIDTH - 20):
+        cv2.line(image, (WIDTH // 2, 70), (x, HEIGHT), (90, 90, 90), 3, cv2.LINE_AA)
+    scene = semraft.estimate_scene(add_noise(image, 0), add_noise(image, 1), None)
+    assert scene.status == "standing"
 
 
 def test_a_pan_after_a_subject_is_no_drive():

@@ -4,6 +4,7 @@ The selector has learned from drives, so it erases small moving things in front 
 continues the road over a hood. Each function changes the weights of the proposals in place.
 """
 
+import cv2
 import numpy as np
 from jaxtyping import Float32
 
@@ -12,6 +13,7 @@ from semraft.inference.scene.correspondence.matches import can_distinguish
 from semraft.inference.scene.correspondence.matching import (
     MATCHED_COST,
     Map,
+    Region,
     dilate,
     length,
     local_mean,
@@ -29,6 +31,10 @@ NOISE_LEVELS = 2.0
 """The mean difference of gray levels that counts as no change."""
 NOISE_COST = 0.05
 """The difference of two matching costs that noise explains."""
+OUTLINE_LEVELS = 8.0
+"""An outline moves if DIS explains this much of the change of its gray levels."""
+MIN_OUTLINED_FRAC = 0.15
+"""The fraction of a blank region's rim that must be such an outline. Edges along the motion do not change."""
 MIN_TEXTURE = 3.0
 """The standard deviation of the gray levels above which the matching costs decide."""
 MAX_COST = 0.6
@@ -50,7 +56,8 @@ _GIVEN, _DIS, _STATIC, _ROAD, _AFFINE, _NEAR = range(len(Candidates._fields))
 def favor_agreement(weights: Weights, proposals: Proposals, costs: list[Map]) -> None:
     """Decide the unlabeled points of a stationary camera whose brightness has not changed.
 
-    They are background, unless both dense flows agree on a motion that matches too, as on a blank truck.
+    They are background, unless DIS finds a motion that matches too, as on a blank truck. DIS also invents one
+    in a blank sky, so it needs a second witness: another dense flow, or else an outline that moves.
     """
     pair = proposals.pair
     given, dis, _, still, *_ = proposals.candidates
@@ -61,11 +68,25 @@ def favor_agreement(weights: Weights, proposals: Proposals, costs: list[Map]) ->
     # The outline of a sequence's object is coarse, so its rim and surroundings rest unless they change.
     is_unchanged &= dilate(~proposals.on_object, 7)
     rests |= dilate(proposals.on_object, 17)
-    moves = ~rests & (length(given - dis) < flow_px / 2)
-    if not proposals.objects.any():  # With labels, such a motion is the blur around an object.
-        weights[..., _DIS] += np.float32(STILL_GAIN) * (is_unchanged & moves)
+    moves = is_unchanged & ~rests & (length(given - dis) < flow_px / 2)
+    if (
+        not proposals.objects.any() and moves.any()
+    ):  # With labels, such a motion is the blur around an object.
+        if given is dis:
+            explained = change - np.abs(sample(pair.features[1], dis)[..., 3] - pair.sources[..., 3])
+            moves = _keep_outlined(moves, local_mean(explained, 3) > OUTLINE_LEVELS)
+        weights[..., _DIS] += np.float32(STILL_GAIN) * moves
     weights[..., _ROAD] += np.float32(STILL_GAIN) * (is_unchanged & rests)
     _normalize(weights)
+
+
+def _keep_outlined(blank: Region, outlines: Region) -> Region:
+    """Return the connected parts of a mask whose rim lies largely along the outlines."""
+    count, parts = cv2.connectedComponents(blank.view(np.uint8))
+    rim = blank & dilate(~blank, 3)
+    rim_lengths = np.bincount(parts[rim], minlength=count)
+    outlined = np.bincount(parts[rim & dilate(outlines, 7)], minlength=count)
+    return np.asarray((outlined > MIN_OUTLINED_FRAC * rim_lengths)[parts])
 
 
 def favor_hood(weights: Weights, proposals: Proposals) -> None:

@@ -28,6 +28,7 @@ from semraft.inference.scene.correspondence.matching import (
     prepare_pair,
 )
 from semraft.inference.scene.ego_motion.consistency import is_not_static
+from semraft.inference.scene.ego_motion.resting import find_changed
 from semraft.inference.scene.ego_motion.two_view import MIN_POINTS, TwoView, estimate_two_view
 from semraft.inference.scene.foreground.boxes import find_background, rate_boxes
 from semraft.inference.scene.foreground.objects import move_objects
@@ -37,6 +38,8 @@ from semraft.sample import Flow, Image
 
 MAX_UNEXPLAINED_FRAC = 0.2
 """The camera's motion is fitted again without the labeled objects if it misses more of the other matches."""
+CHANGE_MARGIN = 15
+"""The side of the square around a changed point in which an object may lie, on the half grid."""
 
 
 class Candidates(NamedTuple):
@@ -141,11 +144,24 @@ def propose(
     )
     rated = SideTask(rate_candidates, found)
     if options.object_motion and options.unlabeled_objects and geometry.motion is not None:
+        free = find_movable(found)
         discoveries = find_unlabeled_objects(
-            pair, geometry, static, matches.targets, ~fixed, found.is_road_known
+            pair, geometry, static, matches.targets, free, found.is_road_known
         )
         found = add_discoveries(found, discoveries)
     return found._replace(rated=tuple(rated.result())), flow
+
+
+def find_movable(proposals: Proposals) -> Region:
+    """Return the points that may show an unlabeled moving object.
+
+    Patches of noise resemble each other, so an object before a stationary camera must change by more.
+    """
+    pair = proposals.pair
+    voters = proposals.matches.voters
+    if proposals.geometry.status == "standing" and pair.levels.noisiness and voters.any():
+        return np.asarray(~proposals.fixed & dilate(find_changed(pair, voters), CHANGE_MARGIN))
+    return ~proposals.fixed
 
 
 def _fit_camera(

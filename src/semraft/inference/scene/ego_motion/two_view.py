@@ -33,7 +33,7 @@ from semraft.inference.scene.ego_motion.camera import (
 from semraft.inference.scene.ego_motion.epipolar import HYPOTHESES, LINE_PX, fit_fundamental
 from semraft.inference.scene.ego_motion.known_road import Ground, choose_road
 from semraft.inference.scene.ego_motion.pan import fit_pan
-from semraft.inference.scene.ego_motion.resting import is_background_at_rest
+from semraft.inference.scene.ego_motion.resting import find_changed, is_background_at_rest
 from semraft.inference.scene.ego_motion.road import find_road, static_matches
 from semraft.inference.scene.ego_motion.shutter import fit_row_shift, row_terms
 from semraft.ops.kernels.side_tasks import SideTask
@@ -53,6 +53,10 @@ MIN_DRIVE_FRAC = 0.35
 """Minimum fraction of the matches that must fit the camera's motion if a road confirms that motion."""
 NOISY_MISFIT_FRAC = 1 / 3
 """Noise moves matches off their epipolar lines, so it lowers `min_rigid_frac` by up to this fraction."""
+MAX_CHANGED_FRAC = 0.001
+"""A few lane marks or lights change a larger fraction of the matches by more than noise."""
+NOISE_GAIN, MAX_GAINING_FRAC = 0.15, 0.15
+"""A match that follows only noise lowers the cost of zero flow by more in less than this fraction."""
 ROCKING_PX = 4.0
 """The largest flow of the background of a camera that is known to be stationary."""
 MIN_RESTING_VOTES = 0.2
@@ -113,6 +117,8 @@ def estimate_two_view(
     flowing = voters & (flow_px > STILL_PX)
     if known:
         return _fit_with_known_road(matched, flowing, known)
+    if pair.levels.noisiness and _is_only_noise(matched, voters):
+        return _fit_stationary(matched, resting)._replace(reason="the images differ only by noise")
     found = _fit_majority(matched, voters, flowing, options)
     is_open = found.status in ("driving", "not rigid") or found.is_close_call
     may_rest = is_open and resting.sum() > MIN_RESTING_VOTES * voters.sum()
@@ -124,6 +130,18 @@ def estimate_two_view(
     if is_sideways and (pan := fit_pan(pair.size, *matched.sample(voters))) is not None:
         return _from_homography(matched, pan, "the camera pans after a subject")
     return found
+
+
+def _is_only_noise(matched: _Matched, voters: Region) -> bool:
+    """Return whether no place changes far more than the others, and few matches are better than zero flow.
+
+    Noise moves the matches along edges and across blank regions, where half of them fit some drive.
+    """
+    pair = matched.pair
+    if voters.sum() < MIN_POINTS or find_changed(pair, voters)[voters].mean() > MAX_CHANGED_FRAC:
+        return False
+    gains = (pair.local_cost(pair.pixels) - pair.local_cost(matched.matches))[voters]
+    return bool(np.mean(gains > NOISE_GAIN) < MAX_GAINING_FRAC)
 
 
 def _find_street(pair: ImagePair, found: TwoView, matches: Positions, flowing: Region) -> Region | None:

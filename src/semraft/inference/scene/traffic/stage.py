@@ -3,7 +3,7 @@
 import numpy as np
 
 from semraft.geometry.memory import Memory
-from semraft.inference.scene.choice.proposals import Proposals, add_discoveries
+from semraft.inference.scene.choice.proposals import Proposals, add_discoveries, find_movable
 from semraft.inference.scene.choice.ratings import CELL_PX, find_cells, to_cells
 from semraft.inference.scene.correspondence.matches import compute_gradient
 from semraft.inference.scene.correspondence.matching import (
@@ -41,7 +41,7 @@ def add_traffic(found: Proposals, memory: Memory) -> Proposals:
     """Add the moving objects to the proposals. Only their confirmation waits for the preceding pair."""
     cells = find_cells(found.pair, found.geometry)
     _, _, static, road, _, _ = found.rated
-    is_textured = ((found.pair.texture > MIN_TEXTURE) & ~found.fixed)[cells.corners]
+    is_textured = ((found.pair.texture > MIN_TEXTURE) & find_movable(found))[cells.corners]
     is_textured &= static.match.inside == 1  # Any false match beats a static scene that leaves the image.
     x, y = compute_gradient(found.pair)
     structure = np.stack([to_cells(product) for product in (x * x, x * y, y * y)])
