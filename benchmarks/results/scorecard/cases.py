@@ -1,5 +1,6 @@
 """The cases of the scorecard. Each function scores one case through the public interface."""
 
+import csv
 import tempfile
 import warnings
 from collections.abc import Callable, Sequence
@@ -12,7 +13,7 @@ import numpy as np
 from benchmarks.results import camera, conditions, drives, fixed_cameras, history, night
 from benchmarks.results.real_pairs import highway_pairs, read_video, real_pairs
 from benchmarks.results.scene_geometry import kitti_samples
-from benchmarks.tools.conditions import simulate
+from benchmarks.tools.conditions import compress_video, simulate
 
 import semraft
 from semraft import runtime
@@ -34,6 +35,13 @@ Measures = dict[str, float]
 load_model = cache(semraft.load)
 
 
+class JobResult(NamedTuple):
+    """What a job has written for one pair."""
+
+    flow: Flow
+    speed_m_s: float | None
+
+
 class Frames(NamedTuple):
     """The folder of real data, and the seed that changes the lowest bit of some pixels."""
 
@@ -52,6 +60,19 @@ class Frames(NamedTuple):
     def stream(self, images: Sequence[Image], rate: float, **options: Any) -> list[StreamResult]:
         stream = semraft.Stream(load_model(), frames_per_s=rate, **options)
         return list(map(stream.push, self.disturb(images)))[1:]
+
+
+def run_job(images: Sequence[Image], rate: float, **options: Any) -> list[JobResult]:
+    """Predict the images as a folder of frames. Unlike a stream, a job looks ahead."""
+    with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryDirectory() as out:
+        for number, image in enumerate(images):
+            cv2.imwrite(f"{folder}/{number:02d}.bmp", image[..., ::-1])
+        semraft.predict_files(
+            load_model(), folder, out, frames_per_s=rate, formats=["npy", "pairs"], **options
+        )
+        rows = csv.DictReader(next(Path(out).glob("*pairs.csv")).read_text("utf-8").splitlines())
+        speeds = [float(row["speed_m_s"]) if row["speed_m_s"] else None for row in rows]
+        return list(map(JobResult, map(np.load, sorted(Path(out).glob("*.npy"))), speeds))
 
 
 def prepare_worker() -> None:
@@ -125,12 +146,7 @@ def score_highway(frames: Frames, method: str) -> Measures:
     else:
         first = int(truths[0].scene)
         images, rate = read_video(next(frames.data.glob("cameras/udacity_highway/*.mp4")), first, first + 20)
-        with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryDirectory() as out:
-            for number, image in enumerate(frames.disturb(images)):
-                cv2.imwrite(f"{folder}/{number:02d}.bmp", image[..., ::-1])
-            options = {"cut": Cut(0, len(truths)), "frames_per_s": rate, "formats": ["npy"]}
-            semraft.predict_files(load_model(), folder, out, **options)
-            flows = [np.load(file) for file in sorted(Path(out).glob("*.npy"))]
+        flows = [one.flow for one in run_job(frames.disturb(images), rate, cut=Cut(0, len(truths)))]
     errors_px = [
         drives.mean_length(flow - one.flow, one.valid) for flow, one in zip(flows, truths, strict=True)
     ]
@@ -172,6 +188,25 @@ def score_night(frames: Frames, method: str) -> Measures:
     return night.score_results(frames.data, frames.stream(images, night.RATE, fast=method == "fast"))
 
 
+def score_compressed_night(frames: Frames, rate_factor: int) -> Measures:
+    """The seed acts before the encoder, so that the runs scatter as those of other encoders would."""
+    images = frames.disturb(camera.read_folder(frames.data / "night_highway/frames"))
+    images = compress_video(images, rate_factor, round(night.RATE))
+    return night.score_results(frames.data, run_job(images, night.RATE, fast=True))
+
+
+def score_dark_camera(frames: Frames, first: int) -> Measures:
+    """Darken the fixed camera's road, and play it backward, so that its traffic approaches like a road."""
+    images, rate = read_video(frames.data / "fixed_cameras/road.mp4", first, first + 21)
+    dark = frames.disturb([image // 5 for image in images[::-1]])
+    results = run_job(compress_video(dark, 20, round(rate)), rate, fast=True)
+    lower_halves = [np.linalg.norm(one.flow[len(one.flow) // 2 :], axis=2) for one in results]
+    return {
+        "flow of the ground, px": np.mean([np.median(flow_px) for flow_px in lower_halves]),
+        "driving, pairs": sum(bool(one.speed_m_s) for one in results),
+    }
+
+
 def score_fixed_camera(frames: Frames, name: str) -> Measures:
     video, number, method = name.split()
     view = fixed_cameras.read_view(frames.data / f"fixed_cameras/{video}.mp4", int(number))
@@ -192,6 +227,7 @@ DDAD = ["front", "front_left", "front_right", "rear", "rear_left", "rear_right",
 VIEWS = ["30 pair", "60 pair", "90 pair", "75 stream"]
 GROUPS = {
     "night": Group(score_night, ["default", "fast"]),
+    "compressed-night": Group(score_compressed_night, [30]),
     "traffic-masks": Group(partial(score_traffic, labels="masks"), range(6)),
     "traffic-boxes": Group(partial(score_traffic, labels="boxes"), range(0, 6, 2)),
     "traffic-one-mask": Group(partial(score_traffic, labels="one mask"), range(2, 5)),
@@ -206,6 +242,7 @@ GROUPS = {
     "fixed-cameras": Group(
         score_fixed_camera, [f"{name} {view}" for name in ("road", "crowd") for view in VIEWS]
     ),
+    "dark-camera": Group(score_dark_camera, [135]),
     "middlebury": Group(score_middlebury, ["Dimetrodon", "Grove2", "Hydrangea", "Urban2", "Urban3"]),
     **{
         f"simulated-{condition}": Group(
