@@ -69,9 +69,8 @@ def favor_agreement(weights: Weights, proposals: Proposals, costs: list[Map]) ->
     is_unchanged &= dilate(~proposals.on_object, 7)
     rests |= dilate(proposals.on_object, 17)
     moves = is_unchanged & ~rests & (length(given - dis) < flow_px / 2)
-    if (
-        not proposals.objects.any() and moves.any()
-    ):  # With labels, such a motion is the blur around an object.
+    # With labels, such a motion is the blur around an object.
+    if not proposals.objects.any() and moves.any():
         if given is dis:
             explained = change - np.abs(sample(pair.features[1], dis)[..., 3] - pair.sources[..., 3])
             moves = _keep_outlined(moves, local_mean(explained, 3) > OUTLINE_LEVELS)
