@@ -41,6 +41,8 @@ ROAD_PRIOR = 0.0, 0.0, 0.5, 0.0, 0.5, 1.5
 
 The geometry fails more often on the synthetic scenes than on real streets, so the selector underrates it.
 """
+KNOWN_ROAD_PRIOR = 2.5
+"""Added to the logit of a road from a sequence, which is more reliable than one pair's matches."""
 NOISY_SKY_PRIOR = 3.0
 """Added to the logit of infinite depth where a wide region above the horizon has shown only noise."""
 RAISED_PRIOR = 4.0
@@ -152,6 +154,8 @@ def _add_priors(logits: Float32[np.ndarray, "proposals h w"], proposals: Proposa
         return
     logits += np.array(ROAD_PRIOR, np.float32)[:, None, None]
     road -= RAISED_PRIOR * _rate_raised_ground(proposals, geometry.road)
+    if proposals.is_road_known:  # Above the horizon, this proposal is only a guess of infinite depth.
+        road += KNOWN_ROAD_PRIOR * (to_cells(geometry.road) > 0) * (1 - to_cells(proposals.on_object))
     if noisiness := proposals.pair.levels.noisiness:
         is_blank = local_mean(proposals.pair.texture, 15) < REMNANT_TEXTURE
         road += NOISY_SKY_PRIOR * noisiness * to_cells(is_blank & (geometry.road <= 0))
