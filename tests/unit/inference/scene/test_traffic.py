@@ -143,15 +143,19 @@ def test_a_tracked_label_loses_the_part_of_a_confirmed_object_that_it_covers(is_
     assert accepted[car & label].mean() == (0 if is_confirmed else 1)
 
 
-def test_unchanged_points_rest_around_an_outline_and_stay_undecided_inside_it():
+@pytest.mark.parametrize("has_two_flows", [True, False])
+def test_unchanged_points_rest_around_an_outline_and_stay_undecided_inside_it(has_two_flows):
     blank = np.full((128, 128, 3), 90, np.uint8)
     flow = np.full((128, 128, 2), 5, np.float32)
     found, _ = propose(blank, blank, flow, None, Hints(is_stationary=True), NO_SEARCH)
     found = found._replace(on_object=np.pad(np.ones((20, 20), bool), 22))
+    if has_two_flows:
+        found = found._replace(candidates=found.candidates._replace(dis=found.candidates.given.copy()))
     weights = np.full((64, 64, 6), 1 / 6, np.float32)
     favor_agreement(weights, found, [np.zeros((64, 64), np.float32)] * 6)
     names = found.candidates._fields
-    assert [names[weights[32, x].argmax()] for x in (5, 18)] == ["dis", "road"]
+    assert names[weights[32, 18].argmax()] == "road"
+    assert (names[weights[32, 5].argmax()] == "dis") == has_two_flows
     np.testing.assert_allclose(weights[32, 32], 1 / 6, rtol=1e-5)
 
 
