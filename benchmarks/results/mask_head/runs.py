@@ -19,7 +19,7 @@ class Run:
     error_frac: float = 0.25
     """The part of its error that the coarse flow keeps, to imitate a network that knows its data."""
     is_published: bool = False
-    """Whether the head, the hidden states and the coarse flow are those of the trained RAFT large.
+    """Whether the head, the hidden states and the coarse flow come from the trained RAFT large.
 
     Otherwise a briefly pretrained head on RAFT small stands in for them.
     """

@@ -189,7 +189,7 @@ def score_night(frames: Frames, method: str) -> Measures:
 
 
 def score_compressed_night(frames: Frames, rate_factor: int) -> Measures:
-    """The seed acts before the encoder, so that the runs scatter as those of other encoders would."""
+    """The seed acts before the encoder, so that the scatter of the runs imitates other encoders."""
     images = frames.disturb(camera.read_folder(frames.data / "night_highway/frames"))
     images = compress_video(images, rate_factor, round(night.RATE))
     return night.score_results(frames.data, run_job(images, night.RATE, fast=True))

@@ -29,7 +29,7 @@ SUMMARY_KEYS = (
 
 
 class ComparedRuns(NamedTuple):
-    """The evaluations of some runs and of any other methods, and the summary of those of the runs."""
+    """The evaluations of some runs and of any other methods, and the summary of the runs' scores."""
 
     evaluations: dict[str, Evaluation]
     chosen: ChosenRuns

@@ -170,7 +170,7 @@ def _find_lists(folder: Path) -> list[Path]:
 
 
 def _listed_times(path: Path, frames: Sequence[NumberedFrame], numbers: set[int]) -> _SequenceTimes:
-    """Return the frames' times in a list. `numbers` are those of all frames in their folder."""
+    """Return the frames' times in a list. `numbers` has the number of every frame in their folder."""
     seconds, origin_s = read_times(path, [frame.number for frame in frames], min(numbers), max(numbers))
     if (step := usual_step(np.diff(seconds))) > 2 * MAX_PAIR_S:
         raise ValueError(

@@ -110,7 +110,8 @@ def describe_changes(initial: InitialScores, splits: Mapping[str, ValidationSet]
         changes = [entry for entry in of_split if entry["variant"] in mean["variants"]]
         if not changes:
             continue
-        metric, place = changes[0]["metric"], _name_pairs(split, splits)
+        metric = changes[0]["metric"]
+        place = _name_pairs(split, splits)
         start = with_unit(metric, mean["metrics"][metric])
         clauses = "; ".join(_clauses(changes, is_everyone=len(changes) == len(of_split) > 1))
         sentences.append(f"From {start} with the {NAME} ({metric_label(metric)} on {place}), {clauses}.")

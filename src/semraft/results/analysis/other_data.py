@@ -1,6 +1,6 @@
 """Compare the finished runs of a study or of other folders by their scores on other data.
 
-The runs, their references and the deciding metric are those of the report. Nothing is written.
+It uses the same runs, references and deciding metric as the report. Nothing is written.
 """
 
 from collections.abc import Mapping, Sequence
@@ -78,9 +78,12 @@ def choose_runs(folders: Sequence[Path]) -> ChosenRuns:
         planned = run_folders(folders[0])
         try:
             runs, numbers = summarize_study(folders[0], store=False)
-            base, metric, step = numbers["base"], numbers["verdict"]["metric"], numbers["step"]
+            base = numbers["base"]
+            metric = numbers["verdict"]["metric"]
+            step = numbers["step"]
         except NothingToCompare:  # The variants still have their means.
-            runs, base = finished_runs(folders[0]), study["base"]
+            runs = finished_runs(folders[0])
+            base = study["base"]
             metric = default_metric(runs) if study["metric"] == DEFAULT_METRIC else study["metric"]
         against = references_of(study)
     else:

@@ -158,7 +158,8 @@ def find_rise(curve: Curve, times: float = RISE_TIMES, onset_times: float = 1 + 
     the earliest date decides.
     """
     is_finite = np.isfinite(curve.errors)
-    steps, log_errors = curve.steps[is_finite], np.log(np.maximum(curve.errors[is_finite], 1e-6))
+    steps = curve.steps[is_finite]
+    log_errors = np.log(np.maximum(curve.errors[is_finite], 1e-6))
     if len(steps) < 2:
         return None
     least = math.log(times)

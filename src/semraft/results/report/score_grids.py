@@ -121,7 +121,8 @@ def difference_grids(numbers: Summary, split: str) -> Iterator[Grid]:
 
 
 def _describe(change: Change) -> list[str]:
-    metric, span = change["metric"], "-"
+    metric = change["metric"]
+    span = "-"
     if interval := change["interval"]:
         span = " to ".join(format_value(metric, end, True) for end in (interval["low"], interval["high"]))
         remarks = {

@@ -1,4 +1,4 @@
-"""The runs that are scored on other data are those of the report, and so are their statistics."""
+"""Scoring on other data uses the same runs and statistics as the report."""
 
 import json
 import shutil

@@ -93,7 +93,7 @@ class DetectionFiles:
                 kept, place = self._select(found), file.name if key is None else f"frame {key} of {file.name}"
                 self.files[name], self.counts[name] = file, (sum(one.has_area for one in found), len(kept))
                 self.found_classes.update(one.name for one in found)
-                unnamed.update(one.name for one in found if one.name == one.number)
+                unnamed.update(box.name for box in found if box.name == box.number)
                 tally["reversed"] += sum(one.is_reversed for one in found)
                 tally["untracked"] += sum(one.track < 0 for one in found)
                 tally["scored"] += sum(one.score is not None for one in found)

@@ -214,7 +214,8 @@ def _sharpen(image: np.ndarray) -> np.ndarray:
 
 def _find_nearest(image: np.ndarray, levels: Sequence[np.ndarray]) -> tuple[np.ndarray, np.ndarray]:
     """Return the index of the level that is nearest to each pixel of an image (H, W, C), and its distance."""
-    nearest, distance = np.zeros(image.shape[:2], np.uint8), np.full(image.shape[:2], 255, np.uint8)
+    nearest = np.zeros(image.shape[:2], np.uint8)
+    distance = np.full(image.shape[:2], 255, np.uint8)
     for at, level in enumerate(levels):
         difference = np.abs(image - level).max(axis=2).astype(np.uint8)
         nearest[difference < distance] = at

@@ -55,8 +55,10 @@ NOISY_MISFIT_FRAC = 1 / 3
 """Noise moves matches off their epipolar lines, so it lowers `min_rigid_frac` by up to this fraction."""
 MAX_CHANGED_FRAC = 0.001
 """A few lane marks or lights change a larger fraction of the matches by more than noise."""
-NOISE_GAIN, MAX_GAINING_FRAC = 0.15, 0.15
-"""A match that follows only noise lowers the cost of zero flow by more in less than this fraction."""
+NOISE_GAIN = 0.15
+"""A match that follows only noise seldom lowers the cost of zero flow by more than this."""
+MAX_GAINING_FRAC = 0.15
+"""In a pair that differs only by noise, a smaller fraction of the matches exceeds `NOISE_GAIN`."""
 ROCKING_PX = 4.0
 """The largest flow of the background of a camera that is known to be stationary."""
 MIN_RESTING_VOTES = 0.2
