@@ -54,10 +54,10 @@ def load_method(
     def predict(sample: FlowSample) -> Flow:
         padding = "none" if sample.dataset in PADDED_BELOW else "half"
         objects = find_objects(sample) if find_objects else None
-        found = semraft.estimate(
+        estimate = semraft.estimate(
             model, sample.image1, sample.image2, keep="last", top_padding=padding, objects=objects, **options
         )
-        return found.flows[-1]
+        return estimate.flows[-1]
 
     return predict
 
@@ -82,14 +82,14 @@ def static_streets(options: argparse.Namespace) -> Table:
         "`--fast`": load_method(**FAST),
         "the default": load_method(),
     }
-    of_pairs = {name: np.zeros((len(samples), 2)) for name in methods}
+    pair_scores = {name: np.zeros((len(samples), 2)) for name in methods}
     for number, sample in enumerate(samples):
         for name, method in methods.items():
-            of_pairs[name][number] = scores([method(sample)], [sample])[0]
-    changes = (of_pairs["`--fast`"] - of_pairs["the default"])[:, 1]
+            pair_scores[name][number] = scores([method(sample)], [sample])[0]
+    changes = (pair_scores["`--fast`"] - pair_scores["the default"])[:, 1]
     low, high = stats.ttest_1samp(changes, 0).confidence_interval()
     print(f"`--fast` changes the mean Fl by {changes.mean():+.2f} points ({low:+.2f} to {high:+.2f}).")
-    rows = [[name, *pool_scores(of_pairs[name], samples)] for name in methods]
+    rows = [[name, *pool_scores(pair_scores[name], samples)] for name in methods]
     return Table({"method": "", "EPE": ".2f", "Fl": ".1f"}, rows)
 
 
@@ -110,8 +110,10 @@ def traffic(options: argparse.Namespace) -> Table:
     labels = [instances_of_sample(sample) for sample in samples]
     public = list(map(load_method(options.data / PUBLIC), samples))
     for name, factor in {"`raft-small.pth`": 1, "a quarter of its error": 0.25, "ground truth": 0}.items():
-        given = [scale_error(flow, sample, factor) for flow, sample in zip(public, samples, strict=True)]
-        results = given, refined(given, samples), refined(given, samples, labels)
+        input_flows = [
+            scale_error(flow, sample, factor) for flow, sample in zip(public, samples, strict=True)
+        ]
+        results = input_flows, refined(input_flows, samples), refined(input_flows, samples, labels)
         rows.append([name, *average(results)])
     return Table({"input": ""} | score_columns("as given", "refined", "with labels"), rows)
 
@@ -161,8 +163,10 @@ def adaptation(options: argparse.Namespace) -> Table:
         method = load_method(weights, num_updates=12)
         outliers = []
         for samples in datasets.values():
-            given = list(map(method, samples))
-            outliers += [mean_scores(flows, samples)[1] for flows in (given, refined(given, samples))]
+            network_flows = list(map(method, samples))
+            outliers += [
+                mean_scores(flows, samples)[1] for flows in (network_flows, refined(network_flows, samples))
+            ]
         rows.append([name, *outliers])
     columns = {f"{name}: {score}": ".1f" for name in datasets for score in ("Fl", "refined Fl")}
     return Table({"adapted to": ""} | columns, rows)

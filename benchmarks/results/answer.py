@@ -71,15 +71,15 @@ IDENTITY = ("regime", "variant", "seed", "start", "against", "split", "metric")
 
 def runs_of(summary: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Return one record per run, with its regime, variant, seed and metrics."""
-    found: dict[tuple[str, str, int], dict[str, float]] = {}
+    metrics_by_run: dict[tuple[str, str, int], dict[str, float]] = {}
     for entry in summary["runs"]:
         names = KITTI_METRICS if entry["split"] == KITTI else {name: name for name in (*METRICS, "fl", "1px")}
         regime, _, variant = entry["variant"].partition("-")
-        metrics = found.setdefault((REGIMES[regime], variant, entry["seed"]), {})
-        metrics |= {ours: entry["metrics"][name] for name, ours in names.items() if name in entry["metrics"]}
+        metrics = metrics_by_run.setdefault((REGIMES[regime], variant, entry["seed"]), {})
+        metrics |= {key: entry["metrics"][name] for name, key in names.items() if name in entry["metrics"]}
     return [
         {"regime": regime, "variant": variant, "seed": seed, "metrics": metrics}
-        for (regime, variant, seed), metrics in found.items()
+        for (regime, variant, seed), metrics in metrics_by_run.items()
     ]
 
 
@@ -121,11 +121,11 @@ def over_seeds(runs: list[dict[str, Any]], metric: str) -> str:
         values.setdefault(f"{run['regime']}-{run['variant']}", {})[run["seed"]] = run["metrics"][metric]
     base = next(iter(values.values()))
     lines = []
-    for name, of_seeds in values.items():
-        found = paired_t(np.array([value - base[seed] for seed, value in of_seeds.items()]))
+    for name, by_seed in values.items():
+        interval = paired_t(np.array([value - base[seed] for seed, value in by_seed.items()]))
         lines.append(
-            f"{metric} {name}: {np.mean(list(of_seeds.values())):.3f}, difference {found.difference:+.3f} "
-            f"({found.low:+.3f} to {found.high:+.3f})"
+            f"{metric} {name}: {np.mean(list(by_seed.values())):.3f}, difference {interval.difference:+.3f} "
+            f"({interval.low:+.3f} to {interval.high:+.3f})"
         )
     return "\n".join(lines)
 
@@ -149,16 +149,18 @@ def markdown(titles: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 def table(summary: Mapping[str, Any], base: str) -> str:
     """Return a Markdown table of the base's errors and the differences of its regime's variants."""
     means = {entry["split"]: entry["metrics"] for entry in summary["means"] if entry["variant"] == base}
-    found = [entry for entry in summary["comparisons"] if entry["against"] == base]
+    comparisons = [entry for entry in summary["comparisons"] if entry["against"] == base]
     regime = base.partition("-")[0]  # The bases of other regimes are compared with the study's base too.
-    variants = list(dict.fromkeys(entry["variant"] for entry in found if entry["variant"].startswith(regime)))
-    cells = {(entry["variant"], entry["split"], entry["metric"]): entry for entry in found}
+    variants = list(
+        dict.fromkeys(entry["variant"] for entry in comparisons if entry["variant"].startswith(regime))
+    )
+    cells = {(entry["variant"], entry["split"], entry["metric"]): entry for entry in comparisons}
     rows = [(WORLD, metric, name) for metric, name in METRICS.items()]
     if KITTI in means:
         rows += [(KITTI, "epe_image_mean", "KITTI 2015"), (KITTI, "fl", "KITTI 2015, Fl in %")]
     lines = []
     for split, metric, name in rows:
-        row = [f"{means[split][metric]:.3f}", *(_cell(cells[other, split, metric]) for other in variants)]
+        row = [f"{means[split][metric]:.3f}", *(_cell(cells[variant, split, metric]) for variant in variants)]
         lines.append([name, *row])
     return markdown(["EPE, px", base, *variants], lines)
 
@@ -213,8 +215,8 @@ def main(options: Options) -> None:
     bases = [name for name in summary["variants"] if name.endswith("-base")]
     if options.against:
         regime, bases = options.against.partition("-")[0], [options.against]
-        of_regime = [run for run in finished if run.name.startswith(f"{regime}-")]
-        summary = compare(of_regime, summary["protocol"], options.against)
+        regime_runs = [run for run in finished if run.name.startswith(f"{regime}-")]
+        summary = compare(regime_runs, summary["protocol"], options.against)
     for base in bases:
         print(table(summary, base), end="\n\n")
     if options.json:

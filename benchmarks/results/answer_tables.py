@@ -73,7 +73,7 @@ def change(comparison: Mapping[str, Any]) -> str:
 def main_table() -> str:
     """Return a Markdown table of each variant against its base, for both initial weights."""
     comparisons = json.loads(RESULTS.read_text())["comparisons"]
-    found = {
+    by_setting = {
         (entry["variant"], entry["against"], entry["start"], entry["metric"]): entry
         for entry in comparisons
         if entry["split"] == WORLD
@@ -82,7 +82,7 @@ def main_table() -> str:
     rows, last_regime = [], ""
     for variant in (*ANSWER.variants, *REAL.variants):
         regime, _, loss = variant.partition("-")
-        entries = [found.get((variant, f"{regime}-base", *column)) for column in columns]
+        entries = [by_setting.get((variant, f"{regime}-base", *column)) for column in columns]
         if any(entries):
             names = ["" if regime == last_regime else TRUTH[regime], LOSSES.get(variant, LOSSES[loss])]
             rows.append([*names, *(change(entry) if entry else "" for entry in entries)])
@@ -124,8 +124,8 @@ def pooled_change(runs: Sequence[Mapping[str, Any]], cells: Sequence[tuple[str, 
         [epe[start, regime, variant, seed] / epe[start, regime, "base", seed] for seed in ANSWER.seeds]
         for start, regime, variant in cells
     ]
-    found = paired_t(100 * (np.mean(ratios, axis=0) - 1))
-    return f"{found.difference:+.1f} % ({found.low:+.1f} to {found.high:+.1f})"
+    interval = paired_t(100 * (np.mean(ratios, axis=0) - 1))
+    return f"{interval.difference:+.1f} % ({interval.low:+.1f} to {interval.high:+.1f})"
 
 
 if __name__ == "__main__":

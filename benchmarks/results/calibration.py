@@ -77,7 +77,7 @@ def collect_notices() -> Iterator[list[str]]:
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         yield notices
-    notices += [str(one.message) for one in caught]
+    notices += [str(warning.message) for warning in caught]
 
 
 def predict(source: Path, work: Path, formats: Sequence[str] = (), **options: object) -> Result:
@@ -133,9 +133,9 @@ def refilm(
     return [cv2.remap(frame, places, None, cv2.INTER_CUBIC) for frame in frames]
 
 
-def median_error(found: np.ndarray, truth: np.ndarray) -> float:
+def median_error(estimates: np.ndarray, truth: np.ndarray) -> float:
     """Return the median error in percent. A missing value counts as 100 %."""
-    return float(100 * np.median(np.nan_to_num(np.abs(found / truth - 1), nan=1)))
+    return float(100 * np.median(np.nan_to_num(np.abs(estimates / truth - 1), nan=1)))
 
 
 def true_speeds(poses: np.ndarray) -> np.ndarray:
@@ -156,8 +156,8 @@ def score_turn(data: Path, work: Path) -> None:
         result = predict(
             write_frames(images, work), work, camera_height=KITTI_HEIGHT_M, frames_per_s=KITTI_RATE
         )
-        found_px = read_camera(next(result.out.glob("*_camera.yaml"))).intrinsics[0, 0]
-        errors = f"{100 * (found_px / focal_px - 1):+.1f} %; {median_error(result.speeds, truth):.1f} %"
+        estimated_px = read_camera(next(result.out.glob("*_camera.yaml"))).intrinsics[0, 0]
+        errors = f"{100 * (estimated_px / focal_px - 1):+.1f} %; {median_error(result.speeds, truth):.1f} %"
         print_row(f"KITTI's turn with only its height, {name}: focal length; median speed error", errors)
 
 
@@ -219,8 +219,8 @@ def score_fisheye(data: Path, work: Path) -> None:
     camera = semraft.Camera(size=size, intrinsics=intrinsics, model="equidistant", distortion=(0.0,) * 4)
     write_camera(work / "fisheye.yaml", camera)
     options = {"camera_height": KITTI_HEIGHT_M, "frames_per_s": KITTI_RATE}
-    bent = refilm(frames, pinhole, size, pinhole[0, 0], None)
-    wide = predict(write_frames(bent, work), work, ["npy"], camera=work / "fisheye.yaml", **options)
+    fisheye_frames = refilm(frames, pinhole, size, pinhole[0, 0], None)
+    wide = predict(write_frames(fisheye_frames, work), work, ["npy"], camera=work / "fisheye.yaml", **options)
     # The control has the rows that the fisheye has at its center.
     top = round(pinhole[1, 2] - pinhole[0, 0] * np.tan(size[0] / 2 / pinhole[0, 0]))
     bottom = round(2 * pinhole[1, 2]) - top
@@ -235,24 +235,24 @@ def score_fisheye(data: Path, work: Path) -> None:
         for number, sample in samples.items():
             starts = np.argwhere(sample.valid)[:, ::-1]
             truth = sample.flow[sample.valid]
-            bent_starts, bent_ends = (
+            distorted_starts, distorted_ends = (
                 camera.to_pixels((points - pinhole[:2, 2]) / pinhole[0, 0])
                 for points in (starts, starts + truth)
             )
-            x, y = bent_starts.round().astype(int).T
+            x, y = distorted_starts.round().astype(int).T
             is_seen = (x >= 0) & (x < size[1]) & (y >= 0) & (y < size[0])
             is_seen &= (starts[:, 1] >= first) & (starts[:, 1] < stop)
             flows = (
                 np.load(wide.out / f"{number:06d}.npy")[y[is_seen], x[is_seen]],
                 np.load(plain.out / f"{number:06d}.npy")[starts[is_seen, 1] - first, starts[is_seen, 0]],
             )
-            truths = (bent_ends - bent_starts)[is_seen], truth[is_seen]
+            truths = (distorted_ends - distorted_starts)[is_seen], truth[is_seen]
             outliers.append(
                 [
                     semraft.evaluate_flow(
-                        flow[None], one[None].astype(np.float32), np.ones((1, len(one)), bool)
+                        flow[None], flow_gt[None].astype(np.float32), np.ones((1, len(flow_gt)), bool)
                     )["fl"]
-                    for flow, one in zip(flows, truths, strict=True)
+                    for flow, flow_gt in zip(flows, truths, strict=True)
                 ]
             )
         change = 100 * (np.nanmedian(wide.speeds / plain.speeds) - 1)
@@ -299,11 +299,11 @@ def score_cases(data: Path, work: Path) -> None:
         "upside down": ([frame[::-1, ::-1] for frame in frames], lens),
         "on its side": ([np.rot90(frame) for frame in frames], {"intrinsics": (focal_px, focal_px, 86, 315)}),
         "swinging by 10 degrees": (
-            [swing(frame, at) for at, frame in enumerate(frames)],
+            [swing(frame, number) for number, frame in enumerate(frames)],
             {"intrinsics": inner},
         ),
         "a vibrating rolling shutter": (
-            [shake(frame, at) for at, frame in enumerate(frames)],
+            [shake(frame, number) for number, frame in enumerate(frames)],
             {"intrinsics": inner},
         ),
     }
@@ -311,11 +311,13 @@ def score_cases(data: Path, work: Path) -> None:
         video = write_video(images, work, Fraction(4, 3) if images is narrow else Fraction(1))
         result = predict(video, work, camera_height=KITTI_HEIGHT_M, **options)
         known = result.speeds[np.isfinite(result.speeds)]
-        found = "no speed"
+        speed_error = "no speed"
         if len(known):
             error = known.mean() * (CASE_FRAMES - 1) / KITTI_RATE / truth_m - 1
-            found = f"{100 * error:+.0f} % in {len(known)} of {len(result.speeds)} pairs"
-        print_row(f"0009 at half its size, {name}", found + (", with a notice" if result.notices else ""))
+            speed_error = f"{100 * error:+.0f} % in {len(known)} of {len(result.speeds)} pairs"
+        print_row(
+            f"0009 at half its size, {name}", speed_error + (", with a notice" if result.notices else "")
+        )
 
 
 PARTS = {

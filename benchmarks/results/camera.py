@@ -192,7 +192,7 @@ def count_aligned(frames: Sequence[Image], steps: Sequence[Step], window: int) -
             if not (steps[number].travel.speed_m_s and (road := steps[number].hints.road)):
                 continue
             x, y = road.camera.focus_of_expansion
-            first, second = (one.astype(np.float32) for one in marks[number : number + 2])
+            first, second = (image.astype(np.float32) for image in marks[number : number + 2])
             in_lane = (rows > y + 0.08 * height) & (np.abs(np.arange(width) - x) < 1.8 * (rows - y))
             count, parts = cv2.connectedComponents(
                 cv2.dilate(np.uint8((second > 15) & in_lane), np.ones((9, 9)))
@@ -203,7 +203,10 @@ def count_aligned(frames: Sequence[Image], steps: Sequence[Step], window: int) -
             )
             guesses = [*(cv2.warpPerspective(first, warp, (width, height)) for warp in warps), first]
             misses = np.array(
-                [np.bincount(parts.ravel(), np.square(one - second).ravel(), count)[1:] for one in guesses]
+                [
+                    np.bincount(parts.ravel(), np.square(guess - second).ravel(), count)[1:]
+                    for guess in guesses
+                ]
             )
             # A bright part votes if a road explains most of its change, unlike traffic and reflections.
             votes += np.bincount(
@@ -228,18 +231,18 @@ def score_dashcams(data: Path, curves: dict[str, np.ndarray]) -> None:
             steps, half = follow(Clip(frames[first:], rate)), round(rate / 2)
             speeds, name = speeds_of(steps)[0], path.stem + (f" from frame {first}" if first else "")
             is_sudden = np.abs(speeds[half:] - speeds[:-half]) * rate / half > GRAVITY
-            shares = (f"{100 * one.mean():.1f}" for one in (np.isnan(speeds), speeds == 0, is_sudden))
+            shares = (f"{100 * flags.mean():.1f}" for flags in (np.isnan(speeds), speeds == 0, is_sudden))
             print_row(name, *shares, f"{count_aligned(frames[first:], steps, half):.0f}".replace("nan", ""))
             curves[name] = speeds[None]
 
 
-def score_standing(data: Path, curves: dict[str, np.ndarray]) -> None:
+def score_stationary(data: Path, curves: dict[str, np.ndarray]) -> None:
     crossing = read_folder(data / "drives/crossing")
     speeds = {
         "crossing": np.concatenate(
             [
-                speeds_of(follow(Clip(crossing[at : at + 2], KITTI_RATE)))[0]
-                for at in range(0, len(crossing), 2)
+                speeds_of(follow(Clip(crossing[first : first + 2], KITTI_RATE)))[0]
+                for first in range(0, len(crossing), 2)
             ]
         ),
         "DDAD": speeds_of(follow(Clip(read_folder(data / "cameras/ddad_standing_front_left"), 10.0)))[0],
@@ -256,9 +259,9 @@ def plot(curves: dict[str, np.ndarray], path: Path) -> None:
     for name, rows in curves.items():
         panel, top = np.full((120, 960, 3), 255, np.uint8), 1.2 * np.nanmax(np.r_[rows.ravel(), 1])
         for values, color in zip(rows, ((0, 0, 0), (0, 0, 255)), strict=False):
-            for at in np.flatnonzero(np.isfinite(values)):
+            for i in np.flatnonzero(np.isfinite(values)):
                 cv2.circle(
-                    panel, (round(960 * at / len(values)), round(115 - 115 * values[at] / top)), 1, color, -1
+                    panel, (round(960 * i / len(values)), round(115 - 115 * values[i] / top)), 1, color, -1
                 )
         panel[-1] = 128
         panels.append(cv2.putText(panel, f"{name}, 0 to {top:.0f} m/s", (5, 14), 0, 0.45, (160, 80, 0)))
@@ -294,8 +297,8 @@ def score_steps(seed: int) -> None:
                 wanted = range(12, 18)
                 for number, scene in zip(wanted, solve(clip.frames, wanted, options, clip.rate), strict=True):
                     sample = pairs[number].sample
-                    found = semraft.evaluate_flow(scene.flow, sample.flow, sample.valid)
-                    flows.append((found["epe"], found["fl"], 100 * scene.moving[~sample.moving1].mean()))
+                    metrics = semraft.evaluate_flow(scene.flow, sample.flow, sample.valid)
+                    flows.append((metrics["epe"], metrics["fl"], 100 * scene.moving[~sample.moving1].mean()))
         epe, fl, marked = np.mean(flows, axis=0)
         print_row(
             name,
@@ -319,7 +322,7 @@ def main() -> None:
     if arguments.data is None:
         parser.error("real needs --data")
     curves: dict[str, np.ndarray] = {}
-    for score in (score_kitti, score_dashcams, score_standing):
+    for score in (score_kitti, score_dashcams, score_stationary):
         score(arguments.data, curves)
     if arguments.plot:
         plot(curves, arguments.plot)

@@ -79,16 +79,20 @@ def detect(sample: FlowSample, cache: Path) -> tuple[Instances, dict[str, np.nda
     if not file.exists():
         labeler = shared_labeler()
         detections = labeler.detect(sample.image1)
-        detections = [one for one in detections if not is_own_vehicle(one.box, one.name, sample.valid.shape)]
-        found = labeler.outline(detections, sample.image1)
+        detections = [
+            detection
+            for detection in detections
+            if not is_own_vehicle(detection.box, detection.name, sample.valid.shape)
+        ]
+        masks = labeler.outline(detections, sample.image1)
         np.savez_compressed(
             file,
-            ids=found.ids,
-            classes=list(found.classes or ()),
-            may_be_car=np.zeros(found.count, bool) if found.may_be_car is None else found.may_be_car,
-            boxes=[one.box for one in detections],
-            labels=[one.name for one in detections],
-            scores=[one.score for one in detections],
+            ids=masks.ids,
+            classes=list(masks.classes or ()),
+            may_be_car=np.zeros(masks.count, bool) if masks.may_be_car is None else masks.may_be_car,
+            boxes=[detection.box for detection in detections],
+            labels=[detection.name for detection in detections],
+            scores=[detection.score for detection in detections],
         )
     with np.load(file) as stored:
         objects = Instances(stored["ids"], tuple(stored["classes"].tolist()), may_be_car=stored["may_be_car"])
@@ -141,18 +145,20 @@ def score_regions(flows: Iterable[np.ndarray], case: Case) -> np.ndarray:
     """Return a row for the pair and for each car, with its valid pixels and the Fl of each flow."""
     sample = case.sample
     regions = [sample.valid, *(mask & sample.valid for mask in case.cars)]
-    scores = [[semraft.evaluate_flow(flow, sample.flow, one)["fl"] for one in regions] for flow in flows]
-    return np.transpose([[one.sum() for one in regions], *scores])
+    scores = [
+        [semraft.evaluate_flow(flow, sample.flow, region)["fl"] for region in regions] for flow in flows
+    ]
+    return np.transpose([[region.sum() for region in regions], *scores])
 
 
 def summarize(scores: list[np.ndarray]) -> list[Cell]:
     """Return the mean Fl of the pairs, the pooled Fl of the cars, and what the second flow harms."""
-    of_pairs = np.array([one[0, 1:] for one in scores])
-    cars = np.vstack([one[1:] for one in scores])
+    pair_fl = np.array([rows[0, 1:] for rows in scores])
+    cars = np.vstack([rows[1:] for rows in scores])
     return [
-        *of_pairs.mean(axis=0),
+        *pair_fl.mean(axis=0),
         *np.average(cars[:, 1:], axis=0, weights=cars[:, 0]),
-        f"{(np.diff(of_pairs) > LOSS_POINTS).sum()} of {len(of_pairs)}",
+        f"{(np.diff(pair_fl) > LOSS_POINTS).sum()} of {len(pair_fl)}",
         f"{(np.diff(cars[:, 1:]) > HARM_POINTS).sum()} of {len(cars)}",
     ]
 
@@ -163,13 +169,13 @@ def score_forms(
     """Score the default prediction with each form of labels against the prediction without labels."""
     scores = {name: [] for name in forms}
     for case in cases:
-        given = network_flow("small", case.sample)
-        (plain,) = refined([given], [case.sample], [None], options)
+        input_flow = network_flow("small", case.sample)
+        (plain,) = refined([input_flow], [case.sample], [None], options)
         for name, form in forms.items():
             chosen = replace(options, car_shape=not name.endswith(NO_SHAPE))
-            (labeled,) = refined([given], [case.sample], [form(case)], chosen)
+            (labeled,) = refined([input_flow], [case.sample], [form(case)], chosen)
             scores[name].append(score_regions([plain, labeled], case))
-    return {name: summarize(some) for name, some in scores.items()}
+    return {name: summarize(form_scores) for name, form_scores in scores.items()}
 
 
 def score_dataset(
@@ -193,17 +199,17 @@ def pairs(options: argparse.Namespace) -> Table:
         "exact boxes": lambda case: case.labels.boxes.astype(float),
         "loose boxes": lambda case: to_loose_boxes(case.labels),
     }
-    of_traffic = {
+    traffic_forms = {
         "its masks": get_labels,
         f"its masks, {NO_SHAPE}": get_labels,
         "its class maps": lambda case: class_maps / f"{case.sample.id}_10.png",
         "a binary mask": lambda case: case.labels.ids > 0,
         "`detect`": lambda case: detect(case.sample, options.cache)[0],
     }
-    of_parked = {"`detect`": get_labels, "class maps": lambda case: to_class_map(case.labels)}
+    parked_forms = {"`detect`": get_labels, "class maps": lambda case: to_class_map(case.labels)}
     decoders = load_decoders(options.decoders)
-    rows = score_dataset(2015, traffic, of_traffic | boxes | decoders)
-    return to_table(rows | score_dataset(2012, parked, of_parked | boxes | decoders))
+    rows = score_dataset(2015, traffic, traffic_forms | boxes | decoders)
+    return to_table(rows | score_dataset(2012, parked, parked_forms | boxes | decoders))
 
 
 def mirror(case: Case) -> Case:
@@ -229,13 +235,13 @@ def cut_cars(cases: list[Case]) -> Iterator[Case]:
         for mask in cars:
             left, right = np.flatnonzero(mask.any(axis=0))[[0, -1]]
             lost = round(random.uniform(0.1, 0.5) * (right - left))
-            kept = np.s_[:, left + lost :] if left + right < mask.shape[1] else np.s_[:, : right - lost]
+            window = np.s_[:, left + lost :] if left + right < mask.shape[1] else np.s_[:, : right - lost]
             arrays = {
-                name: getattr(sample, name)[kept].copy() for name in ("image1", "image2", "flow", "valid")
+                name: getattr(sample, name)[window].copy() for name in ("image1", "image2", "flow", "valid")
             }
             cropped = FlowSample(id=sample.id, scene=sample.scene, dataset=sample.dataset, **arrays)
-            if cut := find_near_cars(cropped, Instances(mask[kept].astype(np.int32), ("car",))):
-                yield Case(cropped, Instances(objects.ids[kept].copy(), objects.classes), cut)
+            if cut := find_near_cars(cropped, Instances(mask[window].astype(np.int32), ("car",))):
+                yield Case(cropped, Instances(objects.ids[window].copy(), objects.classes), cut)
 
 
 def hard(options: argparse.Namespace) -> Table:
@@ -256,11 +262,11 @@ def drives(options: argparse.Namespace) -> Table:
         samples = [dataset[number] for number in range(0, len(dataset), 4)]
         frames = sorted((file.parent / IMAGES).iterdir())
         flows = [
-            [one.flow for one in follow(frames, str(file), [], car_shape) if one.frame % 4 == 0]
+            [pair.flow for pair in follow(frames, str(file), [], car_shape) if pair.frame % 4 == 0]
             for car_shape in (False, True)
         ]
         cases = (to_case(sample, detect(sample, options.cache)[0]) for sample in samples)
-        scores = [score_regions(some, case) for case, *some in zip(cases, *flows, strict=True)]
+        scores = [score_regions(pair_flows, case) for case, *pair_flows in zip(cases, *flows, strict=True)]
         rows[f"drive {file.parent.name.split('_')[-2]}"] = summarize(scores)
     return to_table(rows, ("outlines", "shapes"))
 
@@ -269,10 +275,10 @@ def world(options: argparse.Namespace) -> Table:
     """Score synthetic scenes, whose cars are two boxes and so have the wrong shape."""
     dataset = semraft.open_dataset("world", split="val", size=(320, 768))
     samples = [dataset[number] for number in range(100, 140)]
-    given = [network_flow("small", sample) for sample in samples]
+    input_flows = [network_flow("small", sample) for sample in samples]
     labels = list(map(instances_of_sample, samples))
     rows = [
-        [name, *mean_scores(refined(given, samples, labels, SceneOptions(car_shape=is_on)), samples)]
+        [name, *mean_scores(refined(input_flows, samples, labels, SceneOptions(car_shape=is_on)), samples)]
         for name, is_on in (("outlines", False), ("shapes", True))
     ]
     return Table({"40 scenes of `world`": "", "EPE": ".2f", "Fl": ".1f"}, rows)

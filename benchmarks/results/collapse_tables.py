@@ -62,9 +62,17 @@ def build_study_table(runs: Sequence[Run]) -> Table:
     figures = {"training": ".2f", "validation": ".2f", TOP_LOGIT: ".1f", TOP_WEIGHT: ".2f"}
     rows = []
     for variant, title in VARIANTS.items():
-        own = [run for run in runs if run["variant"] == variant]
-        cells = [format_range([run[name][-1] for run in own], form) for name, form in figures.items()]
-        rows.append([title, *cells, f"{sum(run['warned_at'] is not None for run in own)} of {len(own)}"])
+        variant_runs = [run for run in runs if run["variant"] == variant]
+        cells = [
+            format_range([run[name][-1] for run in variant_runs], form) for name, form in figures.items()
+        ]
+        rows.append(
+            [
+                title,
+                *cells,
+                f"{sum(run['warned_at'] is not None for run in variant_runs)} of {len(variant_runs)}",
+            ]
+        )
     columns = ("loss and softmax", "training EPE, px", "validation EPE, px", "top logit", "top weight")
     return Table(dict.fromkeys([*columns, "runs with a warning"], ""), rows)
 

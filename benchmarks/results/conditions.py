@@ -77,7 +77,7 @@ PLOT = STORED.parents[1] / "pictures" / "conditions.png"
 def read_pairs(root: Path, chosen: slice = slice(None)) -> Iterator[MatchedClip]:
     for file in sorted(root.glob("training/flow_occ/*"))[chosen]:
         name = file.stem.partition("_")[0]
-        frames = [semraft.read_image(one) for one in sorted(root.glob(f"training/image_0/{name}_*"))]
+        frames = [semraft.read_image(path) for path in sorted(root.glob(f"training/image_0/{name}_*"))]
         yield MatchedClip.from_flow(name, frames, *semraft.read_flow(file, encoding="kitti"))
 
 
@@ -141,14 +141,14 @@ def score_streams(options: argparse.Namespace) -> Table:
     clips = list(read_clips(options.data))
     rows = []
     for condition in options.conditions or OF_STREAMS:
-        of_pairs, of_streams = np.zeros((2, len(clips)))
+        pair_fl, stream_fl = np.zeros((2, len(clips)))
         for number, clean in enumerate(clips):
             clip = simulate(clean, condition, int(clean.name))
             *_, last = map(semraft.Stream(model, frames_per_s=FRAMES_PER_S).push, clip.frames)
-            of_streams[number] = clip.score(last.flow)
-            of_pairs[number] = clip.score(semraft.predict(model, *clip.frames[-2:]))
-        print_row(condition, of_pairs.round(1), of_streams.round(1))
-        rows.append([f"`{condition}`", of_pairs.mean(), of_streams.mean(), (of_streams - of_pairs).max()])
+            stream_fl[number] = clip.score(last.flow)
+            pair_fl[number] = clip.score(semraft.predict(model, *clip.frames[-2:]))
+        print_row(condition, pair_fl.round(1), stream_fl.round(1))
+        rows.append([f"`{condition}`", pair_fl.mean(), stream_fl.mean(), (stream_fl - pair_fl).max()])
     columns = dict.fromkeys(["Fl, %", "the last pair", "a stream"], ".1f")
     return Table(columns | {"stream minus pair, in the worst clip": "+.1f"}, rows)
 
@@ -163,13 +163,13 @@ def measure_lane(name: str, flow: Flow) -> float:
 def check_dashcam(model: torch.nn.Module, file: Path) -> list[Cell]:
     frames, rate = read_video(file, 0, LEARNING_FRAMES + SCORED_FRAMES)
     stream = semraft.Stream(model, frames_per_s=rate)
-    results = [one for one in islice(map(stream.push, frames), LEARNING_FRAMES, None) if not one.is_repeated]
-    of_stream = np.array([measure_lane(file.stem, one.flow) for one in results])
-    flows = (semraft.predict(model, *frames[one.frame : one.frame + 2]) for one in results[::2])
-    of_pairs = np.array([measure_lane(file.stem, flow) for flow in flows])
-    usual_px = np.median(of_stream)
-    flowing = [100 * np.mean(flow_px > max(usual_px / 2, 1)) for flow_px in (of_stream, of_pairs)]
-    return [file.stem, usual_px, *flowing, 100 * np.mean([one.scene.moving.mean() for one in results])]
+    pairs = [pair for pair in islice(map(stream.push, frames), LEARNING_FRAMES, None) if not pair.is_repeated]
+    stream_px = np.array([measure_lane(file.stem, pair.flow) for pair in pairs])
+    flows = (semraft.predict(model, *frames[pair.frame : pair.frame + 2]) for pair in pairs[::2])
+    single_px = np.array([measure_lane(file.stem, flow) for flow in flows])
+    usual_px = np.median(stream_px)
+    flowing = [100 * np.mean(flow_px > max(usual_px / 2, 1)) for flow_px in (stream_px, single_px)]
+    return [file.stem, usual_px, *flowing, 100 * np.mean([pair.scene.moving.mean() for pair in pairs])]
 
 
 def check_dashcams(options: argparse.Namespace) -> Table:

@@ -106,7 +106,9 @@ def level_road_flow(size: tuple[int, ...], focus_x: float, focus_y: float, rate:
 
 def fit_lane_flow(frames: Sequence[Image]) -> np.ndarray:
     """Return the flow of the level road that aligns the dashes best, at one speed for all frames."""
-    grays = np.array([cv2.GaussianBlur(cv2.cvtColor(one, cv2.COLOR_RGB2GRAY), (0, 0), 1) for one in frames])
+    grays = np.array(
+        [cv2.GaussianBlur(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY), (0, 0), 1) for frame in frames]
+    )
     marks = (grays - np.median(grays, axis=0)).clip(0).astype(np.float32)  # The reflections stay in place.
     height, width = size = grays.shape[1:]
     pixels = np.dstack(np.indices(size, np.float32)[::-1])
@@ -116,12 +118,14 @@ def fit_lane_flow(frames: Sequence[Image]) -> np.ndarray:
 
     def mismatch(values: Sequence[float]) -> float:
         targets = (pixels + level_road_flow(size, *values))[rows, columns]
-        pairs = [(one[rows, columns], cv2.remap(two, targets, None, 1)) for one, two in pairwise(marks)]
+        pairs = [
+            (first[rows, columns], cv2.remap(second, targets, None, 1)) for first, second in pairwise(marks)
+        ]
         return -np.corrcoef(np.swapaxes(pairs, 0, 1).reshape(2, -1))[0, 1]
 
     starts = [(width / 2, height / 2, rate) for rate in np.geomspace(5e-4, 8e-3, 12)]
-    found = scipy.optimize.minimize(mismatch, min(starts, key=mismatch), method="Nelder-Mead")
-    return level_road_flow(size, *found.x)
+    optimum = scipy.optimize.minimize(mismatch, min(starts, key=mismatch), method="Nelder-Mead")
+    return level_road_flow(size, *optimum.x)
 
 
 def lane(options: argparse.Namespace) -> None:
@@ -152,12 +156,12 @@ def jam(options: argparse.Namespace) -> None:
 def sky(options: argparse.Namespace) -> None:
     """Score the depth of the sky of drive 0009, which is found by its color."""
     frames = read_folder(kitti_drives(options.data)["0009"] / IMAGES)[:21]
-    found = []
+    depths_m = []
     for frame, depth in zip(frames, predict_halved(options, frames), strict=False):
         top = shrink(frame, HALF)[:50, :-1]
         is_bright = np.pad((top[..., 2] > 235) & (top[..., 1] > 215), ((0, 1), (0, 0)))
-        found += list(depth[:51][cv2.erode(np.uint8(is_bright), np.ones((7, 7))) > 0])
-    near, missing = np.mean(np.less(found, NEAR_SKY_M)), np.isnan(found).mean()
+        depths_m += list(depth[:51][cv2.erode(np.uint8(is_bright), np.ones((7, 7))) > 0])
+    near, missing = np.mean(np.less(depths_m, NEAR_SKY_M)), np.isnan(depths_m).mean()
     print(f"\n0009, the sky: {near:.1%} nearer than {NEAR_SKY_M} m, and {missing:.1%} NaN")
 
 

@@ -65,8 +65,8 @@ class Late:
 
 def late(records: list[Record]) -> Late:
     def length(record: Record) -> float:
-        found, true = (record.pulse.get(name)[-WINDOW:] for name in ("length_px", "true_length_px"))
-        return float(found.sum() / true.sum())
+        predicted, true = (record.pulse.get(name)[-WINDOW:] for name in ("length_px", "true_length_px"))
+        return float(predicted.sum() / true.sum())
 
     return Late(
         epe_px=np.array([record.pulse.get("epe_px")[-WINDOW:].mean() for record in records]),

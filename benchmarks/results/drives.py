@@ -41,8 +41,8 @@ HIGHWAY_RATE, CAMERAS_RATE = 25.0, 10.0
 
 def to_pairs(frames: Sequence[Image], rate: float) -> list[FramePair]:
     return [
-        FramePair(str(at), *images, str(at + 1), at, at / rate, 1 / rate)
-        for at, images in enumerate(pairwise(frames))
+        FramePair(str(number), *images, str(number + 1), number, number / rate, 1 / rate)
+        for number, images in enumerate(pairwise(frames))
     ]
 
 
@@ -105,14 +105,14 @@ def score_highway(clip: list[Image], truths: list[FlowSample], options: StreamOp
 
     def road_error(scenes: list[Scene], visible: Mask | bool) -> float:
         pairs = zip(scenes, truths, strict=True)
-        errors = [mean_length(scene.flow - one.flow, one.valid & visible) for scene, one in pairs]
+        errors = [mean_length(scene.flow - truth.flow, truth.valid & visible) for scene, truth in pairs]
         return np.mean(errors)
 
     return {
         "highway, EPE on the road (px)": road_error(plain, True),
         "the same behind a simulated windshield (px)": road_error(veiled, ~fixed),
         "flow on that windshield's opaque parts, which should be zero (px)": np.mean(
-            [mean_length(one.flow, fixed) for one in veiled]
+            [mean_length(scene.flow, fixed) for scene in veiled]
         ),
     }
 
@@ -141,12 +141,12 @@ def score_cameras(data: Path, options: StreamOptions) -> dict[str, float]:
     frames = [read_image(path) for path in sorted(folder.glob("*.jpg"))]
     hood = read_mask(folder / "ego.png", frames[0].shape[:2])
     on_hood = np.mean([mean_length(scene.flow, hood) for scene in solve(frames, range(len(frames)), options)])
-    samples, outliers, marked, found = list(ddad_pairs(data)), [], [], 0.0
+    samples, outliers, marked, recall_pct = list(ddad_pairs(data)), [], [], 0.0
     for first, second in zip(samples[::2], samples[1::2], strict=True):
         (scene,) = solve([first.image1, second.image1, second.image2], {1}, options, CAMERAS_RATE)
         folder, size = data / "cameras" / second.scene, second.valid.shape
         if "standing" in second.scene:
-            found = 100 * scene.moving[read_mask(max(folder.glob("moving/*.png")), size)].mean()
+            recall_pct = 100 * scene.moving[read_mask(max(folder.glob("moving/*.png")), size)].mean()
         else:
             outliers.append(semraft.evaluate_flow(scene.flow, second.flow, second.valid)["fl"])
             marked.append(100 * scene.moving[~read_mask(folder / "ego.png", size)].mean())
@@ -154,7 +154,7 @@ def score_cameras(data: Path, options: StreamOptions) -> dict[str, float]:
         "flow on the hood of BDD100K, which should be zero (px)": on_hood,
         "six moving DDAD cameras, second pair, Fl (%)": np.mean(outliers),
         "pixels marked as moving in the worst of them (%)": max(marked),
-        "points on crossing cars marked as moving, stationary DDAD camera (%)": found,
+        "points on crossing cars marked as moving, stationary DDAD camera (%)": recall_pct,
     }
 
 

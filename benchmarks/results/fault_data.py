@@ -43,7 +43,7 @@ def data_root(out: Path, layout: Layout, crop: tuple[int, int], truth_frac: floa
         partial = root.with_name("partial")
         shutil.rmtree(partial, ignore_errors=True)
         if layout == "standing":
-            _write_standing(partial, size)
+            _write_stationary(partial, size)
         elif layout == "viper":
             synthesize(partial, "viper", train=TRAINING_PAIRS, val=VALIDATION_PAIRS, size=size, seed=crop[0])
         elif layout == "kitti":
@@ -65,13 +65,15 @@ def _thin(root: Path, truth_frac: float) -> None:
         write_flow(noc, flow, valid & kept, "kitti")
 
 
-def _write_standing(root: Path, size: tuple[int, int]) -> None:
+def _write_stationary(root: Path, size: tuple[int, int]) -> None:
     """Write synthetic scenes with a static background, a change of exposure, and noise in both frames."""
     scenes = TRAINING_PAIRS + VALIDATION_PAIRS
     world = open_dataset("world", None, "train", WorldConfig(size=size, scenes=scenes, seed=size[0]))
     (root / "data").mkdir(parents=True)
     for number in range(1, scenes + 1):
-        image1, image2, flow = _standing(world[number - 1], np.random.default_rng([number, size[0]]))
+        image1, image2, flow = _make_stationary_pair(
+            world[number - 1], np.random.default_rng([number, size[0]])
+        )
         write_image(root / "data" / f"{number:05d}_img1.ppm", image1)
         write_image(root / "data" / f"{number:05d}_img2.ppm", image2)
         write_flow(root / "data" / f"{number:05d}_flow.flo", flow)
@@ -79,7 +81,9 @@ def _write_standing(root: Path, size: tuple[int, int]) -> None:
     (root / "chairs_split.txt").write_text("\n".join(marks) + "\n")
 
 
-def _standing(sample: FlowSample, rng: np.random.Generator) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
+def _make_stationary_pair(
+    sample: FlowSample, rng: np.random.Generator
+) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
     """Paste a scene's moving objects onto the background of frame 1, and return both frames and the flow."""
     assert sample.moving1 is not None
     assert sample.instances1 is not None

@@ -168,11 +168,11 @@ def drawn_wide(
         steps, fewest, most = SLOW[fault]
         batch = min(max(batch, fewest), most)
     # A term needs some steps to pull the flow toward its minimum.
-    of_term = fault in NAMED
-    planted_frac = (0.2, 0.4) if of_term else (0.4, 0.7)
+    is_term_fault = fault in NAMED
+    planted_frac = (0.2, 0.4) if is_term_fault else (0.4, 0.7)
     base = ALTERED_RECIPES["fault-learning-rate"].config
     terms: tuple[str, ...] = () if large or layout in ("kitti", "standing") else TERMS[int(rng.integers(3))]
-    if of_term:
+    if is_term_fault:
         terms = (*TERMS[0], "semantic-v1:0.1")
     name = {"standing": "flying-chairs"}.get(layout, layout)
     root = "" if layout == "world" else str(data_root(out, layout, crop, truth_frac))
@@ -214,7 +214,7 @@ def drawn_wide(
         validate_every=max(steps // 4, 1),
         checkpoint_every=steps,
         # By default, a short run with two terms would log its gradients only once.
-        health_every=10 if of_term else 20,
+        health_every=10 if is_term_fault else 20,
         precision="bfloat16" if in_bfloat16 else "float32",
         altered=() if fault == "none" else (planted(fault, int(steps * rng.uniform(*planted_frac))),),
         saved_pairs=0,
@@ -306,9 +306,9 @@ def as_trained(record: Record) -> Record:
     """Return a record in which validation stops after as many iterations as training uses."""
     last = f"epe_iter_{record.config.num_updates - 1:03d}"
     validation = {}
-    for split, found in record.validation.items():
-        values = {name: of for name, of in found.values.items() if not last < name < "epe_iter_999"}
-        validation[split] = replace(found, values=values | {"epe": found.get(last)})
+    for split, series in record.validation.items():
+        values = {name: curve for name, curve in series.values.items() if not last < name < "epe_iter_999"}
+        validation[split] = replace(series, values=values | {"epe": series.get(last)})
     return replace(record, validation=validation)
 
 

@@ -1,4 +1,4 @@
-"""A reference for the flow of a fixed camera: its background rests, and its traffic has tracked corners."""
+"""A reference for the flow of a fixed camera: a stationary background, and traffic with tracked corners."""
 
 from pathlib import Path
 from typing import NamedTuple

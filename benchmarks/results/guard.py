@@ -74,7 +74,7 @@ def record_at(record: Record, step: int) -> Record:
         record,
         pulse=record.pulse.between(0, step),
         health=record.health.between(0, step),
-        validation={split: found.between(0, step - 1) for split, found in record.validation.items()},
+        validation={split: series.between(0, step - 1) for split, series in record.validation.items()},
     )
 
 

@@ -91,11 +91,11 @@ def score_clip(model: torch.nn.Module, clip: Clip, mode: str) -> list[float | No
         *_, last = map(stream.push, clip.frames)
     image1, image2 = clip.frames[-2:]
     objects = open_objects("detect", None).instances(0, image1) if mode == "detect" else None
-    of_pair = semraft.predict(model, image1, image2, objects=objects, fast=mode == "fast")
+    pair_flow = semraft.predict(model, image1, image2, objects=objects, fast=mode == "fast")
     return [
         semraft.evaluate_flow(flow, clip.flow, scored)["fl"] if scored.any() else None
         for scored in (clip.valid, clip.objects)
-        for flow in (of_pair, last.flow)
+        for flow in (pair_flow, last.flow)
     ]
 
 

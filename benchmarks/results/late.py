@@ -55,10 +55,12 @@ def main() -> None:
     for variant, runs in variants(finished_runs(options.folder)).items():
         curves = [{name: course(run, *curve) for name, curve in CURVES.items()} for run in runs]
         for name in CURVES:
-            print(f"| `{variant}` | {len(runs)} | {name} | {late_change([own[name] for own in curves])} |")
+            print(
+                f"| `{variant}` | {len(runs)} | {name} | {late_change([errors[name] for errors in curves])} |"
+            )
         records += [
-            {"variant": variant, "seed": run.seed, "verdict": run.verdict.get("state"), **own}
-            for run, own in zip(runs, curves, strict=True)
+            {"variant": variant, "seed": run.seed, "verdict": run.verdict.get("state"), **errors}
+            for run, errors in zip(runs, curves, strict=True)
         ]
     if options.json:
         options.json.write_text(json.dumps({"runs": records}, indent=1, allow_nan=False) + "\n")

@@ -74,8 +74,8 @@ def validations(count: int, spread: float, rise: float = 0.0) -> Case:
     def draw(rng: np.random.Generator) -> Record:
         done = np.arange(1, count + 1) / count
         epe_px = (1 + np.exp(-20 * done) + rise * (2 * done - 1).clip(0)) * rng.lognormal(0, spread, count)
-        found = Series(steps=np.rint(STEPS * done).astype(np.int64), values={"epe": epe_px})
-        return replace(EMPTY, validation={"val": found})
+        scores = Series(steps=np.rint(STEPS * done).astype(np.int64), values={"epe": epe_px})
+        return replace(EMPTY, validation={"val": scores})
 
     return draw
 
@@ -106,7 +106,7 @@ def is_accused(record: Record) -> bool:
 
 def is_detected(record: Record) -> bool:
     """Return whether the verdict reports a cause at the end of the run, but none halfway through."""
-    validation = {name: found.between(0, STEPS // 2) for name, found in record.validation.items()}
+    validation = {name: scores.between(0, STEPS // 2) for name, scores in record.validation.items()}
     half = replace(record, health=record.health.between(0, STEPS // 2), validation=validation)
     return is_accused(record) and not is_accused(half)
 

@@ -27,6 +27,6 @@ def score_results(data: Path, results: Sequence[StreamResult]) -> dict[str, floa
     low, high = PLAUSIBLE_M_S
     return {
         "EPE, px": np.mean(errors_px),
-        "flow of the sky, px": np.mean([np.linalg.norm(one.flow[SKY], axis=2) for one in later]),
-        "no plausible speed, pairs": sum(not low < (one.speed_m_s or 0) < high for one in later),
+        "flow of the sky, px": np.mean([np.linalg.norm(pair.flow[SKY], axis=2) for pair in later]),
+        "no plausible speed, pairs": sum(not low < (pair.speed_m_s or 0) < high for pair in later),
     }

@@ -88,7 +88,7 @@ def follow(
 
 def true_objects(folder: Path) -> dict[int, list[tuple[np.ndarray, float, float, float]]]:
     """Return by frame the box, speed, distance and speed of approach of the objects that are well visible."""
-    truth, found = RawDrive(folder), defaultdict(list)
+    truth, objects_by_frame = RawDrive(folder), defaultdict(list)
     for line in next(folder.glob("tracking*.txt")).read_text().splitlines():
         frame, number, _, _, hidden, _, *box = line.split()[:10]
         frame, box, track = int(frame), np.array(box, float), truth.tracks.get(int(number))
@@ -96,28 +96,30 @@ def true_objects(folder: Path) -> dict[int, list[tuple[np.ndarray, float, float,
         if track is None or int(hidden) > 1 or box[3] - box[1] < MIN_HEIGHT_PX:
             continue
         if {frame, *around} <= track.corners.keys() & truth.poses.keys():
-            before, after = (track.corners[at].mean(axis=0) for at in around)
+            before, after = (track.corners[neighbor].mean(axis=0) for neighbor in around)
             moved = transform(truth.poses[around[1]], after) - transform(truth.poses[around[0]], before)
             distance = track.corners[frame][:, 2].min()
-            found[frame].append((box, np.linalg.norm(moved) / 0.4, distance, (before[2] - after[2]) / 0.4))
-    return found
+            objects_by_frame[frame].append(
+                (box, np.linalg.norm(moved) / 0.4, distance, (before[2] - after[2]) / 0.4)
+            )
+    return objects_by_frame
 
 
 def score_objects(objects: list, truths: list, figures: dict[str, list]) -> None:
     """Add the figures of one frame. A value that is missing counts as an error of 100 %."""
-    boxes = np.array([one.box for one in objects], float).reshape(-1, 4)
+    boxes = np.array([candidate.box for candidate in objects], float).reshape(-1, 4)
     for box, speed, distance, approach in truths:
         overlaps = box_overlaps(box[None], boxes)[0]
-        one = objects[overlaps.argmax()] if overlaps.max(initial=0) > 0.3 else None
+        match = objects[overlaps.argmax()] if overlaps.max(initial=0) > 0.3 else None
         if not PARKED_M_S <= speed <= MOVING_M_S:
-            figures["parked" if speed < PARKED_M_S else "moving"].append(bool(one and one.is_moving))
-            figures["undecided"].append(bool(one and not one.is_motion_known))
-        if one and distance > 2:
-            figures["distance"].append(abs((one.distance_m or 0) / distance - 1))
-            if speed > MOVING_M_S and one.is_moving:
-                figures["speed"].append(abs((one.speed_m_s or 0) / speed - 1))
+            figures["parked" if speed < PARKED_M_S else "moving"].append(bool(match and match.is_moving))
+            figures["undecided"].append(bool(match and not match.is_motion_known))
+        if match and distance > 2:
+            figures["distance"].append(abs((match.distance_m or 0) / distance - 1))
+            if speed > MOVING_M_S and match.is_moving:
+                figures["speed"].append(abs((match.speed_m_s or 0) / speed - 1))
             if distance < MAX_TIME_S * approach:
-                figures["time"].append(abs((one.time_to_collision_s or 0) * approach / distance - 1))
+                figures["time"].append(abs((match.time_to_collision_s or 0) * approach / distance - 1))
 
 
 def find_outliers(flow: np.ndarray, sample: FlowSample) -> np.ndarray:
@@ -169,7 +171,7 @@ def drives(options: argparse.Namespace) -> None:
             column["change of the Fl on the static scene, points"] = static_fl[-1] - static_fl[0]
             column["CPU time, relative to the drive's first column"] = ratios[-1] / ratios[0]
             columns[f"{folder.name.split('_')[-2]}: {name}"] = column
-    rows = [[measure, *(one[measure] for one in columns.values())] for measure in column]
+    rows = [[measure, *(drive_scores[measure] for drive_scores in columns.values())] for measure in column]
     report_table("moving-objects", Table(dict.fromkeys(["measure", *columns], ".1f"), rows), options.store)
 
 
@@ -185,15 +187,16 @@ def score_traffic(table: Path, reference: Path) -> list[str]:
     """Return the vehicles that are marked as moving, the marks on no vehicle, and the stationary rows."""
     rows, boxes = read_rows(table)
     vehicles, true_boxes = read_rows(reference)
-    found, false = [], []
-    for frame in {one["frame"] for one in vehicles}:
-        true = true_boxes[[one["frame"] == frame for one in vehicles]]
+    hits, false_marks = [], []
+    for frame in {vehicle["frame"] for vehicle in vehicles}:
+        true = true_boxes[[vehicle["frame"] == frame for vehicle in vehicles]]
         marked = boxes[np.array([row["frame"] == frame and row["moving"] == "1" for row in rows], bool)]
         overlaps = box_overlaps(true, marked)
-        found += list(overlaps.max(axis=1, initial=0)[true[:, 3] - true[:, 1] >= MIN_VEHICLE_PX] > 0.3)
-        false += list(overlaps.max(axis=0) < 0.1)
+        hits += list(overlaps.max(axis=1, initial=0)[true[:, 3] - true[:, 1] >= MIN_VEHICLE_PX] > 0.3)
+        false_marks += list(overlaps.max(axis=0) < 0.1)
     return [
-        f"{sum(flags)} of {len(flags)}" for flags in (found, false, [row["moving"] == "0" for row in rows])
+        f"{sum(flags)} of {len(flags)}"
+        for flags in (hits, false_marks, [row["moving"] == "0" for row in rows])
     ]
 
 
@@ -221,7 +224,7 @@ def traffic(options: argparse.Namespace) -> None:
         video, (first, last) = next(options.data.rglob(f"{name}.mp4")), STRETCHES[name]
         with av.open(str(video)) as opened:
             images = [frame.to_ndarray(format="rgb24") for frame in islice(opened.decode(video=0), 9)]
-        for labels in (one for one in options.labels if one != "boxes"):
+        for labels in (source for source in options.labels if source != "boxes"):
             out = options.out / f"{name}-{labels}"
             objects = "detect" if labels == "detect" else ""
             if objects:
@@ -256,9 +259,9 @@ def jam(options: argparse.Namespace) -> None:
     errors = []
     for result in islice(follow(frames, "detect", []), 3, None):
         ahead = [
-            one for one in result.objects if one.is_labeled and one.box[0] < KITTI_LENS[0, 2] < one.box[2]
+            car for car in result.objects if car.is_labeled and car.box[0] < KITTI_LENS[0, 2] < car.box[2]
         ]
-        time_s = max(ahead, key=lambda one: one.box[3]).time_to_collision_s or np.inf
+        time_s = max(ahead, key=lambda car: car.box[3]).time_to_collision_s or np.inf
         approach = (distances[result.frame - 2] - distances[result.frame + 2]) / 0.4
         errors.append(abs(time_s * approach / distances[result.frame] - 1))
     print(f"\njam, time to collision: median error {np.median(errors):.1%}, worst {max(errors):.1%}")
@@ -268,8 +271,8 @@ def kitti(options: argparse.Namespace) -> None:
     """Score single pairs of KITTI 2015 with their labels."""
     samples = scene_geometry.kitti_samples(options.data)
     flows = [
-        semraft.predict(semraft.load(), one.image1, one.image2, objects=instances_of_sample(one))
-        for one in samples
+        semraft.predict(semraft.load(), sample.image1, sample.image2, objects=instances_of_sample(sample))
+        for sample in samples
     ]
     print(f"\n{len(samples)} pairs of KITTI 2015 with labels: {scene_geometry.cell(flows, samples)}")
 

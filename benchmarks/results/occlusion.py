@@ -68,9 +68,9 @@ def print_scores(name: str, model: RAFT, samples: Iterable[FlowSample]) -> None:
         for method, mask in masks.items():
             counts[method].append(torch.cat([groups & mask, groups[1:]]).sum((1, 2)).tolist())
     for method, rows in counts.items():
-        marked, found, removed, found_leaving, covered, wrong, leaving = np.array(rows).T
-        f1 = np.mean(2 * found / np.maximum(marked + covered, 1))
-        ratios = (found, marked), (found, covered), (removed, wrong), (found_leaving, leaving)
+        marked, hits, removed, leaving_hits, covered, wrong, leaving = np.array(rows).T
+        f1 = np.mean(2 * hits / np.maximum(marked + covered, 1))
+        ratios = (hits, marked), (hits, covered), (removed, wrong), (leaving_hits, leaving)
         scores = [f1, *(part.sum() / whole.sum() for part, whole in ratios)]
         print(f"| {name} | {method} | {' | '.join(f'{100 * score:.1f}' for score in scores)} |", flush=True)
 

@@ -75,7 +75,9 @@ def read_study(folder: Path) -> Results:
     runs = {name: sorted(folder.glob(f"runs/{name}-seed*")) for name in REAL_DRIVES.variants}
     runs = {START: sorted(folder.glob("initial/runs/*"))[:1], **runs}
     return {
-        name: found for name, some in runs.items() if (found := [*filter(None, map(count_outliers, some))])
+        name: counts
+        for name, folders in runs.items()
+        if (counts := [*filter(None, map(count_outliers, folders))])
     }
 
 
@@ -89,7 +91,7 @@ def sums_of(runs: list[dict[str, list[list[int]]]]) -> Sums:
 def table(results: Results) -> str:
     """Format the Fl without and with labels, and their difference with its interval over seeds and pairs."""
     sums = {name: sums_of(runs) for name, runs in results.items()}
-    fl = {name: f"{np.divide(*own.over_scenes())[:, 0].mean():.1f}" for name, own in sums.items()}
+    fl = {name: f"{np.divide(*run_sums.over_scenes())[:, 0].mean():.1f}" for name, run_sums in sums.items()}
     lines = [
         "| Fl, % | without labels | with labels | difference | difference on objects | detectable |",
         "| --- " * 6 + "|",
@@ -98,14 +100,15 @@ def table(results: Results) -> str:
         lines.append(f"| {START} | {fl[START]} | | | | |")
     for name, control in {"lidar-v1": "lidar", **REAL_DRIVES.against}.items():
         if name in sums and control in sums:
-            found = crossed_interval(
+            interval = crossed_interval(
                 sums[name], sums[control], np.eye(sums[name][0].shape[-1]), fewest_scenes=2
             )
             overall, objects, *_ = (
-                f"{mean:+.2f} ({low:+.2f} to {high:+.2f})" for mean, low, high in zip(*found[:3], strict=True)
+                f"{mean:+.2f} ({low:+.2f} to {high:+.2f})"
+                for mean, low, high in zip(*interval[:3], strict=True)
             )
             # This difference on the nine pairs would be significant in four studies out of five.
-            error, freedom = found.error[0], found.freedom[0]
+            error, freedom = interval.error[0], interval.freedom[0]
             detectable = half_width(error, freedom) + special.stdtrit(freedom, 0.8) * error
             cells = control, fl[control], fl[name], overall, objects, f"{detectable:.1f}"
             lines.append(f"| {' | '.join(cells)} |")
@@ -115,11 +118,11 @@ def table(results: Results) -> str:
 def table_of_regions(results: Results) -> str:
     """Format the Fl in each region for the two variants that learn from the refined flow."""
     start, plain, labeled = (sums_of(results[name]) for name in (START, "refined", "refined-labels"))
-    found = crossed_interval(labeled, plain, np.eye(len(REGIONS)), fewest_scenes=2)
+    interval = crossed_interval(labeled, plain, np.eye(len(REGIONS)), fewest_scenes=2)
     differences = [
-        f"{mean:+.2f} ({low:+.2f} to {high:+.2f})" for mean, low, high in zip(*found[:3], strict=True)
+        f"{mean:+.2f} ({low:+.2f} to {high:+.2f})" for mean, low, high in zip(*interval[:3], strict=True)
     ]
-    means = [np.divide(*one.over_scenes()).mean(axis=0) for one in (start, plain, labeled)]
+    means = [np.divide(*sums.over_scenes()).mean(axis=0) for sums in (start, plain, labeled)]
     columns = dict.fromkeys(["Fl, %", START, "without labels", "with labels", "difference"], ".1f")
     return Table(columns, list(zip(REGIONS, *means, differences, strict=True))).to_markdown()
 

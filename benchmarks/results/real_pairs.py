@@ -23,11 +23,11 @@ def read_video(file: Path, start: int, stop: int) -> tuple[list[Image], float]:
 
 def real_pairs(folder: Path, wanted: Sequence[str]) -> list[FlowSample]:
     """Find the pairs with ground truth under a folder whose names contain one of the `wanted` texts."""
-    found: dict[str, FlowSample] = {}
+    samples: dict[str, FlowSample] = {}
     for sample in (*_kitti(folder), *_middlebury(folder), *_chairs(folder)):
         if any(text in sample.id for text in wanted):
-            found.setdefault(sample.id, sample)
-    return [found[name] for name in sorted(found)]
+            samples.setdefault(sample.id, sample)
+    return [samples[name] for name in sorted(samples)]
 
 
 def _kitti(folder: Path) -> Iterator[FlowSample]:

@@ -56,16 +56,17 @@ for line in sys.stdin:
 
 def scores(flows: Sequence[np.ndarray], samples: Sequence[FlowSample]) -> np.ndarray:
     """Return the EPE and Fl of each pair."""
-    found = (
-        semraft.evaluate_flow(flow, one.flow, one.valid) for flow, one in zip(flows, samples, strict=True)
+    pair_metrics = (
+        semraft.evaluate_flow(flow, sample.flow, sample.valid)
+        for flow, sample in zip(flows, samples, strict=True)
     )
-    return np.array([(one["epe"], one["fl"]) for one in found])
+    return np.array([(metrics["epe"], metrics["fl"]) for metrics in pair_metrics])
 
 
-def pool_scores(of_pairs: np.ndarray, samples: Sequence[FlowSample]) -> np.ndarray:
+def pool_scores(pair_scores: np.ndarray, samples: Sequence[FlowSample]) -> np.ndarray:
     """Average the pairs' scores. KITTI's pixels are pooled, as `semraft evaluate` pools them."""
-    weights = [one.valid.sum() if one.dataset.startswith("kitti") else 1 for one in samples]
-    return np.average(of_pairs, axis=0, weights=weights)
+    weights = [sample.valid.sum() if sample.dataset.startswith("kitti") else 1 for sample in samples]
+    return np.average(pair_scores, axis=0, weights=weights)
 
 
 def mean_scores(flows: Sequence[np.ndarray], samples: Sequence[FlowSample]) -> np.ndarray:
@@ -84,8 +85,8 @@ def refined(
     options: SceneOptions = SceneOptions(),
 ) -> list[np.ndarray]:
     return [
-        semraft.estimate_scene(one.image1, one.image2, flow, ids, options=options).flow
-        for one, flow, ids in zip(samples, flows, objects or [None] * len(samples), strict=True)
+        semraft.estimate_scene(sample.image1, sample.image2, flow, ids, options=options).flow
+        for sample, flow, ids in zip(samples, flows, objects or [None] * len(samples), strict=True)
     ]
 
 
@@ -123,19 +124,20 @@ def kitti(options: argparse.Namespace) -> None:
     for sample, flow in zip(samples, start, strict=True):
         scene = semraft.estimate_scene(sample.image1, sample.image2, flow)
         errors, lengths = (
-            np.linalg.norm(one[sample.valid], axis=1) for one in (scene.flow - sample.flow, sample.flow)
+            np.linalg.norm(vectors[sample.valid], axis=1)
+            for vectors in (scene.flow - sample.flow, sample.flow)
         )
         is_outlier, confidence = errors > np.maximum(3, 0.05 * lengths), scene.confidence[sample.valid]
         doubtful += is_outlier[confidence <= np.percentile(confidence, 20)].sum()
         outliers += is_outlier.sum()
         corners = [
-            np.pad(np.ones((side, side), int), [(0, all_ - side) for all_ in flow.shape[:2]])
+            np.pad(np.ones((side, side), int), [(0, length - side) for length in flow.shape[:2]])
             for side in (1, 24)
         ]
         changes.append(
             [
-                np.linalg.norm(one - scene.flow, axis=2).mean()
-                for one in refined([flow] * 2, [sample] * 2, corners)
+                np.linalg.norm(labeled_flow - scene.flow, axis=2).mean()
+                for labeled_flow in refined([flow] * 2, [sample] * 2, corners)
             ]
         )
     print(f"\nOutliers in the least confident fifth of the pixels: {doubtful / outliers:.0%}")
@@ -151,10 +153,10 @@ def detected(options: argparse.Namespace) -> None:
     samples, start = kitti_samples(options.data), reduced_flows(options.data, options.weights)
     semraft.label(samples[0].image1[:64, :64])  # This loads the models.
     begin = time.process_time()
-    found = [semraft.label(sample.image1) for sample in samples]
+    detections = [semraft.label(sample.image1) for sample in samples]
     print(f"\nLabeling takes {(time.process_time() - begin) / len(samples):.1f} s of CPU time per frame.")
     print_header("KITTI", "detected masks", "their boxes")
-    choices = found, [one.boxes.astype(float) for one in found]
+    choices = detections, [instances.boxes.astype(float) for instances in detections]
     print_row(f"`{options.weights}`", *(cell(refined(start, samples, ids), samples) for ids in choices))
 
 
@@ -165,8 +167,8 @@ def turned(options: argparse.Namespace) -> None:
     print_header("quarter turns", "KITTI")
     for turns in range(4):
         flows = []
-        for one in samples:
-            flow = semraft.predict(model, np.rot90(one.image1, turns), np.rot90(one.image2, turns))
+        for sample in samples:
+            flow = semraft.predict(model, np.rot90(sample.image1, turns), np.rot90(sample.image2, turns))
             turn_back = np.linalg.matrix_power(np.float32([[0, 1], [-1, 0]]), turns)
             flows.append(np.rot90(flow, -turns) @ turn_back)
         print_row(turns, cell(flows, samples))
@@ -230,8 +232,8 @@ def speed(options: argparse.Namespace) -> None:
         ("`--finish none`", partial(semraft.predict, model, finish="none")),
     ):
         seconds = [
-            timeit(partial(method, one.image1, one.image2), timer=time.process_time, number=1)
-            for one in samples
+            timeit(partial(method, sample.image1, sample.image2), timer=time.process_time, number=1)
+            for sample in samples
         ]
         print_row(name, "", f"{np.median(seconds):.2f}", "")
 

@@ -56,16 +56,20 @@ def main(
     samples = [dataset[index] for index in range(first, first + pairs)]
     areas, rows = [], []
     for sample in samples:
-        found = semraft.estimate(model, sample.image1, sample.image2, keep="last")
-        flow = found.flows[-1]
+        estimate = semraft.estimate(model, sample.image1, sample.image2, keep="last")
+        flow = estimate.flows[-1]
         errors_px = np.linalg.norm(flow - sample.flow, axis=2)
-        rankings = np.linalg.norm(flow, axis=2), found.uncertainty, errors_px
+        rankings = np.linalg.norm(flow, axis=2), estimate.uncertainty, errors_px
         scored = errors_px[sample.valid]
-        of_zero = np.linalg.norm(sample.flow[sample.valid], axis=1).mean()
+        zero_flow_epe = np.linalg.norm(sample.flow[sample.valid], axis=1).mean()
         areas.append(
-            [of_zero, scored.mean(), *(sparsification_area(scored, one[sample.valid]) for one in rankings)]
+            [
+                zero_flow_epe,
+                scored.mean(),
+                *(sparsification_area(scored, ranking[sample.valid]) for ranking in rankings),
+            ]
         )
-        maps = np.hstack([errors_px, found.uncertainty])[..., None].repeat(3, axis=2)
+        maps = np.hstack([errors_px, estimate.uncertainty])[..., None].repeat(3, axis=2)
         flows = semraft.flow_to_image(np.hstack([sample.flow, flow]))
         rows.append(np.hstack([sample.image1, flows, (25 * maps).clip(0, 255).astype(np.uint8)]))
     names = "EPE of zero flow", "EPE", "area by flow length", "area by uncertainty", "area by true error"
@@ -75,7 +79,7 @@ def main(
     if picture:
         write_image(picture, np.vstack(rows[:6]))
     l1, mixture, v1 = np.transpose(
-        [gradient_norms(model, samples[2 * at : 2 * at + 2]) for at in range(batches)]
+        [gradient_norms(model, samples[2 * batch : 2 * batch + 2]) for batch in range(batches)]
     )
     for name, ratios in {
         "mixture / L1": mixture / l1,

@@ -31,8 +31,8 @@ def main() -> None:
         )
         flows = [batch.flow, 0 * batch.flow, 0.9 * batch.flow, batch.flow + shift, batch.flow + noise]
         for term, rows in values.items():
-            found = term_values(parse_term(term), semraft.Prediction(flows=flows), batch, batch.trusted())
-            rows.append(found.tolist())
+            losses = term_values(parse_term(term), semraft.Prediction(flows=flows), batch, batch.trusted())
+            rows.append(losses.tolist())
     print(f"| term | {' | '.join(FLOWS)} |\n{'| --- ' * (len(FLOWS) + 1)}|")
     for term, rows in values.items():
         means = (f"{statistics.mean(column):.3f}" for column in zip(*rows, strict=True))

@@ -65,15 +65,17 @@ def _differentiate_head(head: MaskHead, crop: Crop, objective: Objective, batch_
     rows = kernels.gather_rectified(pixels, locations)
 
     # NumPy multiplies matrices faster than torch on AMD's processors.
-    of_logits, of_bias = _differentiate_logits(rows @ matrix.T, bias, locations, crop, objective, batch_size)
-    of_matrix = of_logits.T @ rows
+    logits_grad, bias_grad = _differentiate_logits(
+        rows @ matrix.T, bias, locations, crop, objective, batch_size
+    )
+    matrix_grad = logits_grad.T @ rows
 
-    of_pixels = np.zeros_like(pixels)
-    of_first_bias = kernels.scatter_rectified(of_logits @ matrix, rows, locations, of_pixels)
-    of_features = torch.from_numpy(of_pixels).view(1, *features.shape[2:], -1).permute(0, 3, 1, 2)
-    (of_first,) = torch.autograd.grad(features, first.weight, of_features)
-    others = (of_first_bias, objective.factor * of_matrix, objective.factor * of_bias)
-    return [of_first, *map(torch.from_numpy, others)]
+    pixels_grad = np.zeros_like(pixels)
+    first_bias_grad = kernels.scatter_rectified(logits_grad @ matrix, rows, locations, pixels_grad)
+    features_grad = torch.from_numpy(pixels_grad).view(1, *features.shape[2:], -1).permute(0, 3, 1, 2)
+    (first_grad,) = torch.autograd.grad(features, first.weight, features_grad)
+    others = (first_bias_grad, objective.factor * matrix_grad, objective.factor * bias_grad)
+    return [first_grad, *map(torch.from_numpy, others)]
 
 
 def _find_used_locations(valid: np.ndarray) -> np.ndarray:
@@ -99,14 +101,14 @@ def _differentiate_logits(
     kernels.upsample(logits, bias, locations, neighbors, objective.is_half, flow)
 
     targets = (part[0].numpy() for part in (crop.truth, crop.valid, crop.labels1, select_v1_pixels(crop)))
-    of_flow = kernels.differentiate_loss(flow, *targets, np.float32(objective.v1_weight))
+    flow_grad = kernels.differentiate_loss(flow, *targets, np.float32(objective.v1_weight))
 
     # This power of two stands for the gradient scaler, and keeps the products in the range of float16.
     per_pixel = 1 / (crop.valid.numel() * batch_size)
     largest = per_pixel * (1 + 4 * objective.v1_weight) * crop.cells.abs().sum(dim=1).max().item()
     scale = 2.0 ** np.floor(np.log2(SCALED_GRADIENT / max(largest, 1e-20)))
-    of_flow *= np.float32(per_pixel * scale)
-    of_bias = kernels.differentiate_upsampling(
-        logits, locations, neighbors, objective.is_half, of_flow, 1 / scale
+    flow_grad *= np.float32(per_pixel * scale)
+    bias_grad = kernels.differentiate_upsampling(
+        logits, locations, neighbors, objective.is_half, flow_grad, 1 / scale
     )
-    return logits, of_bias
+    return logits, bias_grad

@@ -63,8 +63,8 @@ def upsample(weights, bias, locations, neighbors, is_half, flow):
     for index, location in enumerate(locations):
         row, column = divmod(location, width // 8)
         first = 576 * index
-        for at in range(0, 576, 64):
-            store(weights, first + at, load(weights, first + at, 64) + load(bias, at, 64))
+        for offset in range(0, 576, 64):
+            store(weights, first + offset, load(weights, first + offset, 64) + load(bias, offset, 64))
         for part in (0, 32):
             _softmax(weights, first + part, is_half)
         for channel in range(2):
@@ -79,21 +79,21 @@ def upsample(weights, bias, locations, neighbors, is_half, flow):
 @inlined
 def _softmax(logits, first, is_half):
     """Replace the logits of 32 pixels with their weights."""
-    places = range(first, first + 576, 64)
+    offsets = range(first, first + 576, 64)
     if is_half:
-        for at in places:
-            store(logits, at, round_to_half(load(logits, at, 32)))
+        for offset in offsets:
+            store(logits, offset, round_to_half(load(logits, offset, 32)))
     top = load(logits, first, 32)
-    for at in places:
-        top = max(top, load(logits, at, 32))
+    for offset in offsets:
+        top = max(top, load(logits, offset, 32))
     total = top * 0
-    for at in places:
-        power = exp(load(logits, at, 32) - top)
-        store(logits, at, power)
+    for offset in offsets:
+        power = exp(load(logits, offset, 32) - top)
+        store(logits, offset, power)
         total += power
-    for at in places:
-        weight = load(logits, at, 32) / total
-        store(logits, at, round_to_half(weight) if is_half else weight)
+    for offset in offsets:
+        weight = load(logits, offset, 32) / total
+        store(logits, offset, round_to_half(weight) if is_half else weight)
 
 
 @inlined
@@ -105,56 +105,58 @@ def _sign(value):
 def differentiate_loss(flow, truth, valid, labels, counted, v1_weight):
     """Return the flow's gradient of the loss, which is summed over the pixels."""
     _, height, width = flow.shape
-    of_flow = np.empty_like(flow)
+    flow_grad = np.empty_like(flow)
     pull = np.empty(width - 1, np.float32)
     for channel in range(2):
         for y in range(height):
             for x in range(width):
                 error = flow[channel, y, x] - truth[channel, y, x]
-                of_flow[channel, y, x] = _sign(error) * np.float32(valid[y, x])
+                flow_grad[channel, y, x] = _sign(error) * np.float32(valid[y, x])
             if y == 0:
                 continue
             for other_y, shift in ((y, 0), (y - 1, 1)):  # The left and the upper neighbor.
                 others = flow[channel, other_y, shift:]
                 other_labels = labels[other_y, shift:]
-                of_others = of_flow[channel, other_y, shift:]
+                others_grad = flow_grad[channel, other_y, shift:]
                 for x in range(width - 1):
                     counts = counted[y, x + 1] & (labels[y, x + 1] == other_labels[x])
                     pull[x] = v1_weight * np.float32(counts) * _sign(flow[channel, y, x + 1] - others[x])
                 for x in range(width - 1):
-                    of_flow[channel, y, x + 1] += pull[x]
+                    flow_grad[channel, y, x + 1] += pull[x]
                 for x in range(width - 1):
-                    of_others[x] -= pull[x]
-    return of_flow
+                    others_grad[x] -= pull[x]
+    return flow_grad
 
 
 @exact_kernel
-def differentiate_upsampling(weights, locations, neighbors, is_half, of_flow, unscale):
+def differentiate_upsampling(weights, locations, neighbors, is_half, flow_grad, unscale):
     """Overwrite `weights` with the logits' gradient times `unscale`, and return their bias's gradient."""
-    _, height, width = of_flow.shape
-    of_bias = np.zeros(576, np.float32)
-    of_pixels = np.empty((2, 64), np.float32)
+    _, height, width = flow_grad.shape
+    bias_grad = np.zeros(576, np.float32)
+    pixels_grad = np.empty((2, 64), np.float32)
     products = np.empty((9, 16), np.float32)
     for index, location in enumerate(locations):
         row, column = divmod(location, width // 8)
         for channel in range(2):
             for y in range(8):
-                at = (channel * height + 8 * row + y) * width + 8 * column
-                store(of_pixels, 64 * channel + 8 * y, load(of_flow, at, 8))
+                offset = (channel * height + 8 * row + y) * width + 8 * column
+                store(pixels_grad, 64 * channel + 8 * y, load(flow_grad, offset, 8))
         for part in range(0, 64, 16):
-            of_u = load(of_pixels, part, 16)
-            of_v = load(of_pixels, 64 + part, 16)
+            u_grad = load(pixels_grad, part, 16)
+            v_grad = load(pixels_grad, 64 + part, 16)
             first = 576 * index + part
-            total = of_u * 0
+            total = u_grad * 0
             for k in range(9):
-                of_weight = of_u * neighbors[location, 0, k] + of_v * neighbors[location, 1, k]
+                weight_grad = u_grad * neighbors[location, 0, k] + v_grad * neighbors[location, 1, k]
                 weight = load(weights, first + 64 * k, 16)
-                product = round_to_half(round_to_half(of_weight) * weight) if is_half else of_weight * weight
+                product = (
+                    round_to_half(round_to_half(weight_grad) * weight) if is_half else weight_grad * weight
+                )
                 store(products, 16 * k, product)
                 total += product
             for k in range(9):
-                of_logit = load(products, 16 * k, 16) - load(weights, first + 64 * k, 16) * total
-                of_logit = (round_to_half(of_logit) if is_half else of_logit) * unscale
-                store(weights, first + 64 * k, of_logit)
-                store(of_bias, part + 64 * k, load(of_bias, part + 64 * k, 16) + of_logit)
-    return of_bias
+                logit_grad = load(products, 16 * k, 16) - load(weights, first + 64 * k, 16) * total
+                logit_grad = (round_to_half(logit_grad) if is_half else logit_grad) * unscale
+                store(weights, first + 64 * k, logit_grad)
+                store(bias_grad, part + 64 * k, load(bias_grad, part + 64 * k, 16) + logit_grad)
+    return bias_grad

@@ -37,7 +37,9 @@ def pretrain(file: Path, crops: list[Crop]) -> MaskHead:
 
 def draw_batch(crops: list[Crop], size: int, seed: int, step: int) -> list[Crop]:
     """Draw the crops of a step, which do not depend on where a run was resumed."""
-    return [crops[at] for at in np.random.default_rng([seed, step]).choice(len(crops), size, replace=False)]
+    return [
+        crops[index] for index in np.random.default_rng([seed, step]).choice(len(crops), size, replace=False)
+    ]
 
 
 def is_finished(run: Run, curve: Curve) -> bool:

@@ -40,7 +40,9 @@ def report(scores: Scores) -> bool:
     lines = compare(scores, load_runs())
     print_header("group", "measure", "case", "score", "stored", "noise", "")
     for line in lines:
-        print_row(*line.key, *(f"{one:.2f}" for one in (line.score, line.stored, line.noise)), line.verdict)
+        print_row(
+            *line.key, *(f"{number:.2f}" for number in (line.score, line.stored, line.noise)), line.verdict
+        )
     failed = [line for line in lines if line.has_failed]
     print(f"\nThe scorecard has {len(lines)} scores, of which {len(failed)} are beyond their limits.")
     for line in failed:

@@ -142,29 +142,29 @@ def score_highway(frames: Frames, method: str) -> Measures:
     """Score blank asphalt as single pairs, or as a short range of a job."""
     truths = list(highway_pairs(frames.data))
     if method == "pairs":
-        flows = [frames.estimate([one.image1, one.image2]).flow for one in truths]
+        flows = [frames.estimate([truth.image1, truth.image2]).flow for truth in truths]
     else:
         first = int(truths[0].scene)
         images, rate = read_video(next(frames.data.glob("cameras/udacity_highway/*.mp4")), first, first + 20)
-        flows = [one.flow for one in run_job(frames.disturb(images), rate, cut=Cut(0, len(truths)))]
+        flows = [pair.flow for pair in run_job(frames.disturb(images), rate, cut=Cut(0, len(truths)))]
     errors_px = [
-        drives.mean_length(flow - one.flow, one.valid) for flow, one in zip(flows, truths, strict=True)
+        drives.mean_length(flow - truth.flow, truth.valid) for flow, truth in zip(flows, truths, strict=True)
     ]
     return {f"EPE of the {method}, px": np.mean(errors_px)}
 
 
 def score_dashcam(frames: Frames, name: str) -> Measures:
     images, rate = read_video(frames.data / f"dashcams/{name}.mp4", 0, DASHCAM_FRAMES)
-    results = frames.stream(images, rate, fast=True)[conditions.LEARNING_FRAMES :]
-    results = [one for one in results if not one.is_repeated]
-    lane_px = np.array([conditions.measure_lane(name, one.flow) for one in results])
-    speeds = [one.speed_m_s for one in results if one.speed_m_s is not None]
+    pairs = frames.stream(images, rate, fast=True)[conditions.LEARNING_FRAMES :]
+    pairs = [pair for pair in pairs if not pair.is_repeated]
+    lane_px = np.array([conditions.measure_lane(name, pair.flow) for pair in pairs])
+    speeds = [pair.speed_m_s for pair in pairs if pair.speed_m_s is not None]
     measures = {
         "usual flow of the lane, px": np.median(lane_px),
-        "usual flow of the lowest rows, px": np.median([np.abs(one.flow[-15:]).mean() for one in results]),
+        "usual flow of the lowest rows, px": np.median([np.abs(pair.flow[-15:]).mean() for pair in pairs]),
         "lane at rest, pairs": np.count_nonzero(lane_px < 1),
-        "no speed, pairs": len(results) - len(speeds),
-        "marked as moving, %": 100 * np.mean([one.scene.moving.mean() for one in results]),
+        "no speed, pairs": len(pairs) - len(speeds),
+        "marked as moving, %": 100 * np.mean([pair.scene.moving.mean() for pair in pairs]),
     }
     return measures | ({"usual speed, m/s": np.median(speeds)} if speeds else {})
 
@@ -173,13 +173,13 @@ def score_speed(frames: Frames, name: str) -> Measures:
     """Score a turn against its poses, and a stop in a traffic jam."""
     if name == "stop":
         images = camera.read_folder(frames.data / "jam/frames")[54:60]
-        results = frames.stream(images, camera.KITTI_RATE, fast=True)
-        return {"not stopped, pairs": sum(one.speed_m_s != 0 for one in results)}
+        pairs = frames.stream(images, camera.KITTI_RATE, fast=True)
+        return {"not stopped, pairs": sum(pair.speed_m_s != 0 for pair in pairs)}
     clip = camera.read_turn(frames.data)
     stated = {"intrinsics": clip.intrinsics, "camera_height": clip.height_m}
-    results = frames.stream(clip.frames[:14], clip.rate, fast=True, **stated)[3:]
+    pairs = frames.stream(clip.frames[:14], clip.rate, fast=True, **stated)[3:]
     truth = clip.rate * np.linalg.norm(np.diff(clip.poses[:, :, 3], axis=0), axis=1)
-    errors = [abs((one.speed_m_s or 0) - truth[one.frame]) for one in results]
+    errors = [abs((pair.speed_m_s or 0) - truth[pair.frame]) for pair in pairs]
     return {"error of the speed, m/s": np.mean(errors)}
 
 
@@ -199,11 +199,11 @@ def score_dark_camera(frames: Frames, first: int) -> Measures:
     """Darken the fixed camera's road, and play it backward, so that its traffic approaches like a road."""
     images, rate = read_video(frames.data / "fixed_cameras/road.mp4", first, first + 21)
     dark = frames.disturb([image // 5 for image in images[::-1]])
-    results = run_job(compress_video(dark, 20, round(rate)), rate, fast=True)
-    lower_halves = [np.linalg.norm(one.flow[len(one.flow) // 2 :], axis=2) for one in results]
+    pairs = run_job(compress_video(dark, 20, round(rate)), rate, fast=True)
+    lower_halves = [np.linalg.norm(pair.flow[len(pair.flow) // 2 :], axis=2) for pair in pairs]
     return {
         "flow of the ground, px": np.mean([np.median(flow_px) for flow_px in lower_halves]),
-        "driving, pairs": sum(bool(one.speed_m_s) for one in results),
+        "driving, pairs": sum(bool(pair.speed_m_s) for pair in pairs),
     }
 
 

@@ -62,18 +62,18 @@ def compare(scores: Scores, runs: Runs) -> list[Line]:
             by_measure[key[:2]].append(key)
     lines = [Line(key, score, np.nan, np.nan) for key, score in scores.items() if key not in runs]
     for (group, measure), keys in by_measure.items():
-        found = np.array([scores.get(key, np.nan) for key in keys])
+        measured = np.array([scores.get(key, np.nan) for key in keys])
         stored = np.mean([runs[key] for key in keys], axis=1)
         variances = np.var([runs[key] for key in keys], axis=1, ddof=1)
         resolution = _resolution(measure)
         # A few runs underrate the scatter of some cases, so none counts as steadier than its group.
         deviations = np.sqrt(np.maximum(variances, variances.mean()))
         noise = CASE_DEVIATIONS * deviations + CASE_FRAC * np.abs(stored) + resolution
-        lines += map(Line, keys, found, stored, noise)
+        lines += map(Line, keys, measured, stored, noise)
         if len(keys) > 1:
             deviation = np.sqrt(variances.mean() / len(keys))
             noise = MEAN_DEVIATIONS * deviation + MEAN_FRAC * abs(stored.mean()) + resolution
-            lines.append(Line((group, measure, MEAN), found.mean(), stored.mean(), noise))
+            lines.append(Line((group, measure, MEAN), measured.mean(), stored.mean(), noise))
     return lines + _compare_mean_ratio(scores, runs)
 
 
