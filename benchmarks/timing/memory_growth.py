@@ -31,19 +31,19 @@ def predictions(count: int) -> list[tuple[int, float]]:
     torch.set_num_threads(1)
     runtime.keep_freed_memory()
     model = semraft.load(ARCHITECTURES["tiny"]().state_dict())
-    rng, found = np.random.default_rng(0), []
+    rng, measurements = np.random.default_rng(0), []
     for number in range(1, count + 1):
         size = int(rng.integers(64, 160)), int(rng.integers(64, 240))
         image = rng.integers(0, 255, (*size, 3), np.uint8)
         semraft.predict(model, image, np.roll(image, 2, 1), num_updates=2)
         if number % 50 == 0:
-            found.append((number, memory_mb("VmRSS")))
-    return found
+            measurements.append((number, memory_mb("VmRSS")))
+    return measurements
 
 
 def training(steps: int) -> list[tuple[int, float]]:
     """Run a training command, and return samples of (step, resident MB including the loader workers)."""
-    found = []
+    measurements = []
     with tempfile.TemporaryDirectory() as folder:
         rarely = f"--optim.steps {steps} --data.workers 2 --validate-every 500 --checkpoint-every 100".split()
         command = ["train", *OPTIONS, *rarely, "--output", f"{folder}/run"]
@@ -52,10 +52,10 @@ def training(steps: int) -> list[tuple[int, float]]:
             time.sleep(1)
             step = last_step(Path(folder, "run/metrics.jsonl"))
             processes = [training.pid, *family(training.pid)]
-            if len(processes) == 3 and step > (found[-1][0] if found else 0):
-                found.append((step, sum(memory_mb("VmRSS", process) for process in processes)))
+            if len(processes) == 3 and step > (measurements[-1][0] if measurements else 0):
+                measurements.append((step, sum(memory_mb("VmRSS", process) for process in processes)))
     assert training.returncode == 0, f"the training run exited with code {training.returncode}"
-    return found
+    return measurements
 
 
 def last_step(metrics: Path) -> int:
@@ -63,10 +63,13 @@ def last_step(metrics: Path) -> int:
     return int(json.loads(lines[-1])["step"]) if lines else 0
 
 
-def tell(name: str, found: Sequence[tuple[int, float]]) -> None:
+def print_growth(name: str, measurements: Sequence[tuple[int, float]]) -> None:
     """Print up to ten measurements, and the slope of the second half with its standard error."""
-    print(f"{name}:", ", ".join(f"{number} {mb:.0f} MB" for number, mb in found[:: -(-len(found) // 10)]))
-    number, mb = np.transpose(found[len(found) // 2 :])
+    print(
+        f"{name}:",
+        ", ".join(f"{number} {mb:.0f} MB" for number, mb in measurements[:: -(-len(measurements) // 10)]),
+    )
+    number, mb = np.transpose(measurements[len(measurements) // 2 :])
     (slope, _), covariance = np.polyfit(number, mb, 1, cov=True)
     print(
         f"  second half: {1000 * slope:+.1f} +- {1000 * covariance[0, 0] ** 0.5:.1f} MB per 1000", flush=True
@@ -78,8 +81,8 @@ def main() -> None:
     parser.add_argument("--predictions", type=int, default=3000)
     parser.add_argument("--steps", type=int, default=2000)
     asked = parser.parse_args()
-    tell("training steps", training(asked.steps))
-    tell("predictions", predictions(asked.predictions))
+    print_growth("training steps", training(asked.steps))
+    print_growth("predictions", predictions(asked.predictions))
 
 
 if __name__ == "__main__":

@@ -92,13 +92,13 @@ def batch_and_prediction(side_px: int = 16) -> tuple[FlowBatch, Prediction]:
 def moved(whole: Whole) -> Whole:
     """Move a batch or a prediction to the device. A prediction's float tensors will require gradients."""
 
-    def there(tensor: Tensor) -> Tensor:
+    def to_device(tensor: Tensor) -> Tensor:
         return tensor.to(stand_in.NAME).requires_grad_(tensor.is_floating_point() and learns)
 
     learns = isinstance(whole, Prediction)
     parts = {field.name: getattr(whole, field.name) for field in fields(whole) if field.init}
     parts = {
-        name: moved(part) if isinstance(part, Prediction) else tree_map_only(Tensor, there, part)
+        name: moved(part) if isinstance(part, Prediction) else tree_map_only(Tensor, to_device, part)
         for name, part in parts.items()
     }
     return replace(whole, **parts)

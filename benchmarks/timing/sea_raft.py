@@ -19,10 +19,10 @@ def main(data: Path, size: tuple[int, int] = (376, 1248), rounds: int = 3) -> No
     """Print the median wall times, and the range of the speedup over the rounds."""
     with tempfile.TemporaryDirectory() as folder:
         weights = Path(folder, "random.ckpt")
-        theirs = Reference("s", weights)
+        reference = Reference("s", weights)
         ours = Ours("s", weights)
     frames = [image[0].permute(1, 2, 0).byte().numpy() for image in images(size, data)]
-    runs = {"semraft": lambda: ours.pair(frames)["flow"], "ptlflow": lambda: theirs.pair(frames)["flow"]}
+    runs = {"semraft": lambda: ours.pair(frames)["flow"], "ptlflow": lambda: reference.pair(frames)["flow"]}
     warm_up(runs)
     seconds = time_in_turn(runs, rounds)
     for name, times_s in seconds.items():

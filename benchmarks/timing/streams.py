@@ -84,12 +84,14 @@ def main() -> None:
     with start_worker(options.other) as other, start_worker(Path(__file__).parents[2]) as ours:
         list(ours.map(time_calls, (*WAITING, PREPARE)))
         for fast in (False, True):
-            rounds = [[one.submit(push, frame, fast).result() for one in (other, ours)] for frame in frames]
-            pairs = list(pairwise(frames))[::3]
-            of_pairs = [
-                [one.submit(time_pair, *two, fast).result() for one in (other, ours)] for two in pairs
+            rounds = [
+                [worker.submit(push, frame, fast).result() for worker in (other, ours)] for frame in frames
             ]
-            other_s, our_s = np.sum(of_pairs[1:], axis=0)
+            pairs = list(pairwise(frames))[::3]
+            pair_times_s = [
+                [worker.submit(time_pair, *pair, fast).result() for worker in (other, ours)] for pair in pairs
+            ]
+            other_s, our_s = np.sum(pair_times_s[1:], axis=0)
             before, now = (sum(times, Counter()) for times in zip(*rounds[WARM_UP_FRAMES:], strict=True))
             ratio = now["all"] / before["all"]
             waiting = sum(now[name] for name in WAITING) / now["all"]
