@@ -68,7 +68,7 @@ def _resample(
     return MatchedClip(clip.name, frames, starts[is_kept], ends[is_kept])
 
 
-def bend(clip: MatchedClip, angle_deg: float) -> MatchedClip:
+def distort(clip: MatchedClip, angle_deg: float) -> MatchedClip:
     """Take the frames to span an angle, and project them with an equidistant lens to the same width."""
     height, width = clip.size
     corner = np.array([width - 1, height - 1]) / 2
@@ -96,7 +96,9 @@ def shake(clip: MatchedClip, amplitude_px: float, rng: np.random.Generator) -> M
     shifts = [amplitudes_px * np.sin(2 * np.pi * (cycles + rng.random(2))) for _ in clip.frames][::-1]
 
     def follow(points: np.ndarray, shift: np.ndarray) -> np.ndarray:
-        return points - np.column_stack([np.interp(points[:, 1], rows + shift[:, 1], one) for one in shift.T])
+        return points - np.column_stack(
+            [np.interp(points[:, 1], rows + shift[:, 1], offsets) for offsets in shift.T]
+        )
 
     sources = [_pixel_grid(clip.size) + shift[:, None] for shift in shifts]
     return _resample(clip, sources, follow(clip.starts, shifts[-2]), follow(clip.ends, shifts[-1]))
@@ -105,7 +107,9 @@ def shake(clip: MatchedClip, amplitude_px: float, rng: np.random.Generator) -> M
 def compress_video(frames: Sequence[Image], crf: float, frames_per_s: int = 10) -> list[Image]:
     """Encode frames with H.264 at a constant rate factor, and decode them again."""
     height, width = frames[0].shape[:2]
-    padded = [cv2.copyMakeBorder(one, 0, height % 2, 0, width % 2, cv2.BORDER_REPLICATE) for one in frames]
+    padded = [
+        cv2.copyMakeBorder(frame, 0, height % 2, 0, width % 2, cv2.BORDER_REPLICATE) for frame in frames
+    ]
     encoded = io.BytesIO()
     with av.open(encoded, "w", format="mp4") as container:
         options = {"crf": f"{crf:g}", "preset": "veryfast", "threads": "1"}
@@ -157,7 +161,7 @@ def _apply(clip: MatchedClip, kind: str, strength: float | None, rng: np.random.
         case "clean":
             return clip
         case "lens":
-            return bend(clip, strength or 120)
+            return distort(clip, strength or 120)
         case "shutter":
             return shake(clip, strength or 2, rng)
         case "codec":

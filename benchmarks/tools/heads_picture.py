@@ -25,15 +25,15 @@ def draw(weights: str) -> None:
     dataset = semraft.open_dataset("world", split="val", size=(160, 320))
     samples = [dataset[index] for index in range(SCENES)]
     results = [(sample, semraft.estimate(model, sample.image1, sample.image2)) for sample in samples]
-    accuracies = [np.mean(found.labels1 == sample.labels1) for sample, found in results]
-    sample, found = results[np.argsort(accuracies)[SCENES // 2]]
+    accuracies = [np.mean(estimate.labels1 == sample.labels1) for sample, estimate in results]
+    sample, estimate = results[np.argsort(accuracies)[SCENES // 2]]
     palette = np.zeros((256, 3), np.uint8)
     palette[: len(CLASSES)] = [entry.color for entry in CLASSES]
     tiles = {
         "image 1": sample.image1,
-        "predicted flow": colors(found.flows[-1], sample),
-        "predicted classes": palette[found.labels1],
-        "predicted occlusion": mark(sample.image1, found.occluded1),
+        "predicted flow": colors(estimate.flows[-1], sample),
+        "predicted classes": palette[estimate.labels1],
+        "predicted occlusion": mark(sample.image1, estimate.occluded1),
         "image 2": sample.image2,
         "ground-truth flow": colors(sample.flow, sample),
         "ground-truth classes": palette[sample.labels1],

@@ -125,19 +125,19 @@ def stages(index: int) -> None:
     """Draw the proposals of one pair, and what is selected from them."""
     sample = render_street(index)
     images, objects = (sample.image1, sample.image2), objects_of_sample(sample)
-    given = np.asarray(semraft.predict(semraft.load(), *images, finish="none"))
-    plain, _ = propose(*images, given, objects > 0, Hints(), SceneOptions())
+    input_flow = np.asarray(semraft.predict(semraft.load(), *images, finish="none"))
+    plain, _ = propose(*images, input_flow, objects > 0, Hints(), SceneOptions())
     proposals = add_labels(plain, objects, Hints(), SceneOptions())
     _, _, static, road, _, near = (
-        (one - proposals.pair.pixels).transpose(1, 2, 0) for one in proposals.candidates
+        (targets - proposals.pair.pixels).transpose(1, 2, 0) for targets in proposals.candidates
     )
-    scene = semraft.estimate_scene(*images, given, objects)
+    scene = semraft.estimate_scene(*images, input_flow, objects)
     tiles = {
         "image 1; orange: moving": np.where(
             scene.moving[..., None], images[0] // 2 + np.uint8([127, 70, 0]), images[0]
         ),
         "ground truth": colors(sample.flow, sample),
-        scored("given flow", given, sample): colors(given, sample),
+        scored("given flow", input_flow, sample): colors(input_flow, sample),
         "proposal: the static scene": colors(static, sample),
         "proposal: the road": colors(road, sample),
         "proposal: objects as rigid bodies": colors(near, sample),

@@ -111,7 +111,7 @@ def write_milestone(out: Path, stages: list[str], sitting: dict[str, float]) -> 
     )
     metrics = read_lines(run / directory.METRICS, MetricsLine).records
     scored = {line["split"]: line for line in metrics if line["split"] != "train"}
-    kept = ("step", "epe", "1px", "fl")
+    score_keys = ("step", "epe", "1px", "fl")
     card = {
         "about": f"{config.data.train}; {stage}, step {saved['step']} of {config.optim.steps}",
         "recipe": stage,
@@ -124,7 +124,7 @@ def write_milestone(out: Path, stages: list[str], sitting: dict[str, float]) -> 
         **{name: round(hours, 3) for name, hours in sitting.items()},
         "commit": environment["commit"],
         "data": environment["data"]["train"],
-        "scores": {split: {name: line[name] for name in kept} for split, line in scored.items()},
+        "scores": {split: {name: line[name] for name in score_keys} for split, line in scored.items()},
     }
     card["limits"] = "Unknown: evaluated only on synthetic scenes. `semraft evaluate` scores real frames."
     point = {name: card[name] for name in ("recipe", "step", "scores")}
@@ -140,8 +140,8 @@ def half_precision(state: Mapping[str, Tensor], layout: Layout, arch: str) -> by
     Raises:
         ValueError: A weight exceeds 65504, the largest float16 value.
     """
-    theirs = revert(state, layout, arch)
-    halved = {name: value.half() if value.is_floating_point() else value for name, value in theirs.items()}
+    converted = revert(state, layout, arch)
+    halved = {name: value.half() if value.is_floating_point() else value for name, value in converted.items()}
     too_large = [name for name, value in halved.items() if not value.isfinite().all()]
     if too_large:
         raise ValueError(f"these weights exceed the range of float16: {shorten(too_large)}")
@@ -185,8 +185,11 @@ def unpack(carried: Path, out: Path) -> None:
 def hours_so_far(before: dict[str, Any], began_s: float) -> dict[str, float]:
     """Return the wall-clock hours of all invocations, and the CPU-core hours of the runs that have ended."""
     used = os.times()  # Windows does not count the time of children.
-    own = {"hours": time.monotonic() - began_s, "core_hours": used.children_user + used.children_system}
-    return {name: before.get(name, 0.0) + seconds / 3600 for name, seconds in own.items()}
+    invocation_s = {
+        "hours": time.monotonic() - began_s,
+        "core_hours": used.children_user + used.children_system,
+    }
+    return {name: before.get(name, 0.0) + seconds / 3600 for name, seconds in invocation_s.items()}
 
 
 def main() -> None:

@@ -41,8 +41,10 @@ def find_entries(vertices: np.ndarray, rays: np.ndarray) -> np.ndarray:
 
 
 def _texture(points: np.ndarray) -> np.ndarray:
-    at = np.moveaxis(points, -1, 0)
-    return sum(ndimage.map_coordinates(_NOISE, at * scale, order=1, mode="grid-wrap") for scale in (1.3, 4))
+    coordinates = np.moveaxis(points, -1, 0)
+    return sum(
+        ndimage.map_coordinates(_NOISE, coordinates * scale, order=1, mode="grid-wrap") for scale in (1.3, 4)
+    )
 
 
 class Thing(NamedTuple):

@@ -42,19 +42,21 @@ class Worker:
 def compare_results(reference: Worker, ours: Worker) -> Iterator[str]:
     """Describe the differences of the flow, the loss and the gradients."""
     for size in ((376, 1242), (203, 331)):
-        expected, found = (worker.result("pair", size)["flow"] for worker in (reference, ours))
-        yield f"flow at {size}: {(found - expected).abs().max():.1e} px of {expected.abs().max():.0f} px"
-    exact, found_exact = (worker.result("step", CROP, "float64") for worker in (reference, ours))
-    expected, found = (worker.result("step", CROP) for worker in (reference, ours))
-    weights = sorted(found.keys() - {"loss"})
-    for what, one, other in (
-        ("float64", found_exact, exact),
-        ("float32", found, expected),
+        expected, actual = (worker.result("pair", size)["flow"] for worker in (reference, ours))
+        yield f"flow at {size}: {(actual - expected).abs().max():.1e} px of {expected.abs().max():.0f} px"
+    exact, actual_exact = (worker.result("step", CROP, "float64") for worker in (reference, ours))
+    expected, actual = (worker.result("step", CROP) for worker in (reference, ours))
+    weights = sorted(actual.keys() - {"loss"})
+    for comparison, tested, baseline in (
+        ("float64", actual_exact, exact),
+        ("float32", actual, expected),
         ("the reference in float32 against itself in float64", expected, exact),
     ):
-        first, second = (torch.cat([result[name].flatten() for name in weights]) for result in (one, other))
+        first, second = (
+            torch.cat([result[name].flatten() for name in weights]) for result in (tested, baseline)
+        )
         gradient = (first - second).norm() / second.norm()
-        yield f"{what}: loss {abs(one['loss'] / other['loss'] - 1):.1e}, gradient {gradient:.1e}"
+        yield f"{comparison}: loss {abs(tested['loss'] / baseline['loss'] - 1):.1e}, gradient {gradient:.1e}"
 
 
 def main(reference: str, sizes: tuple[Literal["s", "m"], ...] = ("s", "m")) -> None:
@@ -62,9 +64,9 @@ def main(reference: str, sizes: tuple[Literal["s", "m"], ...] = ("s", "m")) -> N
     for size in sizes:
         with ExitStack() as stack:
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-            theirs = Worker(reference, "reference", size, folder, stack)
+            original = Worker(reference, "reference", size, folder, stack)
             ours = Worker(sys.executable, "ours", size, folder, stack)
-            for line in compare_results(theirs, ours):
+            for line in compare_results(original, ours):
                 print(f"{size.upper()}, {line}", flush=True)
 
 

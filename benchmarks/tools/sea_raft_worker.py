@@ -99,8 +99,8 @@ class Ours:
         prediction = self.model(*images[:, None])
         loss = laplace_mixture(prediction.flows, prediction.mixtures, flow, valid, GAMMA)
         loss.backward()
-        theirs = names("princeton", self.model.arch)
-        gradients = {theirs[name]: weight.grad for name, weight in self.model.named_parameters()}
+        reference_names = names("princeton", self.model.arch)
+        gradients = {reference_names[name]: weight.grad for name, weight in self.model.named_parameters()}
         return {"loss": loss.detach(), **gradients}
 
 

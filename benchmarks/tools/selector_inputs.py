@@ -122,14 +122,14 @@ def network_flow(network: nn.Module, sample: FlowSample, index: int) -> np.ndarr
     return resize_flow(np.asarray(flow), size)
 
 
-def scale_error(flow: np.ndarray, sample: FlowSample, kept: float | np.ndarray) -> np.ndarray:
+def scale_error(flow: np.ndarray, sample: FlowSample, error_frac: float | np.ndarray) -> np.ndarray:
     """Imitate a stronger network by keeping a fraction of a flow's error.
 
     Where the ground truth is sparse, the correction of the nearest valid pixel fades out from 6 to 14 px.
     """
     distance, nearest = ndimage.distance_transform_edt(~sample.valid, return_indices=True)
     correction = (sample.flow - flow)[*nearest] * np.clip((14 - distance) / 8, 0, 1)[..., None]
-    return np.ascontiguousarray(flow + (1 - kept) * correction, np.float32)
+    return np.ascontiguousarray(flow + (1 - error_frac) * correction, np.float32)
 
 
 def _stronger(flow: np.ndarray, sample: FlowSample, rng: np.random.Generator) -> np.ndarray:
@@ -144,20 +144,20 @@ def _stronger(flow: np.ndarray, sample: FlowSample, rng: np.random.Generator) ->
         hard = cv2.GaussianBlur(
             (sample.occluded1 | ~sample.valid_noc | is_flat).astype(np.float32), (0, 0), 10
         )
-        kept = rng.uniform(0.15, 0.7) + rng.uniform(0.5, 1.5) * hard[..., None]
+        error_frac = rng.uniform(0.15, 0.7) + rng.uniform(0.5, 1.5) * hard[..., None]
     elif kind == "scaled":
-        kept = rng.uniform(0.1, 0.65) * np.exp(rng.uniform(0, 0.4) * smooth_noise(rng, size, 4))
+        error_frac = rng.uniform(0.1, 0.65) * np.exp(rng.uniform(0, 0.4) * smooth_noise(rng, size, 4))
     elif kind == "regions":
         wrong = rng.uniform(2, 8) * (smooth_noise(rng, size, int(rng.integers(3, 9))) - rng.uniform(0, 1.3))
-        kept = np.maximum(wrong, rng.uniform(0, 0.2))
+        error_frac = np.maximum(wrong, rng.uniform(0, 0.2))
     else:
-        kept = np.float32(rng.choice([0, 0, rng.uniform(0, 0.1)]))
+        error_frac = np.float32(rng.choice([0, 0, rng.uniform(0, 0.1)]))
     if kind != "visible" and rng.random() < 0.45:  # Flow that is interpolated from a laser scanner is rough.
         seen = (rng.random(size) < rng.uniform(0.15, 0.6)) & (
             np.arange(size[0]) > rng.uniform(0, 0.4) * size[0]
         )[:, None]
         sample = replace(sample, valid=sample.valid & seen, valid_noc=None)
-    stronger = scale_error(flow, sample, np.minimum(kept, 1))
+    stronger = scale_error(flow, sample, np.minimum(error_frac, 1))
     if rng.random() < 0.5:
         stronger = cv2.GaussianBlur(stronger, (0, 0), rng.uniform(0.3, 1.5))
         stronger += np.float32(rng.uniform(0, 0.25)) * smooth_noise(rng, size, 16, 2)
@@ -228,5 +228,5 @@ def inputs(sample: FlowSample, pair: DrivePair | None, flow: np.ndarray, index: 
     """Yield four inputs: the network's flow, a stronger one, DIS or a stronger one, and a faulty one."""
     rng = np.random.default_rng([SEED, index, 2])
     third = None if index % 3 else _stronger(flow, sample, rng)
-    for given in (flow, _stronger(flow, sample, rng), third, _faulty(flow, sample, rng)):
-        yield Input(sample, given, _labels(sample, rng), _hints(pair, rng))
+    for input_flow in (flow, _stronger(flow, sample, rng), third, _faulty(flow, sample, rng)):
+        yield Input(sample, input_flow, _labels(sample, rng), _hints(pair, rng))

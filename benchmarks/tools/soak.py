@@ -115,8 +115,10 @@ def finish(arguments: Sequence[str], log: Path, count: int = 1) -> str:
 
 
 def last_line(log: Path) -> str:
-    said = [line for line in log.read_text(errors="replace").replace("\r", "\n").splitlines() if line.strip()]
-    return next((line for line in reversed(said) if line.startswith("semraft")), (said or [""])[-1])
+    log_lines = [
+        line for line in log.read_text(errors="replace").replace("\r", "\n").splitlines() if line.strip()
+    ]
+    return next((line for line in reversed(log_lines) if line.startswith("semraft")), (log_lines or [""])[-1])
 
 
 def train(run: Path, workers: int) -> list[str]:
@@ -184,11 +186,13 @@ def difference(run: Path, undisturbed: Path) -> str:
     for name in RECORDS:
         if (run / name).read_bytes() != (undisturbed / name).read_bytes():
             return f"{name} differs"
-    last = [torch.load(at / "checkpoints" / "last.pt", weights_only=True) for at in (run, undisturbed)]
-    found, expected = map(leaves, last)
+    last = [
+        torch.load(folder / "checkpoints" / "last.pt", weights_only=True) for folder in (run, undisturbed)
+    ]
+    actual, expected = map(leaves, last)
     for name, value in expected.items():
-        other = found.get(name)
-        same = torch.equal(value, other) if isinstance(value, torch.Tensor) else value == other
+        counterpart = actual.get(name)
+        same = torch.equal(value, counterpart) if isinstance(value, torch.Tensor) else value == counterpart
         if not same:
             return f"{name} of last.pt differs"
     stray = [path.name for path in run.rglob(".*")]
@@ -215,8 +219,8 @@ def kill(trial: int, folder: Path) -> Record:
     wait(started)
     step = lines(run / "pulse.jsonl")
     wrong = finish(go_on(run, workers), log, count) or difference(run, undisturbed(folder, count))
-    at = kind if due else "end"
-    return {"at": at, "processes": count, "workers": workers, "step": step, "wrong": wrong}
+    phase = kind if due else "end"
+    return {"at": phase, "processes": count, "workers": workers, "step": step, "wrong": wrong}
 
 
 def stop(trial: int, folder: Path) -> Record:
@@ -295,9 +299,9 @@ def complaint(log: Path, *expected: str) -> str:
 
     Return "" if both hold, and the last line otherwise.
     """
-    said = last_line(log)
-    sound = all(words in said for words in expected) and "Traceback" not in log.read_text(errors="replace")
-    return "" if sound else said or "no output"
+    message = last_line(log)
+    is_ok = all(words in message for words in expected) and "Traceback" not in log.read_text(errors="replace")
+    return "" if is_ok else message or "no output"
 
 
 def disturb_study(trial: int, folder: Path) -> Record:
@@ -362,13 +366,13 @@ def disturb(pid: int, disk: Path, root: Path, rng: random.Random) -> str:
         if kind == "no file":
             files = [path for path in files if "flow" not in path.parts]
         file = rng.choice(files)
-        kept = root.parent / "kept"
-        file.rename(kept)
+        backup = root.parent / "kept"
+        file.rename(backup)
         if kind == "cut file":
-            content = kept.read_bytes()
+            content = backup.read_bytes()
             file.write_bytes(content[: rng.randrange(len(content))])
         time.sleep(lasts_s)
-        kept.replace(file)
+        backup.replace(file)
     return kind
 
 
@@ -409,9 +413,9 @@ def main() -> None:
             for run in folder.glob(f"*-{trial}"):
                 if not run.name.startswith("undisturbed"):
                     shutil.rmtree(run)
-    found = [json.loads(line) for line in results.read_text().splitlines()]
-    wrong = [record for record in found if record["wrong"]]
-    print(f"{options.kind}: {len(found) - len(wrong)} of {len(found)} trials match the uninterrupted run")
+    records = [json.loads(line) for line in results.read_text().splitlines()]
+    wrong = [record for record in records if record["wrong"]]
+    print(f"{options.kind}: {len(records) - len(wrong)} of {len(records)} trials match the uninterrupted run")
     sys.exit(1 if wrong else 0)
 
 

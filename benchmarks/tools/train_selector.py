@@ -56,23 +56,23 @@ class Example(NamedTuple):
     weights: torch.Tensor
 
 
-def make_example(given: selector_inputs.Input, rng: np.random.Generator) -> Example:
+def make_example(case: selector_inputs.Input, rng: np.random.Generator) -> Example:
     """Compute the proposals of an input, and compare each with the ground truth."""
-    sample = given.sample
+    sample = case.sample
     # The selector must also work with a stage turned off.
     options = SceneOptions(**({str(rng.choice(STAGES)): False} if rng.random() < 0.08 else {}))
-    labeled = None if given.objects is None else given.objects > 0
+    labeled = None if case.objects is None else case.objects > 0
     levels = measure_picture(sample.image1, sample.image2)
     images = [standardize(image, levels) for image in (sample.image1, sample.image2)]
-    proposals, _ = propose(*images, given.flow, labeled, replace(given.hints, levels=levels), options)
-    if given.objects is not None:
-        proposals = add_labels(proposals, given.objects, given.hints, options)
+    proposals, _ = propose(*images, case.flow, labeled, replace(case.hints, levels=levels), options)
+    if case.objects is not None:
+        proposals = add_labels(proposals, case.objects, case.hints, options)
     if (road := proposals.geometry.road) is not None:  # Real ground has a camber, curbs and slopes.
         relief = rng.uniform(0, 0.05) * selector_inputs.smooth_noise(rng, road.shape, 4)[..., 0]
         uneven = proposals.geometry.camera.targets((road * (1 + relief)).clip(0).astype(np.float32))
         proposals = proposals._replace(candidates=proposals.candidates._replace(road=uneven))
     flow_gt = sample.flow[HALF].transpose(2, 0, 1)
-    valid = sample.valid[HALF] & (True if given.hints.fixed is None else ~given.hints.fixed[HALF])
+    valid = sample.valid[HALF] & (True if case.hints.fixed is None else ~case.hints.fixed[HALF])
     errors = np.stack([length(targets - proposals.pair.pixels - flow_gt) for targets in proposals.candidates])
     relative = errors / np.maximum(3, 0.05 * length(flow_gt))
     # The three terms stand for the outlier rate, the endpoint error and subpixel accuracy.
@@ -86,7 +86,7 @@ def make_example(given: selector_inputs.Input, rng: np.random.Generator) -> Exam
         (weight * valid * (1 + sample.moving1[HALF]))[None],
     )
     evidence = collect_evidence(rate_candidates(proposals), describe_pair(proposals))
-    arrays = [evidence, *(np.stack([to_cells(plane) for plane in one]) for one in maps)]
+    arrays = [evidence, *(np.stack([to_cells(plane) for plane in planes]) for planes in maps)]
     return Example(*(torch.from_numpy(array).half() for array in arrays))
 
 
@@ -96,7 +96,7 @@ def make_examples(indices: range, split: str) -> list[Example]:
     for index in tqdm(indices, desc=f"{split} scenes", mininterval=10):
         sample, pair = selector_inputs.render(index, split)
         flow, rng = selector_inputs.network_flow(network, sample, index), np.random.default_rng(index)
-        examples += [make_example(one, rng) for one in selector_inputs.inputs(sample, pair, flow, index)]
+        examples += [make_example(case, rng) for case in selector_inputs.inputs(sample, pair, flow, index)]
     return examples
 
 
@@ -157,7 +157,7 @@ def print_outliers(selector: Selector, examples: list[Example]) -> None:
         choice = selector(example.evidence[None].float())[0, :COUNT].argmax(dim=0, keepdim=True)
         outliers, valid = example.outliers.float(), example.weights[0] > 0
         maps = outliers[0], outliers.gather(0, choice)[0], outliers.amin(dim=0)
-        rates.append([100 * float(one[valid].mean()) for one in maps])
+        rates.append([100 * float(outlier_map[valid].mean()) for outlier_map in maps])
     for name, first in (("network", 0), ("stronger", 1), ("faulty", 3)):
         print(
             "{}: Fl {:.1f} % given, {:.1f} % selected, {:.1f} % best".format(

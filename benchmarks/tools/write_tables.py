@@ -43,9 +43,9 @@ def build_tables() -> dict[str, Table]:
     """Return all tables of the pages, by name."""
     stored = load_tables() | load_times()
     stored |= {name: shorten_cars(stored[name]) for name in ("cars-pairs", "cars-mirrored")}
-    of_the_study = streets.build_tables(streets.read_results(ROOT / "docs/results/streets.json"))
-    of_the_divergence = collapse_tables.build_tables() | mask_head_tables.build_tables()
-    return stored | of_the_study | of_the_divergence | {"headline": build_headline(stored)}
+    study_tables = streets.build_tables(streets.read_results(ROOT / "docs/results/streets.json"))
+    divergence_tables = collapse_tables.build_tables() | mask_head_tables.build_tables()
+    return stored | study_tables | divergence_tables | {"headline": build_headline(stored)}
 
 
 def fill_page(text: str, tables: dict[str, Table]) -> str:

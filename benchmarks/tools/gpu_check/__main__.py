@@ -106,9 +106,9 @@ def main(arguments: Sequence[str]) -> int:
     for name in options.parts:
         left_s = limit_s - (time.monotonic() - began)
         print(f"{name}: ", end="", file=sys.stderr, flush=True)
-        found = outcome(name, min(PARTS[name].share * limit_s, left_s), options)
-        print(f"{found['state']} {found['why']} ({found['seconds']:.0f} s)", file=sys.stderr, flush=True)
-        results["parts"][name] = found
+        report = outcome(name, min(PARTS[name].share * limit_s, left_s), options)
+        print(f"{report['state']} {report['why']} ({report['seconds']:.0f} s)", file=sys.stderr, flush=True)
+        results["parts"][name] = report
         results["minutes_taken"] = (time.monotonic() - began) / 60
         write(options.out / "results.json", json.dumps(results, indent=2) + "\n")
         write(options.out / "results.md", as_markdown(results))

@@ -27,33 +27,33 @@ def measure(setting: Setting) -> Iterator[Row]:
     dataset, pairs = dataset_of(setting)
     updates = 2 if setting.small else 24
     model = network(setting)
-    scored, reference = score(model, dataset, pairs, updates, "float32")
-    what = f"{dataset.name}, {pairs} pairs, {'trained' if setting.weights else 'random'} weights"
-    yield {"where": "CPU", "precision": "float32", "pairs": what, **errors(scored)}
+    cpu_evaluation, reference = score(model, dataset, pairs, updates, "float32")
+    description = f"{dataset.name}, {pairs} pairs, {'trained' if setting.weights else 'random'} weights"
+    yield {"where": "CPU", "precision": "float32", "pairs": description, **errors(cpu_evaluation)}
     model = model.to(setting.device)
     for precision in precisions(setting):
-        where: Row = {"where": str(setting.device), "precision": precision, "pairs": what}
+        row: Row = {"where": str(setting.device), "precision": precision, "pairs": description}
 
-        def compared(precision: str = precision, where: Row = where) -> Iterator[Row]:
-            found, flows = score(model, dataset, pairs, updates, precision)
+        def compared(precision: str = precision, row: Row = row) -> Iterator[Row]:
+            evaluation, flows = score(model, dataset, pairs, updates, precision)
             changes = {
                 f"{name}, change from the CPU, %": 100 * (value / before - 1)
-                for name, value in errors(found).items()
-                if (before := errors(scored).get(name))
+                for name, value in errors(evaluation).items()
+                if (before := errors(cpu_evaluation).get(name))
             }
             distances = [np.linalg.norm(flow - reference[pair], axis=-1) for pair, flow in flows.items()]
-            away = np.concatenate([distance.ravel() for distance in distances])
+            distances_px = np.concatenate([distance.ravel() for distance in distances])
             yield (
-                where
-                | errors(found)
+                row
+                | errors(evaluation)
                 | changes
                 | {
-                    "mean distance from the CPU, px": float(away.mean()),
-                    "99.9th percentile, px": float(np.quantile(away, 0.999)),
+                    "mean distance from the CPU, px": float(distances_px.mean()),
+                    "99.9th percentile, px": float(np.quantile(distances_px, 0.999)),
                 }
             )
 
-        yield from guarded(where, compared)
+        yield from guarded(row, compared)
 
 
 def dataset_of(setting: Setting) -> tuple[FlowDataset, int]:
@@ -78,9 +78,9 @@ def score(
     flows: Flows = {}
 
     def last(sample: FlowSample) -> Estimate:
-        found = predict(sample)
-        flows[sample.id] = found.flows[-1]
-        return Estimate(flows=found.flows[-1:])
+        estimate = predict(sample)
+        flows[sample.id] = estimate.flows[-1]
+        return Estimate(flows=estimate.flows[-1:])
 
     return evaluate(last, dataset, range(pairs)), flows
 

@@ -25,7 +25,7 @@ def measure(setting: Setting) -> Iterator[Row]:
     yield {"fact": "CPU cores", "value": runtime.own_cores()}
     yield {"fact": "Python", "value": platform.python_version()}
     for package in PACKAGES:
-        yield {"fact": package, "value": found(package)}
+        yield {"fact": package, "value": installed_version(package)}
     yield {
         "fact": "problems found by running a small network",
         "value": runtime.misfit(setting.device) or "none",
@@ -41,7 +41,7 @@ def name(setting: Setting) -> str:
     return torch.cuda.get_device_name(setting.device) if setting.is_cuda else str(setting.device)
 
 
-def found(package: str) -> str:
+def installed_version(package: str) -> str:
     try:
         return version(package)
     except PackageNotFoundError:
@@ -71,16 +71,16 @@ def self_check(setting: Setting) -> Iterator[Row]:
         return [values.detach().cpu().double() for values in (y, *gradients)]
 
     pairs = zip(results(torch.float32, setting.device), results(torch.float64, "cpu"), strict=True)
-    error = max(float((here - there).norm() / there.norm()) for here, there in pairs)
+    error = max(float((actual - expected).norm() / expected.norm()) for actual, expected in pairs)
     yield {"fact": "relative error of a convolution, a matrix product and gradients, float32", "value": error}
     if not error < 1e-4:
         raise RuntimeError(f"{setting.device} computes float32 with a relative error of {error:.1e}")
     if setting.is_cuda:
         source = torch.empty(2**31, dtype=torch.uint8, device=setting.device).random_()
         target = torch.empty_like(source)
-        one, other = torch.randn(2, 8192, 8192, device=setting.device, dtype=torch.bfloat16).unbind()
+        left, right = torch.randn(2, 8192, 8192, device=setting.device, dtype=torch.bfloat16).unbind()
         times = in_turn(
-            {"copy": lambda: target.copy_(source), "product": lambda: one @ other}, setting, 5, at_once=10
+            {"copy": lambda: target.copy_(source), "product": lambda: left @ right}, setting, 5, at_once=10
         )
         yield {"fact": "copy, GB/s read and written", "value": 2 * source.numel() / times["copy"] / 1e9}
         yield {"fact": "bfloat16 matrix product, TFLOP/s", "value": 2 * 8192**3 / times["product"] / 1e12}

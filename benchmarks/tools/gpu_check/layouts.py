@@ -75,26 +75,26 @@ ALTERNATIVES = {
 def measure(setting: Setting) -> Iterator[Row]:
     precision = runtime.choose_precision("auto", setting.device) if setting.is_cuda else "bfloat16"
     for case in SMALL_CASES if setting.small else CASES[:2]:
-        what: Row = {"work": str(case), "precision": precision}
+        case_row: Row = {"work": str(case), "precision": precision}
         with conv2d.one_size() if case.does == "training" else nullcontext():
-            yield from guarded(what, partial(contest, case, what, setting))
+            yield from guarded(case_row, partial(contest, case, case_row, setting))
 
 
-def contest(case: Case, what: Row, setting: Setting) -> Iterator[Row]:
+def contest(case: Case, case_row: Row, setting: Setting) -> Iterator[Row]:
     images = pair_of_images(case, setting.device)
     flows = {name: partial(flows_of, model, case) for name, model in networks(case, setting.device).items()}
-    works = {name: work_of(own, case, what["precision"], images) for name, own in flows.items()}
-    works, broken = that_run(works, lambda name: {**what, "choice": name})
+    works = {name: work_of(forward, case, case_row["precision"], images) for name, forward in flows.items()}
+    works, broken = that_run(works, lambda name: {**case_row, "choice": name})
     yield from broken
-    with torch.no_grad(), conv2d.autocast(setting.device, what["precision"]):
+    with torch.no_grad(), conv2d.autocast(setting.device, case_row["precision"]):
         final = {name: flows[name](*images)[-1] for name in works}
     seconds = in_turn(works, setting, turns=6)
-    for name, found in seconds.items():
+    for name, time_s in seconds.items():
         yield {
-            **what,
+            **case_row,
             "choice": name,
-            "ms": 1e3 * found,
-            "default / this": seconds[DEFAULT] / found,
+            "ms": 1e3 * time_s,
+            "default / this": seconds[DEFAULT] / time_s,
             "relative flow difference": float((final[name] - final[DEFAULT]).norm() / final[DEFAULT].norm()),
             "peak MB": peak_mb(works[name], setting),
         }
@@ -103,13 +103,13 @@ def contest(case: Case, what: Row, setting: Setting) -> Iterator[Row]:
 def networks(case: Case, device: torch.device) -> dict[str, RAFT]:
     """Build the default network and each alternative, with the same random weights."""
     torch.manual_seed(0)
-    found = {DEFAULT: build_empty_model(case.arch)}
+    models = {DEFAULT: build_empty_model(case.arch)}
     for name, (part, kind) in ALTERNATIVES.items():
-        found[name] = copy.deepcopy(found[DEFAULT])
-        for layer in found[name].get_submodule(part).modules():
+        models[name] = copy.deepcopy(models[DEFAULT])
+        for layer in models[name].get_submodule(part).modules():
             if type(layer) is kind.__base__:
                 layer.__class__ = kind
-    return {name: model.to(device).train(case.does == "training") for name, model in found.items()}
+    return {name: model.to(device).train(case.does == "training") for name, model in models.items()}
 
 
 def flows_of(model: RAFT, case: Case, image1: Tensor, image2: Tensor) -> list[Tensor]:

@@ -160,7 +160,7 @@ def median_s(calls: dict[str, Call], setting: Setting, turns: int = 20) -> dict[
             end.record()
             end.synchronize()
             times[name].append(start.elapsed_time(end) / 1000)
-    return {name: statistics.median(found[2:]) for name, found in times.items()}
+    return {name: statistics.median(times_s[2:]) for name, times_s in times.items()}
 
 
 def of_shape(shape: Shape, setting: Setting, rates: Cost | None) -> Iterator[Row]:
@@ -196,21 +196,21 @@ def contestants(shape: Shape) -> dict[str, Make]:
     """Return the implementations of the lookup by name, with semraft's first."""
 
     def ours(kind: CorrelationKind) -> Make:
-        return lambda one, two: make_lookup(one, two, shape.levels, shape.radius, REFINEMENTS, kind)
+        return lambda fmap1, fmap2: make_lookup(fmap1, fmap2, shape.levels, shape.radius, REFINEMENTS, kind)
 
-    def defined(one: Tensor, two: Tensor) -> Windows:
-        volumes = correlation.pyramid(one, two, shape.levels)
+    def defined(fmap1: Tensor, fmap2: Tensor) -> Windows:
+        volumes = correlation.pyramid(fmap1, fmap2, shape.levels)
         return lambda points: correlation.lookup(volumes, points, shape.radius)
 
-    found = {"all-pairs": ours("all-pairs"), "on-demand": ours("on-demand"), "grid_sample": defined}
+    implementations = {"all-pairs": ours("all-pairs"), "on-demand": ours("on-demand"), "grid_sample": defined}
     if importlib.util.find_spec("localcorr") is not None:
         from localcorr import get_cuda_pyramid_library, get_localcorr_block
 
         for mode in ("triton", "cuda") if get_cuda_pyramid_library() else ("triton",):
-            found[f"localcorr {mode}"] = lambda one, two, mode=mode: get_localcorr_block(
-                one, two, num_levels=shape.levels, radius=shape.radius, corr_mode=f"localcorr_{mode}"
+            implementations[f"localcorr {mode}"] = lambda fmap1, fmap2, mode=mode: get_localcorr_block(
+                fmap1, fmap2, num_levels=shape.levels, radius=shape.radius, corr_mode=f"localcorr_{mode}"
             )
-    return found
+    return implementations
 
 
 def correctness(shape: Shape, features1: Tensor, features2: Tensor, points: Tensor) -> Iterator[Row]:
@@ -230,18 +230,20 @@ def correctness(shape: Shape, features1: Tensor, features2: Tensor, points: Tens
     ways = contestants(shape)
     wanted = results(ways.pop("grid_sample"), torch.float64)
     for name, make in ways.items():
-        what: Row = {"shape": shape.name, "call": f"{name}, against float64"}
+        case_row: Row = {"shape": shape.name, "call": f"{name}, against float64"}
 
-        def compared(make: Make = make, name: str = name, what: Row = what) -> Iterator[Row]:
-            found = zip(results(make, torch.float32), wanted, strict=True)
-            values, *gradients = [float((one.double() - two).norm() / two.norm()) for one, two in found]
-            yield what | {"relative error": values, "of gradients": max(gradients)}
+        def compared(make: Make = make, name: str = name, case_row: Row = case_row) -> Iterator[Row]:
+            pairs = zip(results(make, torch.float32), wanted, strict=True)
+            values, *gradients = [
+                float((actual.double() - expected).norm() / expected.norm()) for actual, expected in pairs
+            ]
+            yield case_row | {"relative error": values, "of gradients": max(gradients)}
             if not name.startswith("localcorr") and not max(values, *gradients) < 1e-4:
                 raise RuntimeError(
                     f"{name} is wrong: relative error {values:.1e}, in gradients {max(gradients):.1e}"
                 )
 
-        yield from guarded(what, compared)
+        yield from guarded(case_row, compared)
 
 
 def whole(
@@ -253,7 +255,7 @@ def whole(
     """
     count = 1 if setting.small else REFINEMENTS
     for trains in (False, True):
-        what = f"{count} iterations, {'forward and backward' if trains else 'forward'}"
+        workload = f"{count} iterations, {'forward and backward' if trains else 'forward'}"
 
         def run(make: Make, trains: bool = trains) -> None:
             features = [values.detach().requires_grad_(trains) for values in (features1, features2)]
@@ -263,21 +265,24 @@ def whole(
             if trains:
                 torch.autograd.grad(total, features)
 
-        def timed(run: Callable[[Make], None] = run, what: str = what) -> Iterator[Row]:
+        def timed(run: Callable[[Make], None] = run, workload: str = workload) -> Iterator[Row]:
             calls: dict[str, Call] = {}
             for name, make in contestants(shape).items():
                 if name == "grid_sample" and shape.height * shape.width > 10_000:
                     continue  # It allocates a gradient as large as the volumes in every iteration.
                 calls[name] = lambda make=make: run(make)
-            calls, broken = that_run(calls, lambda name: {"shape": shape.name, "call": f"{what}: {name}"})
+            calls, broken = that_run(calls, lambda name: {"shape": shape.name, "call": f"{workload}: {name}"})
             yield from broken
             seconds = median_s(calls, setting, turns=5)
-            ours = min(found for name, found in seconds.items() if name in ("all-pairs", "on-demand"))
-            for name, found in seconds.items():
-                row: Row = {"shape": shape.name, "call": f"{what}: {name}", "ms": 1e3 * found}
-                yield row | {"time / semraft's best": found / ours, "peak MB": peak_mb(calls[name], setting)}
+            best_s = min(time_s for name, time_s in seconds.items() if name in ("all-pairs", "on-demand"))
+            for name, time_s in seconds.items():
+                row: Row = {"shape": shape.name, "call": f"{workload}: {name}", "ms": 1e3 * time_s}
+                yield row | {
+                    "time / semraft's best": time_s / best_s,
+                    "peak MB": peak_mb(calls[name], setting),
+                }
 
-        yield from guarded({"shape": shape.name, "call": what}, timed)
+        yield from guarded({"shape": shape.name, "call": workload}, timed)
 
 
 def kernels_alone(
@@ -294,14 +299,14 @@ def kernels_alone(
     """
     calls = kernel_calls(shape, features1, features2, points)
     cost_of = costs(shape)
-    for name, found in median_s(calls, setting).items():
-        row: Row = {"shape": shape.name, "call": f"kernel {name}", "ms": 1e3 * found}
+    for name, time_s in median_s(calls, setting).items():
+        row: Row = {"shape": shape.name, "call": f"kernel {name}", "ms": 1e3 * time_s}
         if rates is not None and name in cost_of:
             bound_s = cost_of[name].seconds_at(rates)
             row |= {
-                "GB/s": cost_of[name].dram_bytes / found / 1e9,
+                "GB/s": cost_of[name].dram_bytes / time_s / 1e9,
                 "bound, ms": 1e3 * bound_s,
-                "% of bound": 100 * bound_s / found,
+                "% of bound": 100 * bound_s / time_s,
             }
         yield row
 
@@ -322,9 +327,9 @@ def other_blocks(
         with patch.multiple(kernels, **blocks):
             if setting.seconds_left < 5 and not setting.small:
                 return
-            for name, found in median_s(calls, setting, turns=10).items():
-                what = f"{name}: {cells} locations, {warps} warps, {channels} channels"
-                yield {"shape": shape.name, "call": what, "ms": 1e3 * found}
+            for name, time_s in median_s(calls, setting, turns=10).items():
+                description = f"{name}: {cells} locations, {warps} warps, {channels} channels"
+                yield {"shape": shape.name, "call": description, "ms": 1e3 * time_s}
 
 
 def kernel_calls(shape: Shape, features1: Tensor, features2: Tensor, points: Tensor) -> dict[str, Call]:
@@ -349,7 +354,7 @@ def kernel_calls(shape: Shape, features1: Tensor, features2: Tensor, points: Ten
     if shape.batch * cells**2 * 4 * 4 / 3 < 8e9:
         volumes = [(rows1 @ level.flatten(2)).view(-1, *level.shape[2:]) for level in levels2]
         sums = [torch.zeros_like(volume) for volume in volumes]
-        one, gradient = flat.view(-1, 2), samples.flatten(0, 1)
-        calls["look_up"] = lambda: kernels.look_up(volumes, one, radius)
-        calls["look_up_backward"] = lambda: kernels.look_up_backward(gradient, one, radius, sums)
+        centers, gradient = flat.view(-1, 2), samples.flatten(0, 1)
+        calls["look_up"] = lambda: kernels.look_up(volumes, centers, radius)
+        calls["look_up_backward"] = lambda: kernels.look_up_backward(gradient, centers, radius, sums)
     return calls

@@ -30,7 +30,9 @@ def measure(setting: Setting) -> Iterator[Row]:
     done = subprocess.run([*command, *map(str, files)], cwd=ROOT, capture_output=True, text=True)
     print(done.stdout, done.stderr, flush=True)
     last = next((line for line in reversed(done.stdout.splitlines()) if line.strip()), "no output")
-    counts = {what: int(count) for count, what in re.findall(r"(\d+) (passed|failed|errors?|skipped)", last)}
+    counts = {
+        outcome: int(count) for count, outcome in re.findall(r"(\d+) (passed|failed|errors?|skipped)", last)
+    }
     failed = re.findall(r"^(?:FAILED|ERROR) (\S+)", done.stdout, re.MULTILINE)
     row: Row = {"tests": f"{len(files)} files", "passed": counts.get("passed", 0), "failed": " ".join(failed)}
     yield row | ({} if done.returncode == 0 else {"error": last})

@@ -127,16 +127,16 @@ def weights(run: Path) -> dict[str, torch.Tensor]:
     return model
 
 
-def difference(expected: dict[str, torch.Tensor], found: dict[str, torch.Tensor]) -> str:
+def difference(expected: dict[str, torch.Tensor], actual: dict[str, torch.Tensor]) -> str:
     """Return `yes` if the weights are identical, or the number of differing tensors and the largest gap."""
-    off = {
-        name: float((found[name].double() - value.double()).abs().max())
+    gaps = {
+        name: float((actual[name].double() - value.double()).abs().max())
         for name, value in expected.items()
-        if not torch.equal(found[name], value)
+        if not torch.equal(actual[name], value)
     }
     return (
-        f"no: {len(off)} of {len(expected)} tensors differ, by up to {max(off.values()):.1e}"
-        if off
+        f"no: {len(gaps)} of {len(expected)} tensors differ, by up to {max(gaps.values()):.1e}"
+        if gaps
         else "yes"
     )
 

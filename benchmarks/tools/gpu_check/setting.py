@@ -92,7 +92,7 @@ def in_turn(works: Mapping[str, Work], setting: Setting, turns: int, at_once: in
                 work()
             setting.wait()
             seconds[name].append((time.perf_counter() - started) / at_once)
-    return {name: statistics.median(found) for name, found in seconds.items()}
+    return {name: statistics.median(times_s) for name, times_s in seconds.items()}
 
 
 def peak_mb(work: Work, setting: Setting) -> float | None:
@@ -108,7 +108,7 @@ def peak_mb(work: Work, setting: Setting) -> float | None:
     return (torch.cuda.max_memory_allocated(setting.device) - before) / 1e6
 
 
-def guarded(what: Row, measured: Callable[[], Iterable[Row]]) -> Iterator[Row]:
+def guarded(case_row: Row, measured: Callable[[], Iterable[Row]]) -> Iterator[Row]:
     """Yield the rows of a measurement, or an error row if it raises, so that later measurements still run.
 
     This helps only with recoverable errors. After a device failure, every later measurement fails too.
@@ -118,19 +118,22 @@ def guarded(what: Row, measured: Callable[[], Iterable[Row]]) -> Iterator[Row]:
     except Exception as error:
         if isinstance(error, torch.OutOfMemoryError):
             torch.cuda.empty_cache()
-        yield {**what, "error": f"{type(error).__name__}: {str(error).splitlines()[0] if str(error) else ''}"}
+        yield {
+            **case_row,
+            "error": f"{type(error).__name__}: {str(error).splitlines()[0] if str(error) else ''}",
+        }
 
 
-def that_run(works: Mapping[str, Work], what: Callable[[str], Row]) -> tuple[dict[str, Work], list[Row]]:
+def that_run(works: Mapping[str, Work], describe: Callable[[str], Row]) -> tuple[dict[str, Work], list[Row]]:
     """Run each workload once, and return those that succeeded and an error row for each of the others."""
-    found, rows = dict(works), list[Row]()
+    runnable, rows = dict(works), list[Row]()
     for name, work in works.items():
 
         def once(work: Work = work) -> tuple[Row, ...]:
             work()
             return ()
 
-        if errors := list(guarded(what(name), once)):
-            del found[name]
+        if errors := list(guarded(describe(name), once)):
+            del runnable[name]
             rows += errors
-    return found, rows
+    return runnable, rows

@@ -67,27 +67,29 @@ def compare(setting: Setting, compiled: bool) -> Iterator[Row]:
     cases = SMALL_CASES if setting.small else CASES[:2] if compiled else CASES
     for precision in kinds:
         for case in cases:
-            what: Row = {"work": str(case), "precision": precision}
+            case_row: Row = {"work": str(case), "precision": precision}
             if setting.seconds_left < 5:
-                yield {**what, "skipped": "time is up"}
+                yield {**case_row, "skipped": "time is up"}
                 continue
-            yield from guarded(what, lambda case=case, what=what: contest(case, what, setting, compiled))
+            yield from guarded(
+                case_row, lambda case=case, case_row=case_row: contest(case, case_row, setting, compiled)
+            )
 
 
-def contest(case: Case, what: Row, setting: Setting, compiled: bool) -> Iterator[Row]:
+def contest(case: Case, case_row: Row, setting: Setting, compiled: bool) -> Iterator[Row]:
     images = pair_of_images(case, setting.device)
     works = {
-        name: work_of(flows, case, what["precision"], images)
+        name: work_of(flows, case, case_row["precision"], images)
         for name, flows in contestants(case, setting.device, compiled).items()
     }
-    works, broken = that_run(works, lambda name: {**what, "network": name})
+    works, broken = that_run(works, lambda name: {**case_row, "network": name})
     yield from broken
     seconds = in_turn(works, setting, turns=6, at_once=2 if case.does == "training" else 3)
-    for name, found in seconds.items():
-        others = {
-            f"{other} / this": seconds[other] / found for other in seconds if other.startswith("torchv")
+    for name, time_s in seconds.items():
+        speedups = {
+            f"{rival} / this": seconds[rival] / time_s for rival in seconds if rival.startswith("torchv")
         }
-        row = {**what, "network": name, "ms": 1e3 * found, "pairs/s": case.batch / found, **others}
+        row = {**case_row, "network": name, "ms": 1e3 * time_s, "pairs/s": case.batch / time_s, **speedups}
         yield row | {"peak MB": peak_mb(works[name], setting)}
 
 
@@ -99,23 +101,23 @@ def contestants(case: Case, device: torch.device, compiled: bool) -> dict[str, F
     torch.manual_seed(0)
     ours = ARCHITECTURES[case.arch]().to(device).train(case.does == "training")
     keep: Literal["all", "last"] = "all" if case.does == "training" else "last"
-    found: dict[str, Flows] = {"semraft": lambda a, b: ours(a, b, case.num_updates, keep=keep).flows}
+    networks: dict[str, Flows] = {"semraft": lambda a, b: ours(a, b, case.num_updates, keep=keep).flows}
     if importlib.util.find_spec("torchvision") is None:
-        return found
+        return networks
     from benchmarks.tools.torchvision_here import torchvision
 
-    theirs = getattr(torchvision.models.optical_flow, f"raft_{case.arch}")(weights=None)
-    ours.load_state_dict(convert(theirs.state_dict())[1])
-    theirs = theirs.to(device).train(case.does == "training")
+    reference = getattr(torchvision.models.optical_flow, f"raft_{case.arch}")(weights=None)
+    ours.load_state_dict(convert(reference.state_dict())[1])
+    reference = reference.to(device).train(case.does == "training")
 
     def flows_of(network: nn.Module | Callable[..., list[Tensor]]) -> Flows:
         return lambda a, b: network(a / 127.5 - 1, b / 127.5 - 1, num_flow_updates=case.num_updates)
 
-    found["torchvision"] = flows_of(theirs)
+    networks["torchvision"] = flows_of(reference)
     if compiled:
         torch._dynamo.reset()
-        found["torchvision compiled"] = flows_of(torch.compile(theirs, dynamic=False))
-    return found
+        networks["torchvision compiled"] = flows_of(torch.compile(reference, dynamic=False))
+    return networks
 
 
 def work_of(flows: Flows, case: Case, precision: str, images: tuple[Tensor, Tensor]) -> Work:

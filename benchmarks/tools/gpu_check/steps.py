@@ -177,8 +177,8 @@ class Operations(TorchDispatchMode):
     def __torch_dispatch__(self, operation: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         name = operation.overloadpacket.__name__
         is_view = any(
-            found.alias_info is not None and not found.alias_info.is_write
-            for found in operation._schema.returns
+            output.alias_info is not None and not output.alias_info.is_write
+            for output in operation._schema.returns
         )
         self.count += not (is_view or name.startswith(("empty", "new_empty", "detach")))
         return operation(*args, **(kwargs or {}))
