@@ -18,15 +18,15 @@ import semraft
 def to_detections(objects):
     """Convert `StreamResult.objects`. The class id is 1 for a moving object, and selects its color."""
     return sv.Detections(
-        xyxy=np.array([one.box for one in objects], float).reshape(-1, 4),
-        class_id=np.array([bool(one.is_moving) for one in objects], int),
-        tracker_id=np.array([one.id for one in objects], int),
+        xyxy=np.array([instance.box for instance in objects], float).reshape(-1, 4),
+        class_id=np.array([bool(instance.is_moving) for instance in objects], int),
+        tracker_id=np.array([instance.id for instance in objects], int),
     )
 
 
-def describe(one):
-    distance = "" if one.distance_m is None else f" {one.distance_m:.0f} m"
-    return (one.class_name or "object") + distance
+def describe(instance):
+    distance = "" if instance.distance_m is None else f" {instance.distance_m:.0f} m"
+    return (instance.class_name or "object") + distance
 
 
 def main():
@@ -46,8 +46,11 @@ def main():
         for frame in sv.get_video_frames_generator(options.video):
             # A result describes the earlier frame of its pair.
             if result := stream.push(cv2.cvtColor(frame, cv2.COLOR_BGR2RGB)):
-                found, texts = to_detections(result.objects), [describe(one) for one in result.objects]
-                sink.write_frame(labels.annotate(boxes.annotate(earlier, found), found, texts))
+                detections, texts = (
+                    to_detections(result.objects),
+                    [describe(instance) for instance in result.objects],
+                )
+                sink.write_frame(labels.annotate(boxes.annotate(earlier, detections), detections, texts))
             earlier = frame
 
 

@@ -38,8 +38,8 @@ def main(network, source, out=""):
     camera = cv2.VideoCapture(int(source) if source.isdigit() else source)
     writer, before = None, None
     while True:
-        there, frame = camera.read()
-        if not there:
+        has_frame, frame = camera.read()
+        if not has_frame:
             break
         after = cv2.cvtColor(frame, cv2.COLOR_BGR2RGB)
         if before is not None:
