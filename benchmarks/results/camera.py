@@ -221,7 +221,7 @@ def score_dashcams(data: Path, curves: dict[str, np.ndarray]) -> None:
     print_header(
         "clip",
         "pairs without a speed, %",
-        "standing, %",
+        "stationary, %",
         "half seconds above 1 g, %",
         "half seconds whose marks align, %",
     )
@@ -248,7 +248,7 @@ def score_stationary(data: Path, curves: dict[str, np.ndarray]) -> None:
         "DDAD": speeds_of(follow(Clip(read_folder(data / "cameras/ddad_standing_front_left"), 10.0)))[0],
     }
     curves["jam"] = speeds_of(follow(Clip(read_folder(data / "jam/frames"), KITTI_RATE)))[:1]
-    print_header("standing camera", "pairs that are standing")
+    print_header("stationary camera", "pairs detected as stationary")
     for name, values in (speeds | {"jam, from frame 53": curves["jam"][0, 53:]}).items():
         print_row(name, f"{(values == 0).sum()} of {len(values)}")
 
