@@ -46,10 +46,8 @@ def main():
         for frame in sv.get_video_frames_generator(options.video):
             # A result describes the earlier frame of its pair.
             if result := stream.push(cv2.cvtColor(frame, cv2.COLOR_BGR2RGB)):
-                detections, texts = (
-                    to_detections(result.objects),
-                    [describe(instance) for instance in result.objects],
-                )
+                detections = to_detections(result.objects)
+                texts = [describe(instance) for instance in result.objects]
                 sink.write_frame(labels.annotate(boxes.annotate(earlier, detections), detections, texts))
             earlier = frame
 
