@@ -20,11 +20,11 @@ def checkpoint_name(step: int) -> str:
 
 def numbered_checkpoints(run: Path, kind: str) -> dict[int, Path]:
     """Return a run's checkpoints named KIND-NNNNNN.pt by their step, in ascending order."""
-    found = {}
+    by_step = {}
     for path in (run / CHECKPOINTS).glob(f"{kind}-*.pt"):
         if match := re.fullmatch(rf"{kind}-(\d{{6,}})\.pt", path.name):
-            found[int(match[1])] = path
-    return dict(sorted(found.items()))
+            by_step[int(match[1])] = path
+    return dict(sorted(by_step.items()))
 
 
 def checkpoints_of(run: Path, kind: str) -> list[Path]:

@@ -71,38 +71,40 @@ def validation_record(data: RunData, split: str) -> DataRecord:
     return DataRecord(len(ids) if ids else None, ids, entry.get("fingerprint"), entry.get("files"), truth)
 
 
-def find_difference(one: DataRecord, other: DataRecord) -> Difference | None:
+def find_difference(record: DataRecord, other_record: DataRecord) -> Difference | None:
     """Return the first difference between the files that both runs read."""
-    if one == other:
+    if record == other_record:
         return None
-    if (one.pairs, one.ids) != (other.pairs, other.ids):
+    if (record.pairs, record.ids) != (other_record.pairs, other_record.ids):
         return Difference("pairs")
-    for pair, role in changed_truth(one.truth, other.truth):
+    for pair, role in changed_truth(record.truth, other_record.truth):
         return Difference("ground truth", role, pair)
-    if one.files and other.files:
-        return _compare_files(one.files, other.files)
-    if one.fingerprint == other.fingerprint or has_other_roles(one, other):
+    if record.files and other_record.files:
+        return _compare_files(record.files, other_record.files)
+    if record.fingerprint == other_record.fingerprint or has_other_roles(record, other_record):
         return None
     return Difference("files")
 
 
-def has_other_roles(one: DataRecord, other: DataRecord) -> bool:
+def has_other_roles(record: DataRecord, other_record: DataRecord) -> bool:
     """Return whether optional files were added or removed, which explains different fingerprints."""
-    are_known = bool(one.checked_roles & other.checked_roles and one.truth.keys() & other.truth.keys())
-    changed = {role for role, _ in one.roles.items() ^ other.roles.items()}
-    return are_known and bool(changed) and changed.isdisjoint(FLOW_ROLES)
+    are_known = bool(
+        record.checked_roles & other_record.checked_roles and record.truth.keys() & other_record.truth.keys()
+    )
+    changed_roles = {role for role, _ in record.roles.items() ^ other_record.roles.items()}
+    return are_known and bool(changed_roles) and changed_roles.isdisjoint(FLOW_ROLES)
 
 
-def _compare_files(one: ReadFiles, other: ReadFiles) -> Difference | None:
-    if one["ids"] != other["ids"]:
+def _compare_files(files: ReadFiles, other_files: ReadFiles) -> Difference | None:
+    if files["ids"] != other_files["ids"]:
         return Difference("pairs")
-    for pair, role in changed_truth(one["frames"], other["frames"]):
+    for pair, role in changed_truth(files["frames"], other_files["frames"]):
         return Difference("files", role.removesuffix(SHA256), pair)
-    for role, digest in one["sizes"].items():
-        if other["sizes"].get(role, digest) != digest:
+    for role, digest in files["sizes"].items():
+        if other_files["sizes"].get(role, digest) != digest:
             return Difference("files", role)
-    if one["encodings"] != other["encodings"]:
+    if files["encodings"] != other_files["encodings"]:
         return Difference("encodings")
-    if "classes" in one and "classes" in other and one["classes"] != other["classes"]:
+    if "classes" in files and "classes" in other_files and files["classes"] != other_files["classes"]:
         return Difference("classes")
     return None

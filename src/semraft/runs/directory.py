@@ -88,11 +88,11 @@ def require_new_run(run: Path, config: str) -> None:
     resume = shell_command("semraft", "train", "--resume", run)
     elsewhere = f"choose another {option('output')}"
     if not (run / CONFIG).exists():
-        taken = [*kept_checkpoints(run), *_records_of(run)]
-        if taken or has_results(run):
-            what = taken[0].name if taken else "scores"
+        run_files = [*kept_checkpoints(run), *_records_of(run)]
+        if run_files or has_results(run):
+            leftover = run_files[0].name if run_files else "scores"
             raise ValueError(
-                f"{run} holds {what}, but no {CONFIG}: restore that file, move the folder, or {elsewhere}"
+                f"{run} holds {leftover}, but no {CONFIG}: restore that file, move the folder, or {elsewhere}"
             )
     elif has_results(run):
         raise ValueError(

@@ -45,6 +45,6 @@ class EventFile:
 
 def _next_path(run: Path) -> Path:
     """Return a name that sorts last, even if the clock is behind, because TensorBoard reads in that order."""
-    earlier_s = [int(found[0]) for path in run.glob(CURVES) if (found := re.search(r"\d{10}", path.name))]
+    earlier_s = [int(match[0]) for path in run.glob(CURVES) if (match := re.search(r"\d{10}", path.name))]
     time_s = max(int(time()), max(earlier_s, default=0) + 1)
     return run / CURVES.replace("*", f"{time_s:010d}.semraft")

@@ -26,9 +26,9 @@ def find_runs(folder: Path) -> list[Path]:
     for parent, subfolders, files in os.walk(folder):
         if STUDY in files and "initial" in subfolders:  # It holds scores, but no training.
             subfolders.remove("initial")
-        found = [name for name in subfolders if is_run(Path(parent, name))]
-        runs += [Path(parent, name) for name in found]
-        subfolders[:] = [name for name in subfolders if name not in found and not name.startswith(".")]
+        run_names = [name for name in subfolders if is_run(Path(parent, name))]
+        runs += [Path(parent, name) for name in run_names]
+        subfolders[:] = [name for name in subfolders if name not in run_names and not name.startswith(".")]
     if not runs:
         raise ValueError(
             f"{folder} is not a run, a study or a folder of runs: no {CONFIG} of a run was found"

@@ -35,8 +35,8 @@ _ID = re.compile(r"(?:train|val)/(?P<world>[a-z]+)-\d+|Scene\d\d/(?P<drive>.+?)(
 
 def condition_of(pair_id: str) -> str | None:
     """Return the weather or lighting condition in a pair's id, or None if the id has none."""
-    found = _ID.fullmatch(pair_id)
-    return (found["world"] or found["drive"]) if found else None
+    match = _ID.fullmatch(pair_id)
+    return (match["world"] or match["drive"]) if match else None
 
 
 class StepLine(TypedDict):
@@ -148,13 +148,13 @@ class Stage(TypedDict, total=False):
     """The run's alterations, if it has any."""
 
 
-def changed_truth(one: TruthChecksums, other: TruthChecksums) -> list[tuple[str, str]]:
+def changed_truth(truth: TruthChecksums, other_truth: TruthChecksums) -> list[tuple[str, str]]:
     """Return the pair and the role of each checksum that both records have with different values."""
     return [
         (pair, role)
-        for pair, checksums in one.items()
+        for pair, checksums in truth.items()
         for role, checksum in checksums.items()
-        if other.get(pair, {}).get(role, checksum) != checksum
+        if other_truth.get(pair, {}).get(role, checksum) != checksum
     ]
 
 
