@@ -31,7 +31,7 @@ from semraft.runs.schema import TRAIN_SUFFIX, StepLine
 from semraft.runs.scores import EPE, PHOTOMETRIC
 from semraft.storage.records import DamagedFile
 
-NO_BREAKS = (
+BENIGN_FINDINGS = (
     "dead-term",
     "term-biased",
     "gradient-conflict",
@@ -40,9 +40,9 @@ NO_BREAKS = (
     INITIAL_WEIGHTS,
 )
 """The findings that a stable run can have too. V1, for example, is biased from its first step on."""
-POOR_RESULTS = ("worse-than-start", "no-better-than-zero-flow")
+POOR_SCORE_FINDINGS = ("worse-than-start", "no-better-than-zero-flow")
 """The findings that count only after a rise on every set, because a run may not suit one of them."""
-OF_VALIDATIONS = (*POOR_RESULTS, "validation-worsening")
+VALIDATION_FINDINGS = (*POOR_SCORE_FINDINGS, "validation-worsening")
 """The findings that say nothing about the training, and that successful overfitting has too."""
 
 
@@ -50,59 +50,69 @@ def read_errors(run: Run) -> RunErrors:
     """Return a run's errors up to its result, as the diagnosis reads them."""
     if run.is_flow_frozen:
         return RunErrors(training=None, validation={}, settled_step=0)
-    end = run.result_step or run.steps
+    end_step = run.result_step or run.steps
     try:
-        pulse = series(read_whole_lines(run.path / PULSE, StepLine))
+        train_log = series(read_whole_lines(run.path / PULSE, StepLine))
     except DamagedFile:  # The training lines serve too, and `semraft diagnose` names the file.
-        pulse = series(())
-    if not len(pulse.steps):
-        pulse = pulse_of_metrics({**row, "step": step} for step, row in run.logged.get("train", {}).items())
-    names = (EPE, PHOTOMETRIC, "valid", "non_finite")
+        train_log = series(())
+    if not len(train_log.steps):
+        train_log = pulse_of_metrics(
+            {**row, "step": step} for step, row in run.logged.get("train", {}).items()
+        )
+    metrics = (EPE, PHOTOMETRIC, "valid", "non_finite")
     validation = {
         split: series(
-            {"step": step} | {name: row[name] for name in names if name in row}
+            {"step": step} | {name: row[name] for name in metrics if name in row}
             for step, row in run.logged[split].items()
         ).between(0, run.final(split)[0])
         for split in run.splits
     }
     cycle_ends = [*(step for step, _ in run.config.get("optim.restarts", ())), run.steps]
     settled_step = find_settled_step(
-        min(run.last_step, end), cycle_ends, run.config.get("optim.warm_up_frac", 0.0)
+        min(run.last_step, end_step), cycle_ends, run.config.get("optim.warm_up_frac", 0.0)
     )
-    return collect_errors(pulse.between(0, end), validation, settled_step)
+    return collect_errors(train_log.between(0, end_step), validation, settled_step)
 
 
 def find_break(variant: str, run: Run, errors: RunErrors) -> BrokenRun | None:
-    """Return the entry of a run that broke or has recovered, or None."""
+    """Return the record of a run that broke or has recovered, or None."""
 
-    def entry(kind: BreakKind, first_step: int, splits: list[str]) -> BrokenRun:
-        some_splits = splits if len(splits) < len(errors.validation) else []
-        return BrokenRun(variant=variant, seed=run.seed, kind=kind, first_step=first_step, splits=some_splits)
+    def broken_run(kind: BreakKind, first_step: int, splits: list[str]) -> BrokenRun:
+        affected = splits if len(splits) < len(errors.validation) else []
+        return BrokenRun(variant=variant, seed=run.seed, kind=kind, first_step=first_step, splits=affected)
 
     state, faults = health_of(run).state, _find_faults(run, errors)
     divergence = find_divergence(errors)
-    training = _serious_training_rise(errors, faults)
-    rises = errors.validation_rises()
+    train_rise = _find_training_rise(errors, faults)
+    val_rises = errors.validation_rises()
     if state in ("diverged", "stopped") or divergence:
         kind: BreakKind = "stopped" if state == "stopped" else "diverged"
         if divergence is None:
-            return entry(kind, training.first_step if training else _date_fault(run, faults, errors), [])
+            return broken_run(
+                kind, train_rise.first_step if train_rise else _find_onset_step(run, faults, errors), []
+            )
         # A run that had to end is broken on every set, whichever of them had shown the harm.
         has_ended = (
             state == "stopped" or (state == "diverged" and DIVERGENCE not in faults) or "non-finite" in faults
         )
-        return entry(kind, divergence.first_step, [] if has_ended else divergence.splits)
-    if errors.training is None and (far := _far_rises(errors)):
-        return entry(
-            "diverged" if faults else "suspected", _date_fault(run, faults, errors), list(rises | far)
+        return broken_run(kind, divergence.first_step, [] if has_ended else divergence.splits)
+    if errors.training is None and (large_rises := _find_large_rises(errors)):
+        return broken_run(
+            "diverged" if faults else "suspected",
+            _find_onset_step(run, faults, errors),
+            list(val_rises | large_rises),
         )
-    if training and (rises or not _can_show_harm(errors, training.first_step)):
-        return entry("worse", training.first_step, list(rises))
+    if train_rise and (val_rises or not _is_validated_since(errors, train_rise.first_step)):
+        return broken_run("worse", train_rise.first_step, list(val_rises))
     if not faults:
         return None
-    if not rises and _can_show_harm(errors, min(faults.values())):
-        return entry("recovered", min(faults.values()), [])
-    return None if errors.training else entry("worse", _date_fault(run, faults, errors), list(rises))
+    if not val_rises and _is_validated_since(errors, min(faults.values())):
+        return broken_run("recovered", min(faults.values()), [])
+    return (
+        None
+        if errors.training
+        else broken_run("worse", _find_onset_step(run, faults, errors), list(val_rises))
+    )
 
 
 def find_worse_validations(variant: str, run: Run, errors: RunErrors) -> Iterator[WorseValidation]:
@@ -130,50 +140,54 @@ def _find_faults(run: Run, errors: RunErrors) -> dict[str, int]:
     has_risen = all(
         curve.errors[-1] > RISE_TIMES * curve.errors.min() for curve in errors.validation.values()
     )
-    ignored = NO_BREAKS if has_risen else (*NO_BREAKS, *POOR_RESULTS)
+    ignored_findings = BENIGN_FINDINGS if has_risen else (*BENIGN_FINDINGS, *POOR_SCORE_FINDINGS)
     faults: dict[str, int] = {}
     for finding in findings:
-        if finding["name"] not in ignored:
+        if finding["name"] not in ignored_findings:
             faults.setdefault(finding["name"], finding.get("first_step", diagnosed_step))
     is_unexplained = not findings or (health.state != "worse" and not faults)
     return {health.state: diagnosed_step} if is_unexplained else faults
 
 
-def _serious_training_rise(errors: RunErrors, faults: Mapping[str, int]) -> Rise | None:
-    """Return a far rise of the training error, or a slight one if the diagnosis finds a fault in training."""
-    if any(name not in OF_VALIDATIONS for name in faults):
+def _find_training_rise(errors: RunErrors, faults: Mapping[str, int]) -> Rise | None:
+    """Return a large rise of the training error, or a slight one if a training fault was diagnosed."""
+    if any(name not in VALIDATION_FINDINGS for name in faults):
         return errors.training_rise(1 + WORSE_FRAC)
     rise = errors.training_rise(FAR_TIMES)
     return rise if rise and rise.is_clear else None
 
 
-def _can_show_harm(errors: RunErrors, step: int) -> bool:
+def _is_validated_since(errors: RunErrors, step: int) -> bool:
     """Return whether a set was validated since a step, and has an earlier error to compare with."""
     return any(len(curve.steps) > 1 and curve.steps[-1] >= step for curve in errors.validation.values())
 
 
-def _trained(errors: RunErrors) -> dict[str, Curve]:
+def _curves_after_start(errors: RunErrors) -> dict[str, Curve]:
     """Return the validations after the start. Fine-tuning may give up the initial accuracy on purpose."""
     curves = {split: curve.since(1) for split, curve in errors.validation.items()}
     return {split: curve for split, curve in curves.items() if len(curve.steps)}
 
 
-def _far_rises(errors: RunErrors) -> dict[str, Rise]:
+def _find_large_rises(errors: RunErrors) -> dict[str, Rise]:
     """Return the rises that suggest a divergence even without a training error."""
-    rises = {split: find_rise(curve, FAR_TIMES, RISE_TIMES) for split, curve in _trained(errors).items()}
+    rises = {
+        split: find_rise(curve, FAR_TIMES, RISE_TIMES) for split, curve in _curves_after_start(errors).items()
+    }
     return {split: rise for split, rise in rises.items() if rise and rise.is_clear}
 
 
-def _date_fault(run: Run, faults: Mapping[str, int], errors: RunErrors) -> int:
-    """Return the step of the first fault after which no error has improved, or else of a far rise."""
-    curves = list(_trained(errors).values())
-    harmed = [curve for curve in curves if find_rise(curve)] or curves
-    lasting = [step for step in faults.values() if not any(_improves_after(curve, step) for curve in harmed)]
-    onsets = [rise.first_step for rise in _far_rises(errors).values()]
-    return min([*lasting, *onsets] or faults.values() or [run.last_step])
+def _find_onset_step(run: Run, faults: Mapping[str, int], errors: RunErrors) -> int:
+    """Return the step of the first fault after which no error has improved, or else of a large rise."""
+    curves = list(_curves_after_start(errors).values())
+    risen_curves = [curve for curve in curves if find_rise(curve)] or curves
+    fault_steps = [
+        step for step in faults.values() if not any(_improves_after(curve, step) for curve in risen_curves)
+    ]
+    rise_steps = [rise.first_step for rise in _find_large_rises(errors).values()]
+    return min([*fault_steps, *rise_steps] or faults.values() or [run.last_step])
 
 
 def _improves_after(curve: Curve, step: int) -> bool:
     """Return whether an error still fell after a step. One validation may lag behind the training."""
-    lagging = int(np.searchsorted(curve.steps, step)) + 1
-    return bool(curve.errors[lagging:].min(initial=math.inf) < curve.errors[:lagging].min())
+    cutoff = int(np.searchsorted(curve.steps, step)) + 1
+    return bool(curve.errors[cutoff:].min(initial=math.inf) < curve.errors[:cutoff].min())

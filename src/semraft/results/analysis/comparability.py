@@ -127,13 +127,19 @@ def require_one_protocol(runs: Sequence[Run], protocol: Mapping[str, Any]) -> No
     by_length = [[run for run in runs if run.steps == steps] for steps in {run.steps for run in runs}]
     for split in dict.fromkeys(split for run in runs for split in run.splits):
         if not all(comparable(group, split) for group in by_length):
-            found = validation_difference([run for run in runs if split in run.splits], split)
+            mismatch = validation_difference([run for run in runs if split in run.splits], split)
             raise ValueError(
                 f"cannot compare the runs: their last validations on {split} differ in pairs, data or step"
-                + (f": {found.one.name} and {found.other.name} have other {found.what}" if found else "")
+                + (
+                    f": {mismatch.first.name} and {mismatch.second.name} have other {mismatch.difference}"
+                    if mismatch
+                    else ""
+                )
             )
-    for name, (one, other, what, _) in training_differences(runs).items():
-        raise ValueError(f"the training dataset {name} differs between {one.name} and {other.name}: {what}")
+    for name, (first, second, difference, _) in training_differences(runs).items():
+        raise ValueError(
+            f"the training dataset {name} differs between {first.name} and {second.name}: {difference}"
+        )
 
 
 def _shared_between_seeds(run: Run, earlier: Run) -> Iterator[str]:
@@ -147,9 +153,9 @@ def _shared_between_seeds(run: Run, earlier: Run) -> Iterator[str]:
     if pairs == [1] and run.fingerprints != earlier.fingerprints:
         return
     for name, meaning in FINGERPRINTS.items():
-        given = name == "initial_weights" and (run.config.get("model.weights") or is_custom)
-        own = run.fingerprints.get(name)
-        if own is not None and own == earlier.fingerprints.get(name) and not given:
+        is_pretrained = name == "initial_weights" and (run.config.get("model.weights") or is_custom)
+        fingerprint = run.fingerprints.get(name)
+        if fingerprint is not None and fingerprint == earlier.fingerprints.get(name) and not is_pretrained:
             yield meaning
 
 
@@ -158,8 +164,8 @@ def _unshared(run: Run, partner: Run) -> Iterator[str]:
     changed = differences([run, partner]).keys() - {"data.validation", "data.validation_pairs"}
     for name, meaning in FINGERPRINTS.items():
         group = "model." if name == "initial_weights" else "data."
-        own, other = run.fingerprints.get(name), partner.fingerprints.get(name)
+        digest, partner_digest = run.fingerprints.get(name), partner.fingerprints.get(name)
         is_explained = any(field.startswith(group) for field in changed)
         is_explained |= name == "first_batches" and not have_comparable_batches(run, partner)
-        if None not in (own, other) and own != other and not is_explained:
+        if None not in (digest, partner_digest) and digest != partner_digest and not is_explained:
             yield meaning

@@ -61,9 +61,11 @@ def headline(
     # A control is there to test its variant, so its own result matters only if it is significant.
     controls = {(test.against_control.against, test.against_control.split) for test in tests}
     by_split: dict[str, list[Outcome]] = {}
-    for own in outcomes:
-        if (own.variant, own.split) not in controls or _significant([*own.changes, *own.weighted]):
-            by_split.setdefault(own.split, []).append(own)
+    for outcome in outcomes:
+        if (outcome.variant, outcome.split) not in controls or _significant(
+            [*outcome.changes, *outcome.weighted]
+        ):
+            by_split.setdefault(outcome.split, []).append(outcome)
     remarks = [*failures, *_about_labels(verdict["results"], tests, titles)]
     sentences = [*_about_variants(numbers, by_split, titles), *([clause] for clause in remarks)]
     return " ".join(map(_sentence, sentences))
@@ -82,8 +84,8 @@ def describe_breakdown(breakdown: Breakdown, base: str, titles: Mapping[str, str
     )
     answers: dict[tuple[str, ...], list[str]] = {}
     for split in dict.fromkeys(outcome.split for outcome in breakdown.outcomes):
-        own = [outcome for outcome in breakdown.outcomes if outcome.split == split]
-        answers.setdefault((*_describe_decided(own, base), *_describe_leads(own)), []).append(split)
+        outcomes = [outcome for outcome in breakdown.outcomes if outcome.split == split]
+        answers.setdefault((*_describe_decided(outcomes, base), *_describe_leads(outcomes)), []).append(split)
     return [*sentences, *map(_sentence, _place_clauses(answers, f" at step {breakdown.step}", titles))]
 
 
@@ -98,13 +100,13 @@ def _about_variants(
 ) -> Iterator[list[str]]:
     """Yield the clauses of each sentence. Validation sets with the same answer share their sentences."""
     answers: dict[tuple[str, ...], list[str]] = {}
-    for split, own in by_split.items():
+    for split, outcomes in by_split.items():
         results = [result for result in numbers["verdict"]["results"] if result["split"] == split]
         clauses = (
-            *_describe_decided(own, numbers["base"]),
+            *_describe_decided(outcomes, numbers["base"]),
             *_reservations(results),
-            *_describe_undecided(own),
-            *_describe_weighted(own),
+            *_describe_undecided(outcomes),
+            *_describe_weighted(outcomes),
         )
         answers.setdefault(clauses, []).append(split)
     at_the_end = " at the end" if numbers.get("broken") else ""
@@ -256,12 +258,12 @@ def _about_labels(
     conclusive = [test for test in tests if test.is_conclusive]
     claims: dict[tuple[str, str], list[str]] = {}
     for test in sorted(conclusive, key=lambda test: get_args(Claim).index(test.claim)):
-        own = test.against_control
-        if _significant(own.changes):
-            finding = f"it is {_relation(own, 'its control', with_sizes=len(conclusive) == 1)}"
+        outcome = test.against_control
+        if _significant(outcome.changes):
+            finding = f"it is {_relation(outcome, 'its control', with_sizes=len(conclusive) == 1)}"
         else:
-            finding = own.clause("it", "its control")
-        claims.setdefault((own.variant, f"{test.describe_claim()}: {finding}"), []).append(own.split)
+            finding = outcome.clause("it", "its control")
+        claims.setdefault((outcome.variant, f"{test.describe_claim()}: {finding}"), []).append(outcome.split)
     has_one_split = len({result["split"] for result in results}) == 1
     for (variant, claim), splits in claims.items():
         where = "" if has_one_split else f" {_on(splits, titles)}"

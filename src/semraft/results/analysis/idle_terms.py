@@ -22,7 +22,7 @@ def find_idle_terms(pairs: Sequence[tuple[Run, Run]], split: str) -> list[str]:
         return []
     shared = reference.config.get("loss.terms", ())
     tested = [term["name"] for term in run.config.get("loss.terms", ()) if term not in shared]
-    return [name for name in tested if all(name in _idle_in(own, split) for own, _ in pairs)]
+    return [name for name in tested if all(name in _idle_in(variant_run, split) for variant_run, _ in pairs)]
 
 
 def _idle_in(run: Run, split: str) -> set[str]:

@@ -69,7 +69,7 @@ def compare_with_initial(
     scored: Sequence[Run],
 ) -> InitialScores:
     """Compare the initial weights with the first reference in all metrics, and each variant with them."""
-    found: InitialScores = {"means": [], "comparisons": [], "changes": [], "missing": []}
+    scores: InitialScores = {"means": [], "comparisons": [], "changes": [], "missing": []}
     for split in splits:
         paired: dict[str, list[tuple[Run, Run]]] = {}
         starts: dict[frozenset[Any], list[str]] = {}
@@ -78,21 +78,21 @@ def compare_with_initial(
             if pairs := [(run, start) for run in runs if (start := initial_of(run, split, scored))]:
                 paired[name] = pairs
                 starts.setdefault(frozenset(_identify(start) for _, start in pairs), []).append(name)
-            elif any(map(_tunes_flow, runs)) and name not in found["missing"]:
-                found["missing"].append(name)
+            elif any(map(_tunes_flow, runs)) and name not in scores["missing"]:
+                scores["missing"].append(name)
         for names in starts.values():
             distinct = {_identify(start): start for _, start in paired[names[0]]}
             label = NAME if len(starts) == 1 else f"{NAME} of {names[0]}"
             means = mean_metrics(split, {label: dict(enumerate(distinct.values()))})
-            found["means"] += [mean | {"variants": names} for mean in means]
+            scores["means"] += [mean | {"variants": names} for mean in means]
         metrics = answer_metrics(metric)
         changes = [compare_variant(name, NAME, split, pairs, metrics) for name, pairs in paired.items()]
         for outcome in find_outcomes(judged(list(chain(*changes)), metric), metric):
-            found["changes"].append({**outcome.deciding, **outcome.to_json()})
+            scores["changes"].append({**outcome.deciding, **outcome.to_json()})
         if reference := next((name for name in references if name in paired), None):
             swapped = [(replace(start, seed=run.seed), run) for run, start in paired[reference]]
-            found["comparisons"] += judged(list(compare_variant(NAME, reference, split, swapped)), metric)
-    return found
+            scores["comparisons"] += judged(list(compare_variant(NAME, reference, split, swapped)), metric)
+    return scores
 
 
 def _tunes_flow(run: Run) -> bool:
@@ -172,24 +172,26 @@ def _clauses(changes: Sequence[JointComparison], is_everyone: bool) -> Iterator[
             end = with_unit(entry["metric"], entry["means"][1])
             yield f"{quoted(entry['variant'])} ends at {end} ({entry['outcome']})"
     for outcome in ("worse", "no different", "better"):
-        own = [entry for entry in changes if direction(entry) == outcome]
-        if not own:
+        group = [entry for entry in changes if direction(entry) == outcome]
+        if not group:
             continue
-        ends = [with_unit(entry["metric"], entry["means"][1]) for entry in own]
-        subject, details = list_words([quoted(entry["variant"]) for entry in own]), [list_words(ends)]
-        is_all = is_everyone and len(own) == len(changes)
-        if len(own) > MAX_LISTED:
-            low, *_, high = (end for _, end in sorted(zip((e["means"][1] for e in own), ends, strict=True)))
-            subject, details = f"{len(own)} variants", [f"{low} to {high}"]
+        ends = [with_unit(entry["metric"], entry["means"][1]) for entry in group]
+        subject, details = list_words([quoted(entry["variant"]) for entry in group]), [list_words(ends)]
+        is_all = is_everyone and len(group) == len(changes)
+        if len(group) > MAX_LISTED:
+            low, *_, high = (end for _, end in sorted(zip((e["means"][1] for e in group), ends, strict=True)))
+            subject, details = f"{len(group)} variants", [f"{low} to {high}"]
         elif is_all:
             details = [
-                ", ".join(f"{quoted(entry['variant'])} {end}" for entry, end in zip(own, ends, strict=True))
+                ", ".join(f"{quoted(entry['variant'])} {end}" for entry, end in zip(group, ends, strict=True))
             ]
-        if undecided := [quoted(entry["variant"]) for entry in own if entry["interval"] and entry["reason"]]:
+        if undecided := [
+            quoted(entry["variant"]) for entry in group if entry["interval"] and entry["reason"]
+        ]:
             names = list_words(undecided) if len(undecided) <= MAX_LISTED else f"{len(undecided)} of them"
-            who = "" if len(undecided) == len(own) else f" for {names}"
+            who = "" if len(undecided) == len(group) else f" for {names}"
             details.append(f"the change from the start is not significant{who}")
-        elif not all(entry["interval"] for entry in own):
+        elif not all(entry["interval"] for entry in group):
             details.append("significance not tested")
-        verb = f"ends {outcome} than it" if is_all or len(own) == 1 else f"end {outcome} than they"
+        verb = f"ends {outcome} than it" if is_all or len(group) == 1 else f"end {outcome} than they"
         yield f"{'every variant' if is_all else subject} {verb} began ({'; '.join(details)})"

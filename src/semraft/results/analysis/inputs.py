@@ -26,9 +26,9 @@ Version = TypeVar("Version")
 class DataDifference(NamedTuple):
     """Two runs that have read different data under one name."""
 
-    one: Run
-    other: Run
-    what: Difference
+    first: Run
+    second: Run
+    difference: Difference
     pairs: tuple[int | None, int | None]
 
 
@@ -38,7 +38,7 @@ def training_differences(runs: Sequence[Run]) -> dict[str, DataDifference]:
     for run in runs:
         for name, record in training_records(run.environment.get("data", {})).items():
             by_name.setdefault(training_set_name(run, name), []).append((run, record))
-    return {name: found for name, records in by_name.items() if (found := _first_difference(records))}
+    return {name: mismatch for name, records in by_name.items() if (mismatch := _first_difference(records))}
 
 
 def training_set_name(run: Run, name: str) -> str:
@@ -63,16 +63,16 @@ def _first_difference(records: Iterable[tuple[Run, DataRecord]]) -> DataDifferen
     for run, record in records:
         if all(record != known for _, known in distinct):
             for earlier, known in distinct:
-                if what := find_difference(known, record):
-                    return DataDifference(earlier, run, what, (known.pairs, record.pairs))
+                if difference := find_difference(known, record):
+                    return DataDifference(earlier, run, difference, (known.pairs, record.pairs))
             distinct.append((run, record))
     return None
 
 
-def have_comparable_batches(one: Run, other: Run) -> bool:
+def have_comparable_batches(first: Run, second: Run) -> bool:
     """Return whether `first_batches` covers the same fields. Up to 0.10.0, it covered unread ones too."""
     kinds = []
-    for run in (one, other):
+    for run in (first, second):
         data = run.environment.get("data", {})
         kinds.append("required" in data or [record.roles for record in training_records(data).values()])
     return kinds[0] == kinds[1]
@@ -89,7 +89,9 @@ def with_study_weights(run: Run) -> Run:
 
 def with_common_weights(runs: Sequence[Run]) -> list[Run]:
     """Give initial weights with the same tensors one name, wherever each run has found them."""
-    firsts = [next((one for one in runs if _have_same_tensors(one, run)), None) for run in runs]
+    firsts = [
+        next((candidate for candidate in runs if _have_same_tensors(candidate, run)), None) for run in runs
+    ]
     return [
         _with_weights(run, first.config["model.weights"]) if first else run
         for run, first in zip(runs, firsts, strict=True)
@@ -100,10 +102,10 @@ def _with_weights(run: Run, name: str) -> Run:
     return replace(run, config=run.config | {"model.weights": name})
 
 
-def _have_same_tensors(one: Run, other: Run) -> bool | None:
+def _have_same_tensors(first: Run, second: Run) -> bool | None:
     """Compare the initial weights that two runs have read from a user's files. None means unknown."""
-    files = [run.environment.get("weights_sha256") for run in (one, other)]
-    tensors = [run.environment.get("initial_tensors") for run in (one, other)]
+    files = [run.environment.get("weights_sha256") for run in (first, second)]
+    tensors = [run.environment.get("initial_tensors") for run in (first, second)]
     if not all(files):
         return None
     if all(tensors):
@@ -113,29 +115,29 @@ def _have_same_tensors(one: Run, other: Run) -> bool | None:
     # The remaining digest omits the heads, and includes the new weights of a conditioning.
     if any(
         run.config.get("model.heads") or run.config.get("model.conditioning") != "none"
-        for run in (one, other)
+        for run in (first, second)
     ):
         return None
-    return one.fingerprints.get("initial_weights") == other.fingerprints.get("initial_weights")
+    return first.fingerprints.get("initial_weights") == second.fingerprints.get("initial_weights")
 
 
-def version_differences(one: Run, other: Run) -> Iterator[str]:
+def version_differences(first: Run, second: Run) -> Iterator[str]:
     """Name the code and the initial weights that two runs know by one name, but that differ."""
-    weights = one.config.get("model.weights")
-    if weights == other.config.get("model.weights") and _have_same_tensors(one, other) is False:
+    weights = first.config.get("model.weights")
+    if weights == second.config.get("model.weights") and _have_same_tensors(first, second) is False:
         yield f"the initial weights {weights}"
-    for plugin, its in _plugin_versions(one, other):
-        yield from (f"the plugin file {file}" for file in changed_files(plugin, its))
-    yield from _edited_files(one, other)
+    for plugin, other_plugin in _plugin_versions(first, second):
+        yield from (f"the plugin file {file}" for file in changed_files(plugin, other_plugin))
+    yield from _edited_files(first, second)
 
 
-def have_other_code(one: Run, other: Run) -> bool:
+def have_other_code(first: Run, second: Run) -> bool:
     """Return whether two runs surely differ in the history of their code.
 
     Up to 0.10.0, a plugin's comments counted too. Up to 0.11.0, edits of semraft were not recorded.
     """
-    pairs = (pair for pair in _plugin_versions(one, other) if all(plugin.get("code") for plugin in pair))
-    has_other_edits = _have_recorded_edits(one, other) and any(_edited_files(one, other))
+    pairs = (pair for pair in _plugin_versions(first, second) if all(plugin.get("code") for plugin in pair))
+    has_other_edits = _have_recorded_edits(first, second) and any(_edited_files(first, second))
     return has_other_edits or any(changed_files(*pair) for pair in pairs)
 
 
@@ -144,13 +146,17 @@ def _pair_versions(history: Sequence[Version], other: Sequence[Version]) -> Iter
     return zip_longest(history, other, fillvalue=min(history, other, key=len)[-1])
 
 
-def _plugin_versions(one: Run, other: Run) -> Iterator[tuple[PluginRecord, PluginRecord]]:
+def _plugin_versions(first: Run, second: Run) -> Iterator[tuple[PluginRecord, PluginRecord]]:
     """Pair the versions of each part that both runs use, and of their other parts from one plugin."""
-    ours, theirs = _plugin_histories(one), _plugin_histories(other)
-    for (part, history), (its_part, its_history) in product(ours.items(), theirs.items()):
-        is_same_plugin = any(plugin["name"] == its["name"] for plugin, its in product(history, its_history))
-        if part == its_part or (is_same_plugin and part not in theirs and its_part not in ours):
-            yield from _pair_versions(history, its_history)
+    histories, other_histories = _plugin_histories(first), _plugin_histories(second)
+    for (part, history), (other_part, other_history) in product(histories.items(), other_histories.items()):
+        is_same_plugin = any(
+            plugin["name"] == other_plugin["name"] for plugin, other_plugin in product(history, other_history)
+        )
+        if part == other_part or (
+            is_same_plugin and part not in other_histories and other_part not in histories
+        ):
+            yield from _pair_versions(history, other_history)
 
 
 def _plugin_histories(run: Run) -> dict[str, list[PluginRecord]]:
@@ -164,9 +170,9 @@ def _plugin_histories(run: Run) -> dict[str, list[PluginRecord]]:
     return histories
 
 
-def _edited_files(one: Run, other: Run) -> Iterator[str]:
-    for edits, its in _pair_versions(_edit_history(one, other), _edit_history(other, one)):
-        yield from (f"semraft's file {file}" for file in differing_files(edits, its))
+def _edited_files(first: Run, second: Run) -> Iterator[str]:
+    for edits, other_edits in _pair_versions(_edit_history(first, second), _edit_history(second, first)):
+        yield from (f"semraft's file {file}" for file in differing_files(edits, other_edits))
 
 
 def _edit_history(run: Run, other: Run) -> list[dict[str, str]]:
@@ -179,8 +185,8 @@ def _edit_history(run: Run, other: Run) -> list[dict[str, str]]:
     return [entry["files"] for entry in edits_of(run.environment) or resumed_with] or [{}]
 
 
-def _have_recorded_edits(one: Run, other: Run) -> bool:
-    return bool(edits_of(one.environment) and edits_of(other.environment))
+def _have_recorded_edits(first: Run, second: Run) -> bool:
+    return bool(edits_of(first.environment) and edits_of(second.environment))
 
 
 def group_versions(runs: Sequence[Run]) -> list[list[Run]]:
@@ -200,10 +206,10 @@ def describe_versions(runs: Sequence[Run]) -> dict[str, str]:
     """Return a sentence for each of the `version_differences`, which lists the runs of each version."""
     affected: dict[str, set[int]] = {}
     certain = set()
-    for (first, one), (second, other) in combinations(enumerate(runs), 2):
-        uncertain = [] if _have_recorded_edits(one, other) else list(_edited_files(one, other))
-        for subject in version_differences(one, other):
-            affected.setdefault(subject, set()).update((first, second))
+    for (index, first), (other_index, second) in combinations(enumerate(runs), 2):
+        uncertain = [] if _have_recorded_edits(first, second) else list(_edited_files(first, second))
+        for subject in version_differences(first, second):
+            affected.setdefault(subject, set()).update((index, other_index))
             if subject not in uncertain:
                 certain.add(subject)
     sentences = {}

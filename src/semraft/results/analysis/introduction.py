@@ -99,8 +99,8 @@ def _describe_start(runs: Sequence[Run], shared: Mapping[str, Any]) -> str:
 def _describe_supervision(run: Run, shared: Mapping[str, Any]) -> Iterator[str]:
     """Yield the ways in which the training data or its ground truth is restricted in all runs."""
     if pairs := shared.get("data.train_pairs"):
-        found = [entry.get("pairs", pairs) for entry in run.environment.get("data", {}).get("train", ())]
-        yield f"only {counted(min(pairs, max(found, default=pairs)), 'training pair')} per dataset"
+        sizes = [entry.get("pairs", pairs) for entry in run.environment.get("data", {}).get("train", ())]
+        yield f"only {counted(min(pairs, max(sizes, default=pairs)), 'training pair')} per dataset"
     if shared.get("data.truth") == "static":
         yield "the ground truth of moving objects hidden"
     if (fraction := shared.get("data.truth_frac", 1)) < 1:

@@ -134,13 +134,15 @@ def compare_with_controls(
     """Yield the tests against the controls. A comparison that is among `outcomes` keeps its verdict."""
     pairs = [(name, str(pairing.control)) for name, pairing in pairings.items() if pairing.needs_test]
     for split in dict.fromkeys(outcome.split for outcome in outcomes):
-        known = {(own.variant, own.against): own for own in outcomes if own.split == split}
+        known = {
+            (outcome.variant, outcome.against): outcome for outcome in outcomes if outcome.split == split
+        }
         compared = {name for name, _ in known}
-        new = [pair for pair in pairs if pair not in known and pair[0] in compared]
-        found = compare_pairs(new, split, counted, metric, weighted)
-        for test in (*(known[pair] for pair in pairs if pair in known), *found):
-            others = tuple(own for own in known.values() if own.variant == test.variant)
-            yield ControlTest(others, test, pairings[test.variant].control_does)
+        new_pairs = [pair for pair in pairs if pair not in known and pair[0] in compared]
+        new_outcomes = compare_pairs(new_pairs, split, counted, metric, weighted)
+        for test in (*(known[pair] for pair in pairs if pair in known), *new_outcomes):
+            variant_outcomes = tuple(outcome for outcome in known.values() if outcome.variant == test.variant)
+            yield ControlTest(variant_outcomes, test, pairings[test.variant].control_does)
 
 
 def describe_labels(outcome: Outcome, pairing: Pairing, tests: Sequence[ControlTest]) -> str:
@@ -151,11 +153,13 @@ def describe_labels(outcome: Outcome, pairing: Pairing, tests: Sequence[ControlT
         return f"{no_credit}: no variant repeats it without any labels."
     if not pairing.needs_test:
         return ""
-    test = next((test for test in tests if any(own is outcome for own in test.against_others)), None)
+    test = next(
+        (test for test in tests if any(candidate is outcome for candidate in test.against_others)), None
+    )
     if test is None:
         return f"{no_credit}: it cannot be compared with its control {quoted(str(pairing.control))}."
-    own = test.against_control
+    comparison = test.against_control
     if test.obstacle:
         lack = OUTCOMES[test.obstacle]
-        return f"{no_credit}: its control {quoted(own.against)} does not test them ({lack})."
-    return f"For {subject}, {test.describe_claim()}: {own.statement}. The control {test.control_does}."
+        return f"{no_credit}: its control {quoted(comparison.against)} does not test them ({lack})."
+    return f"For {subject}, {test.describe_claim()}: {comparison.statement}. The control {test.control_does}."

@@ -121,8 +121,8 @@ def weighted_metrics(classes: str, available: Iterable[str]) -> list[str]:
         if name == ALL_THINGS and OBJECTS in strata:
             chosen.append(OBJECTS)
         for candidates, wanted in ((plain, name), (prefixed, NATIVE_PREFIX + name)):
-            if (found := find_written_name(candidates, wanted)) is not None:
-                chosen.append(candidates[found])
+            if (index := find_written_name(candidates, wanted)) is not None:
+                chosen.append(candidates[index])
     return [metric_name("epe", stratum) for stratum in dict.fromkeys(chosen)]
 
 

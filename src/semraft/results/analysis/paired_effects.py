@@ -64,7 +64,10 @@ def compare_variant(
             **_ends(paired, column),
             "means": [rounded(base_mean), rounded(values[::2, column].mean())],
             "seeds": len(pairs),
-            "by_seed": {str(pairs[row][0].seed): rounded(own[column]) for row, own in enumerate(differences)},
+            "by_seed": {
+                str(pairs[row][0].seed): rounded(seed_differences[column])
+                for row, seed_differences in enumerate(differences)
+            },
             "relative_pct": [number(100 * end / base_mean) if base_mean else None for end in ends],
             "spread": number(spread[column]),
             "p": number(paired.p[column]),
@@ -94,9 +97,9 @@ def number(value: float) -> float | None:
     return rounded(value) if math.isfinite(value) else None
 
 
-def _ends(found: IntervalEstimate | Interval, column: int | tuple[()]) -> Ends:
+def _ends(interval: IntervalEstimate | Interval, column: int | tuple[()]) -> Ends:
     """Return the interval of one metric. Pass `()` as the column if the fields are scalars."""
-    return Ends(low=number(float(found.low[column])), high=number(float(found.high[column])))
+    return Ends(low=number(float(interval.low[column])), high=number(float(interval.high[column])))
 
 
 def _over_scenes(
@@ -106,31 +109,33 @@ def _over_scenes(
     unknown = OverScenes(
         scenes=None, crossed=None, smallest_visible=None, without_best_scene=None, probability=None
     )
-    found = scene_sums([run for pair in pairs for run in pair], split, metrics)
-    if found is None:
+    sums = scene_sums([run for pair in pairs for run in pair], split, metrics)
+    if sums is None:
         yield from [unknown] * len(metrics)
         return
-    scenes, (totals, weights), parts = found
+    scenes, (totals, weights), parts = sums
     variant, base = (Sums(totals[side::2], weights[side::2]) for side in (0, 1))
     # Too few scenes get no interval, so the bootstrap would be wasted on them.
     has_interval = len(scenes) >= statistics.MIN_SCENES
     draws = statistics.scene_draws(len(scenes), statistics.DRAWS if has_interval else 1)
     interval = statistics.difference_over_scenes(variant, base, parts, draws)
     crossed = statistics.crossed_interval(variant, base, parts)
-    best, rest = statistics.without_best_scene(variant, base, parts)
+    best, reduced_estimate = statistics.without_best_scene(variant, base, parts)
     # The probability that a run of the variant beats a run of the base on a scene.
     sign = np.array([1.0 if lower_is_better(metric) else -1.0 for metric in metrics])
     chance = statistics.probability_of_improvement(*(sign * pooled(runs, parts) for runs in (variant, base)))
-    chances, alone = Sums(np.nan_to_num(chance), np.isfinite(chance).astype(np.float64)), np.eye(len(metrics))
-    mean_chance = pooled(chances.over_scenes(), alone)
-    of_chance = statistics.scene_interval(pooled(chances.drawn(draws), alone), chances.weights.sum(axis=0))
+    chances, eye = Sums(np.nan_to_num(chance), np.isfinite(chance).astype(np.float64)), np.eye(len(metrics))
+    mean_chance = pooled(chances.over_scenes(), eye)
+    chance_interval = statistics.scene_interval(
+        pooled(chances.drawn(draws), eye), chances.weights.sum(axis=0)
+    )
     for column, count in enumerate(statistics.scene_counts(variant, base, parts).astype(int).tolist()):
         error, freedom = float(crossed.error[column]), float(crossed.freedom[column])
         without: WithoutScene = {
             "scene": scenes[best[column]],
-            "difference": number(rest.difference[column]),
-            **_ends(rest, column),
-            "p": number(rest.p[column]),
+            "difference": number(reduced_estimate.difference[column]),
+            **_ends(reduced_estimate, column),
+            "p": number(reduced_estimate.p[column]),
         }
         by_scene: OverScenes = {
             "scenes": {"count": count, **_ends(interval, column)},
@@ -142,7 +147,7 @@ def _over_scenes(
             },
             "smallest_visible": statistics.smallest_visible(error, freedom),
             "without_best_scene": without if count > 1 else None,
-            "probability": {"value": number(mean_chance[column]), **_ends(of_chance, column)},
+            "probability": {"value": number(mean_chance[column]), **_ends(chance_interval, column)},
         }
         yield by_scene if count else unknown
 

@@ -171,7 +171,7 @@ def load_without_pairs(path: Path) -> Run:
     config = validate_schema(path / CONFIG, read_settings(path / CONFIG), RunFields)
     shapes = {METRICS: MetricsLine, SKIPPED: SkippedLine}
     lines = {name: read_lines(path / name, shape) for name, shape in shapes.items()}
-    torn = [f"line {number} of {name}" for name, found in lines.items() for number in found.torn]
+    torn = [f"line {number} of {name}" for name, log in lines.items() for number in log.torn]
     notes = [f"{part} is incomplete and was ignored" for part in torn]
     logged = _by_split(lines[METRICS].records)
     return Run(
@@ -244,8 +244,10 @@ class Health(NamedTuple):
 def health_of(run: Run) -> Health:
     """Return the run's health from verdict.json, or infer it from the final step and the losses."""
     if run.verdict:
-        found = run.verdict.get("causes") or ()
-        causes = [Cause(cause["name"].replace("-", " "), cause.get("evidence", "")) for cause in found]
+        stored_causes = run.verdict.get("causes") or ()
+        causes = [
+            Cause(cause["name"].replace("-", " "), cause.get("evidence", "")) for cause in stored_causes
+        ]
         symptoms = [symptom for symptom in run.verdict.get("symptoms") or () if "first_step" in symptom]
         onsets = [symptom["first_step"] for symptom in symptoms if symptom["name"] in DIVERGING]
         first_step = min(onsets, default=run.verdict.get("first_step"))
@@ -297,14 +299,14 @@ def add_conditions(
     Runs do not log these metrics, so they are pooled here. Nothing is added if the rows do not pool to the
     final EPE, which means that they come from another evaluation.
     """
-    rows = {pair_id: row for (found, pair_id), row in per_sample.items() if found == split}
+    rows = {pair_id: row for (row_split, pair_id), row in per_sample.items() if row_split == split}
     if not math.isclose(_pooled(rows.values(), "epe"), final.get("epe", math.nan), rel_tol=1e-6):
         return
     for condition in sorted({condition for pair_id in rows if (condition := condition_of(pair_id))}):
-        own = [row for pair_id, row in rows.items() if condition_of(pair_id) == condition]
-        pooled = {name: _pooled(own, name) for name in METRICS_BY_CONDITION}
+        condition_rows = [row for pair_id, row in rows.items() if condition_of(pair_id) == condition]
+        pooled = {name: _pooled(condition_rows, name) for name in METRICS_BY_CONDITION}
         final |= {f"{name}_condition_{condition}": v for name, v in pooled.items() if math.isfinite(v)}
-        for row in own:
+        for row in condition_rows:
             names = [name for name in ("valid", *METRICS_BY_CONDITION) if name in row]
             row |= {f"{name}_condition_{condition}": row[name] for name in names}
 

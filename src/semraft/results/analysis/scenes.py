@@ -38,22 +38,27 @@ def scene_sums(runs: Sequence[Run], split: str, metrics: Sequence[str]) -> Scene
     A metric gets zero weight in all scenes if, in any run, its rows do not pool to the logged value. Such
     rows come from an earlier evaluation or lack their pixel counts.
     """
-    found = {tuple(sorted({run.scenes[pair] for pair in run.per_sample if pair[0] == split})) for run in runs}
-    if len(found) > 1 or not (scenes := found.pop()):
+    scene_sets = {
+        tuple(sorted({run.scenes[pair] for pair in run.per_sample if pair[0] == split})) for run in runs
+    }
+    if len(scene_sets) > 1 or not (scenes := scene_sets.pop()):
         return None
     finals = [run.final(split)[1] for run in runs]
     classes = list(dict.fromkeys(name for row in finals for name in row if name.startswith("iou_pct_")))
     names = [(metric, part) for metric in metrics for part in (classes if metric == "miou_pct" else [metric])]
     if not names:
         return None
-    parts = np.array([[float(own == metric) for metric in metrics] for own, _ in names])
+    parts = np.array([[float(part_metric == metric) for metric in metrics] for part_metric, _ in names])
     sources = [_source(part) for _, part in names]
-    each = [_sums_of(run, split, scenes, sources) for run in runs]
-    sums = Sums(np.stack([one.totals for one in each]), np.stack([one.weights for one in each]))
+    sums_by_run = [_sums_of(run, split, scenes, sources) for run in runs]
+    sums = Sums(
+        np.stack([run_sums.totals for run_sums in sums_by_run]),
+        np.stack([run_sums.weights for run_sums in sums_by_run]),
+    )
     logged = np.array([[final.get(metric, math.nan) for metric in metrics] for final in finals])
-    alike = np.isclose(pooled(sums.over_scenes(), parts), logged, rtol=1e-6, atol=1e-9).all(axis=0)
-    known = parts @ alike
-    return SceneSums(scenes, Sums(sums.totals * known, sums.weights * known), parts)
+    matches_log = np.isclose(pooled(sums.over_scenes(), parts), logged, rtol=1e-6, atol=1e-9).all(axis=0)
+    is_usable = parts @ matches_log
+    return SceneSums(scenes, Sums(sums.totals * is_usable, sums.weights * is_usable), parts)
 
 
 def _sums_of(run: Run, split: str, scenes: Sequence[str], sources: Sequence[tuple[str, str]]) -> Sums:

@@ -125,9 +125,9 @@ def pooled(sums: Sums, parts: Float64[np.ndarray, "P M"]) -> Float64[np.ndarray,
     Parts with zero weight are skipped, because a class that does not occur in these scenes has no score. A
     metric is NaN if none of its parts has any weight.
     """
-    there = (sums.weights > 0).astype(np.float64)
-    values = np.divide(sums.totals, sums.weights, out=np.zeros_like(sums.totals), where=there > 0)
-    count = there @ parts
+    has_weight = (sums.weights > 0).astype(np.float64)
+    values = np.divide(sums.totals, sums.weights, out=np.zeros_like(sums.totals), where=has_weight > 0)
+    count = has_weight @ parts
     return np.asarray((values @ parts) / np.where(count > 0, count, np.nan))
 
 
@@ -155,12 +155,12 @@ def difference_over_scenes(
     variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"], draws: Float64[np.ndarray, "R C"]
 ) -> Interval:
     """Compute the interval over scenes of the mean difference of metrics, from sums of shape (S, C, P)."""
-    own, other = (
+    variant_means, base_means = (
         # Processing all runs at once is slower and needs twice the memory.
         np.mean([pooled(Sums(*run).drawn(draws), parts) for run in zip(*runs, strict=True)], axis=0)
         for runs in (variant, base)
     )
-    return scene_interval(own - other, scene_counts(variant, base, parts))
+    return scene_interval(variant_means - base_means, scene_counts(variant, base, parts))
 
 
 def scene_counts(variant: Sums, base: Sums, parts: Float64[np.ndarray, "P M"]) -> Float64[np.ndarray, " M"]:
@@ -229,14 +229,16 @@ def without_best_scene(
     scene is found by leaving out each scene in turn. If a single scene has all the weight of a metric, the
     estimate is NaN.
     """
-    left = pooled(_others(variant), parts) - pooled(_others(base), parts)
-    whole = pooled(variant.over_scenes(), parts) - pooled(base.over_scenes(), parts)
-    sign = np.where(whole.sum(axis=0) < 0, -1.0, 1.0)
-    scene = np.nan_to_num(left.mean(axis=0) * sign, nan=np.inf).argmin(axis=0)
-    kept = np.ones(variant.totals.shape[1:])
-    kept[scene[parts.argmax(axis=1)], np.arange(len(parts))] = 0
-    own, other = (Sums(runs.totals * kept, runs.weights * kept) for runs in (variant, base))
-    return scene, crossed_interval(own, other, parts, MIN_SCENES - 1)
+    leave_one_out = pooled(_others(variant), parts) - pooled(_others(base), parts)
+    overall = pooled(variant.over_scenes(), parts) - pooled(base.over_scenes(), parts)
+    sign = np.where(overall.sum(axis=0) < 0, -1.0, 1.0)
+    scene = np.nan_to_num(leave_one_out.mean(axis=0) * sign, nan=np.inf).argmin(axis=0)
+    scene_mask = np.ones(variant.totals.shape[1:])
+    scene_mask[scene[parts.argmax(axis=1)], np.arange(len(parts))] = 0
+    variant_sums, base_sums = (
+        Sums(runs.totals * scene_mask, runs.weights * scene_mask) for runs in (variant, base)
+    )
+    return scene, crossed_interval(variant_sums, base_sums, parts, MIN_SCENES - 1)
 
 
 def _others(runs: Sums) -> Sums:

@@ -25,7 +25,7 @@ def validated_steps(run: Run) -> set[int]:
 
 def require_step(runs: Sequence[Run], step: int) -> None:
     """Raise a ValueError unless at least one of the runs was validated at this step."""
-    known = sorted({found for run in runs for found in validated_steps(run)})
+    known = sorted({run_step for run in runs for run_step in validated_steps(run)})
     if step not in known:
         who = f"{runs[0].name} was not" if len(runs) == 1 else "no run was"
         remedy = f"choose from {', '.join(map(str, known))}" if known else "wait for the first validation"
@@ -68,18 +68,18 @@ def compare_each_step(
     runs = {run.path: run for pairs in paired.values() for pair in pairs for run in pair}
     validated = {path: validated_steps(run) for path, run in runs.items()}
     for step in sorted(set(chain(*validated.values()))):
-        then = {path: at_step(run, step) for path, run in runs.items() if step in validated[path]}
+        runs_at_step = {path: at_step(run, step) for path, run in runs.items() if step in validated[path]}
         complete = {
-            name: [(then[run.path], then[other.path]) for run, other in pairs]
+            name: [(runs_at_step[run.path], runs_at_step[other.path]) for run, other in pairs]
             for name, pairs in paired.items()
-            if all(run.path in then for run in chain(*pairs))
+            if all(run.path in runs_at_step for run in chain(*pairs))
         }
         for split in splits:
-            found = [
+            effects = [
                 compare_variant(name, references[name], split, pairs, answer_metrics(metric))
                 for name, pairs in complete.items()
             ]
-            for outcome in find_outcomes(judged(list(chain(*found)), metric), metric):
+            for outcome in find_outcomes(judged(list(chain(*effects)), metric), metric):
                 change = change_of(outcome.deciding)
                 change["interval"] = change["interval"] or _over_only_seeds(outcome.deciding)
                 yield {

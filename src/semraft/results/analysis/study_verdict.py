@@ -60,7 +60,7 @@ def verdict(
 def _answers(outcomes: Sequence[Outcome]) -> Iterator[str]:
     """Yield one sentence per validation set that sorts the variants by their outcome."""
     for split in dict.fromkeys(outcome.split for outcome in outcomes):
-        yield f"On {split}, {describe_outcomes([own for own in outcomes if own.split == split])}."
+        yield f"On {split}, {describe_outcomes([outcome for outcome in outcomes if outcome.split == split])}."
 
 
 def _result(outcome: Outcome, by_metric: Mapping[str, Comparison], metric: str) -> Result:
@@ -95,7 +95,7 @@ def _describe_side_effects(outcome: Outcome, by_metric: Mapping[str, Comparison]
     """Describe the overall EPE, the pixels that the deciding metric leaves out, and the largest cost."""
     metric = outcome.deciding["metric"]
     name, region = split_metric_name(metric)
-    opposite = (COMPLEMENTS | {other: one for one, other in COMPLEMENTS.items()}).get(region)
+    opposite = (COMPLEMENTS | {outside: inside for inside, outside in COMPLEMENTS.items()}).get(region)
     beside = [*tested_together(METRIC), *([metric_name(name, opposite)] if opposite else [])]
     for together in ((MIOU, CONSISTENCY), COVERED):
         beside += together if metric in together else ()

@@ -233,16 +233,24 @@ def compare(
         if is_comparable or (against is not None and _with_same_pairs(runs, [split])):
             tested_splits.append(split)
             # A study may give its variants different numbers of steps.
-            alike = {name: pairs for name, pairs in paired.items() if comparable(list(chain(*pairs)), split)}
-            found = [compare_variant(name, references[name], split, pairs) for name, pairs in alike.items()]
-            comparisons += judged(list(chain(*found)), metric)
+            testable = {
+                name: pairs for name, pairs in paired.items() if comparable(list(chain(*pairs)), split)
+            }
+            effects = [
+                compare_variant(name, references[name], split, pairs) for name, pairs in testable.items()
+            ]
+            comparisons += judged(list(chain(*effects)), metric)
     weighted = _weighted_metrics(runs, comparisons)
     outcomes = find_outcomes(comparisons, metric, weighted)
     pairings = pair_with_controls(outcomes, counted, base)
     others = [(name, base) for name, reference in references.items() if reference != base]
-    others += [(name, own.partial_control) for name, own in pairings.items() if own.partial_control]
+    others += [
+        (name, pairing.partial_control) for name, pairing in pairings.items() if pairing.partial_control
+    ]
     further = [
-        own for split in tested_splits for own in compare_pairs(others, split, counted, metric, weighted)
+        outcome
+        for split in tested_splits
+        for outcome in compare_pairs(others, split, counted, metric, weighted)
     ]
     tests = list(compare_with_controls([*outcomes, *further], pairings, counted, metric, weighted))
     named = [(name, run) for name, group in groups.items() for run in group]
@@ -350,25 +358,25 @@ def _with_same_pairs(runs: Sequence[Run], splits: Sequence[str]) -> list[str]:
 
 def _complete_answer(numbers: Summary, further: Sequence[Outcome], states_fit: bool) -> None:
     """Extend the verdict with what it shows about labels and about the initial weights."""
-    found, splits = numbers["verdict"], numbers["splits"]
+    conclusion, splits = numbers["verdict"], numbers["splits"]
     changes = {(entry["variant"], entry["split"]): entry for entry in numbers["initial"]["changes"]}
-    for result in found["results"]:
+    for result in conclusion["results"]:
         change = changes.get((result["variant"], result["split"]))
         result["from_initial"] = direction(change) if change else None
         result["text"] = " ".join(filter(None, [result["text"], result["differs"], result["labels"]]))
-    found["initial"] = describe_changes(numbers["initial"], splits)
+    conclusion["initial"] = describe_changes(numbers["initial"], splits)
     # A control matters for the answer if it was tested, or if its absence leaves a gain unexplained.
-    found["labels"] = [
-        r["labels"] for r in found["results"] if r["labels"] and (r["control"] or r["better_in"])
+    conclusion["labels"] = [
+        r["labels"] for r in conclusion["results"] if r["labels"] and (r["control"] or r["better_in"])
     ]
-    found["checks_fit"] = states_fit and all(len(seeds) == 1 for seeds in numbers["variants"].values())
-    comparing = [] if found["checks_fit"] else [found["answer"]]
-    remarks = [*found["initial"], *found["labels"]]
-    found["sentences"] = comparing + remarks if len(numbers["variants"]) > 1 else remarks
-    found["answer"] = " ".join(comparing + remarks)
-    texts = [result["text"] for result in found["results"]]
+    conclusion["checks_fit"] = states_fit and all(len(seeds) == 1 for seeds in numbers["variants"].values())
+    comparing = [] if conclusion["checks_fit"] else [conclusion["answer"]]
+    remarks = [*conclusion["initial"], *conclusion["labels"]]
+    conclusion["sentences"] = comparing + remarks if len(numbers["variants"]) > 1 else remarks
+    conclusion["answer"] = " ".join(comparing + remarks)
+    texts = [result["text"] for result in conclusion["results"]]
     texts += [f"On {outcome.split}, {outcome.statement}." for outcome in further]
-    found["text"] = " ".join([*(texts or [found["text"]]), *found["initial"]])
+    conclusion["text"] = " ".join([*(texts or [conclusion["text"]]), *conclusion["initial"]])
 
 
 def _pair_entries(split: str, counted: Counted, references: Mapping[str, str]) -> Iterator[dict[str, Any]]:

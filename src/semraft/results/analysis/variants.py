@@ -54,12 +54,14 @@ def variants(runs: Sequence[Run]) -> dict[str, list[Run]]:
     """
     named: dict[str, list[Run]] = {}
     for name, group in _by_settings(runs).items():
-        repeated = ((one, other) for one, other in combinations(group, 2) if one.seed == other.seed)
+        repeated = ((first, second) for first, second in combinations(group, 2) if first.seed == second.seed)
         if any(any(version_differences(*pair)) for pair in repeated):
-            named |= {f"{name} version={n}": own for n, own in enumerate(group_versions(group), 1)}
+            named |= {
+                f"{name} version={n}": version_runs for n, version_runs in enumerate(group_versions(group), 1)
+            }
         elif any(have_other_code(*pair) for pair in combinations(group, 2)):
             named[name], *others = group_versions(group)
-            named |= {f"{name} version={n}": own for n, own in enumerate(others, 2)}
+            named |= {f"{name} version={n}": version_runs for n, version_runs in enumerate(others, 2)}
         else:
             named[name] = group
     return named
@@ -126,8 +128,8 @@ def mean_metrics(split: str, counted: Counted) -> Iterator[dict[str, Any]]:
         metrics = dict.fromkeys(metric for row in rows for metric in row)
         values = {metric: [row.get(metric, math.nan) for row in rows] for metric in metrics}
         if rows:
-            mean = {metric: sum(found) / len(found) for metric, found in values.items()}
-            spread = {m: float(np.std(found, ddof=1)) for m, found in values.items() if len(found) > 1}
+            mean = {metric: sum(scores) / len(scores) for metric, scores in values.items()}
+            spread = {m: float(np.std(scores, ddof=1)) for m, scores in values.items() if len(scores) > 1}
             yield {"variant": name, "split": split, "seeds": len(rows), "metrics": mean, "spread": spread}
 
 
@@ -144,9 +146,9 @@ def short_setting(value: Any) -> str:
         return " ".join(short_setting(item) for item in value) or "none"
     if isinstance(value, dict) and {"name", "weight"} <= value.keys():
         known = {field.name for field in dataclasses.fields(TermConfig)}
-        later = {name: setting for name, setting in value.items() if name not in known}
-        own = {name: setting for name, setting in value.items() if name in known}
-        return term_text(TermConfig(**own | {"options": value.get("options", {}) | later}))
+        newer_options = {name: setting for name, setting in value.items() if name not in known}
+        term_fields = {name: setting for name, setting in value.items() if name in known}
+        return term_text(TermConfig(**term_fields | {"options": value.get("options", {}) | newer_options}))
     return value if isinstance(value, str) else json.dumps(value)
 
 

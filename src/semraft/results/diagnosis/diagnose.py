@@ -62,7 +62,7 @@ class Diagnosis:
     def to_json(self) -> dict[str, Any]:
         """Return the diagnosis as a JSON-serializable dictionary."""
         first = self.first_symptom
-        found = {
+        fields = {
             "run": str(self.run),
             "step": self.record.last_step,
             "steps": self.record.config.optim.steps,
@@ -76,7 +76,7 @@ class Diagnosis:
             ],
             "notes": self.notes,
         }
-        return {name: json_ready(value) for name, value in found.items()}
+        return {name: json_ready(value) for name, value in fields.items()}
 
 
 def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
@@ -85,8 +85,10 @@ def diagnose(run: Path, against: Path | None = None) -> Diagnosis:
     other = _read(against)[0] if against else None
     compared = compare_records(record, other, against.resolve().name) if other and against else None
     # Only verdict.json records that training was stopped.
-    given = run / VERDICT
-    verdict = judge(record, given.is_file() and read_json(given, VerdictFile)["state"] == "stopped")
+    verdict_path = run / VERDICT
+    verdict = judge(
+        record, verdict_path.is_file() and read_json(verdict_path, VerdictFile)["state"] == "stopped"
+    )
     rollbacks = [rollback.text() for rollback in read_rollbacks(run)]
     return Diagnosis(
         run=run,

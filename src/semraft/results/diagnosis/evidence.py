@@ -84,14 +84,14 @@ def update_size(record: Record) -> Iterator[Fact]:
 
 def stable_validations(record: Record) -> Iterator[Fact]:
     """Report that the validation error has not risen, if there are enough validations to detect a rise."""
-    counts = [int((found.finite("epe")[0] > 0).sum()) for found in record.validation.values()]
+    counts = [int((validations.finite("epe")[0] > 0).sum()) for validations in record.validation.values()]
     if counts and min(counts) >= MIN_VALIDATIONS:
         yield Fact(f"the error did not rise significantly in {min(counts)} validations", False)
 
 
 def stable_iterations(record: Record) -> Iterator[Fact]:
     """Report that the last iteration is about as accurate as the best iteration in the latest validation."""
-    errors = [refinement_errors(found)[1] for found in record.validation.values()]
+    errors = [refinement_errors(validations)[1] for validations in record.validation.values()]
     if errors and all(len(px) and px[-1, -1] <= (1 + UNDONE_FRAC) * px[-1].min() for px in errors):
         yield Fact(f"in validation, the last iteration is within {UNDONE_FRAC:.0%} of the best one", False)
 
@@ -189,10 +189,12 @@ def numeric_precision(record: Record) -> Iterator[Fact]:
 def share(record: Record, term: str) -> Iterator[Fact]:
     """Report the percentage of the gradient that comes from a term, in the batches with a flow loss."""
     supervised = record.health.where(record.health.get("gradient_norm_flow") != 0)
-    found = supervised.known(f"share_pct_{term}")[1]
-    if len(found):
-        text = f"{term} has up to {found.max():.4g}% of the gradient, most recently {found[-1]:.4g}%"
-        yield Fact(text, bool(found.max() > HEAVY_SHARE_PCT))
+    shares_pct = supervised.known(f"share_pct_{term}")[1]
+    if len(shares_pct):
+        text = (
+            f"{term} has up to {shares_pct.max():.4g}% of the gradient, most recently {shares_pct[-1]:.4g}%"
+        )
+        yield Fact(text, bool(shares_pct.max() > HEAVY_SHARE_PCT))
 
 
 def floor(record: Record, term: str) -> Iterator[Fact]:
@@ -219,8 +221,10 @@ def agreement(record: Record, term: str) -> Iterator[Fact]:
 def lengths(record: Record, onset: int | None) -> Iterator[Fact]:
     """Report whether the predicted flow became shorter relative to the ground truth."""
     pulse = lines_with_truth(record.pulse)
-    found, true = (medians_around(pulse, name, onset) for name in ("length_px", "true_length_px"))
-    if found and true and has_lengths(pulse):
-        before, after = (one / max(other, 1e-6) for one, other in zip(found, true, strict=True))
+    predicted_px, true_px = (medians_around(pulse, name, onset) for name in ("length_px", "true_length_px"))
+    if predicted_px and true_px and has_lengths(pulse):
+        before, after = (
+            length / max(true_length, 1e-6) for length, true_length in zip(predicted_px, true_px, strict=True)
+        )
         text = f"the flow length changes from {before:.0%} to {after:.0%} of the ground-truth length"
         yield Fact(text, after < (1 - 2 * CHANGED_FRAC) * before)

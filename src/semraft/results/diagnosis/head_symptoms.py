@@ -22,28 +22,30 @@ FOUND_PCT = 1.0
 
 def head_worsening(record: Record) -> Iterator[Finding]:
     """Detect a head whose validation score stays well below its best value."""
-    for (split, found), (metric, title) in product(record.validation.items(), HEAD_TITLES.items()):
-        steps, scores = found.finite(metric)
+    for (split, validations), (metric, title) in product(record.validation.items(), HEAD_TITLES.items()):
+        steps, scores = validations.finite(metric)
         best = np.maximum.accumulate(scores)
         since = lasting_since(best - scores > np.maximum(FALLEN_FRAC * best, MIN_FALL_PCT), record)
         if since is not None:
-            was = f"{scores.max():.1f}% at step {steps[scores.argmax()]}"
-            evidence = f"{split}: {title} {was}, {scores[-1]:.1f}% at step {steps[-1]}"
+            peak = f"{scores.max():.1f}% at step {steps[scores.argmax()]}"
+            evidence = f"{split}: {title} {peak}, {scores[-1]:.1f}% at step {steps[-1]}"
             yield Finding("head-worsening", int(steps[since]), evidence)
 
 
 def head_collapse(record: Record) -> Iterator[Finding]:
     """Detect a decoder that finds only one class, or an occlusion head that finds no covered pixels."""
-    for split, validations in record.validation.items():
-        found = validations.where(validations.steps >= fair_steps(record))
-        failures = {f"the F1 of covered pixels is below {FOUND_PCT:g}%": found.get(COVERED_F1) < FOUND_PCT}
-        ious = [values for name, values in found.values.items() if name.startswith("iou_pct_")]
+    for split, all_validations in record.validation.items():
+        validations = all_validations.where(all_validations.steps >= fair_steps(record))
+        failures = {
+            f"the F1 of covered pixels is below {FOUND_PCT:g}%": validations.get(COVERED_F1) < FOUND_PCT
+        }
+        ious = [values for name, values in validations.values.items() if name.startswith("iou_pct_")]
         if len(ious) > 1:
-            is_single = np.isfinite(found.get(MIOU)) & ((np.array(ious) > FOUND_PCT).sum(axis=0) <= 1)
+            is_single = np.isfinite(validations.get(MIOU)) & ((np.array(ious) > FOUND_PCT).sum(axis=0) <= 1)
             failures[f"the decoder finds at most one of {len(ious)} classes"] = is_single
         for text, has_failed in failures.items():
             if (since := lasting_since(has_failed, record)) is not None:
-                yield Finding("head-collapse", int(found.steps[since]), f"{split}: {text}")
+                yield Finding("head-collapse", int(validations.steps[since]), f"{split}: {text}")
 
 
 HEAD_SYMPTOMS = (head_worsening, head_collapse)
@@ -51,6 +53,8 @@ HEAD_SYMPTOMS = (head_worsening, head_collapse)
 
 def describe_head_scores(record: Record) -> Iterator[str]:
     """Describe the latest scores of the heads on each validation set."""
-    for split, found in record.validation.items():
-        latest = {name: float(values[-1]) for name, values in found.values.items() if np.isfinite(values[-1])}
-        yield from (f"{split} at step {found.steps[-1]}: {text}" for text in head_texts(latest))
+    for split, validations in record.validation.items():
+        latest = {
+            name: float(values[-1]) for name, values in validations.values.items() if np.isfinite(values[-1])
+        }
+        yield from (f"{split} at step {validations.steps[-1]}: {text}" for text in head_texts(latest))

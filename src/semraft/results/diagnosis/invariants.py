@@ -131,7 +131,7 @@ def batch_norm(record: Record) -> Check | None:
 
 def flow_truth(record: Record) -> Check | None:
     """Check that the batches contain ground-truth flow, unless the run learns only from its loss terms."""
-    steps, part = record.pulse.known("trusted_frac")
+    steps, trusted_frac = record.pulse.known("trusted_frac")
     data, optim = record.config.data, record.config.optim
     shares = dict(parse_mixture(data.train))
     supervised = sum(share for name, share in shares.items() if name not in data.pictures_only)
@@ -140,25 +140,29 @@ def flow_truth(record: Record) -> Check | None:
         return Check("the run is configured to train without ground-truth flow", is_conclusive=False)
     if record.lacks_ground_truth and (record.pulse.finite("gradient_norm")[1] > 0).any():
         return Check("the run has no ground-truth flow and learns from its loss terms", is_conclusive=False)
-    found = np.flatnonzero(part > 0)
-    gaps = np.diff(np.concatenate([[-1], found, [len(part)]])) - 1
-    least = np.full(len(gaps), EMPTY_LINES)
-    least[0] = EMPTY_AT_FIRST
+    lines_with_flow = np.flatnonzero(trusted_frac > 0)
+    gaps = np.diff(np.concatenate([[-1], lines_with_flow, [len(trusted_frac)]])) - 1
+    min_gaps = np.full(len(gaps), EMPTY_LINES)
+    min_gaps[0] = EMPTY_AT_FIRST
     if truth_frac < 1 and len(steps):  # Pairs without ground truth can be consecutive by chance.
         samples = optim.batch * max(1, int(steps[0]))
-        least = np.maximum(least, math.log(FALSE_ALARM) / math.log1p(-truth_frac) / samples)
+        min_gaps = np.maximum(min_gaps, math.log(FALSE_ALARM) / math.log1p(-truth_frac) / samples)
     if data.no_truth_in:  # Here the fraction of such pairs must be estimated from the run itself.
-        least[0] = max(least[0], EMPTY_LINES)
-        if 0 < len(found) < len(part):
-            least = np.maximum(least, math.log(FALSE_ALARM) / math.log1p(-len(found) / len(part)))
-    gap = first(gaps >= least)
-    at = None if gap is None else int(np.concatenate([[-1], found])[gap]) + 1
+        min_gaps[0] = max(min_gaps[0], EMPTY_LINES)
+        if 0 < len(lines_with_flow) < len(trusted_frac):
+            min_gaps = np.maximum(
+                min_gaps, math.log(FALSE_ALARM) / math.log1p(-len(lines_with_flow) / len(trusted_frac))
+            )
+    gap = first(gaps >= min_gaps)
+    gap_start = None if gap is None else int(np.concatenate([[-1], lines_with_flow])[gap]) + 1
     return _check(
         steps,
-        at,
-        lambda at: f"no pixel has ground-truth flow in steps {steps[at]} to {steps[at + gaps[gap] - 1]}",
-        lambda: f"{np.median(part):.1%} of the pixels have ground-truth flow (median)",
-        is_conclusive=len(found) > 0,
+        gap_start,
+        lambda line: (
+            f"no pixel has ground-truth flow in steps {steps[line]} to {steps[line + gaps[gap] - 1]}"
+        ),
+        lambda: f"{np.median(trusted_frac):.1%} of the pixels have ground-truth flow (median)",
+        is_conclusive=len(lines_with_flow) > 0,
     )
 
 

@@ -92,19 +92,19 @@ def ranked_causes(
             return False, verdict.collapse is not None, True, -math.inf, False  # It is the last of its kind.
         return explains_all, cause.is_broken, pro > 0, pro - contra if pro else 0, contra > 0
 
-    found = [ranked(*parts) for parts in (*_invariants(record, verdict), *_terms(record, verdict))]
+    causes = [ranked(*parts) for parts in (*_invariants(record, verdict), *_terms(record, verdict))]
     others = _of_heads if record.config.model.has_frozen_flow else _others
-    found += [ranked(name, facts) for name, facts in others(record, verdict).items()]
-    return tuple(sorted(found, key=likelihood, reverse=True))
+    causes += [ranked(name, facts) for name, facts in others(record, verdict).items()]
+    return tuple(sorted(causes, key=likelihood, reverse=True))
 
 
 def _invariants(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], str, bool]]:
-    broken = {found.name: found for found in verdict.causes}
+    violations = {finding.name: finding for finding in verdict.causes}
     for name, cause in CAUSES.items():
         if cause.check is None:
             continue
-        if found := broken.get(name):
-            yield name, [Fact(found.evidence, True), _timing(record, found, verdict)], "", True
+        if violation := violations.get(name):
+            yield name, [Fact(violation.evidence, True), _timing(record, violation, verdict)], "", True
         else:
             holds = cause.check(record)
             is_clear = holds and holds.is_conclusive and holds.first_step is None
@@ -130,11 +130,11 @@ def _timing(record: Record, cause: Finding, verdict: Verdict) -> Fact:
 
 def _terms(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], str, bool]]:
     """Collect the evidence that a loss term is weighted too heavily, is biased, or has no effect."""
-    about: dict[str, dict[str, Finding]] = {term.name: {} for term in record.config.loss.terms}
-    for found in (*verdict.causes, *verdict.symptoms):
-        if found.term:
-            about.setdefault(found.term, {})[found.name] = found
-    for term, findings in about.items():
+    by_term: dict[str, dict[str, Finding]] = {term.name: {} for term in record.config.loss.terms}
+    for finding in (*verdict.causes, *verdict.symptoms):
+        if finding.term:
+            by_term.setdefault(finding.term, {})[finding.name] = finding
+    for term, findings in by_term.items():
         agreement = evidence.agreement(record, term)
         if dead := findings.get("dead-term"):
             yield "dead-term", [Fact(dead.evidence, True)], term, False
@@ -149,7 +149,7 @@ def _terms(record: Record, verdict: Verdict) -> Iterator[tuple[str, list[Fact], 
             yield "term-too-heavy", [], term, False
         else:
             heavy = list(evidence.share(record, term))
-            facts = [Fact(found.evidence, True) for found in findings.values()]
+            facts = [Fact(finding.evidence, True) for finding in findings.values()]
             dominates = bool(verdict.symptoms) and any(fact.supports for fact in heavy)
             facts += [*heavy, *evidence.floor(record, term), *agreement]
             yield "term-too-heavy", _if(bool(findings) or dominates, facts), term, False
@@ -171,11 +171,11 @@ def _others(record: Record, verdict: Verdict) -> dict[str, list[Fact]]:
     stable = [] if above_floor else list(evidence.stable_validations(record))
     trained_on = record.config.data.training_sets
     failed = worse or [
-        found
-        for found in above_floor
-        if (split := _split_of(found)) in record.validation and split.removesuffix("-val") not in trained_on
+        symptom
+        for symptom in above_floor
+        if (split := _split_of(symptom)) in record.validation and split.removesuffix("-val") not in trained_on
     ]
-    onset = next((found.first_step for found in unstable if found.name != "oversized-updates"), None)
+    onset = next((symptom.first_step for symptom in unstable if symptom.name != "oversized-updates"), None)
     return {
         "rate-too-high": _rate_too_high(record, verdict, unstable, [*seen("worse-than-start"), *above_floor]),
         "too-little-training": _too_little_training(record, above_floor, unstable),
@@ -225,8 +225,10 @@ def _too_little_training(record: Record, above_floor: list[Finding], unstable: l
         return list(evidence.beats_zero_flow(record))
     if unstable:
         return []
-    given = bool(record.config.model.weights)
-    start = Fact(f"the run started from {'pretrained' if given else 'random'} weights", not given)
+    is_pretrained = bool(record.config.model.weights)
+    start = Fact(
+        f"the run started from {'pretrained' if is_pretrained else 'random'} weights", not is_pretrained
+    )
     beaten = [Fact(curve.text(), False) for curve in zero_flow_curves(record) if curve.is_below(LEARNT_FRAC)]
     return beaten or [*_facts_of(above_floor), start]
 
@@ -245,12 +247,12 @@ def _overfitting(record: Record, worse: list[Finding]) -> Iterator[Fact]:
 
 
 def _differs(record: Record, worse: list[Finding]) -> Iterator[Fact]:
-    bad = set(map(_split_of, worse))
-    own = {split for split in bad if split.removesuffix("-val") in record.config.data.training_sets}
+    failing = set(map(_split_of, worse))
+    in_domain = {split for split in failing if split.removesuffix("-val") in record.config.data.training_sets}
     for splits, text, supports in (
-        (sorted(own), "comes from a training dataset", False),
-        (sorted(bad - own), "does not come from a training dataset", True),
-        ([split for split in record.validation if split not in bad], "does not show this symptom", True),
+        (sorted(in_domain), "comes from a training dataset", False),
+        (sorted(failing - in_domain), "does not come from a training dataset", True),
+        ([split for split in record.validation if split not in failing], "does not show this symptom", True),
     ):
         yield from (Fact(f"{split} {text}", supports) for split in splits)
     yield from evidence.training_since(record, last_healthy_step(worse[0]) + 1)
@@ -272,23 +274,23 @@ def _if(suspected: bool, facts: Iterable[Fact]) -> list[Fact]:
 
 def _facts_of(symptoms: Iterable[Finding]) -> list[Fact]:
     return [
-        Fact(f"{found.name.replace('-', ' ')} since step {found.first_step}: {found.evidence}", True)
-        for found in symptoms
+        Fact(f"{symptom.name.replace('-', ' ')} since step {symptom.first_step}: {symptom.evidence}", True)
+        for symptom in symptoms
     ]
 
 
 def _comparison_facts(name: str, against: Comparison, term: str) -> Iterator[Fact]:
     """Yield the differences from a healthy run that are related to a cause."""
     related = CAUSES[name].quantities
-    for field, (own, other) in against.settings.items():
+    for field, (setting, healthy_setting) in against.settings.items():
         if field.startswith(related):
-            yield Fact(f"{field} is {own} here and {other} in {against.name}", True)
-    found = [
+            yield Fact(f"{field} is {setting} here and {healthy_setting} in {against.name}", True)
+    differences = [
         f"{earlier.quantity} (step {earlier.step})"
         for earlier in against.earlier
         if earlier.quantity.startswith(related)
         and (not term or not earlier.of_a_term or earlier.quantity.endswith(f"_{term}"))
     ]
-    if found:
+    if differences:
         when = f" before the errors diverge at step {against.parted.step}" if against.parted else ""
-        yield Fact(f"differences from {against.name}{when}: {', '.join(found)}", True)
+        yield Fact(f"differences from {against.name}{when}: {', '.join(differences)}", True)

@@ -48,15 +48,15 @@ class Series:
 
     def known(self, *names: str) -> tuple[np.ndarray, ...]:
         """Return the steps that have a value for every name, followed by the values of each name."""
-        found = [self.get(name) for name in names]
-        there = ~np.isnan(found).any(axis=0)
-        return self.steps[there], *(values[there] for values in found)
+        columns = [self.get(name) for name in names]
+        is_known = ~np.isnan(columns).any(axis=0)
+        return self.steps[is_known], *(values[is_known] for values in columns)
 
     def finite(self, *names: str) -> tuple[np.ndarray, ...]:
         """Return the result of `known`, without the steps at which a value is infinite."""
-        steps, *found = self.known(*names)
-        there = np.isfinite(found).all(axis=0)
-        return steps[there], *(values[there] for values in found)
+        steps, *columns = self.known(*names)
+        is_finite = np.isfinite(columns).all(axis=0)
+        return steps[is_finite], *(values[is_finite] for values in columns)
 
 
 @accepts_old_pickles
@@ -105,7 +105,7 @@ def by_cycle(record: Record) -> Iterator[Record]:
             config=replace(record.config, optim=plan),
             pulse=record.pulse.between(begin + 1, end),
             health=record.health.between(begin + 1, end),
-            validation={split: found.between(begin, end) for split, found in record.validation.items()},
+            validation={split: lines.between(begin, end) for split, lines in record.validation.items()},
             begin=begin,
         )
 
@@ -120,7 +120,7 @@ def until_step(record: Record, step: int) -> Record:
         config=replace(record.config, optim=plan),
         pulse=record.pulse.between(0, step),
         health=record.health.between(0, step),
-        validation={split: found.between(0, step) for split, found in record.validation.items()},
+        validation={split: lines.between(0, step) for split, lines in record.validation.items()},
     )
 
 

@@ -64,9 +64,11 @@ class Rollback:
 
     def text(self) -> str:
         """Describe the rollback in one sentence."""
-        what = f"without {self.dropped}" if self.dropped else f"at {self.rate_frac:g} times the learning rate"
+        remedy = (
+            f"without {self.dropped}" if self.dropped else f"at {self.rate_frac:g} times the learning rate"
+        )
         return (
-            f"rolled back from step {self.seen_at} to {self.step} and resumed {what}: {self.cause} since "
+            f"rolled back from step {self.seen_at} to {self.step} and resumed {remedy}: {self.cause} since "
             f"step {self.first_step} ({self.evidence})"
         )
 
@@ -105,9 +107,9 @@ def acted_on(config: RunConfig, verdict: Verdict, is_last_step: bool = False) ->
 def _find_suspect(config: RunConfig, verdict: Verdict) -> Finding | None:
     """Return the gravest finding on a term that the run still has. Among equal ones, it is the latest."""
     terms = {chosen.name for chosen in config.loss.terms}
-    findings = [found for found in (*verdict.causes, *verdict.symptoms) if found.term in terms]
+    findings = [finding for finding in (*verdict.causes, *verdict.symptoms) if finding.term in terms]
     for name in ("term-too-heavy", "term-biased", "gradient-conflict"):
-        if named := [found for found in findings if found.name == name]:
+        if named := [finding for finding in findings if finding.name == name]:
             return named[-1]
     return None
 

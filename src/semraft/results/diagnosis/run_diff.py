@@ -75,13 +75,13 @@ class Comparison:
 def compare_records(record: Record, other: Record, name: str) -> Comparison:
     """Compare a run with another run, whose display name is `name`."""
     counts: list[int] = []
-    others_at: list[int] = []
+    differing_steps: list[int] = []
     for quantity in OF_DATA:
-        steps, own, others = _shared(record.pulse.known(quantity), other.pulse.known(quantity))
+        steps, values, other_values = _shared(record.pulse.known(quantity), other.pulse.known(quantity))
         counts.append(len(steps))
-        differs = np.abs(own - others) > SAME_BATCH * np.maximum(np.abs(others), SAME_BATCH)
-        others_at += steps[differs].tolist()
-    other_batches = min(others_at, default=None) if any(counts) else 1
+        differs = np.abs(values - other_values) > SAME_BATCH * np.maximum(np.abs(other_values), SAME_BATCH)
+        differing_steps += steps[differs].tolist()
+    other_batches = min(differing_steps, default=None) if any(counts) else 1
     parted = parting(record, other, paired=other_batches is None)
     until = parted.step if parted else record.last_step
     return Comparison(
@@ -90,19 +90,21 @@ def compare_records(record: Record, other: Record, name: str) -> Comparison:
         shared_lines=max(counts),
         other_batches_from=other_batches,
         parted=parted,
-        earlier=tuple(sorted(_earlier(record, other, until, other_batches), key=lambda found: found.step)),
+        earlier=tuple(
+            sorted(_earlier(record, other, until, other_batches), key=lambda difference: difference.step)
+        ),
     )
 
 
 def settings(own: RunConfig, other: RunConfig) -> dict[str, tuple[str, str]]:
     """Return the fields in which two configurations differ, except for those in NOT_COMPARED."""
-    mine, theirs = (
+    fields, other_fields = (
         flat(dataclasses.asdict(config)) | {"loss.terms": config.loss.terms} for config in (own, other)
     )
     return {
-        field: (_text(value), _text(theirs[field]))
-        for field, value in mine.items()
-        if value != theirs[field] and not field.startswith(NOT_COMPARED)
+        field: (_text(value), _text(other_fields[field]))
+        for field, value in fields.items()
+        if value != other_fields[field] and not field.startswith(NOT_COMPARED)
     }
 
 
@@ -153,30 +155,32 @@ def _earlier(record: Record, other: Record, until: int, other_batches: int | Non
             yield from _first(record.pulse, other.pulse, name, until, SAME_BATCH)
 
 
-def _first(own: Series, other: Series, name: str, until: int, apart_frac: float) -> Iterator[Difference]:
+def _first(
+    series: Series, other_series: Series, name: str, until: int, apart_frac: float
+) -> Iterator[Difference]:
     """Yield the first difference of a statistic. A term that the other run lacks has weight 0 there."""
-    found = other.known(name)
-    if name.startswith("weight_") and name not in other.values:
-        found = own.steps, 0.0 * own.steps
-    steps, mine, theirs = _shared(own.known(name), found)
-    scale = np.maximum(np.maximum(np.abs(mine), np.abs(theirs)), 1e-9)
-    place = first((np.abs(mine - theirs) > apart_frac * scale) & (steps <= until))
+    other_curve = other_series.known(name)
+    if name.startswith("weight_") and name not in other_series.values:
+        other_curve = series.steps, 0.0 * series.steps
+    steps, values, other_values = _shared(series.known(name), other_curve)
+    scale = np.maximum(np.maximum(np.abs(values), np.abs(other_values)), 1e-9)
+    place = first((np.abs(values - other_values) > apart_frac * scale) & (steps <= until))
     if place is not None:
         yield Difference(
             quantity=name,
             step=int(steps[place]),
-            own=float(mine[place]),
-            other=float(theirs[place]),
+            own=float(values[place]),
+            other=float(other_values[place]),
             of_a_term=name.startswith(("share_pct_", "weight_", "gradient_norm_", "floor_")),
         )
 
 
 def _shared(
-    own: tuple[np.ndarray, ...], other: tuple[np.ndarray, ...]
+    curve: tuple[np.ndarray, ...], other_curve: tuple[np.ndarray, ...]
 ) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
     """Intersect two (steps, values) pairs, and return the common steps and both sets of values."""
-    steps, mine, theirs = np.intersect1d(own[0], other[0], return_indices=True)
-    return steps, own[1][mine], other[1][theirs]
+    steps, indices, other_indices = np.intersect1d(curve[0], other_curve[0], return_indices=True)
+    return steps, curve[1][indices], other_curve[1][other_indices]
 
 
 def _text(value: Any) -> str:

@@ -94,8 +94,8 @@ def worsening(record: Record) -> Iterator[Finding]:
         highest = int(np.argmax([record.config.optim.rate_at(step - 1) for step in steps.tolist()]))
         steps, values = steps[highest:], values[highest:]
     log_errors = np.log(np.maximum(values, 1e-6))
-    if found := change_point(log_errors, MIN_LINES, WORSE_FRAC):
-        place, p, rise = found
+    if change := change_point(log_errors, MIN_LINES, WORSE_FRAC):
+        place, p, rise = change
         levels = sliding_window_view(log_errors[:place], min(place, 2 * LEVEL_LINES)).mean(axis=1)
         healthy = np.flatnonzero(levels < levels.min() + WORSE_FRAC)[-1]
         latest = min(half.mean() for half in np.array_split(log_errors[-2 * LEVEL_LINES :], 2))
@@ -154,13 +154,13 @@ def shrinkage(record: Record) -> Iterator[Finding]:
 
     Flow that was too long and shrinks to the correct length, as with a static camera, is not a symptom.
     """
-    steps, found, true = with_truth(record.pulse, "length_px", "true_length_px")
-    moves = true >= MIN_MOTION_PX
+    steps, length_px, true_px = with_truth(record.pulse, "length_px", "true_length_px")
+    moves = true_px >= MIN_MOTION_PX
     if "laplace-mixture" in (record.config.loss.flow, architecture_of(record.config.model.arch).flow_loss):
         # A random SEA-RAFT predicts noise that is as long as the true flow, and unlearns that first.
         moves &= steps >= learnt_at(record)
-    steps, found, true = steps[moves], found[moves], true[moves]
-    lengths = np.minimum(np.log(np.maximum(found, 1e-3) / np.maximum(true, 1e-3)), 0)
+    steps, length_px, true_px = steps[moves], length_px[moves], true_px[moves]
+    lengths = np.minimum(np.log(np.maximum(length_px, 1e-3) / np.maximum(true_px, 1e-3)), 0)
     if change := change_point(-lengths, MIN_LINES, SHRUNK_FRAC):
         place, p, fall = change
         evidence = (
@@ -201,8 +201,8 @@ ZERO_NORM = 1e-12
 def dead_term(record: Record) -> Iterator[Finding]:
     """Detect a weighted term that has lost its gradient, or that has never had one."""
     for term in (chosen.name for chosen in record.config.loss.terms):
-        if found := _find_lost_gradient(record, term) or _find_absent_gradient(record, term):
-            yield found
+        if symptom := _find_lost_gradient(record, term) or _find_absent_gradient(record, term):
+            yield symptom
 
 
 def _find_lost_gradient(record: Record, term: str) -> Finding | None:
@@ -334,4 +334,4 @@ def first(found: Bool[np.ndarray, " N"]) -> int | None:
 
 def again(found: Bool[np.ndarray, " N"], count: int = AGAIN, of: int = 5) -> int | None:
     """Return the index of the first true value that starts a window of `of` values with `count` true ones."""
-    return next((int(at) for at in np.flatnonzero(found) if found[at : at + of].sum() >= count), None)
+    return next((int(i) for i in np.flatnonzero(found) if found[i : i + of].sum() >= count), None)

@@ -35,15 +35,15 @@ SPEED_WORDS = dict(
 
 def validation_worsening(record: Record) -> Iterator[Finding]:
     """Detect a validation error that rises above its best level by more than the usual variation."""
-    for split, found in record.validation.items():
-        steps, epe_px = found.finite("epe")
+    for split, validations in record.validation.items():
+        steps, epe_px = validations.finite("epe")
         steps, epe_px = steps[steps > record.begin], epe_px[steps > record.begin]
         if not (rises := list(_find_rises(epe_px))):
             continue
         latest = rises[-1]
         is_lasting = _stays_above(epe_px, (1 + CLEAR_RISE_FRAC) * latest.level_px)
         # A rise from which the run has recovered must not hide the present one.
-        rise = next(one for one in rises if not is_lasting or one.first > latest.best)
+        rise = next(rise for rise in rises if not is_lasting or rise.first > latest.best)
         was = f"{epe_px[rise.best]:.2f} px at step {steps[rise.best]}"
         now = f"{epe_px[rise.last]:.2f} at step {steps[rise.last]}"
         yield Finding(
@@ -92,11 +92,11 @@ def worse_than_start(record: Record) -> Iterator[Finding]:
         return
     before = f"at step {record.begin}, before the extension" if record.begin else "before the first step"
     # Fine-tuning may give up accuracy on other data on purpose, so a rise must show on every set.
-    curves = [found.known(main_metric(found))[1] for found in record.validation.values()]
-    is_lasting = all(_stays_above(one, (1 + LARGE_RISE_FRAC) * one[0]) for one in curves if len(one))
-    for split, found in record.validation.items():
-        metric = main_metric(found)
-        steps, errors = found.known(metric)
+    curves = [validations.known(main_metric(validations))[1] for validations in record.validation.values()]
+    is_lasting = all(_stays_above(curve, (1 + LARGE_RISE_FRAC) * curve[0]) for curve in curves if len(curve))
+    for split, validations in record.validation.items():
+        metric = main_metric(validations)
+        steps, errors = validations.known(metric)
         if not len(steps) or steps[0] != record.begin:
             continue
         worse = errors[1:] > np.maximum((1 + WORSE_THAN_START_FRAC) * errors[0], errors[0] + MIN_RISE_PX)
@@ -104,8 +104,8 @@ def worse_than_start(record: Record) -> Iterator[Finding]:
             continue
         parts = [
             f"{split}: {error_text(metric, errors[-1])} at step {steps[-1]}, {errors[0]:.2f} {before}",
-            *_by_speed(found, record.begin),
-            *_by_refinement(found, record.begin),
+            *_by_speed(validations, record.begin),
+            *_by_refinement(validations, record.begin),
         ]
         yield Finding(
             "worse-than-start",
@@ -124,8 +124,8 @@ def refinements_undone(record: Record) -> Iterator[Finding]:
     Both rules also apply to an extension.
     """
     learnt = learnt_at(record)
-    for split, found in record.validation.items():
-        steps, errors_px = refinement_errors(found)
+    for split, validations in record.validation.items():
+        steps, errors_px = refinement_errors(validations)
         if len(steps) and steps[0] != 0:
             errors_px = errors_px[:, : record.config.num_updates]
         if not len(steps) or errors_px.shape[1] < 2:
@@ -148,9 +148,9 @@ def refinements_undone(record: Record) -> Iterator[Finding]:
 VALIDATION_SYMPTOMS = (validation_worsening, worse_than_start, refinements_undone)
 
 
-def main_metric(found: Series) -> str:
+def main_metric(validations: Series) -> str:
     """Return the metric that scores a validation set: EPE, or the photometric error without ground truth."""
-    return PHOTOMETRIC if PHOTOMETRIC in found.values else EPE
+    return PHOTOMETRIC if PHOTOMETRIC in validations.values else EPE
 
 
 def refinement_errors(found: Series) -> tuple[np.ndarray, Float64[np.ndarray, "N T"]]:
@@ -188,11 +188,11 @@ def _is_over(record: Record) -> bool:
     return record.last_step >= record.config.optim.steps
 
 
-def _by_speed(found: Series, begin: int) -> Iterator[str]:
+def _by_speed(validations: Series, begin: int) -> Iterator[str]:
     """Describe the change of the error in each speed range, starting with the largest contribution."""
     rises = []
     for speed, words in SPEED_WORDS.items():
-        steps, epe_px, pixels = found.finite(f"epe_{speed}", f"valid_{speed}")
+        steps, epe_px, pixels = validations.finite(f"epe_{speed}", f"valid_{speed}")
         if len(steps) > 1 and steps[0] == begin:
             rise = (epe_px[-1] - epe_px[0]) * pixels[-1]
             rises.append((rise, f"{epe_px[0]:.2f} -> {epe_px[-1]:.2f} for motion {words}"))
@@ -200,9 +200,9 @@ def _by_speed(found: Series, begin: int) -> Iterator[str]:
         yield f"EPE {', '.join(text for _, text in sorted(rises, reverse=True))}"
 
 
-def _by_refinement(found: Series, begin: int) -> Iterator[str]:
+def _by_refinement(validations: Series, begin: int) -> Iterator[str]:
     """Describe the iteration from which the error is higher than with the initial weights."""
-    steps, errors_px = refinement_errors(found)
+    steps, errors_px = refinement_errors(validations)
     if len(steps) < 2 or steps[0] != begin:
         return
     is_better = errors_px[-1] <= errors_px[0]

@@ -50,16 +50,16 @@ class Verdict:
     @property
     def collapse(self) -> Finding | None:
         """The rounded softmax, if the upsampling is saturated and no other cause of that ranks higher."""
-        leading = next((found for found in self.causes if found.name in (COLLAPSE, *SATURATING)), None)
+        leading = next((cause for cause in self.causes if cause.name in (COLLAPSE, *SATURATING)), None)
         return leading if leading and leading.name == COLLAPSE and self.symptoms_named(SATURATED) else None
 
     def to_json(self) -> dict[str, Any]:
         """Return the content of verdict.json."""
         content = asdict(self)
-        for found in (*content["causes"], *content["symptoms"]):
-            del found["healthy_step"], found["is_lasting_rise"]  # Only `when_worse` reads these.
-            if not found["term"]:
-                del found["term"]
+        for finding in (*content["causes"], *content["symptoms"]):
+            del finding["healthy_step"], finding["is_lasting_rise"]  # Only `when_worse` reads these.
+            if not finding["term"]:
+                del finding["term"]
         return content
 
 
@@ -67,14 +67,17 @@ def judge(record: Record, stopped: bool = False) -> Verdict:
     """Run all detectors and invariants on a record, and return the verdict."""
     by_step = attrgetter("first_step")
     detectors = (*SYMPTOMS, *(HEAD_SYMPTOMS if record.config.model.has_frozen_flow else VALIDATION_SYMPTOMS))
-    found = [symptom for cycle in by_cycle(record) for see in detectors for symptom in see(cycle)]
+    findings = [symptom for cycle in by_cycle(record) for detect in detectors for symptom in detect(cycle)]
     begin = record.config.optim.cycle_at(max(record.last_step - 1, 0)).begin
     # A rise that lasted to the end of a cycle says nothing about the extension that follows it.
-    found = [one if one.first_step > begin else replace(one, is_lasting_rise=False) for one in found]
+    findings = [
+        finding if finding.first_step > begin else replace(finding, is_lasting_rise=False)
+        for finding in findings
+    ]
     # These read the whole run, because an extension can beat zero flow after the first cycle.
-    found += [*oversized_updates(record), *no_better_than_zero(record), *saturated_upsampling(record)]
+    findings += [*oversized_updates(record), *no_better_than_zero(record), *saturated_upsampling(record)]
     # A divergence comes last, because it sums up the other symptoms and does not point to a cause.
-    symptoms = (*sorted(found, key=by_step), *divergence(record))
+    symptoms = (*sorted(findings, key=by_step), *divergence(record))
     broken = (
         Finding(name, check.first_step, check.text)
         for name, cause in CAUSES.items()
@@ -100,20 +103,20 @@ def _place_collapse(
     record: Record, causes: tuple[Finding, ...], symptoms: tuple[Finding, ...]
 ) -> tuple[Finding, ...]:
     """Rank the rounded softmax among the other causes, by what it can explain."""
-    collapse = next((found for found in causes if found.name == COLLAPSE), None)
+    collapse = next((cause for cause in causes if cause.name == COLLAPSE), None)
     if collapse is None:
         return causes
-    others = tuple(found for found in causes if found is not collapse)
-    rival_step = min((found.first_step for found in others if found.name in SATURATING), default=math.inf)
+    others = tuple(cause for cause in causes if cause is not collapse)
+    rival_step = min((cause.first_step for cause in others if cause.name in SATURATING), default=math.inf)
     if rival_step <= collapse.first_step:
         return others
-    saturated_step = next((found.first_step for found in symptoms if found.name == SATURATED), math.inf)
+    saturated_step = next((symptom.first_step for symptom in symptoms if symptom.name == SATURATED), math.inf)
     if rival_step < saturated_step or is_harmless_runaway(record, COLLAPSE):
         return (*(others or symptoms), collapse)
     if saturated_step == math.inf:
         return causes
     # V1 is biased by design, and a smaller weight is not the remedy.
-    return tuple(found for found in causes if found.name != "term-biased")
+    return tuple(cause for cause in causes if cause.name != "term-biased")
 
 
 def write_verdict(run: Path, verdict: Verdict, rollbacks: Sequence[str] = ()) -> None:

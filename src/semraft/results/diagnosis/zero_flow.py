@@ -48,21 +48,21 @@ def zero_flow_curves(record: Record) -> list[ZeroFlowCurve]:
     if record.config.model.has_frozen_flow:
         return []
     curves = []
-    for split, found in record.validation.items():
-        metric = main_metric(found)
-        steps, errors, floors = found.known(metric, zero_flow_name(metric))
-        kept = (steps > 0) & np.isfinite(floors) & (floors > 0)
-        if kept.any():
-            curves.append(ZeroFlowCurve(split, metric, steps[kept], errors[kept], floors[kept]))
+    for split, validations in record.validation.items():
+        metric = main_metric(validations)
+        steps, errors, floors = validations.known(metric, zero_flow_name(metric))
+        usable = (steps > 0) & np.isfinite(floors) & (floors > 0)
+        if usable.any():
+            curves.append(ZeroFlowCurve(split, metric, steps[usable], errors[usable], floors[usable]))
     if curves:
         return curves
     # Average the training EPE and the ground-truth flow length over consecutive windows of lines.
     steps, epe_px, true_px, _ = with_truth(record.pulse, "epe_px", "true_length_px", "trusted_frac")
     used = slice(len(steps) % MIN_LINES, None)
     errors, floors = (values[used].reshape(-1, MIN_LINES).mean(axis=1) for values in (epe_px, true_px))
-    ends, kept = steps[used][MIN_LINES - 1 :: MIN_LINES], floors > 0
-    curve = ZeroFlowCurve("training batches", EPE, ends[kept], errors[kept], floors[kept])
-    return [curve] if kept.any() else []
+    ends, usable = steps[used][MIN_LINES - 1 :: MIN_LINES], floors > 0
+    curve = ZeroFlowCurve("training batches", EPE, ends[usable], errors[usable], floors[usable])
+    return [curve] if usable.any() else []
 
 
 def fair_steps(record: Record) -> int:

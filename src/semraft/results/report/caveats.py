@@ -44,31 +44,31 @@ class Caveat(NamedTuple):
 
 def caveats(runs: Sequence[Run], numbers: Summary | None = None) -> list[Caveat]:
     """Return the caveats of runs, and of their summary if it is given, with the most severe first."""
-    found = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs)]
-    found += [Caveat("stop", text) for text in describe_versions(runs).values()]
-    found += [] if numbers and numbers["verdict"]["checks_fit"] else _seed_caveats(runs)
+    all_caveats = [*(replicate_caveats(numbers) if numbers else ()), *_data_caveats(runs)]
+    all_caveats += [Caveat("stop", text) for text in describe_versions(runs).values()]
+    all_caveats += [] if numbers and numbers["verdict"]["checks_fit"] else _seed_caveats(runs)
     if numbers:
-        found += [*_step_caveats(numbers), *_length_caveats(numbers), *_metric_caveats(numbers)]
-        found += _reference_caveats(numbers)
-        found += [
+        all_caveats += [*_step_caveats(numbers), *_length_caveats(numbers), *_metric_caveats(numbers)]
+        all_caveats += _reference_caveats(numbers)
+        all_caveats += [
             Caveat("warning", f"The inputs have changed: {text}.") for text in numbers.get("changes", [])
         ]
     for field in ("semraft", "commit", "torch", "device"):
         versions = list(dict.fromkeys(str(run.environment.get(field)) for run in runs))
         if len(versions) > 1:
-            found.append(Caveat("note", f"The runs differ in {field}: {', '.join(versions)}."))
+            all_caveats.append(Caveat("note", f"The runs differ in {field}: {', '.join(versions)}."))
     updates = list(dict.fromkeys(str(run.config.get("validation_updates")) for run in runs))
     if len(updates) > 1:
         text = f"The runs were validated with {' and '.join(updates)} iterations"
-        found.append(Caveat("warning", f"{text}, which may explain differences."))
-    said: dict[str, list[str]] = {}
+        all_caveats.append(Caveat("warning", f"{text}, which may explain differences."))
+    runs_by_text: dict[str, list[str]] = {}
     for run in runs:
         for text in _about_one(run):
-            said.setdefault(text, []).append(run.name)
-    for text, names in said.items():
+            runs_by_text.setdefault(text, []).append(run.name)
+    for text, names in runs_by_text.items():
         who = "Every run" if len(names) == len(runs) > 1 else ", ".join(names)
-        found.append(Caveat("warning", f"{who}: {text}"))
-    return sorted(found, key=lambda caveat: ("stop", "warning", "note").index(caveat.level))
+        all_caveats.append(Caveat("warning", f"{who}: {text}"))
+    return sorted(all_caveats, key=lambda caveat: ("stop", "warning", "note").index(caveat.level))
 
 
 def replicate_caveats(numbers: Summary) -> Iterable[Caveat]:
@@ -180,12 +180,12 @@ def _about_one(run: Run) -> Iterable[str]:
 def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
     for split in dict.fromkeys(split for run in runs for split in run.splits):
         scored = [run for run in runs if split in run.splits]
-        found = validation_difference(scored, split)
+        mismatch = validation_difference(scored, split)
         differs = ""
-        if found and found.what.kind == "pairs":
+        if mismatch and mismatch.difference.kind == "pairs":
             differs = "the runs were validated on different pairs"
-        elif found:
-            differs = f"the validation data differs between runs, in its {found.what}"
+        elif mismatch:
+            differs = f"the validation data differs between runs, in its {mismatch.difference}"
         elif not have_same_truth(scored, split):
             differs = "the ground truth differs between runs"
         if differs:
@@ -195,18 +195,22 @@ def _data_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
             why = "The runs used other labels, or were scored by different releases."
             yield Caveat("warning", f"{text}, so their scores are not compared. {why}")
         records = [validation_record(run.environment.get("data", {}), split) for run in scored]
-        had = [record.checked_roles | record.roles.keys() for record in records if record.truth]
-        read = {role for record in records if record.files for role in record.checked_roles}
-        if not differs and (roles := sorted(role for role in read if not all(role in own for own in had))):
+        roles_by_run = [record.checked_roles | record.roles.keys() for record in records if record.truth]
+        read_roles = {role for record in records if record.files for role in record.checked_roles}
+        if not differs and (
+            roles := sorted(
+                role for role in read_roles if not all(role in run_roles for run_roles in roles_by_run)
+            )
+        ):
             text = f"{split}: only some runs were scored with the files of {', '.join(roles)}"
             yield Caveat("warning", f"{text}, so the scores that need them are not compared.")
         last = sorted({run.final(split)[0] for run in scored})
         if len(last) > 1:
             text = f"{split}: the last validations are at different steps ({', '.join(map(str, last))})."
             yield Caveat("warning", f"{text} No best value is marked.")
-    for name, (one, other, what, _) in training_differences(runs).items():
+    for name, (first, second, difference, _) in training_differences(runs).items():
         text = f"The training dataset {name} differs between runs, which may explain differences"
-        yield Caveat("stop", f"{text}: {one.name} and {other.name} have other {what}.")
+        yield Caveat("stop", f"{text}: {first.name} and {second.name} have other {difference}.")
 
 
 def _unequal_regions(runs: Sequence[Run], split: str) -> list[str]:
@@ -216,15 +220,15 @@ def _unequal_regions(runs: Sequence[Run], split: str) -> list[str]:
 
 
 def _seed_caveats(runs: Sequence[Run]) -> Iterable[Caveat]:
-    seeds = {name: sorted(run.seed for run in group) for name, group in variants(runs).items()}
-    for name, found in seeds.items():
-        if len(set(found)) < len(found):
-            yield Caveat("warning", f"{name}: one seed appears more than once among seeds {found}.")
-    if len({tuple(found) for found in seeds.values()}) > 1:
-        listed = "; ".join(f"{name}: {', '.join(map(str, found))}" for name, found in seeds.items())
+    by_variant = {name: sorted(run.seed for run in group) for name, group in variants(runs).items()}
+    for name, seeds in by_variant.items():
+        if len(set(seeds)) < len(seeds):
+            yield Caveat("warning", f"{name}: one seed appears more than once among seeds {seeds}.")
+    if len({tuple(seeds) for seeds in by_variant.values()}) > 1:
+        listed = "; ".join(f"{name}: {', '.join(map(str, seeds))}" for name, seeds in by_variant.items())
         text = f"The variants were not run with the same seeds ({listed}). Differences use common seeds only."
         yield Caveat("warning", text)
-    single = [name for name, found in seeds.items() if len(set(found)) == 1]
-    if len(seeds) > 1 and single:
+    single = [name for name, seeds in by_variant.items() if len(set(seeds)) == 1]
+    if len(by_variant) > 1 and single:
         why = "Runs with different seeds often differ by as much as the variants do."
         yield Caveat("warning", f"There is only one seed for {', '.join(map(quoted, single))}. {why}")

@@ -61,7 +61,7 @@ def as_text(diagnosis: Diagnosis, checks: bool = False) -> str:
         title, *lines = beside(diagnosis.against)
         blocks.append(_block(title, lines))
     if losses := _losses(diagnosis):
-        lines = [f"{loss}: {_first_and_last(own)}" for loss, own in losses.items()]
+        lines = [f"{loss}: {_first_and_last(curves)}" for loss, curves in losses.items()]
         blocks.append(_block("Losses from the first to the last iteration (the page plots all)", lines))
     if not checks:
         counts = f"{len(diagnosis.ruled_out)} causes were ruled out and {len(diagnosis.not_judged)}"
@@ -82,16 +82,18 @@ def _first_and_last(curves: Sequence[Curve]) -> str:
 
 def overview(folder: Path | None, diagnoses: Sequence[Diagnosis]) -> str:
     """Format the diagnoses of several runs, with one line per run. Their names omit a common `folder`."""
-    names = [(found.run.relative_to(folder) if folder else found.run).as_posix() for found in diagnoses]
+    names = [
+        (diagnosis.run.relative_to(folder) if folder else diagnosis.run).as_posix() for diagnosis in diagnoses
+    ]
     width, lines = max(map(len, names), default=0), []
-    for name, found in zip(names, diagnoses, strict=True):
+    for name, diagnosis in zip(names, diagnoses, strict=True):
         remark = ""
-        if found.likely:
-            remark = f", likely cause: {found.likely[0].title}"
-        elif not all(curve.is_below() for curve in zero_flow_curves(found.record)):
+        if diagnosis.likely:
+            remark = f", likely cause: {diagnosis.likely[0].title}"
+        elif not all(curve.is_below() for curve in zero_flow_curves(diagnosis.record)):
             remark = ", does not beat zero flow yet"
-        lines.append(f"  {name:{width}}  {state_of(found)}{remark}")
-    unhealthy = [found.run for found in diagnoses if found.verdict.state != "healthy"]
+        lines.append(f"  {name:{width}}  {state_of(diagnosis)}{remark}")
+    unhealthy = [diagnosis.run for diagnosis in diagnoses if diagnosis.verdict.state != "healthy"]
     count = f"{len(diagnoses) - len(unhealthy)} of {len(diagnoses)} runs are healthy"
     title = f"{folder}: {count}" if folder else count
     details = [f"details: {shell_command('semraft', 'diagnose', run)}" for run in unhealthy[:1]]
@@ -117,8 +119,8 @@ def beside(against: Comparison) -> Iterator[str]:
         yield f"both runs saw the same batches at all {against.shared_lines} common steps"
     else:
         yield f"the runs saw different batches from step {against.other_batches_from} on"
-    for field, (own, other) in against.settings.items():
-        yield f"{field}: {own} here, {other} there"
+    for field, (setting, healthy_setting) in against.settings.items():
+        yield f"{field}: {setting} here, {healthy_setting} there"
     if against.parted:
         yield (
             f"the errors diverge at step {against.parted.step} (p = {against.parted.p:.1g}), and this "
@@ -129,8 +131,8 @@ def beside(against: Comparison) -> Iterator[str]:
     else:
         yield "this run's error is not significantly higher"
     differences = [
-        f"{found.quantity} since step {found.step}: {found.own:.3g} here, {found.other:.3g} there"
-        for found in against.earlier
+        f"{change.quantity} since step {change.step}: {change.own:.3g} here, {change.other:.3g} there"
+        for change in against.earlier
     ]
     yield from limit_lines(differences, MAX_DIFFERENCES)
 
@@ -196,7 +198,7 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
     """Yield the charts that the diagnosis is based on, with the first symptom marked in each."""
     record, names = diagnosis.record, _names(diagnosis)
     records = [record, *([diagnosis.other] if diagnosis.other else [])]
-    pulses = [found.pulse for found in records]
+    pulses = [run_record.pulse for run_record in records]
     likeliest = next(iter(diagnosis.likely), None)
     quantity = CAUSES[likeliest.name].quantities[0] if likeliest and likeliest.is_broken else ""
     supervised = [lines_with_truth(part) for part in pulses]
@@ -212,14 +214,14 @@ def charts(diagnosis: Diagnosis) -> Iterator[Chart]:
     is_frozen = record.config.model.has_frozen_flow
     if is_frozen:
         wanted.append(("training loss", "loss", "", _by_run(names, pulses, "total_loss")))
-    for split, own in record.validation.items():
-        scored = [found.validation.get(split, NOTHING) for found in records]
+    for split, validations in record.validation.items():
+        scored = [run_record.validation.get(split, NOTHING) for run_record in records]
         for name in (MIOU, CONSISTENCY, COVERED_F1):
             wanted.append((f"{metric_label(name)} on {split}", name, "", _by_run(names, scored, name)))
         if is_frozen:
             continue
-        name = main_metric(own)
-        steps, zero_flow_errors = own.finite(zero_flow_name(name))
+        name = main_metric(validations)
+        steps, zero_flow_errors = validations.finite(zero_flow_name(name))
         floor = Curve("zero flow", THIRD, steps, zero_flow_errors)
         metric, unit = (name, "") if name == EPE else ("", "photometric error")
         wanted.append((f"validation on {split}", metric, unit, [*_by_run(names, scored, name), floor]))

@@ -52,8 +52,8 @@ def read_summary(page: Path) -> DriveSummary | None:
     try:
         with page.open("rb") as file:
             head = file.read(HEAD_BYTES).decode(errors="replace")
-        found = re.search(r'<meta name="semraft-drive" content="([^"]*)">', head)
-        return None if found is None else msgspec.json.decode(html.unescape(found[1]), type=DriveSummary)
+        match = re.search(r'<meta name="semraft-drive" content="([^"]*)">', head)
+        return None if match is None else msgspec.json.decode(html.unescape(match[1]), type=DriveSummary)
     except (OSError, ValueError):
         return None
 
@@ -74,7 +74,7 @@ def render_index(
         links: The address and the text of further links.
     """
     summaries = drives.values()
-    top_km_h = max((speed or 0 for one in summaries for speed in one.speeds_km_h), default=0)
+    top_km_h = max((speed or 0 for summary in summaries for speed in summary.speeds_km_h), default=0)
     entries = [
         _Entry(quote(os.fsencode(page.as_posix())), drives[page], _spark(drives[page].speeds_km_h, top_km_h))
         for page in sorted(sorted(drives), key=_natural_order)
@@ -82,8 +82,8 @@ def render_index(
     values = {
         "title": f"{len(entries)} drive" + ("" if len(entries) == 1 else "s"),
         "entries": entries,
-        "duration_s": round(math.fsum(one.duration_s or 0 for one in summaries), 2),
-        "distance_m": round(math.fsum(one.distance_m or 0 for one in summaries), 1),
+        "duration_s": round(math.fsum(summary.duration_s or 0 for summary in summaries), 2),
+        "distance_m": round(math.fsum(summary.distance_m or 0 for summary in summaries), 1),
         "problems": [printable(line) for line in problems],
         "links": links,
         "clock": format_clock,

@@ -99,8 +99,8 @@ class Chart(NamedTuple):
         rows = []
         for curve in self.curves:
             values = dict(zip(curve.x.tolist(), curve.y.tolist(), strict=True))
-            found = [_rounded(values.get(step, math.nan)) for step in shown]
-            rows.append((curve.label, ["-" if value is None else f"{value:g}" for value in found]))
+            row_values = [_rounded(values.get(step, math.nan)) for step in shown]
+            rows.append((curve.label, ["-" if value is None else f"{value:g}" for value in row_values]))
         return [f"{step:g}" if step < 1e6 else str(int(step)) for step in shown], rows
 
 
@@ -121,17 +121,21 @@ def step_curves(groups: Mapping[str, Sequence[Run]], split: str, metric: str) ->
     curves: list[Curve] = []
     for color, (variant, runs) in enumerate(groups.items()):
         if len(runs) == 1:
-            own = [Curve(variant, color, *runs[0].curve(split, metric))]
+            run_curves = [Curve(variant, color, *runs[0].curve(split, metric))]
         else:
-            own = [Curve(f"{variant} seed {r.seed}", color, *r.curve(split, metric), "seed") for r in runs]
-        own = [curve for curve in own if curve.x.size]
-        curves += own
-        if len(own) > 1:
-            by_step = [dict(zip(curve.x.tolist(), curve.y.tolist(), strict=True)) for curve in own]
+            run_curves = [
+                Curve(f"{variant} seed {r.seed}", color, *r.curve(split, metric), "seed") for r in runs
+            ]
+        run_curves = [curve for curve in run_curves if curve.x.size]
+        curves += run_curves
+        if len(run_curves) > 1:
+            by_step = [dict(zip(curve.x.tolist(), curve.y.tolist(), strict=True)) for curve in run_curves]
             steps = [step for step in by_step[0] if all(step in values for values in by_step)]
-            values = np.array([[found[step] for step in steps] for found in by_step])
+            values = np.array([[points[step] for step in steps] for points in by_step])
             mean, spread = values.mean(axis=0), values.std(axis=0, ddof=1)
-            curves.append(Curve(f"{variant} mean of {len(own)}", color, np.array(steps), mean, spread=spread))
+            curves.append(
+                Curve(f"{variant} mean of {len(run_curves)}", color, np.array(steps), mean, spread=spread)
+            )
     return curves
 
 
@@ -154,18 +158,18 @@ def losses_by_iteration(
     names = {
         name: None for row in logs[0].values() for name in row if re.fullmatch(r".*_loss_iter_\d+", name)
     }
-    found: dict[str, list[Curve]] = {}
+    curves_by_loss: dict[str, list[Curve]] = {}
     for name in names:
         loss, _, number = name.rpartition("_iter_")
         values = np.array([[log[step].get(name) for step in steps] for log in logs], dtype=np.float64)
         curve = Curve(f"iteration {int(number) + 1}", color, np.array(steps), values.mean(axis=0))
-        found.setdefault(loss, []).append(curve)
+        curves_by_loss.setdefault(loss, []).append(curve)
     return {
         loss: [
             curve._replace(opacity=round(0.15 + 0.85 * (n / len(curves)) ** 2, 2))
             for n, curve in enumerate(curves, 1)
         ]
-        for loss, curves in found.items()
+        for loss, curves in curves_by_loss.items()
         if len(curves) > 1
     }
 

@@ -67,7 +67,7 @@ class Forest(NamedTuple):
 
 def forests(numbers: Summary, split: str) -> list[Forest]:
     """Return the forest plots of a validation set, one per metric."""
-    found = []
+    plots = []
     for metric in dict.fromkeys((*tested_together(numbers["verdict"]["metric"]), *FOREST_METRICS)):
         entries = [entry for entry in _comparisons(numbers, split) if entry["metric"] == metric]
         intervals = [entry["interval"] for entry in entries if entry["interval"]]
@@ -76,8 +76,8 @@ def forests(numbers: Summary, split: str) -> list[Forest]:
         shown = [0.0, *seeds, *ends]
         margin = 0.06 * (max(shown) - min(shown)) or 1.0
         if entries:
-            found.append(Forest(metric, entries, min(shown) - margin, max(shown) + margin))
-    return found
+            plots.append(Forest(metric, entries, min(shown) - margin, max(shown) + margin))
+    return plots
 
 
 def _comparisons(numbers: Summary, split: str) -> list[Comparison]:
@@ -93,27 +93,27 @@ def map_columns(numbers: Summary) -> list[str]:
 
 def map_groups(numbers: Summary, split: str, metric: str) -> dict[str, MapRows]:
     """Return a metric's comparisons by region, grouped by kind of region. Empty if it has no regions."""
-    found: dict[str, dict[str, Comparison]] = {}
+    by_stratum: dict[str, dict[str, Comparison]] = {}
     for entry in _comparisons(numbers, split):
         name, stratum = split_metric_name(entry["metric"])
         if name == metric and entry["relative_pct"][0] is not None:
-            found.setdefault(stratum, {})[entry["variant"]] = entry
-    if not found.keys() - {ALL}:
+            by_stratum.setdefault(stratum, {})[entry["variant"]] = entry
+    if not by_stratum.keys() - {ALL}:
         return {}
-    others = sorted(found.keys() - {stratum for strata in _PLACES.values() for stratum in strata})
+    others = sorted(by_stratum.keys() - {stratum for strata in _PLACES.values() for stratum in strata})
     conditions, refinements = (
         [stratum for stratum in others if stratum.startswith(start)] for start in ("condition_", "iter_")
     )
     classes = [stratum for stratum in others if stratum not in (*conditions, *refinements)]
     groups = {**_PLACES, "Condition": conditions, "Class": classes, "Iteration": refinements}
     if metric == "iou_pct":
-        groups = {"Class": sorted(found)}
+        groups = {"Class": sorted(by_stratum)}
     variants = map_columns(numbers)
     rows = {
         title: [
-            (region_label(s, metric), [found[s].get(variant) for variant in variants])
+            (region_label(s, metric), [by_stratum[s].get(variant) for variant in variants])
             for s in strata
-            if s in found
+            if s in by_stratum
         ]
         for title, strata in groups.items()
     }

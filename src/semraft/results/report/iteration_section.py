@@ -51,5 +51,5 @@ def losses_at_iterations(groups: Mapping[str, Sequence[Run]]) -> Iterator[tuple[
             for loss, curves in losses.items()
             if np.isfinite([curves[0].y[-1], curves[-1].y[-1]]).all()
         ]
-        found = list_words(changes) if changes else "the losses are not finite"
-        yield variant, f"Between the first and the last iteration at the end of training, {found}.", charts
+        trend = list_words(changes) if changes else "the losses are not finite"
+        yield variant, f"Between the first and the last iteration at the end of training, {trend}.", charts

@@ -107,7 +107,10 @@ def pair_pictures(
     main = main_comparisons(numbers)
     leading = main[0]["variant"] if main else next(iter(numbers["against"]), "")
     compared = [
-        run for name in (numbers["against"].get(leading), leading) for run, _, own in shown if own == name
+        run
+        for name in (numbers["against"].get(leading), leading)
+        for run, _, variant in shown
+        if variant == name
     ]
     metric = main[0]["metric"] if main else "epe"
 
@@ -124,13 +127,18 @@ def pair_pictures(
         for run, color, variant in [*shown, *((start, INITIAL_COLOR, NAME) for start in starts[:1])]:
             for path in run.pair_files.get(split, ()):
                 saved.setdefault(path.name, []).append((run, color, variant, path))
-        ids = {name: load_pair(found[0][-1]).id for name, found in saved.items()}
+        ids = {name: load_pair(copies[0][-1]).id for name, copies in saved.items()}
         ordered = sorted(saved, key=lambda name: gain((split, ids[name])))
         for name in ordered[:few] + ordered[few:][-few:]:
             loaded = [(run, color, variant, load_pair(path)) for run, color, variant, path in saved[name]]
             alike = [entry for entry in loaded if entry[-1].shows_same(loaded[0][-1])]
             drawn = _pair_pictures(split, alike, numbers["against"], scores.get((split, ids[name])))
-            labels = [f"{own} seed {run.seed}" for one in compared for run, _, own, _ in alike if run is one]
+            labels = [
+                f"{variant} seed {run.seed}"
+                for compared_run in compared
+                for run, _, variant, _ in alike
+                if run is compared_run
+            ]
             yield drawn._replace(
                 difference=gain((split, ids[name])), opening=tuple(labels) if drawn.has_truth else ()
             )
@@ -140,9 +148,9 @@ def main_comparisons(numbers: Summary) -> list[Comparison]:
     """Return the comparisons behind the verdict: decided ones first, then by the size of the change."""
     key = itemgetter("variant", "split", "metric")
     decisive = set(map(key, numbers["verdict"]["results"]))
-    found = [entry for entry in numbers["comparisons"] if key(entry) in decisive]
+    comparisons = [entry for entry in numbers["comparisons"] if key(entry) in decisive]
     return sorted(
-        found, key=lambda entry: (entry["state"] == "undecided", -abs(entry["relative_pct"][0] or 0))
+        comparisons, key=lambda entry: (entry["state"] == "undecided", -abs(entry["relative_pct"][0] or 0))
     )
 
 
@@ -244,13 +252,13 @@ def _pair_pictures(
         [(pair, flows[against[name]]) for name, pair in flows.items() if against.get(name) in flows]
     )
     has_truth = bool(shown.valid.any())
-    given = [encode_photo("Frame 1", shrink(shown.image1))]
+    input_pictures = [encode_photo("Frame 1", shrink(shown.image1))]
     if not shown.is_still:
-        given.append(encode_photo("Frame 2", shrink(shown.image2)))
+        input_pictures.append(encode_photo("Frame 2", shrink(shown.image2)))
     if has_truth:
         truth = flow_picture(shown.flow_gt, shown.valid, flow_px)
-        given.append(encode_photo("Ground truth", truth, f"{100 * shown.valid.mean():.0f} % valid"))
-    given += mask_pictures(
+        input_pictures.append(encode_photo("Ground truth", truth, f"{100 * shown.valid.mean():.0f} % valid"))
+    input_pictures += mask_pictures(
         first, {"Labels of frame 1": shown.labels1, "Occluded in frame 2": shown.occluded1}
     )
     runs = []
@@ -269,17 +277,19 @@ def _pair_pictures(
             pictures.append(encode_photo(AGAINST, error_picture(pair, change_px, base), "blue is better"))
         pictures += mask_pictures(run, {"Classes": pair.found_labels1, "Occlusion": pair.found_occluded1})
         runs.append(RunPictures(color, NAME if variant == NAME else f"{variant} seed {run.seed}", pictures))
-    found = {own.label: pair.flow for own, (*_, pair) in zip(runs, saved, strict=True)}
+    flows_by_label = {
+        run_pictures.label: pair.flow for run_pictures, (*_, pair) in zip(runs, saved, strict=True)
+    }
     return PairPictures(
         id=shown.id,
         split=split,
         flow_scale_px=flow_px,
         error_scale_px=error_px,
-        given=given,
+        given=input_pictures,
         runs=runs,
         is_compared=any(picture.caption == AGAINST for run in runs for picture in run.pictures),
         classes=class_legend([(run, pair) for run, *_, pair in saved]),
-        hover=make_hover_data(shown.flow_gt, shown.valid, found),
+        hover=make_hover_data(shown.flow_gt, shown.valid, flows_by_label),
         scores=scores,
         change_scale_px=change_px,
         has_truth=has_truth,
@@ -333,9 +343,9 @@ def _distance_px(pair: SavedPair, other: SavedPair) -> float:
 
 
 def _endpoint_distance_px(
-    one: Float[np.ndarray, "H W 2"], two: Float[np.ndarray, "H W 2"]
+    flow: Float[np.ndarray, "H W 2"], other_flow: Float[np.ndarray, "H W 2"]
 ) -> Float32[np.ndarray, "H W"]:
-    squares = np.square(np.subtract(one, two, dtype=np.float32))
+    squares = np.square(np.subtract(flow, other_flow, dtype=np.float32))
     return np.asarray(np.sqrt(squares[..., 0] + squares[..., 1]))  # A norm over two channels is much slower.
 
 

@@ -151,9 +151,9 @@ def write_report(
 def _without_pictures(runs: Sequence[Run], splits: Sequence[str]) -> list[Run]:
     known = {split for run in runs for split in (*run.splits, *run.pair_files)}
     if unknown := set(splits) - known:  # A typo must not cause the images to be published.
-        there = ", ".join(sorted(known)) or "none"
+        choices = ", ".join(sorted(known)) or "none"
         raise ValueError(
-            f"{option('without_pictures')}: no run has the split {min(unknown)!r}; the splits are {there}"
+            f"{option('without_pictures')}: no run has the split {min(unknown)!r}; the splits are {choices}"
         )
     return [
         replace(run, pair_files={name: files for name, files in run.pair_files.items() if name not in splits})
@@ -174,11 +174,11 @@ def write_page(
     in the curves and in the table of health.
     """
     ramp = np.linspace(0, 1, 256, dtype=np.float32)[None].repeat(8, 0)
-    groups, found = variants(runs), tables(numbers)
+    groups, score_tables = variants(runs), tables(numbers)
     plotted = variants([*runs, *unfinished])
     marks = list(_marks(plotted, numbers))
-    trades = list(trade_plot.trade_plots(found, numbers["base"]))
-    main_charts = list(_main_charts(plotted, found, marks, scored))[: MAIN_CHARTS - bool(trades)]
+    trades = list(trade_plot.trade_plots(score_tables, numbers["base"]))
+    main_charts = list(_main_charts(plotted, score_tables, marks, scored))[: MAIN_CHARTS - bool(trades)]
     if logits := logit_chart(plotted, marks):
         main_charts[1:] = [logits]
     values: dict[str, Any] = {
@@ -209,7 +209,7 @@ def write_page(
         "groups": groups,
         "plotted": plotted,
         "numbers": numbers,
-        "tables": found,
+        "tables": score_tables,
         "forests": {split: forest.forests(numbers, split) for split in numbers["splits"]},
         "maps": [
             (split, metric, strata)
@@ -221,13 +221,13 @@ def write_page(
         "caveats": caveats(runs, numbers),
         "training": list(_training_charts(plotted, marks)),
         "validation": [
-            (table.split, list(_validation_charts(plotted, table, marks, scored))) for table in found
+            (table.split, list(_validation_charts(plotted, table, marks, scored))) for table in score_tables
         ],
         "main_charts": main_charts,
-        "head_scores": list(describe_heads(found)),
+        "head_scores": list(describe_heads(score_tables)),
         "floors": list(loss_floors(groups)),
         "histories": list(step_histories(numbers, marks)),
-        "iteration_errors": list(errors_by_iteration(found)),
+        "iteration_errors": list(errors_by_iteration(score_tables)),
         "iteration_losses": list(losses_at_iterations(groups)),
         "against_command": _against_command(runs, numbers),
         "health": [health_of(run) for run in (*runs, *unfinished)],
@@ -305,10 +305,10 @@ def _training_charts(groups: dict[str, list[Run]], marks: Sequence[Mark]) -> Ite
 
 
 def _main_charts(
-    groups: dict[str, list[Run]], found: Sequence[Table], marks: Sequence[Mark], scored: Sequence[Run]
+    groups: dict[str, list[Run]], score_tables: Sequence[Table], marks: Sequence[Mark], scored: Sequence[Run]
 ) -> Iterator[Chart]:
     """Yield the chart of each validation set's main metric. The consistency accompanies the mIoU."""
-    for table in found:
+    for table in score_tables:
         measured = {name: value for row in table.rows for name, value in row.metrics.items()}
         main = main_metric(measured, table.deciding) or table.deciding
         for metric in (MIOU, CONSISTENCY) if main in (MIOU, CONSISTENCY) else (main,):

@@ -57,12 +57,12 @@ def _cells(entries: Sequence[Entry], with_intervals: bool) -> list[list[str]]:
     """Return the rows of the table. Each validation set has a heading, because its metrics may differ."""
     rows: list[list[str]] = []
     for split, group in groupby(entries, key=lambda entry: entry["split"]):
-        own = list(group)
-        metrics = _metrics(own)
+        split_entries = list(group)
+        metrics = _metrics(split_entries)
         if rows:
             rows.append([])
         rows.append([f"on {split}", "against", *map(metric_label, metrics)])
-        for entry in own:
+        for entry in split_entries:
             texts = {change["metric"]: _cell(change, with_intervals) for change in stated_changes(entry)}
             rows.append([entry["variant"], entry["against"], *(texts.get(name, "-") for name in metrics)])
     columns = max(map(len, rows))

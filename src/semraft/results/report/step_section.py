@@ -82,7 +82,9 @@ def _describe(entries: Sequence[StepResult]) -> str:
 def _describe_steps(entries: Sequence[StepResult], outcome: str) -> str:
     """Name the steps that have this outcome, as in "steps 5000 to 20000 and step 40000"."""
     spans = [
-        [e["step"] for e in span] for own, span in groupby(entries, lambda e: e["outcome"]) if own == outcome
+        [e["step"] for e in span]
+        for span_outcome, span in groupby(entries, lambda e: e["outcome"])
+        if span_outcome == outcome
     ]
     texts = [f"steps {span[0]} to {span[-1]}" if len(span) > 1 else f"step {span[0]}" for span in spans]
     return list_words(texts)

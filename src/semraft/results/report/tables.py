@@ -94,16 +94,16 @@ class Table(NamedTuple):
 
     def by_stratum(self) -> dict[str, dict[str, str]]:
         """Return the full metric names by metric and region, for the metrics that have several regions."""
-        found: dict[str, dict[str, str]] = {}
+        full_names: dict[str, dict[str, str]] = {}
         for name in filter(is_compared, self.metrics):
             metric, stratum = split_metric_name(name)
             if not stratum.startswith("iter_"):
-                found.setdefault(metric, {})[stratum] = name
+                full_names.setdefault(metric, {})[stratum] = name
         place = {stratum: number for number, stratum in enumerate((ALL, *STRATA))}
         return {
-            metric: dict(sorted(found[metric].items(), key=lambda item: place.get(item[0], len(place))))
+            metric: dict(sorted(full_names[metric].items(), key=lambda item: place.get(item[0], len(place))))
             for metric in METRICS
-            if len(found.get(metric, {})) > 1
+            if len(full_names.get(metric, {})) > 1
         }
 
 
@@ -112,9 +112,9 @@ def tables(numbers: Summary) -> list[Table]:
     return [_table(numbers, split) for split in numbers["splits"]]
 
 
-def describe_heads(found: Sequence[Table]) -> Iterator[str]:
+def describe_heads(score_tables: Sequence[Table]) -> Iterator[str]:
     """Yield a sentence with the main scores of each variant that has heads."""
-    for table in found:
+    for table in score_tables:
         for row in table.variant_rows:
             if not row.is_initial and (texts := head_texts(row.metrics)):
                 yield f"On {table.split}, {quoted(row.variant)} has {'; '.join(texts)}."
@@ -124,11 +124,11 @@ def _table(numbers: Summary, split: str) -> Table:
     pairs = numbers["splits"][split]["pairs"]
     is_comparable = numbers["splits"][split]["comparable"]
     means = [entry for entry in numbers["means"] if entry["split"] == split]
-    found = dict.fromkeys(metric for mean in means for metric in mean["metrics"])
+    measured = dict.fromkeys(metric for mean in means for metric in mean["metrics"])
     if not any(mean["metrics"].get("valid", 1) for mean in means):  # The set has no ground-truth flow.
-        found = dict.fromkeys(metric for mean in means for metric in _known(mean["metrics"]))
+        measured = dict.fromkeys(metric for mean in means for metric in _known(mean["metrics"]))
     deciding = numbers["verdict"]["metric"]
-    metrics = [metric for metric in dict.fromkeys((deciding, *KEY_METRICS, *found)) if metric in found]
+    metrics = [metric for metric in dict.fromkeys((deciding, *KEY_METRICS, *measured)) if metric in measured]
     starts = [entry for entry in numbers["initial"]["means"] if entry["split"] == split]
     best = {metric: _best(metric, [*starts, *means]) for metric in metrics if is_comparable}
 
@@ -144,12 +144,12 @@ def _table(numbers: Summary, split: str) -> Table:
         compared = [e for e in numbers["comparisons"] if (e["variant"], e["split"]) == (variant, split)]
         seeds, step = [run["seed"] for run in runs if run["counted"]], max(run["step"] for run in runs)
         differences = {entry["metric"]: entry["difference"] for entry in compared}
-        of_variant = mean_row(mean, color, seeds, step)._replace(differences=differences)
-        of_runs = [
+        variant_row = mean_row(mean, color, seeds, step)._replace(differences=differences)
+        run_rows = [
             Row(variant, color, [run["seed"]], run["step"], _known(run["metrics"]), counted=run["counted"])
             for run in runs
         ]
-        rows += [of_variant, *(of_runs if len(runs) > 1 else [])]
+        rows += [variant_row, *(run_rows if len(runs) > 1 else [])]
     return Table(split, pairs, is_comparable, metrics, rows, deciding)
 
 

@@ -22,8 +22,8 @@ def final_table(runs: Sequence[Run], numbers: Summary) -> str:
         "Start": " ".join(verdict["initial"]),
     }
     blocks = ["\n".join(wrap(text, f"{label}:".ljust(10)) for label, text in opening.items() if text)]
-    found = tables(numbers)
-    for table in found:
+    score_tables = tables(numbers)
+    for table in score_tables:
         blocks += [
             _format_result(result) for result in shown_results(numbers) if result["split"] == table.split
         ]
@@ -31,12 +31,12 @@ def final_table(runs: Sequence[Run], numbers: Summary) -> str:
             blocks.append(
                 _format_table(table, metrics, [row for row in rows if row.is_variant or not compares])
             )
-    columns = list(dict.fromkeys(metric for table in found for metric in table.key_metrics))
-    blocks.append(wrap(explain_metrics(columns), "Columns:  ") if found else "No validation yet.")
+    columns = list(dict.fromkeys(metric for table in score_tables for metric in table.key_metrics))
+    blocks.append(wrap(explain_metrics(columns), "Columns:  ") if score_tables else "No validation yet.")
     if warnings := [f"! {caveat.text}" for caveat in caveats(runs, numbers) if caveat.level != "note"]:
         blocks.append("\n".join(warnings))
     blocks += map(_format_changes, change_tables(numbers))
-    closing = [wrap(text, "Heads:    ") for text in describe_heads(found)]
+    closing = [wrap(text, "Heads:    ") for text in describe_heads(score_tables)]
     closing.append(wrap(f"{verdict['headline']} {numbers.get('note', '')}", "Answer:   "))
     return "\n\n".join([*blocks, "\n".join(closing)])
 

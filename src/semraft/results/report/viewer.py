@@ -112,10 +112,10 @@ class Pages:
         relative = Path(unquote(path, errors="surrogateescape").lstrip("/"))
         if relative.anchor:  # Windows would resolve the name of a share by connecting to its host.
             return None
-        found = (self.folder / relative).resolve()
-        if not (found.is_relative_to(self.folder) and found.is_file()):
+        target = (self.folder / relative).resolve()
+        if not (target.is_relative_to(self.folder) and target.is_file()):
             return None
-        return found if is_shown(found) or read_summary(found) else None
+        return target if is_shown(target) or read_summary(target) else None
 
 
 def _has_runs(folder: Path) -> bool:
@@ -142,8 +142,8 @@ class Handler(BaseHTTPRequestHandler):
         elif path in ("/", REPORT, FILES):
             is_alive = time.time() - self.pages.changed() < ALIVE_S
             self._send(self.pages.current(path), HTML, REFRESH_S if is_alive else None)
-        elif found := self.pages.file(path):
-            content, kind = file_for_browser(found) if is_shown(found) else (found.read_bytes(), HTML)
+        elif file := self.pages.file(path):
+            content, kind = file_for_browser(file) if is_shown(file) else (file.read_bytes(), HTML)
             self._send(content, kind, None)
         else:
             self.send_error(404)
