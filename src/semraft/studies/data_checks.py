@@ -108,9 +108,10 @@ def _open(config: DataConfig, rules: ReleaseRules, required: RequiredRoles) -> _
     except (ValueError, OSError) as error:
         return error
     return _Data(
-        training=[run_data.with_rules(one, rules) for one in training],
+        training=[run_data.with_rules(dataset, rules) for dataset in training],
         validation={
-            split: (run_data.with_rules(one, rules), draw) for split, (one, draw) in validation.items()
+            split: (run_data.with_rules(dataset, rules), subset)
+            for split, (dataset, subset) in validation.items()
         },
         left_out=left_out,
     )

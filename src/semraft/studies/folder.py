@@ -39,12 +39,12 @@ def load_stored_study(folder: Path) -> Study:
 
 def started_runs(folder: Path) -> list[tuple[str, int]]:
     """Return the variant and the seed of each run that a folder holds, finished or not."""
-    found = []
+    runs = []
     for run in sorted(folder.glob(f"{RUNS}/*-seed*")):
         variant, _, seed = run.name.rpartition("-seed")
         if seed.isdecimal() and ((run / CONFIG).exists() or has_results(run)):
-            found.append((variant, int(seed)))
-    return found
+            runs.append((variant, int(seed)))
+    return runs
 
 
 def started_variants(folder: Path) -> set[str]:

@@ -11,10 +11,10 @@ class InputsChanged(ValueError):
     """Raised if a study cannot continue because a file that its runs have read has changed."""
 
 
-def record_inputs(folder: Path, found: StudyInputs) -> None:
+def record_inputs(folder: Path, current_inputs: StudyInputs) -> None:
     """Update a study's record. Earlier names of its weights stay, because its runs have recorded them."""
-    stored = read_inputs(folder)
-    inputs = stored | found
-    inputs["weights"] = stored.get("weights", {}) | found.get("weights", {})
-    if inputs != stored:
+    stored_inputs = read_inputs(folder)
+    inputs = stored_inputs | current_inputs
+    inputs["weights"] = stored_inputs.get("weights", {}) | current_inputs.get("weights", {})
+    if inputs != stored_inputs:
         write_text(folder / INPUTS, json.dumps(inputs, indent=2) + "\n")

@@ -286,7 +286,7 @@ def run_job(
         write_text(job.attempt, json.dumps(Attempt(state="stopped", error="")))
         command = [*launcher, *training_command(job)]
         inherited = {name: value for name, value in os.environ.items() if launcher or name not in LAUNCHED}
-        own = {"PYTHONIOENCODING": "utf-8:backslashreplace", DEVICE_LOG: str(device_log_of(job))}
+        job_variables = {"PYTHONIOENCODING": "utf-8:backslashreplace", DEVICE_LOG: str(device_log_of(job))}
         with when_closed(lambda: open(job.log, "ab", buffering=0)) as log:
             # The output of a killed attempt may end without a newline, for example in a progress bar.
             log.write(f"\n$ {shell_command(*command)}\n".encode(errors="backslashreplace"))
@@ -299,7 +299,7 @@ def run_job(
                     *command,
                 ],
                 directory=directory,
-                environment={**inherited, **own, **environment},
+                environment={**inherited, **job_variables, **environment},
                 log=log,
                 lock=lock,
             )

@@ -134,24 +134,24 @@ def prepare_initial(study: Study, jobs: Sequence[Job]) -> list[Job]:
 
     tuned = [name for name, c in study.variants.items() if c.model.weights and not c.model.has_frozen_flow]
     needed = {key(job) for job in jobs if job.variant in tuned}
-    every = with_first_precision(study, jobs_of(study, jobs[0].study))
-    first = {key(job): job for job in reversed(every) if job.variant in tuned}
-    found = [_initial_job(job) for k, job in first.items() if k in needed]
+    all_jobs = with_first_precision(study, jobs_of(study, jobs[0].study))
+    first_jobs = {key(job): job for job in reversed(all_jobs) if job.variant in tuned}
+    initial_jobs = [_initial_job(job) for k, job in first_jobs.items() if k in needed]
     started = started_variants(jobs[0].study)
-    if not started and not any(map(is_running, [*found, *every])):
+    if not started and not any(map(is_running, [*initial_jobs, *all_jobs])):
         initial = jobs[0].study / INITIAL
         for variant, seed in started_runs(initial):
             earlier = Job(study=initial, variant=variant, seed=seed, steps=0)
             with if_idle(earlier) as is_idle:
                 if is_idle:
                     clear_initial_scores(earlier.run)
-    for job in found:
-        plain = _initial_config(study.job_config(job.variant, job.seed))
+    for job in initial_jobs:
+        initial_config = _initial_config(study.job_config(job.variant, job.seed))
         with if_idle(job) as is_idle:
-            if is_idle and _is_outdated(job, plain, started):
+            if is_idle and _is_outdated(job, initial_config, started):
                 clear_initial_scores(job.run)
-        _write_config(job, plain)
-    return found
+        _write_config(job, initial_config)
+    return initial_jobs
 
 
 def _initial_config(config: RunConfig) -> RunConfig:

@@ -21,8 +21,12 @@ def fixes_precision(job: Job) -> bool:
 def with_first_precision(study: Study, jobs: Sequence[Job]) -> list[Job]:
     """Give the jobs with the precision `auto` the value that one of them has fixed."""
     automatic = [job for job in jobs if study.variants[job.variant].precision == "auto"]
-    fixed = (found for job in automatic if (found := _recorded_precision(job)) and fixes_precision(job))
-    precision = next(fixed, "")
+    fixed_precisions = (
+        recorded_precision
+        for job in automatic
+        if (recorded_precision := _recorded_precision(job)) and fixes_precision(job)
+    )
+    precision = next(fixed_precisions, "")
     return [replace(job, precision=precision) if job in automatic else job for job in jobs]
 
 

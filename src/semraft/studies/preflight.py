@@ -128,55 +128,56 @@ def _require_same_choice(field: str, runs: Sequence[Run]) -> None:
             return bool(run.config["model.weights"]), run.config["model.freeze"]
         return ()
 
-    for one, other in combinations(runs, 2):
-        if one.config[field] != other.config[field] and reasons(one) == reasons(other):
+    for first, second in combinations(runs, 2):
+        if first.config[field] != second.config[field] and reasons(first) == reasons(second):
             raise ValueError(
-                f"`{field}` differs between runs ({one.name} with {one.config[field]}, {other.name} with "
-                f"{other.config[field]}): set it for the study and choose another {option('out')}"
+                f"`{field}` differs between runs ({first.name} with {first.config[field]}, {second.name} "
+                f"with {second.config[field]}): set it for the study and choose another {option('out')}"
             )
 
 
 def _same_protocol(job: Job, run: Run, wanted: Mapping[str, Any]) -> None:
-    found = settings_of(load_config(job.run / CONFIG)) | schedule_before(run, 0)
-    found["model.weights"] = with_study_weights(run).config.get("model.weights", "")
+    settings = settings_of(load_config(job.run / CONFIG)) | schedule_before(run, 0)
+    settings["model.weights"] = with_study_weights(run).config.get("model.weights", "")
     # Compare only the end of the path to the start's checkpoint, because the study may have been moved.
-    started = (
-        job.start and job.start.parts[-WITHIN_STUDY:] == Path(found["model.weights"]).parts[-WITHIN_STUDY:]
+    has_same_start = (
+        job.start and job.start.parts[-WITHIN_STUDY:] == Path(settings["model.weights"]).parts[-WITHIN_STUDY:]
     )
-    for field in protocol_changes(wanted, found):
-        settled = field in SETTLED and wanted[field] == "auto"
-        if not (settled or (field == "model.weights" and started)):
+    for field in protocol_changes(wanted, settings):
+        is_settled = field in SETTLED and wanted[field] == "auto"
+        if not (is_settled or (field == "model.weights" and has_same_start)):
             raise ValueError(
-                f"{job.run} was run with {field} {found[field]}, but its study has {wanted[field]}: runs "
+                f"{job.run} was run with {field} {settings[field]}, but its study has {wanted[field]}: runs "
                 f"with different protocols cannot be compared; choose another {option('out')}"
             )
 
 
 def _refuse_other_data(runs: Sequence[Run]) -> None:
     """Raise InputsChanged if two runs found different data under the same dataset name."""
-    found = training_differences(runs)
+    mismatches = training_differences(runs)
     splits = dict.fromkeys(split for run in runs for split in run.environment["data"]["validation"])
     for split in splits:
         scored = [run for run in runs if split in run.environment["data"]["validation"]]
-        if difference := validation_difference(scored, split):
-            found.setdefault(split, difference)
-    for name, (one, other, what, (pairs, others)) in found.items():
-        detail = f"other {what}" if pairs == others else f"{pairs} and {others} pairs"
-        fault = f"{one.name} and {other.name} found different data under the name {name}, {detail}"
-        if what.kind == "ground truth":
-            place = f"{name} ({what.role} of {what.pair})"
-            fault = f"{one.name} and {other.name} found different ground truth in {place}"
-        raise InputsChanged(f"{fault}: {_advice(one, other)}")
-    for split, (one, other) in product(splits, combinations(runs, 2)):
-        if not have_same_truth([one, other], split):
+        if mismatch := validation_difference(scored, split):
+            mismatches.setdefault(split, mismatch)
+    for name, (first, second, difference, (pairs, other_pairs)) in mismatches.items():
+        detail = f"other {difference}" if pairs == other_pairs else f"{pairs} and {other_pairs} pairs"
+        fault = f"{first.name} and {second.name} found different data under the name {name}, {detail}"
+        if difference.kind == "ground truth":
+            place = f"{name} ({difference.role} of {difference.pair})"
+            fault = f"{first.name} and {second.name} found different ground truth in {place}"
+        raise InputsChanged(f"{fault}: {_advice(first, second)}")
+    for split, (first, second) in product(splits, combinations(runs, 2)):
+        if not have_same_truth([first, second], split):
             raise InputsChanged(
-                f"{one.name} and {other.name} found different ground truth in {split}: {_advice(one, other)}"
+                f"{first.name} and {second.name} found different ground truth in {split}: "
+                f"{_advice(first, second)}"
             )
 
 
-def _advice(one: Run, other: Run) -> str:
+def _advice(run: Run, other_run: Run) -> str:
     """Return advice on how to give two runs the same data, by changing an option or by restoring files."""
-    for field, value in one.config.items():
-        if field.startswith(CHOOSE_PAIRS) and value != other.config.get(field):
+    for field, value in run.config.items():
+        if field.startswith(CHOOSE_PAIRS) and value != other_run.config.get(field):
             return f"give all variants the same {field}, and choose another {option('out')}"
     return "restore the dataset's files, and remove the run that started without them to repeat it"

@@ -76,7 +76,7 @@ def _finished_line(job: Job, error: str) -> str:
 def _waiting_notices(jobs: Sequence[Job]) -> set[str]:
     """Return the warnings of the runs that wait for their data, which otherwise only their logs show."""
     times = {job.name: read_times(job.run) for job in jobs}
-    return {f"{name}: {own['notice']}" for name, own in times.items() if own and own["notice"]}
+    return {f"{name}: {record['notice']}" for name, record in times.items() if record and record["notice"]}
 
 
 def _validating(unfinished: Sequence[Job]) -> list[str]:

@@ -56,9 +56,9 @@ def run_study(
 ) -> dict[str, str]:
     """Run a study and any study that it starts from, and return the error message of each failed run."""
     reported_faults = set() if reported_faults is None else reported_faults
-    given = override(study, _with_architecture)
-    study = _with_stored_spellings(given, folder)
-    copies = copied_weights(given, study)
+    requested_study = override(study, _with_architecture)
+    study = _with_stored_spellings(requested_study, folder)
+    copies = copied_weights(requested_study, study)
     variants = _select_variants(study, execution.only)
     require_valid_options(execution.jobs, execution.ray, execution.launcher)
     # The choice reads the data and may be announced, so it waits until a job needs it.
@@ -76,9 +76,11 @@ def run_study(
     with lock_study(folder, variants, study_gpus(study)), _reporting_changes(study, folder):
         jobs = prepare(study, folder, variants, extensions)
         record_inputs(folder, inputs)
-        if given.start and not variants.isdisjoint(study.continuing):
-            of_start = replace(execution, only=["*"], extend=None)
-            if failed := run_study(given.start, folder / START, of_start, True, reported_faults):
+        if requested_study.start and not variants.isdisjoint(study.continuing):
+            start_execution = replace(execution, only=["*"], extend=None)
+            if failed := run_study(
+                requested_study.start, folder / START, start_execution, True, reported_faults
+            ):
                 return failed
         else:
             _store_starts(study, folder)
@@ -87,12 +89,12 @@ def run_study(
         jobs = [replace(job, _weights_file=files[job.variant]) for job in jobs]
         _check_kept_files(jobs)
         inform(f"Study {study.name}: {study.question or study.about}")
-        first = [job for job in jobs if job.seed == study.seeds[0]]
+        first_seed_jobs = [job for job in jobs if job.seed == study.seeds[0]]
 
         def run(part: Sequence[Job]) -> dict[str, str]:
             return run_jobs(part, study.base, lambda: choose_engine()(), announced, reported_faults)
 
-        for part in (first, jobs) if execution.first_seed else (jobs,):
+        for part in (first_seed_jobs, jobs) if execution.first_seed else (jobs,):
             failed = _run_with_extensions(part, extensions, run)
             record_started_runs(folder)
             text = report(folder, study, execution.details)

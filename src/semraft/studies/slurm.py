@@ -27,11 +27,11 @@ def terminate_job_steps() -> bool:
     try:
         listing = _run("scontrol", "--oneliner", "show", "step", *job)
         # A step that still waits for resources has no number. It has no tasks, so its srun can be terminated.
-        found = re.findall(r"^StepId=(\S+\.\d+) .*\bSrunHost:Pid=(\S+):(\d+)", listing, re.MULTILINE)
-        here, steps = socket.gethostname().partition(".")[0], []
-        for step, host, pid in found:
+        listed_steps = re.findall(r"^StepId=(\S+\.\d+) .*\bSrunHost:Pid=(\S+):(\d+)", listing, re.MULTILINE)
+        local_host, steps = socket.gethostname().partition(".")[0], []
+        for step, host, pid in listed_steps:
             with suppress(OSError):  # That srun may have exited.
-                if host.partition(".")[0] == here and session_of(int(pid)) == session_of(0):
+                if host.partition(".")[0] == local_host and session_of(int(pid)) == session_of(0):
                     steps.append(step)
         if steps:
             _run("scancel", "--signal=TERM", *steps)

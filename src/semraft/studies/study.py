@@ -118,13 +118,13 @@ class Study:
         groups = tuple(f"{group}." for group in self.may_differ)
         if all(c.model.has_plugin_weights or not c.model.weights for c in self.variants.values()):
             groups += ("model.weights.",)  # They follow from the architecture.
-        for one, two in combinations(tables, 2):
-            fields = differing_fields(tables[one], tables[two])
+        for first, second in combinations(tables, 2):
+            fields = differing_fields(tables[first], tables[second])
             if not fields:
-                raise ValueError(f"study {self.name}: {one} and {two} are the same configuration")
+                raise ValueError(f"study {self.name}: {first} and {second} are the same configuration")
             if foreign := [field for field in fields if not f"{field}.".startswith(groups)]:
                 raise ValueError(
-                    f"study {self.name}: {one} and {two} also differ in {', '.join(foreign)}: use the "
+                    f"study {self.name}: {first} and {second} also differ in {', '.join(foreign)}: use the "
                     f"same value in both, or add the field to `may_differ`"
                 )
 
@@ -214,14 +214,14 @@ def load_study(path: Path) -> Study:
     if not path.is_file():
         raise ValueError(f"unknown study or file {str(path)!r}: `semraft study list` shows the names")
     imported = import_plugin(path, "running the study file")
-    found = getattr(imported.module, "study", None)
-    if not isinstance(found, Study):
+    study = getattr(imported.module, "study", None)
+    if not isinstance(study, Study):
         raise ValueError(f"{path} defines no `study = Study(...)` (from semraft.studies import Study)")
-    return _with_plugins_of_file(found, path.parent, [imported.name] if has_parts(imported) else [])
+    return _with_plugins_of_file(study, path.parent, [imported.name] if has_parts(imported) else [])
 
 
-def _with_plugins_of_file(study: Study, folder: Path, own: list[str]) -> Study:
-    """Add the study file itself (`own`) as a plugin, and resolve other plugins relative to its folder."""
-    others = [folder / name if (folder / name).is_file() else name for name in study.plugins]
-    start = study.start and _with_plugins_of_file(study.start, folder, own)
-    return replace(study, plugins=(*own, *others), start=start)
+def _with_plugins_of_file(study: Study, folder: Path, file_plugins: list[str]) -> Study:
+    """Add the study file (`file_plugins`) as a plugin, and resolve other plugins relative to its folder."""
+    other_plugins = [folder / name if (folder / name).is_file() else name for name in study.plugins]
+    start = study.start and _with_plugins_of_file(study.start, folder, file_plugins)
+    return replace(study, plugins=(*file_plugins, *other_plugins), start=start)

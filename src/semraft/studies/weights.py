@@ -83,27 +83,29 @@ def _is_start_of(weights: str, jobs: Sequence[Job], study: Study) -> bool:
 
 def with_stored_spelling(study: Study, jobs: Sequence[Job]) -> Study:
     """Name equal weights as the stored jobs do, because the runs of a study are compared by name."""
-    given = {variant: c.model.weights for variant, c in study.variants.items() if _file_of(c.model.weights)}
-    stored = {job.variant: job for job in jobs if job.variant in given and job.config.exists()}
-    names = {variant: load_config(job.config).model.weights for variant, job in stored.items()}
-    equal = {}
-    for variant, name in names.items():
+    new_names = {
+        variant: c.model.weights for variant, c in study.variants.items() if _file_of(c.model.weights)
+    }
+    stored_jobs = {job.variant: job for job in jobs if job.variant in new_names and job.config.exists()}
+    stored_names = {variant: load_config(job.config).model.weights for variant, job in stored_jobs.items()}
+    equal_names = {}
+    for variant, name in stored_names.items():
         runs = [job for job in jobs if job.variant == variant]
-        if _is_same_file(given[variant], name) or _is_start_of(given[variant], runs, study):
-            equal[variant] = name
+        if _is_same_file(new_names[variant], name) or _is_start_of(new_names[variant], runs, study):
+            equal_names[variant] = name
     variants = dict(study.variants)
-    for variant, weights in given.items():
-        for other in [variant] if variant in names else names:
-            if other in equal and _is_same_file(weights, given[other]):
-                variants[variant] = changed(variants[variant], model={"weights": equal[other]})
+    for variant, weights in new_names.items():
+        for other in [variant] if variant in stored_names else stored_names:
+            if other in equal_names and _is_same_file(weights, new_names[other]):
+                variants[variant] = changed(variants[variant], model={"weights": equal_names[other]})
     return replace(study, variants=variants)
 
 
-def copied_weights(given: Study, stored: Study) -> dict[str, str]:
+def copied_weights(requested_study: Study, stored_study: Study) -> dict[str, str]:
     """Return the file to read for each name that `with_stored_spelling` has given to a copy."""
     files = {}
-    for variant, config in given.variants.items():
-        name = stored.variants[variant].model.weights
+    for variant, config in requested_study.variants.items():
+        name = stored_study.variants[variant].model.weights
         if (file := _file_of(config.model.weights)) and not _is_same_file(config.model.weights, name):
             files[name] = str(file.absolute())
     return files

@@ -95,9 +95,9 @@ DIVERGENCE = Study(
         **_BASES,
         **{
             variant: changed(
-                with_terms(_BASES[base], f"semantic-v1:{options}"), altered=(*_BASES[base].altered, *own)
+                with_terms(_BASES[base], f"semantic-v1:{options}"), altered=(*_BASES[base].altered, *bugs)
             )
-            for variant, (base, options, *own) in _V1.items()
+            for variant, (base, options, *bugs) in _V1.items()
         },
         **{variant: changed(with_terms(_BASE, term), loss=loss) for variant, (term, loss) in _CURES.items()},
     },

@@ -77,9 +77,11 @@ def with_v1_and_control(base: RunConfig) -> dict[str, RunConfig]:
 
 def with_v1_and_half_softmax(base: RunConfig) -> dict[str, RunConfig]:
     """Return a base and the base with V1, each also with the original code's softmax (docs/divergence.md)."""
-    sound = {"base": base, "v1": with_terms(base, ORIGINAL_V1)}
+    unaltered = {"base": base, "v1": with_terms(base, ORIGINAL_V1)}
     altered = (*base.altered, HALF_SOFTMAX)
-    return sound | {f"{name}-{HALF_SOFTMAX}": changed(one, altered=altered) for name, one in sound.items()}
+    return unaltered | {
+        f"{name}-{HALF_SOFTMAX}": changed(config, altered=altered) for name, config in unaltered.items()
+    }
 
 
 _ON_VIPER = with_v1_and_control(_BASE) | {"v1": _V1}  # These runs record the recipe viper-v1.

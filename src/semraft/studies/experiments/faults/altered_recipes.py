@@ -40,10 +40,10 @@ def with_original_bugs(config: RunConfig) -> tuple[RunConfig, RunConfig]:
 def _as_it_was_recipes() -> dict[str, Recipe]:
     """Build the divergence recipes with the bugs that the original code had when its runs got worse."""
     base, v1 = with_original_bugs(changed(RECIPES["world-divergence-base"].config, altered=("fixed-draws",)))
-    what = "with the bugs of the original study's code; --seed has no effect"
+    remark = "with the bugs of the original study's code; --seed has no effect"
     return {
-        "world-as-it-was-base": Recipe(f"world-divergence-base {what}", base),
-        "world-as-it-was": Recipe(f"world-divergence-v1 {what}", v1),
+        "world-as-it-was-base": Recipe(f"world-divergence-base {remark}", base),
+        "world-as-it-was": Recipe(f"world-divergence-v1 {remark}", v1),
     }
 
 

@@ -71,15 +71,15 @@ def fault_of(altered: Sequence[str]) -> FaultConfig:
     Raises:
         ValueError: An alteration is unknown, or there is more than one fault.
     """
-    found = SOUND
+    fault = SOUND
     for text in altered:
-        kind, at, step = text.partition("@")
+        kind, separator, step = text.partition("@")
         if text in AS_IT_WAS:
             continue
-        if kind not in FAULTS or not (at and step.isdigit()) or found is not SOUND:
+        if kind not in FAULTS or not (separator and step.isdigit()) or fault is not SOUND:
             raise ValueError(
                 f"{option('altered', text)}: expected at most one FAULT@STEP, with FAULT one of "
                 f"{', '.join(FAULTS)}, and any of {', '.join(AS_IT_WAS)}"
             )
-        found = FaultConfig(kind=kind, step=int(step))
-    return found
+        fault = FaultConfig(kind=kind, step=int(step))
+    return fault
