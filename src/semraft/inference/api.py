@@ -209,8 +209,8 @@ def estimate(
     Examples:
         >>> model = semraft.raft_tiny().add_heads(["segmentation"], seed=0)
         >>> image = np.zeros((64, 96, 3), np.uint8)
-        >>> found = semraft.estimate(model, image, image, num_updates=2)
-        >>> found.flows[-1].shape, found.labels1.shape, found.occluded1
+        >>> estimate = semraft.estimate(model, image, image, num_updates=2)
+        >>> estimate.flows[-1].shape, estimate.labels1.shape, estimate.occluded1
         ((64, 96, 2), (64, 96), None)
     """
     require_one_of("top_padding", top_padding, TopPadding)
@@ -226,7 +226,7 @@ def estimate(
     if not isinstance(start, str):
         start = to_initial_flow(start, first.shape)
     lens = StatedLens.of(camera, intrinsics, field_of_view, fisheye)
-    implying = next(iter(lens.options), "") if objects is None else "objects"
+    geometry_option = next(iter(lens.options), "") if objects is None else "objects"
     settings = resolve_settings(
         network,
         num_updates,
@@ -234,7 +234,7 @@ def estimate(
         start,
         finish,
         fast=fast,
-        needs_geometry=implying,
+        needs_geometry=geometry_option,
         max_side=max_side,
         car_shape=car_shape,
     )
@@ -244,13 +244,13 @@ def estimate(
     instances = None if objects is None else to_instances(objects, first.shape, KnownTable(label_table))
     pair = PairInputs(first, second, *split_objects(instances))
     request = Request(keep, backward, top_padding, outputs)
-    found = estimate_pair(network, pair, settings, request, to_pinhole(lens, first))
-    warn_if_rejected(found.scene)
+    pair_estimate = estimate_pair(network, pair, settings, request, to_pinhole(lens, first))
+    warn_if_rejected(pair_estimate.scene)
     if not probabilities:
-        return found
+        return pair_estimate
     scores1, scores2 = (class_probabilities(network, image, settings) for image in (first, second))
     return replace(
-        found,
+        pair_estimate,
         classes=get_class_list(network),
         labels1=to_labels(scores1, first.shape),
         labels2=to_labels(scores2, second.shape),
@@ -302,9 +302,9 @@ def segment(
     images = to_images("image", image, max_side)
     require_pair(images[0], images[0])
     convert = to_probabilities if probabilities else to_labels
-    results = [convert(class_probabilities(network, one, settings), one.shape) for one in images]
+    class_maps = [convert(class_probabilities(network, frame, settings), frame.shape) for frame in images]
     if not isinstance(image, torch.Tensor):
-        return results[0]
-    batch = torch.from_numpy(np.stack(results)).to(image.device)
+        return class_maps[0]
+    batch = torch.from_numpy(np.stack(class_maps)).to(image.device)
     batch = batch.movedim(-1, 1).contiguous() if probabilities else batch.long()
     return batch if image.ndim == 4 else batch[0]

@@ -38,7 +38,7 @@ def fuse_with_classical(image1: Image, image2: Image, flow: Flow, early: Flow) -
     planes on which those two agree, such as the road. They are fused as in FusionFlow (Lempitsky et al., CVPR
     2008), with semi-global matching as the minimizer (Hirschmueller, TPAMI 2008), and then refined.
     """
-    if not all(np.abs(one).max() < MAX_FLOW_PX for one in (flow, early)):
+    if not all(np.abs(proposal).max() < MAX_FLOW_PX for proposal in (flow, early)):
         return flow
     height, width = flow.shape[:2]
     dense = [flow, opencv_flow(image1, image2, start=early)]
@@ -46,15 +46,15 @@ def fuse_with_classical(image1: Image, image2: Image, flow: Flow, early: Flow) -
     grey1, grey2 = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (image1, image2))
     size = -(-width // CELL_PX), -(-height // CELL_PX)
     costs = _match_costs((grey1, grey2), proposals)
-    far = np.minimum(*(_length(proposals - other) for other in dense)) > _REACH_PX
-    costs[far] = 1
+    is_far = np.minimum(*(_length(proposals - other) for other in dense)) > _REACH_PX
+    costs[is_far] = 1
     costs[1:] += _OTHER_COST
     coarse_costs = [cv2.resize(cv2.blur(cost, (5, 5)), size, interpolation=cv2.INTER_AREA) for cost in costs]
     coarse = np.stack([cv2.resize(proposal, size, interpolation=cv2.INTER_NEAREST) for proposal in proposals])
     brightness = cv2.resize(grey1, size, interpolation=cv2.INTER_AREA).astype(np.float32)
-    of_cells = _choose(np.stack(coarse_costs), coarse, brightness).astype(np.uint8)
-    of_pixels = cv2.resize(of_cells, (width, height), interpolation=cv2.INTER_NEAREST).astype(np.intp)
-    best = np.take_along_axis(proposals, of_pixels[None, ..., None], axis=0)[0]
+    block_choices = _choose(np.stack(coarse_costs), coarse, brightness).astype(np.uint8)
+    choices = cv2.resize(block_choices, (width, height), interpolation=cv2.INTER_NEAREST).astype(np.intp)
+    best = np.take_along_axis(proposals, choices[None, ..., None], axis=0)[0]
     return refine_variationally(image1, image2, best)
 
 
@@ -103,8 +103,8 @@ def _match_costs(
     costs = []
     for flow in flows:
         x, y = match_positions(flow)
-        there = cv2.remap(features[1], x, y, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE)
-        relative, slope_x, slope_y = cv2.split(cv2.absdiff(there, features[0]))
+        warped_features = cv2.remap(features[1], x, y, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE)
+        relative, slope_x, slope_y = cv2.split(cv2.absdiff(warped_features, features[0]))
         cost = np.minimum((relative + slope_x + slope_y) / 3, 1)
         costs.append(np.where(in_frame(x, y), cost, np.float32(_LEFT_FRAME_COST)))
     return np.stack(costs)
@@ -116,18 +116,18 @@ def _choose(
     grey: Float32[np.ndarray, "h w"],
 ) -> Shaped[np.ndarray, "h w"]:
     """Choose a proposal for each block, minimizing the matching cost plus an edge-aware smoothness cost."""
-    apart = _length(proposals[:, None] - proposals)
+    flow_distances = _length(proposals[:, None] - proposals)
     total = costs.copy()
     for axis in (-2, -1):
-        values, distances, brightness = (
-            np.ascontiguousarray(np.moveaxis(array, axis, 0)) for array in (costs, apart, grey)
+        matching_costs, distances, brightness = (
+            np.ascontiguousarray(np.moveaxis(array, axis, 0)) for array in (costs, flow_distances, grey)
         )
         edge = np.exp(-0.1 * np.abs(np.diff(brightness, axis=0)))
-        change = np.minimum((distances[1:] + distances[:-1]) / (2 * _SWITCH_PX), 1)
-        change *= _SWITCH_COST * edge[:, None, None]
-        found = np.moveaxis(total, axis, 0)
-        found += _passed_on(values, change)
-        found += _passed_on(values[::-1], change[::-1])[::-1]
+        switch_costs = np.minimum((distances[1:] + distances[:-1]) / (2 * _SWITCH_PX), 1)
+        switch_costs *= _SWITCH_COST * edge[:, None, None]
+        total_along_axis = np.moveaxis(total, axis, 0)
+        total_along_axis += _passed_on(matching_costs, switch_costs)
+        total_along_axis += _passed_on(matching_costs[::-1], switch_costs[::-1])[::-1]
     return np.asarray(total.argmin(axis=0))
 
 

@@ -91,9 +91,11 @@ def to_images(name: str, image: object, max_side: int | None = None) -> list[Ima
         image = np.asarray(image.convert("RGB"))
     has_levels = isinstance(image, np.ndarray) and (image.dtype == np.uint8 or image.dtype.kind == "f")
     if not isinstance(image, np.ndarray) or not has_levels or image.shape[2:] != (3,):
-        found = f"{image.dtype} of shape {image.shape}" if isinstance(image, np.ndarray) else type(image)
+        actual_type = (
+            f"{image.dtype} of shape {image.shape}" if isinstance(image, np.ndarray) else type(image)
+        )
         raise ValueError(
-            f"{name}: expected a uint8 or float array (H, W, 3) of RGB values 0..255, got {found}"
+            f"{name}: expected a uint8 or float array (H, W, 3) of RGB values 0..255, got {actual_type}"
         )
     _require_size(name, image.shape[:2], max_side)
     # Copy, because PyTorch warns about read-only arrays and OpenCV rejects some strides.
@@ -117,8 +119,8 @@ def _to_gray_levels(name: str, image: Tensor) -> Tensor:
     """Round values in 0..255 to uint8, which the classical flow and the geometry work on."""
     if not image.is_floating_point() or not image.numel():
         return image.byte()
-    if found := normalized_range(image):
-        raise ValueError(describe_range(name, found))
+    if value_range := normalized_range(image):
+        raise ValueError(describe_range(name, value_range))
     lowest, highest = map(float, torch.aminmax(image.detach()))
     if not -MAX_OVERSHOOT <= lowest <= highest <= 255 + MAX_OVERSHOOT:
         raise ValueError(

@@ -100,9 +100,9 @@ class DecoderSource:
         is_reliable = (areas >= MIN_AREA_FRAC * ids.size) & (scores >= self._min_score)
         # The size and the speed that the geometry expects of an object follow from its common name.
         names = tuple(CLASSES[label].name for label in self._common[classes])
-        found = as_regions(Instances(resize_mask(ids, image.shape), names, scores))
-        found = found.select(is_reliable & np.isin(classes, self._wanted))
-        return without_own_vehicle(found, fixed)
+        instances = as_regions(Instances(resize_mask(ids, image.shape), names, scores))
+        instances = instances.select(is_reliable & np.isin(classes, self._wanted))
+        return without_own_vehicle(instances, fixed)
 
     def finish(self) -> None:
         """Report nothing, because the classes are among the outputs."""

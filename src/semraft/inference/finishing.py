@@ -29,22 +29,22 @@ def predict_and_finish(
     network: FlowNetwork, pair: PairInputs, settings: Settings, request: Request
 ) -> Estimate:
     """Try the cheapest flow that the settings allow, and the full pass if the scene is not rigid."""
-    found = None
+    estimate = None
     if settings.fast:
-        found = refine_classical(pair, request)
+        estimate = refine_classical(pair, request)
     elif settings.short_pass:
-        short = run_short_pass(network, pair, settings, request)
+        short_estimate = run_short_pass(network, pair, settings, request)
         trial = pair._replace(hints=replace(pair.hints, is_trial=True))
-        found = apply_finish(trial, short, short.flows[-1], "rigid", request.options)
-    if found is None or found.scene is None or found.scene.is_rejected:
-        found = run_network(network, pair, settings, request)
-        early = found.flows[0] if request.keep == "last" else found.flows[:EARLY_UPDATES][-1]
-        found = replace(found, flows=found.flows[-1:]) if request.keep == "last" else found
-        return apply_finish(pair, found, early, settings.finish, request.options)
+        estimate = apply_finish(trial, short_estimate, short_estimate.flows[-1], "rigid", request.options)
+    if estimate is None or estimate.scene is None or estimate.scene.is_rejected:
+        estimate = run_network(network, pair, settings, request)
+        early_flow = estimate.flows[0] if request.keep == "last" else estimate.flows[:EARLY_UPDATES][-1]
+        estimate = replace(estimate, flows=estimate.flows[-1:]) if request.keep == "last" else estimate
+        return apply_finish(pair, estimate, early_flow, settings.finish, request.options)
     if "occlusion" in request.outputs and has_occlusion_head(network):
-        of_network = run_network(network, pair, settings, request._replace(keep="last", backward=False))
-        found = replace(found, occluded1=of_network.occluded1)
-    return found
+        network_estimate = run_network(network, pair, settings, request._replace(keep="last", backward=False))
+        estimate = replace(estimate, occluded1=network_estimate.occluded1)
+    return estimate
 
 
 def refine_classical(pair: PairInputs, request: Request) -> Estimate:
@@ -59,24 +59,26 @@ def refine_classical(pair: PairInputs, request: Request) -> Estimate:
 
 
 def apply_finish(
-    pair: PairInputs, found: Estimate, early: Flow, finish: Finish, options: SceneOptions = SceneOptions()
+    pair: PairInputs, estimate: Estimate, early: Flow, finish: Finish, options: SceneOptions = SceneOptions()
 ) -> Estimate:
     """Post-process the last flow of an estimate, and its backward flow if it has one.
 
     For "fused", `early` is the flow after `EARLY_UPDATES` iterations, or after the last if there are fewer.
     """
-    *before, last = found.flows
-    back = found.backward_flow
+    *earlier_flows, last = estimate.flows
+    backward = estimate.backward_flow
     if finish == "fused":
-        back = None if back is None else fuse_with_classical(pair.image2, pair.image1, back, back)
+        backward = (
+            None if backward is None else fuse_with_classical(pair.image2, pair.image1, backward, backward)
+        )
         last = fuse_with_classical(pair.image1, pair.image2, last, early)
-        return replace(found, flows=[*before, last], backward_flow=back)
+        return replace(estimate, flows=[*earlier_flows, last], backward_flow=backward)
     if finish == "none" or not np.isfinite(last).all():  # A diverged network must not seem to work.
-        return found
+        return estimate
     scene = refine_scene(pair.image1, pair.image2, last, pair.objects, options, pair.hints)
-    if back is not None and np.isfinite(back).all():
-        back = _refine_backward(pair, back, scene.flow, options)
-    return with_scene(replace(found, backward_flow=back), scene)
+    if backward is not None and np.isfinite(backward).all():
+        backward = _refine_backward(pair, backward, scene.flow, options)
+    return with_scene(replace(estimate, backward_flow=backward), scene)
 
 
 def _refine_backward(pair: PairInputs, back: Flow | None, forward: Flow, options: SceneOptions) -> Flow:
@@ -95,7 +97,7 @@ def _refine_backward(pair: PairInputs, back: Flow | None, forward: Flow, options
     return refine_scene(pair.image2, pair.image1, back, objects, options, hints).flow
 
 
-def with_scene(found: Estimate, scene: Scene) -> Estimate:
+def with_scene(estimate: Estimate, scene: Scene) -> Estimate:
     """Replace the scene of an estimate, and with it the last flow and the moving pixels."""
     moving = None if scene.is_rejected else scene.moving
-    return replace(found, flows=[*found.flows[:-1], scene.flow], moving1=moving, scene=scene)
+    return replace(estimate, flows=[*estimate.flows[:-1], scene.flow], moving1=moving, scene=scene)

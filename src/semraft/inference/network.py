@@ -50,7 +50,10 @@ class PairInput(NamedTuple):
 
     def resized(self, size: tuple[int, int]) -> "PairInput":
         """Return the pair at another height and width."""
-        labels = (None if one is None else resize_mask(one, size) for one in (self.labels1, self.labels2))
+        labels = (
+            None if label_map is None else resize_mask(label_map, size)
+            for label_map in (self.labels1, self.labels2)
+        )
         return PairInput(resize(self.image1, size), resize(self.image2, size), *labels)
 
 
@@ -161,21 +164,21 @@ def run_batch(
     left, _, top, _ = padding
 
     def padded(values: Shaped[torch.Tensor, "*B H W"]) -> Float[torch.Tensor, "*B h w"]:
-        here = values.to(parameter.device).to(parameter.dtype)
-        return F.pad(here, padding, mode="replicate")
+        on_device = values.to(parameter.device).to(parameter.dtype)
+        return F.pad(on_device, padding, mode="replicate")
 
     def on_cells(flow: Float[torch.Tensor, "B 2 _ _"]) -> Float[torch.Tensor, "B 2 _ _"]:
         """Convert a flow in pixels of the images, at any resolution, to the grid of the feature maps."""
         pixels = F.interpolate(flow.to(parameter), (height, width), mode="bilinear", align_corners=False)
         return F.avg_pool2d(padded(pixels), STRIDE) / STRIDE
 
-    first, first_back = None, None  # Zero.
-    begins = resolve_start(model, start)
+    flow_init, backward_init = None, None  # Zero.
+    resolved_start = resolve_start(model, start)
     half = (height + 1) // 2, (width + 1) // 2
-    if isinstance(begins, np.ndarray):  # Copy the array, because torch rejects negative strides.
-        first = on_cells(torch.from_numpy(np.array(begins, order="C")).permute(2, 0, 1)[None])
-        first = first.expand(len(pairs), -1, -1, -1)
-    elif begins == "coarse" and min(half) >= MIN_SIZE_PX:
+    if isinstance(resolved_start, np.ndarray):  # Copy the array, because torch rejects negative strides.
+        flow_init = on_cells(torch.from_numpy(np.array(resolved_start, order="C")).permute(2, 0, 1)[None])
+        flow_init = flow_init.expand(len(pairs), -1, -1, -1)
+    elif resolved_start == "coarse" and min(half) >= MIN_SIZE_PX:
         coarse = run_batch(
             model,
             [pair.resized(half) for pair in pairs],
@@ -188,13 +191,15 @@ def run_batch(
             outputs=(),
         )
         growth = coarse.flow.new_tensor([width / half[1], height / half[0]]).view(1, 2, 1, 1)
-        first = on_cells(coarse.flow * growth)
+        flow_init = on_cells(coarse.flow * growth)
         if coarse.backward_flow is not None:
-            first_back = on_cells(coarse.backward_flow * growth)
+            backward_init = on_cells(coarse.backward_flow * growth)
     images = [padded(_stack(frames).permute(0, 3, 1, 2)) for frames in (frames1, frames2)]
     is_conditioned = model.conditioning == "truth"
     classes = [
-        padded(_stack(labels)).long() if is_conditioned and all(one is not None for one in labels) else None
+        padded(_stack(labels)).long()
+        if is_conditioned and all(label_map is not None for label_map in labels)
+        else None
         for labels in (labels1, labels2)
     ]
     shortcuts: dict[str, Any] = {}
@@ -213,7 +218,7 @@ def run_batch(
         prediction: Prediction = model(
             *images,
             num_updates,
-            flow_init=first,
+            flow_init=flow_init,
             labels1=classes[0],
             labels2=classes[1],
             keep=keep,
@@ -223,15 +228,15 @@ def run_batch(
             prediction = _copy_outputs(prediction)
         if backward:
             prediction.backward_flow = model.backward_flow(
-                images[1], prediction, num_updates, classes[0], classes[1], first_back, images[0]
+                images[1], prediction, num_updates, classes[0], classes[1], backward_init, images[0]
             ).clone()
     window = (..., slice(top, top + height), slice(left, left + width))
-    others: dict[str, Any] = {
+    cropped_maps: dict[str, Any] = {
         name: None if (values := getattr(prediction, name)) is None else values[window] for name in _MAPS
     }
     # Without an initial flow such as SEA-RAFT's, the position of a flow gives its iteration.
     flows = prediction.flows[-num_updates:] if isinstance(inner, IterativeNetwork) else prediction.flows
-    return replace(prediction, flows=[flow[window] for flow in flows], mixtures=None, **others)
+    return replace(prediction, flows=[flow[window] for flow in flows], mixtures=None, **cropped_maps)
 
 
 def _stack(arrays: Sequence[np.ndarray]) -> torch.Tensor:

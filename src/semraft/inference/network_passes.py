@@ -30,22 +30,22 @@ def run_short_pass(network: FlowNetwork, pair: PairInputs, settings: Settings, r
 
     The skipped iterations repeat the last flow, so that all pairs have the same number of flows.
     """
-    short = replace(
+    short_settings = replace(
         settings,
         num_updates=min(SHORT_PASS_UPDATES, settings.num_updates),
         start=dense_inverse_search(to_gray(pair.image1), to_gray(pair.image2), is_rough=True),
         network_pixels=SHORT_PASS_PIXELS,
     )
-    found = run_network(network, pair, short, request._replace(backward=False, outputs=()))
+    estimate = run_network(network, pair, short_settings, request._replace(backward=False, outputs=()))
     if request.keep == "all":
-        skipped = [found.flows[-1].copy() for _ in range(short.num_updates, settings.num_updates)]
-        found = replace(found, flows=[*found.flows, *skipped])
+        skipped = [estimate.flows[-1].copy() for _ in range(short_settings.num_updates, settings.num_updates)]
+        estimate = replace(estimate, flows=[*estimate.flows, *skipped])
     if request.backward:
-        back = run_short_pass(
+        backward = run_short_pass(
             network, PairInputs(pair.image2, pair.image1), settings, Request(top_padding=request.top_padding)
         )
-        found = replace(found, backward_flow=back.flows[-1])
-    return found
+        estimate = replace(estimate, backward_flow=backward.flows[-1])
+    return estimate
 
 
 def run_network(network: FlowNetwork, pair: PairInputs, settings: Settings, request: Request) -> Estimate:
@@ -60,7 +60,7 @@ def run_network(network: FlowNetwork, pair: PairInputs, settings: Settings, requ
     picture = image1[box].shape[:2]
     if isinstance(start, np.ndarray) and small != size:  # A start may have any resolution.
         start = resize_flow(resize(np.ascontiguousarray(start, np.float32), size)[box], small)
-    labels1, labels2 = (None if one is None else resize_mask(one[box], small) for one in pair.labels)
+    labels1, labels2 = (None if labels is None else resize_mask(labels[box], small) for labels in pair.labels)
     if picture != size:  # A view, even of the whole frame, shares no work with other pairs.
         image1, image2 = image1[box], image2[box]
     with network_turn(network):
@@ -78,13 +78,13 @@ def run_network(network: FlowNetwork, pair: PairInputs, settings: Settings, requ
             start=start,
             outputs=request.outputs,
         )
-        found = to_estimate(prediction)
+        estimate = to_estimate(prediction)
     margins = [(part.start, side - part.stop) for part, side in zip(box, size, strict=True)]
-    return resize_estimate(found, picture, margins if picture != size else None)
+    return resize_estimate(estimate, picture, margins if picture != size else None)
 
 
 def resize_estimate(
-    found: Estimate, size: tuple[int, ...], margins: list[tuple[int, int]] | None = None
+    estimate: Estimate, size: tuple[int, ...], margins: list[tuple[int, int]] | None = None
 ) -> Estimate:
     """Resize all outputs to a height and width, and then pad them with zeros."""
 
@@ -93,9 +93,9 @@ def resize_estimate(
         return resized if margins is None else np.pad(resized, [*margins, (0, 0)][: values.ndim])
 
     names = "backward_flow", "occluded1", "labels1", "labels2"
-    others: dict[str, Any] = {
-        name: convert(one) for name in names if (one := getattr(found, name)) is not None
+    maps: dict[str, Any] = {
+        name: convert(output_map) for name in names if (output_map := getattr(estimate, name)) is not None
     }
-    if (uncertainty := found.uncertainty) is not None:
-        others["uncertainty"] = convert(interpolate(uncertainty, size) * (size[1] / uncertainty.shape[1]))
-    return replace(found, flows=[convert(flow) for flow in found.flows], **others)
+    if (uncertainty := estimate.uncertainty) is not None:
+        maps["uncertainty"] = convert(interpolate(uncertainty, size) * (size[1] / uncertainty.shape[1]))
+    return replace(estimate, flows=[convert(flow) for flow in estimate.flows], **maps)

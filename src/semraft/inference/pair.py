@@ -1,4 +1,4 @@
-"""The way of every pair: it is rectified, predicted and refined, and restored to the pixels of its frames."""
+"""The pipeline of one pair: rectify the images, predict and refine the flow, and undo the rectification."""
 
 from dataclasses import replace
 from typing import Protocol, runtime_checkable
@@ -33,10 +33,10 @@ from semraft.sample import Estimate, Image
 class Drive(Protocol):
     """What a sequence knows about one of its pairs, in the pixels of the pinhole."""
 
-    def add_knowledge(self, pair: PairInputs) -> PairInputs:
+    def add_priors(self, pair: PairInputs) -> PairInputs:
         """Add the road, the fixed parts and the tracked objects to a rectified pair."""
 
-    def reconcile(self, pair: PairInputs, found: Estimate) -> Estimate:
+    def reconcile(self, pair: PairInputs, estimate: Estimate) -> Estimate:
         """Correct the estimate of that pair with the earlier pairs. It may be smaller than the images."""
 
 
@@ -48,7 +48,7 @@ def estimate_pair(
     pinhole: Pinhole | None = None,
     drive: Drive | None = None,
 ) -> Estimate:
-    """Predict one pair without checking the arguments and without warnings. See `estimate` for both.
+    """Predict one pair without checking the arguments and without warnings. See `api.estimate` for both.
 
     Args:
         network: None refines the flow of `frames`, or DIS if they have none.
@@ -57,34 +57,34 @@ def estimate_pair(
     images = frames.image1, frames.image2
     pair = frames
     if settings.finish == "rigid":
-        pair, pinhole = _examine(frames, pinhole, request.measures_lens)
+        pair, pinhole = _measure_and_denoise(frames, pinhole, request.measures_lens)
     rectifier = None if pinhole is None else pinhole.rectifier
     segmenter = None
     if network is not None and "labels" in request.outputs and has_decoder(network):
-        is_changed = rectifier is not None or (
+        is_preprocessed = rectifier is not None or (
             pair.hints.levels is not None and pair.hints.levels.noisiness > 0
         )
-        segmenter = network if is_changed or _needs_own_pass(network, *images, settings) else None
+        segmenter = network if is_preprocessed or _needs_decoder_pass(network, *images, settings) else None
     if segmenter is not None:
         request = request._replace(outputs=[name for name in request.outputs if name != "labels"])
 
     if rectifier is None:
-        found = _estimate_straight(network, pair, settings, request, drive)
+        estimate = _estimate_undistorted(network, pair, settings, request, drive)
     else:
         fixed = mark_bars(*images, pair.hints.fixed)
         if isinstance(settings.start, np.ndarray):
-            start = resize(np.ascontiguousarray(settings.start, np.float32), frames.image1.shape)
-            settings = replace(settings, start=rectifier.flow_to_pinhole(start))
-        found = _estimate_straight(network, pair.rectified(rectifier, fixed), settings, request, drive)
-        found = restore_estimate(rectifier, found, pair.image1, pair.image2, fixed, frames.flow)
+            initial_flow = resize(np.ascontiguousarray(settings.start, np.float32), frames.image1.shape)
+            settings = replace(settings, start=rectifier.flow_to_pinhole(initial_flow))
+        estimate = _estimate_undistorted(network, pair.rectified(rectifier, fixed), settings, request, drive)
+        estimate = restore_estimate(rectifier, estimate, pair.image1, pair.image2, fixed, frames.flow)
 
     if segmenter is not None:
         labels1, labels2 = (segment_frame(segmenter, image, settings) for image in images)
-        found = replace(found, labels1=labels1, labels2=labels2, classes=get_class_list(segmenter))
-    return found
+        estimate = replace(estimate, labels1=labels1, labels2=labels2, classes=get_class_list(segmenter))
+    return estimate
 
 
-def _examine(
+def _measure_and_denoise(
     frames: PairInputs, pinhole: Pinhole | None, measures_lens: bool
 ) -> tuple[PairInputs, Pinhole | None]:
     """Measure what is not known of the frames' levels and lens, and remove their noise."""
@@ -93,8 +93,8 @@ def _examine(
     share(image1, image2)
     levels = frames.hints.levels or measure_picture(image1, image2)
     if pinhole is None and measures_lens:
-        assumed = assume_camera(FrameShape.of(frames.image1), is_fisheye=False)
-        pinhole = measure_pinhole(assumed, image1, image2, frames.hints.fixed, levels)
+        assumed_camera = assume_camera(FrameShape.of(frames.image1), is_fisheye=False)
+        pinhole = measure_pinhole(assumed_camera, image1, image2, frames.hints.fixed, levels)
     hints = replace(
         frames.hints,
         levels=levels,
@@ -105,40 +105,42 @@ def _examine(
     return frames._replace(image1=image1, image2=image2, hints=hints), pinhole
 
 
-def _estimate_straight(
+def _estimate_undistorted(
     network: FlowNetwork | None, pair: PairInputs, settings: Settings, request: Request, drive: Drive | None
 ) -> Estimate:
     """Predict the pair of a pinhole at the working size, and enlarge the result."""
     if drive is not None:
-        pair = drive.add_knowledge(pair)
+        pair = drive.add_priors(pair)
     request = request._replace(options=replace(request.options, car_shape=settings.car_shape))
-    size = pair.image1.shape[:2]
+    full_size = pair.image1.shape[:2]
     if network is not None:
-        working = working_size(size, settings)
-        if isinstance(settings.start, np.ndarray) and working != size:
-            factors = np.array([working[1] / size[1], working[0] / size[0]], np.float32)
-            settings = replace(settings, start=settings.start * factors)
-        found = predict_and_finish(network, pair.reduced(working), settings, request)
+        work_size = working_size(full_size, settings)
+        if isinstance(settings.start, np.ndarray) and work_size != full_size:
+            flow_scale = np.array([work_size[1] / full_size[1], work_size[0] / full_size[0]], np.float32)
+            settings = replace(settings, start=settings.start * flow_scale)
+        estimate = predict_and_finish(network, pair.reduced(work_size), settings, request)
     elif pair.flow is not None:
-        found = apply_finish(pair, Estimate(flows=[pair.flow]), pair.flow, settings.finish, request.options)
+        estimate = apply_finish(
+            pair, Estimate(flows=[pair.flow]), pair.flow, settings.finish, request.options
+        )
     else:
-        found = refine_classical(pair, request)
+        estimate = refine_classical(pair, request)
     if drive is not None:
-        found = drive.reconcile(pair, found)
-    return _to_full_size(found, size, pair.hints)
+        estimate = drive.reconcile(pair, estimate)
+    return _to_full_size(estimate, full_size, pair.hints)
 
 
-def _needs_own_pass(network: FlowNetwork, image1: Image, image2: Image, settings: Settings) -> bool:
+def _needs_decoder_pass(network: FlowNetwork, image1: Image, image2: Image, settings: Settings) -> bool:
     """Return whether the network's decoder needs other images than the flow is predicted from."""
     if settings.fast or settings.network_pixels is not None:
         return True
     return not all(is_segmented_unchanged(network, image, settings) for image in (image1, image2))
 
 
-def _to_full_size(found: Estimate, size: tuple[int, ...], hints: Hints) -> Estimate:
+def _to_full_size(estimate: Estimate, size: tuple[int, ...], hints: Hints) -> Estimate:
     """Resize an estimate to the height and width of the images."""
-    if found.flows[-1].shape[:2] == size[:2]:
-        return found
-    if found.scene is not None:
-        found = with_scene(found, found.scene.resized(size[:2], hints.fixed, on_demand=True))
-    return resize_estimate(found, size[:2])
+    if estimate.flows[-1].shape[:2] == size[:2]:
+        return estimate
+    if estimate.scene is not None:
+        estimate = with_scene(estimate, estimate.scene.resized(size[:2], hints.fixed, on_demand=True))
+    return resize_estimate(estimate, size[:2])

@@ -52,7 +52,9 @@ class PairInputs(NamedTuple):
 
     def rectified(self, rectifier: Rectifier, fixed: Mask | None) -> "PairInputs":
         """Convert the inputs of two distorted frames, with these fixed pixels, to the pinhole."""
-        labels1, labels2 = (None if one is None else rectifier.labels_to_pinhole(one) for one in self.labels)
+        labels1, labels2 = (
+            None if labels is None else rectifier.labels_to_pinhole(labels) for labels in self.labels
+        )
         return PairInputs(
             rectifier.image_to_pinhole(self.image1),
             rectifier.image_to_pinhole(self.image2),
@@ -65,7 +67,7 @@ class PairInputs(NamedTuple):
     def reduced(self, size: tuple[int, ...]) -> "PairInputs":
         """Reduce the inputs of a network to a height and width."""
         objects, labels1, labels2 = (
-            None if one is None else resize_mask(one, size) for one in (self.objects, *self.labels)
+            None if id_map is None else resize_mask(id_map, size) for id_map in (self.objects, *self.labels)
         )
         return self._replace(
             image1=shrink(self.image1, size),

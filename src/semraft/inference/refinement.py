@@ -95,8 +95,8 @@ def refine_flow(
     lens = StatedLens.of(camera, intrinsics, field_of_view, fisheye)
     request = Request(options=SceneOptions(car_shape=car_shape))
     refined = [
-        _refine_pair(PairInputs(*images, *split_objects(ids)), given, lens, request).flow
-        for images, given, ids in zip(pairs, flows, per_pair, strict=True)
+        _refine_pair(PairInputs(*images, *split_objects(instances)), input_flow, lens, request).flow
+        for images, input_flow, instances in zip(pairs, flows, per_pair, strict=True)
     ]
     if isinstance(flow, torch.Tensor):
         return to_tensor_like(refined, flow)
@@ -153,12 +153,12 @@ def estimate_scene(
     """
     first, second = to_one_pair(image1, image2)
     warn_of_unused_table(objects, label_table)
-    given = None if flow is None else to_flow_arrays("flow", flow, 1)[0]
+    input_flow = None if flow is None else to_flow_arrays("flow", flow, 1)[0]
     instances = None if objects is None else to_instances(objects, first.shape, KnownTable(label_table))
     ids, hints = split_objects(instances, Hints(fixed=to_fixed_mask(fixed, first.shape)))
     lens = StatedLens.of(camera, intrinsics, field_of_view, fisheye)
     request = Request(options=options, measures_lens=False)
-    return _refine_pair(PairInputs(first, second, ids, hints), given, lens, request)
+    return _refine_pair(PairInputs(first, second, ids, hints), input_flow, lens, request)
 
 
 def _refine_pair(pair: PairInputs, flow: np.ndarray | None, lens: StatedLens, request: Request) -> Scene:

@@ -73,9 +73,11 @@ def class_probabilities(network: FlowNetwork, image: Image, settings: Settings) 
     with predicting(network, settings.precision):
         images = picture.permute(2, 0, 1)[None].to(parameter.device).to(parameter.dtype)
         logits = model.segment(F.pad(images, padding, mode="replicate"))
-        found = logits[0, :, top : top + height, left : left + width].float().softmax(dim=0).cpu()
-    probabilities = np.zeros((len(found) + 1, *small.shape[:2]), np.float32)
-    probabilities[:-1, rows, columns] = found.numpy()
+        crop_probabilities = (
+            logits[0, :, top : top + height, left : left + width].float().softmax(dim=0).cpu()
+        )
+    probabilities = np.zeros((len(crop_probabilities) + 1, *small.shape[:2]), np.float32)
+    probabilities[:-1, rows, columns] = crop_probabilities.numpy()
     probabilities[-1] = 1
     probabilities[-1, rows, columns] = 0
     return probabilities

@@ -27,7 +27,7 @@ class KnownDrive(NamedTuple):
     task: Task
     objects2: Instances | None
 
-    def add_knowledge(self, pair: PairInputs) -> PairInputs:
+    def add_priors(self, pair: PairInputs) -> PairInputs:
         _, _, step, objects = self.task.rectified
         ids = useful_labels(objects, self.task.readings)
         masks = [mask for mask in (step.hints.fixed, pair.hints.fixed) if mask is not None]
