@@ -97,24 +97,24 @@ def check_table(counts: IdCounts, table: IdTable, source: str) -> None:
     warn(f"{source}: {option('label_table', table)} is applied, but {issue}")
 
 
-def resize_checked(found: Instances, size: Size, source: str) -> Instances:
+def resize_checked(instances: Instances, size: Size, source: str) -> Instances:
     """Scale objects to their frame, and warn if most of them vanish."""
-    if found.ids.shape == size[:2]:
-        return found
-    resized = replace(found, ids=resize_labels(found.ids, size)).select()
+    if instances.ids.shape == size[:2]:
+        return instances
+    resized = replace(instances, ids=resize_labels(instances.ids, size)).select()
     reason = "they are smaller than a pixel of the frame: use larger frames"
-    check_loss(source, found.count, resized.count, reason)
+    check_loss(source, instances.count, resized.count, reason)
     return resized
 
 
 def paint_checked(detections: list[Detection], size: Size, source: str) -> Instances:
     """Draw detections, and warn if most of them vanish, or if some have almost no size or share an id."""
-    detections, shared = remove_repeats(detections)
-    if shared:
-        warn(f"{source}: several objects have the track id {shared[0]}, so it is not used for them")
-    found = paint(detections, size)
-    drawn = [one for one in detections if not (callable(one.outline) or one.is_tight)]
-    is_box = np.array([one.outline is None for one in drawn], bool)
+    detections, shared_ids = remove_repeats(detections)
+    if shared_ids:
+        warn(f"{source}: several objects have the track id {shared_ids[0]}, so it is not used for them")
+    instances = paint(detections, size)
+    drawn = [detection for detection in detections if not (callable(detection.outline) or detection.is_tight)]
+    is_box = np.array([detection.outline is None for detection in drawn], bool)
     boxes = boxes_in_frame(drawn, size)
     shorter, longer = np.sort(boxes[:, 2:] - boxes[:, :2]).T
     is_whole = ((boxes[:, :2] > 0) & (boxes[:, 2:] + 1 < size[1::-1])).all(axis=1)
@@ -129,9 +129,11 @@ def paint_checked(detections: list[Detection], size: Size, source: str) -> Insta
         warn(f"{source}: {outside} of {len(detections)} objects lie {_describe_outside(size)}")
     else:
         reason = "they coincide or cover no pixel: check their coordinates and frame numbers"
-        held = sum(one.score is None or one.score >= MIN_SCORE for one in detections)
-        check_loss(source, held, found.count, reason)
-    return found
+        confident_count = sum(
+            detection.score is None or detection.score >= MIN_SCORE for detection in detections
+        )
+        check_loss(source, confident_count, instances.count, reason)
+    return instances
 
 
 def check_units(samples: Sequence[tuple[list[Detection], Size]]) -> None:
@@ -163,10 +165,10 @@ def _describe_outside(size: Size) -> str:
     )
 
 
-def check_traffic(found: Sequence[Instances], source: str, remedy: str, most: float = np.inf) -> str:
+def check_traffic(frame_objects: Sequence[Instances], source: str, remedy: str, most: float = np.inf) -> str:
     """Describe the objects of some frames, and warn if they fill a frame or number more than `most`."""
-    count = np.mean([objects.count for objects in found] or 0)
-    covered = np.mean([np.count_nonzero(objects.ids) / objects.ids.size for objects in found] or 0)
+    count = np.mean([objects.count for objects in frame_objects] or 0)
+    covered = np.mean([np.count_nonzero(objects.ids) / objects.ids.size for objects in frame_objects] or 0)
     if covered > MAX_COVERED_FRAC or count > most:
         finding = f"hold {count:.0f} objects"
         if covered > MAX_COVERED_FRAC:
@@ -175,5 +177,5 @@ def check_traffic(found: Sequence[Instances], source: str, remedy: str, most: fl
             f"{source}: the labels {finding}, which is unusual for traffic. Name the table of their classes "
             f"with {option('label_table')}, or label only what may move, {remedy}"
         )
-    where = "an average labeled frame" if len(found) > 1 else "the frame"
+    where = "an average labeled frame" if len(frame_objects) > 1 else "the frame"
     return f"{count:.3g} {'object covers' if count == 1 else 'objects cover'} {covered:.1%} of {where}"

@@ -84,15 +84,15 @@ def _read_checked(objects: AnyObjects, size: Size, table: KnownTable) -> Instanc
         source = FileSource(user_path(objects), InputFrames([0], [0], size), options, table)
         return source.instances(0, np.empty(size[:2], np.uint8))
     try:
-        found = resize_checked(_convert(objects, size, table), size, "objects")
+        instances = resize_checked(_convert(objects, size, table), size, "objects")
     except ValueError as error:
         raise ValueError(f"objects: {error}") from error
     if isinstance(objects, Instances):
-        return found
-    found = without_windshield(found, "objects")
+        return instances
+    instances = without_windshield(instances, "objects")
     remedy = "as in `objects=np.isin(classes, ids_of_people_and_vehicles)`"
-    check_traffic([found], "objects", f"{remedy}. For scores, take their `argmax` first")
-    return found
+    check_traffic([instances], "objects", f"{remedy}. For scores, take their `argmax` first")
+    return instances
 
 
 def to_instances_per_pair(
@@ -106,10 +106,10 @@ def to_instances_per_pair(
     is_list = isinstance(objects, list | tuple) and not any(map(_is_row, objects))
     is_stack = isinstance(objects, np.ndarray | Tensor) and objects.ndim >= 3
     is_batch = is_stack or is_list
-    each = list(objects) if is_batch and len(objects) == len(sizes) else [objects] * len(sizes)
+    per_pair = list(objects) if is_batch and len(objects) == len(sizes) else [objects] * len(sizes)
     return [
-        None if one is None else to_instances(one, size, KnownTable(label_table))
-        for one, size in zip(each, sizes, strict=True)
+        None if pair_objects is None else to_instances(pair_objects, size, KnownTable(label_table))
+        for pair_objects, size in zip(per_pair, sizes, strict=True)
     ]
 
 
@@ -122,7 +122,7 @@ def _array(value: Any) -> np.ndarray:
         value = value.detach().cpu()
         return np.asarray((value.float() if value.is_floating_point() else value).numpy())
     if isinstance(value, list | tuple) and value and isinstance(value[0], Tensor):
-        return np.stack([_array(one) for one in value])
+        return np.stack([_array(tensor) for tensor in value])
     return np.asarray(value)
 
 
@@ -137,15 +137,17 @@ def _convert(objects: Any, size: Size, table: KnownTable) -> Instances:
         return replace(objects, ids=ids.astype(np.int32, copy=False)).select()
     if isinstance(objects, list | tuple) and len(objects) == 1 and _fields(objects[0], size) is not None:
         objects = objects[0]  # Detectors return a list with a result for each image.
-    if (given := _fields(objects, size)) is not None:
-        return _from_fields(size, **given)
+    if (detector_fields := _fields(objects, size)) is not None:
+        return _from_fields(size, **detector_fields)
     array = _array(objects)
     if array.dtype.kind not in "biuf" or (
         array.size and not 2 <= array.ndim <= 4 and len(array.flat) not in _COLUMNS_AFTER_BOX
     ):
-        found = f"{array.dtype} of shape {array.shape}" if array.dtype != object else type(objects).__name__
+        actual_type = (
+            f"{array.dtype} of shape {array.shape}" if array.dtype != object else type(objects).__name__
+        )
         raise ValueError(
-            f"expected object numbers (H, W), masks (N, H, W), boxes (N, 4) or detections, got {found}"
+            f"expected object numbers (H, W), masks (N, H, W), boxes (N, 4) or detections, got {actual_type}"
         )
     if not array.size:
         return Instances.empty(size)
@@ -179,27 +181,40 @@ def _name_columns(rows: np.ndarray) -> dict[str, Any]:
     return {}
 
 
-def _fields(found: Any, size: Size) -> dict[str, Any] | None:
+def _fields(prediction: Any, size: Size) -> dict[str, Any] | None:
     """Return the arguments of `_from_fields` for the result of a library, or None for anything else."""
-    if isinstance(found, Mapping):  # torchvision's and transformers' detectors.
-        if not {"boxes", "masks"} & found.keys():
-            raise ValueError(f"expected a dictionary with `boxes` or `masks`, got the keys {list(found)}")
-        corners = _boxes(found["boxes"], _array(found["boxes"])) if "boxes" in found else {}
-        given = {"masks": found.get("masks"), "scores": found.get("scores"), "classes": found.get("labels")}
-        return given | corners | {"min_score": MIN_SCORE}
-    if hasattr(found, "class_id") and hasattr(found, "xyxy"):  # supervision's Detections.
-        names = (getattr(found, "data", None) or {}).get("class_name", found.class_id)
-        given = {"masks": getattr(found, "mask", None), "scores": getattr(found, "confidence", None)}
-        return given | {"boxes": found.xyxy, "classes": names, "tracks": getattr(found, "tracker_id", None)}
-    boxes = found if hasattr(found, "xyxy") else getattr(found, "boxes", None)
-    boxes = getattr(found, "obb", None) if boxes is None else boxes
-    masks = found if hasattr(found, "xy") else getattr(found, "masks", None)
+    if isinstance(prediction, Mapping):  # torchvision's and transformers' detectors.
+        if not {"boxes", "masks"} & prediction.keys():
+            raise ValueError(
+                f"expected a dictionary with `boxes` or `masks`, got the keys {list(prediction)}"
+            )
+        corners = _boxes(prediction["boxes"], _array(prediction["boxes"])) if "boxes" in prediction else {}
+        arguments = {
+            "masks": prediction.get("masks"),
+            "scores": prediction.get("scores"),
+            "classes": prediction.get("labels"),
+        }
+        return arguments | corners | {"min_score": MIN_SCORE}
+    if hasattr(prediction, "class_id") and hasattr(prediction, "xyxy"):  # supervision's Detections.
+        names = (getattr(prediction, "data", None) or {}).get("class_name", prediction.class_id)
+        arguments = {
+            "masks": getattr(prediction, "mask", None),
+            "scores": getattr(prediction, "confidence", None),
+        }
+        return arguments | {
+            "boxes": prediction.xyxy,
+            "classes": names,
+            "tracks": getattr(prediction, "tracker_id", None),
+        }
+    boxes = prediction if hasattr(prediction, "xyxy") else getattr(prediction, "boxes", None)
+    boxes = getattr(prediction, "obb", None) if boxes is None else boxes
+    masks = prediction if hasattr(prediction, "xy") else getattr(prediction, "masks", None)
     if not hasattr(boxes, "xyxy") and not hasattr(masks, "xy"):
-        if hasattr(found, "orig_shape"):
+        if hasattr(prediction, "orig_shape"):
             raise ValueError("the result has no boxes or masks: use a model that detects or segments objects")
         return None
     # Ultralytics' Results, Boxes or Masks. Only its masks are padded like the network's input.
-    classes, names = getattr(boxes, "cls", None), getattr(found, "names", None)
+    classes, names = getattr(boxes, "cls", None), getattr(prediction, "names", None)
     is_padded = masks is not None and tuple(masks.data.shape[1:]) != size[:2] and hasattr(masks, "xy")
     return {
         "boxes": getattr(boxes, "xyxy", None),
@@ -208,7 +223,7 @@ def _fields(found: Any, size: Size) -> dict[str, Any] | None:
         "scores": getattr(boxes, "conf", None),
         "classes": [names[int(key)] for key in classes] if names and classes is not None else classes,
         "tracks": getattr(boxes, "id", None),
-        "canvas": getattr(found, "orig_shape", None),
+        "canvas": getattr(prediction, "orig_shape", None),
     }
 
 
@@ -243,12 +258,12 @@ def _from_fields(
                 f"expected masks (N, {size[0]}, {size[1]}), got shape {stack.shape}. For class scores, pass "
                 "their `argmax` over the classes, in the frame's size"
             )
-        found = [mask_detection(mask) for mask in cut_masks(stack)]
+        detections = [mask_detection(mask) for mask in cut_masks(stack)]
     elif polygons is not None:
         shapes = [
             _array(points).reshape(-1, 2) * 1.0 if len(points) else np.zeros((1, 2)) for points in polygons
         ]
-        found = [Detection(box_around(points), outline=[points], canvas=canvas) for points in shapes]
+        detections = [Detection(box_around(points), outline=[points], canvas=canvas) for points in shapes]
     else:
         rows = _array(boxes).reshape(-1, 4).astype(float)
         if len(rows) and rows.max() <= 1.5:
@@ -256,33 +271,41 @@ def _from_fields(
                 f"the boxes are fractions of the frame: multiply them by its size, {size[1]}x{size[0]}"
             )
         try:
-            found = [Detection(make_box(*row), canvas=canvas) for row in rows.tolist()]
-            require_ordered(sum(one.is_reversed for one in found), len(found))
+            detections = [Detection(make_box(*row), canvas=canvas) for row in rows.tolist()]
+            require_ordered(sum(detection.is_reversed for detection in detections), len(detections))
         except ValueError as error:
             raise ValueError(f"{error} (left, top, right, bottom)") from error
     details = ("score", scores, float), ("name", classes, _class_name), ("track", tracks, int)
     for field, values, convert in details:
         if values is not None:
-            if len(values) != len(found):
-                raise ValueError(f"has {len(found)} objects, but {len(values)} values of their {field}")
+            if len(values) != len(detections):
+                raise ValueError(f"has {len(detections)} objects, but {len(values)} values of their {field}")
             changes: list[Any] = [{field: convert(value)} for value in _array(values).tolist()]
-            found = [one._replace(**change) for one, change in zip(found, changes, strict=True)]
-    return paint_checked(_select(found, min_score), size, "objects")
+            detections = [
+                detection._replace(**change) for detection, change in zip(detections, changes, strict=True)
+            ]
+    return paint_checked(_select(detections, min_score), size, "objects")
 
 
-def _select(found: list[Detection], min_score: float) -> list[Detection]:
+def _select(detections: list[Detection], min_score: float) -> list[Detection]:
     """Return the objects that have an area and a sufficient score. Empty masks and boxes are padding."""
-    held = [one for one in found if len(set(one.box)) > 1 and is_wanted(one.name)]
-    sized = [one for one in held if one.has_area]
-    if any(one.is_reversed for one in found):
+    candidates = [
+        detection for detection in detections if len(set(detection.box)) > 1 and is_wanted(detection.name)
+    ]
+    with_area = [detection for detection in candidates if detection.has_area]
+    if any(detection.is_reversed for detection in detections):
         warn("objects: a box with a negative width or height is left out")
     else:
-        check_loss("objects", len(held), len(sized), "they have no area: pass left, top, right and bottom")
-    kept = [one for one in sized if one.score is None or one.score >= min_score]
-    if not kept:  # Beside its objects, a detector lists many more candidates with low scores.
+        check_loss(
+            "objects", len(candidates), len(with_area), "they have no area: pass left, top, right and bottom"
+        )
+    confident = [
+        detection for detection in with_area if detection.score is None or detection.score >= min_score
+    ]
+    if not confident:  # Beside its objects, a detector lists many more candidates with low scores.
         reason = f"their scores are below {min_score}: to use them, pass them without `scores`"
-        check_loss("objects", len(sized), 0, reason)
-    return kept
+        check_loss("objects", len(with_area), 0, reason)
+    return confident
 
 
 def _class_name(value: object) -> str:

@@ -103,12 +103,12 @@ def require_ordered(reversed_boxes: int, total: int) -> None:
 
 def mark_possible_cars(detections: Sequence[Detection]) -> list[Detection]:
     """Mark the duplicates of cars, so that this class is not lost if only another duplicate is kept."""
-    boxes = np.array([one.box for one in detections], float).reshape(-1, 4)
-    cars = boxes[np.array([is_car(one.name) for one in detections], bool)]
+    boxes = np.array([detection.box for detection in detections], float).reshape(-1, 4)
+    cars = boxes[np.array([is_car(detection.name) for detection in detections], bool)]
     repeats_car = box_overlaps(boxes, cars).max(axis=1, initial=0) > DUPLICATE_OVERLAP
     return [
-        one._replace(may_be_car=True) if repeats and not is_car(one.name) else one
-        for one, repeats in zip(detections, repeats_car, strict=True)
+        detection._replace(may_be_car=True) if repeats and not is_car(detection.name) else detection
+        for detection, repeats in zip(detections, repeats_car, strict=True)
     ]
 
 
@@ -117,16 +117,18 @@ def remove_repeats(detections: list[Detection]) -> tuple[list[Detection], list[i
 
     Those objects lose their id, and all others keep theirs.
     """
-    seen: dict[int, list[Box]] = {}
-    kept = []
-    for one in mark_possible_cars(detections):
-        earlier = seen.setdefault(one.track, []) if one.track >= 0 else []
-        overlaps = box_overlaps(np.array([one.box], float), np.array(earlier, float)) if earlier else 0
+    boxes_by_track: dict[int, list[Box]] = {}
+    distinct = []
+    for detection in mark_possible_cars(detections):
+        earlier = boxes_by_track.setdefault(detection.track, []) if detection.track >= 0 else []
+        overlaps = box_overlaps(np.array([detection.box], float), np.array(earlier, float)) if earlier else 0
         if np.max(overlaps) <= DUPLICATE_OVERLAP:
-            earlier.append(one.box)
-            kept.append(one)
-    shared = [track for track, boxes in seen.items() if len(boxes) > 1]
-    return [one._replace(track=-1) if one.track in shared else one for one in kept], shared
+            earlier.append(detection.box)
+            distinct.append(detection)
+    shared_ids = [track for track, boxes in boxes_by_track.items() if len(boxes) > 1]
+    return [
+        detection._replace(track=-1) if detection.track in shared_ids else detection for detection in distinct
+    ], shared_ids
 
 
 def box_around(points: np.ndarray) -> Box:
@@ -154,8 +156,10 @@ def is_wanted(name: str, classes: Sequence[str] = ()) -> bool:
 
 def boxes_in_frame(detections: Sequence[Detection], size: Size) -> np.ndarray:
     """Return the boxes (N, 4) in the pixels of a frame."""
-    boxes = np.array([found.box for found in detections], float).reshape(-1, 4)
-    return np.asarray(boxes * np.array([scale_of(found, size) * 2 for found in detections]).reshape(-1, 4))
+    boxes = np.array([detection.box for detection in detections], float).reshape(-1, 4)
+    return np.asarray(
+        boxes * np.array([scale_of(detection, size) * 2 for detection in detections]).reshape(-1, 4)
+    )
 
 
 def paint(detections: Sequence[Detection], size: Size) -> Instances:
@@ -167,21 +171,24 @@ def paint(detections: Sequence[Detection], size: Size) -> Instances:
     if len(detections) > MAX_OBJECTS:
         raise ValueError(f"has {len(detections)} objects in one frame, but the limit is {MAX_OBJECTS}")
     boxes, ids = boxes_in_frame(detections, size), np.zeros(size[:2], np.int32)
-    scores = np.array([np.nan if found.score is None else found.score for found in detections])
+    scores = np.array([np.nan if detection.score is None else detection.score for detection in detections])
     repeated = (box_overlaps(boxes, boxes) > DUPLICATE_OVERLAP) & (scores[:, None] < scores)
     # On a road, the object whose box ends lower is nearer and covers the others.
-    order = [at for at in np.argsort(boxes[:, 3], kind="stable").tolist() if not repeated[at].any()]
-    regions = {at: _draw(detections[at], boxes[at], size) for at in order}
-    for at, (window, mask) in regions.items():
-        ids[window][mask] = at + 1
-    for at, (window, mask) in sorted(regions.items(), key=lambda item: -item[1][1].sum()):
-        if np.count_nonzero(ids[window] == at + 1) < MIN_VISIBLE_FRAC * mask.sum():
-            ids[window][mask] = at + 1
-    for at, (window, mask) in regions.items():
-        if detections[at].is_tight and mask.size:
-            _uncover_edges(ids[window], at + 1)
-    names, tracks = tuple(found.name for found in detections), [found.track for found in detections]
-    may_be_car = np.array([found.may_be_car for found in mark_possible_cars(detections)], bool)
+    order = [index for index in np.argsort(boxes[:, 3], kind="stable").tolist() if not repeated[index].any()]
+    regions = {index: _draw(detections[index], boxes[index], size) for index in order}
+    for index, (window, mask) in regions.items():
+        ids[window][mask] = index + 1
+    for index, (window, mask) in sorted(regions.items(), key=lambda region: -region[1][1].sum()):
+        if np.count_nonzero(ids[window] == index + 1) < MIN_VISIBLE_FRAC * mask.sum():
+            ids[window][mask] = index + 1
+    for index, (window, mask) in regions.items():
+        if detections[index].is_tight and mask.size:
+            _uncover_edges(ids[window], index + 1)
+    names, tracks = (
+        tuple(detection.name for detection in detections),
+        [detection.track for detection in detections],
+    )
+    may_be_car = np.array([detection.may_be_car for detection in mark_possible_cars(detections)], bool)
     return Instances(
         ids,
         names if any(names) else None,
@@ -198,18 +205,18 @@ def _uncover_edges(window: np.ndarray, number: int) -> None:
             edge[len(edge) // 2] = number
 
 
-def exact_region(found: Detection, size: Size) -> tuple[tuple[slice, slice], Mask]:
+def exact_region(detection: Detection, size: Size) -> tuple[tuple[slice, slice], Mask]:
     """Return the window of an object and its mask there, which has the pixels whose centers lie inside it.
 
     `paint` also covers the pixels that an outline touches, which would widen thin objects in ground truth.
     """
-    (box,) = boxes_in_frame([found], size)
-    if not isinstance(found.outline, list):
-        return _draw(found, box, size)
+    (box,) = boxes_in_frame([detection], size)
+    if not isinstance(detection.outline, list):
+        return _draw(detection, box, size)
     left, top, right, bottom = np.floor(box + 0.5).astype(int).clip(0, (size[1], size[0]) * 2).tolist()
     mask = np.zeros((bottom - top, right - left), bool)
-    for polygon in found.outline:
-        start = polygon * scale_of(found, size) - (left + 0.5, top + 0.5)
+    for polygon in detection.outline:
+        start = polygon * scale_of(detection, size) - (left + 0.5, top + 0.5)
         end = np.roll(start, 1, axis=0)
         heights = np.arange(len(mask))[:, None]
         rows, edges = np.nonzero((start[:, 1] < heights) != (end[:, 1] < heights))
@@ -222,24 +229,24 @@ def exact_region(found: Detection, size: Size) -> tuple[tuple[slice, slice], Mas
     return (slice(top, bottom), slice(left, right)), mask
 
 
-def scale_of(found: Detection, size: Size) -> tuple[float, float]:
+def scale_of(detection: Detection, size: Size) -> tuple[float, float]:
     """Return the factors from the x and y of a detection to the pixels of a frame."""
-    canvas = found.canvas or size
+    canvas = detection.canvas or size
     if canvas != RELATIVE:
         require_same_aspect(canvas, size)
     return size[1] / canvas[1], size[0] / canvas[0]
 
 
-def _draw(found: Detection, box: np.ndarray, size: Size) -> tuple[tuple[slice, slice], Mask]:
+def _draw(detection: Detection, box: np.ndarray, size: Size) -> tuple[tuple[slice, slice], Mask]:
     """Return the window of the frame that holds an object, and its mask there."""
     mask = None
-    if callable(found.outline):
-        mask = resize_labels(found.outline(), size)
+    if callable(detection.outline):
+        mask = resize_labels(detection.outline(), size)
         box = np.array(box_of_mask(mask))
     left, top, right, bottom = np.rint(box).astype(int).clip(0, (size[1], size[0]) * 2).tolist()
     window = slice(top, bottom), slice(left, right)
-    drawn = np.full((bottom - top, right - left), not isinstance(found.outline, list), np.uint8)
-    for polygon in found.outline if isinstance(found.outline, list) and drawn.size else ():
-        corners = polygon * scale_of(found, size) - (left + 0.5, top + 0.5)
+    drawn = np.full((bottom - top, right - left), not isinstance(detection.outline, list), np.uint8)
+    for polygon in detection.outline if isinstance(detection.outline, list) and drawn.size else ():
+        corners = polygon * scale_of(detection, size) - (left + 0.5, top + 0.5)
         cv2.fillPoly(drawn, [np.rint(corners).astype(np.int32)], [1])
     return window, drawn > 0 if mask is None else mask[window].copy()

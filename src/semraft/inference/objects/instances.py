@@ -56,13 +56,13 @@ class Instances:
 
         left, top, width, height = cv2.boundingRect((self.ids != 0).view(np.uint8))
         window = self.ids[top : top + max(height, 1), left : left + max(width, 1)]
-        found = [
+        edges = [
             (left + box[1].start, top + box[0].start, left + box[1].stop, top + box[0].stop)
             if box
             else (0,) * 4
             for box in ndimage.find_objects(window)
         ]
-        return np.array(found, np.int64).reshape(-1, 4)
+        return np.array(edges, np.int64).reshape(-1, 4)
 
     @property
     def numbers(self) -> list[int]:
@@ -91,9 +91,9 @@ def as_regions(objects: Instances) -> Instances:
 def number_values(values: np.ndarray) -> tuple[Int32[np.ndarray, "H W"], np.ndarray]:
     """Number the values of an image other than 0 from 1. Return the numbers and the value of each."""
     ids, labeled = np.zeros(values.shape, np.int32), values != 0
-    found, inverse = np.unique(values[labeled], return_inverse=True)
+    unique_values, inverse = np.unique(values[labeled], return_inverse=True)
     ids[labeled] = inverse + 1
-    return ids, found
+    return ids, unique_values
 
 
 def number_parts(mask: Mask) -> Int32[np.ndarray, "H W"]:
@@ -103,21 +103,23 @@ def number_parts(mask: Mask) -> Int32[np.ndarray, "H W"]:
 
 def split_into_parts(values: np.ndarray) -> tuple[Int32[np.ndarray, "H W"], np.ndarray]:
     """Number the connected parts of each value other than 0. Return the numbers and the value of each."""
-    whole, found = number_values(values)
-    ids, counts = np.zeros_like(whole), [0]
-    for number, (left, top, right, bottom) in enumerate(Instances(whole).boxes, 1):
-        parts = number_parts(whole[top:bottom, left:right] == number)
+    value_ids, unique_values = number_values(values)
+    ids, counts = np.zeros_like(value_ids), [0]
+    for number, (left, top, right, bottom) in enumerate(Instances(value_ids).boxes, 1):
+        parts = number_parts(value_ids[top:bottom, left:right] == number)
         ids[top:bottom, left:right][parts > 0] = parts[parts > 0] + counts[-1]
         counts.append(counts[-1] + int(parts.max()))
-    return ids, np.repeat(found, np.diff(counts))
+    return ids, np.repeat(unique_values, np.diff(counts))
 
 
-def box_overlaps(one: Float[np.ndarray, "N 4"], other: Float[np.ndarray, "M 4"]) -> Float[np.ndarray, "N M"]:
+def box_overlaps(
+    boxes1: Float[np.ndarray, "N 4"], boxes2: Float[np.ndarray, "M 4"]
+) -> Float[np.ndarray, "N M"]:
     """Return the intersection over union of each pair of boxes."""
-    sides = np.minimum(one[:, None, 2:], other[:, 2:]) - np.maximum(one[:, None, :2], other[:, :2])
-    shared = sides.clip(min=0).prod(axis=2)
-    areas = [(boxes[:, 2:] - boxes[:, :2]).prod(axis=1) for boxes in (one, other)]
-    return np.asarray(shared / np.maximum(areas[0][:, None] + areas[1] - shared, 1e-9))
+    sides = np.minimum(boxes1[:, None, 2:], boxes2[:, 2:]) - np.maximum(boxes1[:, None, :2], boxes2[:, :2])
+    intersection = sides.clip(min=0).prod(axis=2)
+    areas = [(boxes[:, 2:] - boxes[:, :2]).prod(axis=1) for boxes in (boxes1, boxes2)]
+    return np.asarray(intersection / np.maximum(areas[0][:, None] + areas[1] - intersection, 1e-9))
 
 
 def match_greedily(overlaps: Float[np.ndarray, "N M"], least: float) -> list[tuple[int, int]]:

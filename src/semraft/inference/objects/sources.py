@@ -80,31 +80,38 @@ class ModelSource:
     def find_objects(self, image: Image, fixed: Mask | None = None) -> Instances:
         """Return the objects in the whole of a frame. `fixed` helps to leave out the own vehicle."""
         if self.labeler.is_detector:
-            boxes = _of_others(self.labeler.detect(image, self._max_side), image, fixed)
-            found = self.labeler.outline(boxes, image, self._max_side)
+            boxes = _drop_own_vehicle(self.labeler.detect(image, self._max_side), image, fixed)
+            instances = self.labeler.outline(boxes, image, self._max_side)
         else:
-            found = without_own_vehicle(self.labeler.run(image, self._max_side)[0].select(), fixed)
-        self.record(found)
-        return found
+            instances = without_own_vehicle(self.labeler.run(image, self._max_side)[0].select(), fixed)
+        self.record(instances)
+        return instances
 
     def find_boxes(
         self, image: Image, focus: tuple[float, float] | None, fixed: Mask | None
     ) -> list[Detection]:
         """Return a detector's boxes. It looks closely around the point toward which the camera drives."""
         if focus is not None and self.labeler.takes_any_size:
-            boxes = self.labeler.detect_in_view(image, place_fovea(image.shape, focus), self.precision)
+            detections = self.labeler.detect_in_view(image, place_fovea(image.shape, focus), self.precision)
         else:
-            boxes = self.labeler.detect(image, self._max_side)
+            detections = self.labeler.detect(image, self._max_side)
         size = np.array(image.shape[1::-1] * 2)
-        boxes = [one._replace(box=tuple(np.clip(one.box, 0, size).tolist())) for one in boxes]
-        boxes = [one for one in boxes if np.subtract(one.box[2:], one.box[:2]).min() >= MIN_SIDE_PX]
-        return without_overlaps(_of_others(boxes, image, fixed))
+        detections = [
+            detection._replace(box=tuple(np.clip(detection.box, 0, size).tolist()))
+            for detection in detections
+        ]
+        detections = [
+            detection
+            for detection in detections
+            if np.subtract(detection.box[2:], detection.box[:2]).min() >= MIN_SIDE_PX
+        ]
+        return without_overlaps(_drop_own_vehicle(detections, image, fixed))
 
-    def record(self, found: Instances) -> None:
+    def record(self, instances: Instances) -> None:
         """Count the objects of a labeled frame for `finish`."""
         self.frames += 1
-        self.objects += found.count
-        self.share += float(np.mean(found.ids > 0))
+        self.objects += instances.count
+        self.share += float(np.mean(instances.ids > 0))
 
     def finish(self) -> None:
         """Report the number of objects."""
@@ -121,8 +128,12 @@ class ModelSource:
         self.frames, self.objects, self.share = 0, 0, 0.0
 
 
-def _of_others(boxes: list[Detection], image: Image, fixed: Mask | None) -> list[Detection]:
-    return [one for one in boxes if not is_own_vehicle(one.box, one.name, image.shape, fixed)]
+def _drop_own_vehicle(detections: list[Detection], image: Image, fixed: Mask | None) -> list[Detection]:
+    return [
+        detection
+        for detection in detections
+        if not is_own_vehicle(detection.box, detection.name, image.shape, fixed)
+    ]
 
 
 def open_objects(

@@ -100,11 +100,11 @@ class Tracker:
         gray = to_gray(image)
         if gray.shape != self.gray.shape:
             self.reset()
-        given = None if detections is None else detections.track_ids
-        if given is not None and len(given):
+        track_ids = None if detections is None else detections.track_ids
+        if track_ids is not None and len(track_ids):
             self._reserve_given_ids()
         cars = self._list_cars()
-        if given is not None and (np.asarray(given) >= 0).all():
+        if track_ids is not None and (np.asarray(track_ids) >= 0).all():
             self.tracks = []
         if self.tracks:
             self._carry(gray, flow)
@@ -171,21 +171,25 @@ class Tracker:
             tracker.tracks.append(_Track(*(value if value.ndim else value.item() for value in values)))
         return tracker
 
-    def assign(self, found: Instances, carried: Collection[int] = ()) -> Instances:
+    def assign(self, detections: Instances, carried: Collection[int] = ()) -> Instances:
         """Give each detection of the latest frame the id of the track that it overlaps most, or a new one.
 
         `carried` are the ids whose outlines were taken over from earlier frames.
         """
-        return self._assign(found, carried, self._list_cars())
+        return self._assign(detections, carried, self._list_cars())
 
-    def _assign(self, found: Instances, carried: Collection[int], cars: list[int]) -> Instances:
-        numbers = np.full(found.count, -1) if found.track_ids is None else found.track_ids.astype(np.int64)
+    def _assign(self, detections: Instances, carried: Collection[int], cars: list[int]) -> Instances:
+        numbers = (
+            np.full(detections.count, -1)
+            if detections.track_ids is None
+            else detections.track_ids.astype(np.int64)
+        )
         boxes = np.array([track.box for track in self.tracks]).reshape(-1, 4)
-        overlaps = box_overlaps(found.boxes.astype(float), boxes.clip(0, self.gray.shape[::-1] * 2))
+        overlaps = box_overlaps(detections.boxes.astype(float), boxes.clip(0, self.gray.shape[::-1] * 2))
         overlaps[numbers >= 0] = 0
         overlaps[:, np.isin([track.number for track in self.tracks], numbers)] = 0
-        for at, partner in match_greedily(overlaps, MIN_OVERLAP):
-            numbers[at] = self.tracks[partner].number
+        for index, partner in match_greedily(overlaps, MIN_OVERLAP):
+            numbers[index] = self.tracks[partner].number
         taken = set(numbers.tolist())
         in_use = taken | {track.number for track in self.tracks}
         for new in np.flatnonzero(numbers < 0):
@@ -195,18 +199,20 @@ class Tracker:
             self.next_id += 1
         missed = [track for track in self.tracks if track.number not in taken and track.misses < MAX_MISSES]
         self.tracks = [track._replace(misses=track.misses + 1) for track in missed]
-        may_be_car = np.isin(numbers, cars) | (False if found.may_be_car is None else found.may_be_car)
-        for at, (left, top, right, bottom) in enumerate(found.boxes):
-            name = found.classes[at] if found.classes else ""
-            score = np.nan if found.scores is None else float(found.scores[at])
-            mask = found.ids[top:bottom, left:right] == at + 1
+        may_be_car = np.isin(numbers, cars) | (
+            False if detections.may_be_car is None else detections.may_be_car
+        )
+        for index, (left, top, right, bottom) in enumerate(detections.boxes):
+            name = detections.classes[index] if detections.classes else ""
+            score = np.nan if detections.scores is None else float(detections.scores[index])
+            mask = detections.ids[top:bottom, left:right] == index + 1
             motion = np.array([[1.0, 0, left], [0, 1, top]])
-            is_region = found.is_region is not None and bool(found.is_region[at])
-            track = _Track(int(numbers[at]), name, score, 0, mask, motion)
-            self.tracks.append(track._replace(is_region=is_region, may_be_car=bool(may_be_car[at])))
+            is_region = detections.is_region is not None and bool(detections.is_region[index])
+            track = _Track(int(numbers[index]), name, score, 0, mask, motion)
+            self.tracks.append(track._replace(is_region=is_region, may_be_car=bool(may_be_car[index])))
         self.carried = 0
         self.outlined = set(numbers.tolist()) - set(carried)
-        return replace(found, track_ids=numbers, may_be_car=may_be_car)
+        return replace(detections, track_ids=numbers, may_be_car=may_be_car)
 
     def _paint(self) -> Instances:
         """Draw the objects of the last detections where they are now, from far to near."""
@@ -241,8 +247,8 @@ def moving_regions(moving: Mask, labeled: Instances | None = None) -> Instances:
     sizes = np.bincount(numbers, minlength=1)
     if labeled is not None:
         numbers[labeled.ids[box][moving[box]] > 0] = 0
-    own = np.bincount(numbers, minlength=len(sizes))
-    is_kept = (2 * own > sizes) & (own >= MIN_REGION_FRAC * moving.size) & (sizes > 0)
+    unlabeled_sizes = np.bincount(numbers, minlength=len(sizes))
+    is_kept = (2 * unlabeled_sizes > sizes) & (unlabeled_sizes >= MIN_REGION_FRAC * moving.size) & (sizes > 0)
     ids[box][moving[box]] = (np.cumsum(is_kept) * is_kept)[numbers]
     return Instances(ids)
 

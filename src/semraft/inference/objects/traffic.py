@@ -103,7 +103,9 @@ class KeyFrames:
             since_s=self.since_s + step_s,
             saved_s=min(self.saved_s + step_s, 2 * MEAN_INTERVAL_S),
             turn_px=self.turn_px + outlook.turn_px,
-            outlines={key: one._replace(age_s=one.age_s + step_s) for key, one in self.outlines.items()},
+            outlines={
+                key: outline._replace(age_s=outline.age_s + step_s) for key, outline in self.outlines.items()
+            },
         )
 
 
@@ -119,27 +121,27 @@ def follow_traffic(
     keys = replace(keys, outlines=_describe_outlines(carried, {}) | keys.outlines)
     if not _is_due(keys, carried):
         return carried, keys.advanced(outlook)
-    kept: dict[int, Outline] = {}
+    reused_outlines: dict[int, Outline] = {}
     votes: dict[int, int] = {}
     if source.labeler.is_detector:
         detections = source.find_boxes(image, keys.focus, outlook.fixed)
-        detections, kept = _keep_outlines(detections, carried, keys.outlines)
+        detections, reused_outlines = _keep_outlines(detections, carried, keys.outlines)
         detections, votes = _vote_on_classes(detections, carried, keys.votes)
         if source.labeler.sam is not None:
             detections = _add_masks(detections, image, source.labeler.sam, source.precision)
-        found = paint(detections, image.shape)
-        source.record(found)
+        instances = paint(detections, image.shape)
+        source.record(instances)
     else:
-        found = source.find_objects(image, outlook.fixed)
-    found = tracker.assign(_without_slivers(found), carried=kept)
+        instances = source.find_objects(image, outlook.fixed)
+    instances = tracker.assign(_without_slivers(instances), carried=reused_outlines)
     keys = KeyFrames(
         since_s=0.0,
         saved_s=max(keys.saved_s - MEAN_INTERVAL_S, 0.0),
         focus=keys.focus,
-        outlines=_describe_outlines(found, keys.outlines) | kept,
+        outlines=_describe_outlines(instances, keys.outlines) | reused_outlines,
         votes=votes,
     )
-    return found, keys.advanced(outlook)
+    return instances, keys.advanced(outlook)
 
 
 def _without_slivers(objects: Instances) -> Instances:
@@ -221,46 +223,48 @@ def _vote_on_classes(
     names = dict(zip(carried.numbers, carried.classes or (), strict=False))
     voted = []
     votes = {}
-    for one in detections:
-        if one.track in names:
-            agrees = common_class(one.name) == common_class(names[one.track])
-            lead = earlier.get(one.track, 0) + (1 if agrees else -1)
-            votes[one.track] = int(np.clip(lead, 0, MAX_VOTES))
+    for detection in detections:
+        if detection.track in names:
+            agrees = common_class(detection.name) == common_class(names[detection.track])
+            lead = earlier.get(detection.track, 0) + (1 if agrees else -1)
+            votes[detection.track] = int(np.clip(lead, 0, MAX_VOTES))
             if lead >= 0:
-                one = one._replace(name=names[one.track], may_be_car=one.may_be_car or is_car(one.name))
-        voted.append(one)
+                detection = detection._replace(
+                    name=names[detection.track], may_be_car=detection.may_be_car or is_car(detection.name)
+                )
+        voted.append(detection)
     return voted, votes
 
 
 def _add_masks(detections: list[Detection], image: Image, sam: Pretrained, precision: str) -> list[Detection]:
     """Give a mask to the largest detections that have none."""
     boxes = _boxes_of(detections)
-    bare = [at for at, one in enumerate(detections) if one.outline is None]
-    large = [at for at in bare if _is_large(boxes[at], image.shape[1])]
-    chosen = sorted(large, key=lambda at: -_side_px(boxes[at]))[:MAX_MASKS]
+    without_mask = [index for index, detection in enumerate(detections) if detection.outline is None]
+    large = [index for index in without_mask if _is_large(boxes[index], image.shape[1])]
+    chosen = sorted(large, key=lambda index: -_side_px(boxes[index]))[:MAX_MASKS]
     detections = list(detections)
-    for at, mask in zip(chosen, masks_in_tiles(sam, image, boxes[chosen], precision), strict=True):
+    for index, mask in zip(chosen, masks_in_tiles(sam, image, boxes[chosen], precision), strict=True):
         # At dusk and behind rain, the model may outline only a lamp.
-        is_filled = mask.sum() > MIN_FILLED_FRAC * _side_px(boxes[at]) ** 2
-        is_spanned = mask.any(axis=1).sum() > MIN_SPANNED_FRAC * (boxes[at, 3] - boxes[at, 1])
-        if is_spanned and (is_filled or common_class(detections[at].name) not in VEHICLES):
-            detections[at] = detections[at]._replace(outline=partial(np.asarray, mask))
+        is_filled = mask.sum() > MIN_FILLED_FRAC * _side_px(boxes[index]) ** 2
+        is_spanned = mask.any(axis=1).sum() > MIN_SPANNED_FRAC * (boxes[index, 3] - boxes[index, 1])
+        if is_spanned and (is_filled or common_class(detections[index].name) not in VEHICLES):
+            detections[index] = detections[index]._replace(outline=partial(np.asarray, mask))
     return detections
 
 
-def _describe_outlines(found: Instances, earlier: dict[int, Outline]) -> dict[int, Outline]:
+def _describe_outlines(instances: Instances, earlier: dict[int, Outline]) -> dict[int, Outline]:
     """Return the record of each object's outline, as if all were new."""
     outlines = {}
-    for box, number in zip(found.boxes, found.numbers, strict=True):
+    for box, number in zip(instances.boxes, instances.numbers, strict=True):
         left, top, right, bottom = box
         outlines[number] = Outline(
             side_px=_side_px(box),
-            is_mask=not found.ids[top:bottom, left:right].all(),
-            is_cut=_touches_border(box, found.ids.shape[1]),
+            is_mask=not instances.ids[top:bottom, left:right].all(),
+            is_cut=_touches_border(box, instances.ids.shape[1]),
             sightings=earlier[number].sightings + 1 if number in earlier else 1,
         )
     return outlines
 
 
 def _boxes_of(detections: list[Detection]) -> np.ndarray:
-    return np.array([one.box for one in detections], float).reshape(-1, 4)
+    return np.array([detection.box for detection in detections], float).reshape(-1, 4)

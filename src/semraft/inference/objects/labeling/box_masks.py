@@ -95,10 +95,12 @@ def masks_in_tiles(
     width = 32 * -(-(corners[-1, 0] + sides[-1]) // 32)
     mosaic = np.zeros((2 * TILE_PX, width, 3), np.uint8)
 
-    shown = np.maximum(sizes, sizes[:, ::-1] / MAX_STRETCH) * (1 + 2 * TILE_MARGIN_FRAC)
+    extents = np.maximum(sizes, sizes[:, ::-1] / MAX_STRETCH) * (1 + 2 * TILE_MARGIN_FRAC)
     centers = (boxes[:, :2] + boxes[:, 2:]) / 2
     windows = (
-        np.rint(np.c_[centers - shown / 2, centers + shown / 2]).astype(int).clip(0, image.shape[1::-1] * 2)
+        np.rint(np.c_[centers - extents / 2, centers + extents / 2])
+        .astype(int)
+        .clip(0, image.shape[1::-1] * 2)
     )
     scales = sides[:, None] / (windows[:, 2:] - windows[:, :2])
     tiles = [np.s_[y : y + side, x : x + side] for (x, y), side in zip(corners, sides, strict=True)]
@@ -109,13 +111,13 @@ def masks_in_tiles(
 
     prompts = (boxes - np.tile(windows[:, :2], 2)) * np.tile(scales, 2) + np.tile(corners, 2)
     with sam.running():
-        found = list(
+        mosaic_masks = list(
             _masks_in_band(sam, mosaic, prompts, max(mosaic.shape), slice(0, len(mosaic)), precision)
         )
     masks = []
-    for tile, part, tiled in zip(tiles, parts, found, strict=True):
+    for tile, part, mosaic_mask in zip(tiles, parts, mosaic_masks, strict=True):
         # The coarse logits round off the roof and the wheels, whose distance is the object's height.
-        grown = cv2.dilate(tiled[tile] * np.uint8(255), np.ones((4, 3), np.uint8), anchor=(1, 2))
+        grown = cv2.dilate(mosaic_mask[tile] * np.uint8(255), np.ones((4, 3), np.uint8), anchor=(1, 2))
         mask = np.zeros(image.shape[:2], bool)
         mask[part] = cv2.resize(grown, mask[part].shape[::-1]) > 127
         masks.append(mask)

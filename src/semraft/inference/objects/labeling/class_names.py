@@ -95,4 +95,6 @@ def name_objects(ids: np.ndarray, labels: np.ndarray) -> tuple[str, ...]:
     """Return the common class of most of each object's pixels, or "" unless that is a class of objects."""
     is_object = ids > 0
     counts = np.bincount(256 * ids[is_object] + labels[is_object], minlength=256 * (ids.max() + 1))
-    return tuple(_NAMES[one] if one in RIGID else "" for one in counts.reshape(-1, 256)[1:].argmax(axis=1))
+    return tuple(
+        _NAMES[label] if label in RIGID else "" for label in counts.reshape(-1, 256)[1:].argmax(axis=1)
+    )

@@ -131,21 +131,21 @@ class Labeler:
         with self.pretrained.running():
             outputs = self._predict(image, max_side)
             if task == "semantic":
-                (found,) = processor.post_process_semantic_segmentation(outputs, target_sizes=[size])
-                return self._segments(found.cpu().numpy(), {key: key for key in self.names})
-            (found,) = processor.post_process_panoptic_segmentation(
+                (segmentation,) = processor.post_process_semantic_segmentation(outputs, target_sizes=[size])
+                return self._segments(segmentation.cpu().numpy(), {key: key for key in self.names})
+            (segmentation,) = processor.post_process_panoptic_segmentation(
                 outputs, label_ids_to_fuse=set(self.names) - set(self.wanted), target_sizes=[size]
             )
-            class_of = {segment["id"]: segment["label_id"] for segment in found["segments_info"]}
-            return self._segments(found["segmentation"].cpu().numpy().astype(np.int32), class_of)
+            class_of = {segment["id"]: segment["label_id"] for segment in segmentation["segments_info"]}
+            return self._segments(segmentation["segmentation"].cpu().numpy().astype(np.int32), class_of)
 
     def detect(self, image: Image, max_side: int | None = None) -> list[Detection]:
         """Return the boxes that a detector finds in an image."""
         with self.pretrained.running():
-            (found,) = self.pretrained.processor.post_process_object_detection(
+            (prediction,) = self.pretrained.processor.post_process_object_detection(
                 self._predict(image, max_side), threshold=self.min_score, target_sizes=[image.shape[:2]]
             )
-            rows = zip(*(found[key].tolist() for key in ("boxes", "labels", "scores")), strict=True)
+            rows = zip(*(prediction[key].tolist() for key in ("boxes", "labels", "scores")), strict=True)
         return [
             Detection(tuple(box), self.names[key], score) for box, key, score in rows if key in self.wanted
         ]
@@ -183,7 +183,9 @@ class Labeler:
         if self.sam is None or not boxes:
             return paint(boxes, image.shape)
         with self.sam.running():
-            masks = masks_of_boxes(self.sam, image, np.array([one.box for one in boxes]), max_side)
+            masks = masks_of_boxes(
+                self.sam, image, np.array([detection.box for detection in boxes]), max_side
+            )
             return paint(without_duplicates(zip(mark_possible_cars(boxes), masks, strict=True)), image.shape)
 
     def _predict(self, image: Image, max_side: int | None) -> Any:
@@ -211,38 +213,38 @@ class Labeler:
         return Instances(ids, tuple(names), is_region=np.array(are_regions, bool)), classes
 
 
-def without_duplicates(found: Iterable[tuple[Detection, Mask]]) -> list[Detection]:
+def without_duplicates(candidates: Iterable[tuple[Detection, Mask]]) -> list[Detection]:
     """Give each detection its mask, unless detections with higher scores already cover most of that mask.
 
     A detector often finds a distant car several times, with boxes that differ more than their masks do.
     """
-    kept, covered = {}, np.zeros((1, 1), bool)
-    for at, (one, mask) in sorted(enumerate(found), key=lambda item: -(item[1][0].score or 0)):
+    distinct, covered = {}, np.zeros((1, 1), bool)
+    for index, (detection, mask) in sorted(enumerate(candidates), key=lambda pair: -(pair[1][0].score or 0)):
         if np.count_nonzero(mask & covered) < MAX_COVERED_FRAC * np.count_nonzero(mask):
-            kept[at], covered = one._replace(outline=partial(np.asarray, mask)), mask | covered
-    return [kept[at] for at in sorted(kept)]
+            distinct[index], covered = detection._replace(outline=partial(np.asarray, mask)), mask | covered
+    return [distinct[index] for index in sorted(distinct)]
 
 
 def without_overlaps(detections: list[Detection]) -> list[Detection]:
     """Keep the best of the boxes that show one object, or that cannot both be vehicles."""
-    ranked = sorted(mark_possible_cars(detections), key=lambda one: -(one.score or 0))
-    boxes = np.array([one.box for one in ranked]).reshape(-1, 4)
+    ranked = sorted(mark_possible_cars(detections), key=lambda detection: -(detection.score or 0))
+    boxes = np.array([detection.box for detection in ranked]).reshape(-1, 4)
     overlaps = box_overlaps(boxes, boxes)
     sizes = boxes[:, 2:] - boxes[:, :2]
     areas = sizes.prod(axis=1)
-    shared = overlaps / (1 + overlaps) * (areas[:, None] + areas)
-    is_inside = shared > MAX_INSIDE_FRAC * areas[:, None]
+    intersection = overlaps / (1 + overlaps) * (areas[:, None] + areas)
+    is_inside = intersection > MAX_INSIDE_FRAC * areas[:, None]
     is_in_front = (boxes[:, None, 3] > boxes[:, 3] - sizes[:, 1] / 4) & (
         sizes[:, None, 1] < 0.7 * sizes[:, 1]
     )
-    is_vehicle = np.array([common_class(one.name) in VEHICLES for one in ranked], bool)
+    is_vehicle = np.array([common_class(detection.name) in VEHICLES for detection in ranked], bool)
     is_part = is_inside & ~is_in_front
     conflicts = (is_part | (is_inside.T & _would_hide(boxes))) & is_vehicle & is_vehicle[:, None]
-    kept: list[int] = []
-    for at, repeats in enumerate((overlaps > MAX_OVERLAP) | conflicts):
-        if not repeats[kept].any():
-            kept.append(at)
-    return [ranked[at] for at in kept]
+    kept_indices: list[int] = []
+    for index, repeats in enumerate((overlaps > MAX_OVERLAP) | conflicts):
+        if not repeats[kept_indices].any():
+            kept_indices.append(index)
+    return [ranked[index] for index in kept_indices]
 
 
 def _would_hide(boxes: Float[np.ndarray, "N 4"]) -> Bool[np.ndarray, "N N"]:

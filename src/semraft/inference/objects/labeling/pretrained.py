@@ -109,7 +109,7 @@ def _fold_norms(model: torch.nn.Module) -> None:
     for layer in model.modules():
         if isinstance(layer, torch.nn.ReLU):
             layer.inplace = True
-    for layer in [one for one in model.modules() if hasattr(one, "convolution")]:
+    for layer in [module for module in model.modules() if hasattr(module, "convolution")]:
         old, norm = layer.convolution, layer.normalization
         with torch.device("meta"):
             new = Convolution(old.in_channels, old.out_channels, old.kernel_size, old.stride[0])

@@ -95,10 +95,10 @@ def find_columns(titles: Sequence[str], rejected: Container[tuple[str, str]] = (
 
 
 def _match_columns(titles: Sequence[str], rejected: Container[tuple[str, str]]) -> dict[str, int]:
-    at = {}
+    columns = {}
     for name in _TITLES:
-        if found := rank_titles(name, [title for title in titles if (name, title) not in rejected]):
-            at[name] = titles.index(next(iter(found)))
-    starts, sizes = ([pair for pair in pairs if at.keys() >= set(pair)] for pairs in (STARTS, SIZES))
+        if ranks := rank_titles(name, [title for title in titles if (name, title) not in rejected]):
+            columns[name] = titles.index(next(iter(ranks)))
+    starts, sizes = ([pair for pair in pairs if columns.keys() >= set(pair)] for pairs in (STARTS, SIZES))
     used = (*starts[0], *sizes[0], "frame", *_CONTEXT, *DETAILS) if starts and sizes else ()
-    return {name: at[name] for name in used if name in at}
+    return {name: columns[name] for name in used if name in columns}

@@ -33,11 +33,11 @@ def located(place: str, kinds: tuple[type[Exception], ...] = (ValueError,)) -> I
         raise ValueError(f"{place}: {reason}") from error
 
 
-def parse_whole(text: str, what: str, least: int) -> int:
+def parse_whole(text: str, field_name: str, minimum: int) -> int:
     """Parse an integer that may be written as a float."""
     number = float(text)
-    if not (least <= number < 2**53 and number.is_integer()):
-        raise ValueError(f"the {what} is {text[:60]}: expected an integer of at least {least}")
+    if not (minimum <= number < 2**53 and number.is_integer()):
+        raise ValueError(f"the {field_name} is {text[:60]}: expected an integer of at least {minimum}")
     return int(number)
 
 
@@ -85,9 +85,11 @@ def with_point(cell: str) -> str:
 def parse_mots(row: Sequence[str]) -> tuple[int | None, Detection]:
     """Parse a frame, a track id, a class, and the size and run lengths of a mask."""
     name = {"1": "car", "2": "pedestrian", "10": "ignore"}.get(row[2], row[2])
-    found = run_length_detection(parse_whole(row[3], "height", 1), parse_whole(row[4], "width", 1), row[5])
-    found = found._replace(name=name, track=parse_whole(row[1], "track id", -1))
-    return parse_whole(row[0], "frame", 0), found
+    detection = run_length_detection(
+        parse_whole(row[3], "height", 1), parse_whole(row[4], "width", 1), row[5]
+    )
+    detection = detection._replace(name=name, track=parse_whole(row[1], "track id", -1))
+    return parse_whole(row[0], "frame", 0), detection
 
 
 def mot_columns(rows: Sequence[Sequence[str]]) -> tuple[str, dict[str, int]]:

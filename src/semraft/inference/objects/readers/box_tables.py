@@ -110,11 +110,11 @@ def read_named_rows(path: Path, rows: Iterator[NamedRow], kind: str, header: lis
                 columns = find(tuple(row), named)
                 frame = _frame_of(cells, columns)
                 source = " ".join(cells[columns[name]] for name in ("video", "image") if name in columns)
-                found = frames.setdefault(frame, [])
+                detections = frames.setdefault(frame, [])
                 track = -1
                 if has_box(cells, columns):
                     box = parse_row(cells, columns)[1]._replace(is_tight=choice.is_own)
-                    found.append(_with_outline(box, row, choice.of_box))
+                    detections.append(_with_outline(box, row, choice.of_box))
                     track = box.track
                 if choice.is_own:
                     names[frame] = str(row["name"])
@@ -193,20 +193,24 @@ def _frame_of(cells: Sequence[str], columns: dict[str, int]) -> int | str | None
     return name
 
 
-def _with_outline(found: Detection, row: dict[str, Any], of_box: Sequence[str]) -> Detection:
+def _with_outline(detection: Detection, row: dict[str, Any], box_titles: Sequence[str]) -> Detection:
     """Add the polygon of a segment, or the corners of an oriented box. Keypoints leave the box as it is."""
     numbered = find_points(tuple(row))
-    are_corners = 1 in numbered and numbered[1][0] in of_box
+    are_corners = 1 in numbered and numbered[1][0] in box_titles
     if isinstance(outline := row.get("segments"), dict) and outline:
         xs, ys = outline["x"], outline["y"]
     elif list(numbered)[: 4 if are_corners else None] == [1, 2, 3, 4]:
         xs, ys = ([_cell(row[numbered[number][axis]]) for number in (1, 2, 3, 4)] for axis in (0, 1))
     else:
-        return found
+        return detection
     if len(xs) < 3 or None in xs or "" in xs:
-        return found
+        return detection
     points = np.array([xs, ys], float).T.reshape(-1, 2)
     box = box_around(points)
-    before, after = np.subtract(box, found.box).reshape(2, 2)
+    before, after = np.subtract(box, detection.box).reshape(2, 2)
     is_turned_box = np.abs(before + after).max() <= ROUNDING_PX and (before - after).sum() <= 2 * ROUNDING_PX
-    return found._replace(box=box, outline=[points]) if outline or are_corners or is_turned_box else found
+    return (
+        detection._replace(box=box, outline=[points])
+        if outline or are_corners or is_turned_box
+        else detection
+    )

@@ -111,13 +111,13 @@ def cut_masks(stack: np.ndarray) -> list[np.ndarray]:
 
 def _find_flat_levels(stack: np.ndarray, cut: float) -> dict[int, float]:
     """Return the level of each layer that has a single flat level on 0, unless `cut` is near half of it."""
-    found = {}
-    for at, layer in enumerate(stack):
+    flat_levels = {}
+    for index, layer in enumerate(stack):
         if not 1.5 * cut < layer.max() < 2.5 * cut and np.mean(layer == 0) > MIN_ZERO_FRAC:
             levels = find_plateaus(layer)[1]
             if len(levels) == 1 and levels[0] > 0:
-                found[at] = float(levels[0])
-    return found
+                flat_levels[index] = float(levels[0])
+    return flat_levels
 
 
 def assigns_every_pixel(stack: np.ndarray) -> bool:

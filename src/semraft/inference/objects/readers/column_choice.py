@@ -59,13 +59,13 @@ class Columns:
 
     def find(self, titles: tuple[str, ...], named: int | None) -> dict[str, int]:
         """Find the columns of a row. The column `named` holds the name of an image, whatever its title."""
-        others = ["" if at == named else title for at, title in enumerate(titles)]
+        other_titles = ["" if index == named else title for index, title in enumerate(titles)]
         # The objects of a JSON list may differ in their keys.
-        found = find_columns(others, self._rejected) or find_columns(others)
-        if not found:
+        columns = find_columns(other_titles, self._rejected) or find_columns(other_titles)
+        if not columns:
             raise ValueError("expected COCO's `bbox`, or keys such as x_min, y_min, x_max and y_max")
         # Beside frame numbers, such a file may also be the crop of the object.
-        return found if named is None or "frame" in found else found | {"image": named}
+        return columns if named is None or "frame" in columns else columns | {"image": named}
 
     def _take(self, name: str, titles: Sequence[str]) -> None:
         """Use the first of some equally good titles, and record those whose cells differ."""
@@ -168,8 +168,8 @@ def _may_be_meters(values: np.ndarray) -> bool:
     return bool(values.max() < MAX_METERS and (values % 1).any())
 
 
-def _agree(one: np.ndarray, other: np.ndarray) -> bool:
-    return not (np.abs(one - other) > ROUNDING_PX).any()
+def _agree(coordinates1: np.ndarray, coordinates2: np.ndarray) -> bool:
+    return not (np.abs(coordinates1 - coordinates2) > ROUNDING_PX).any()
 
 
 def _are_rivals(best: _Boxes, other: _Boxes) -> bool:
@@ -233,8 +233,8 @@ def _find_things(names: Sequence[str]) -> set[int]:
     return set(map(common_class, names)) & set(THINGS)
 
 
-def _correspond(one: Sequence[str], other: Sequence[str]) -> bool:
-    return len(set(zip(one, other, strict=True))) == len(set(one)) == len(set(other))
+def _correspond(column1: Sequence[str], column2: Sequence[str]) -> bool:
+    return len(set(zip(column1, column2, strict=True))) == len(set(column1)) == len(set(column2))
 
 
 def _most_explicit(name: str, titles: Sequence[str]) -> list[str]:
@@ -256,5 +256,5 @@ def _has_numbers(cells: Sequence[str], are_whole: bool) -> bool:
     return bool(np.mean(numbers == np.rint(numbers) if are_whole else ~np.isnan(numbers)) >= 0.5)
 
 
-def _differ(one: list[str], other: list[str]) -> bool:
-    return one != other and not np.allclose(_to_numbers(one), _to_numbers(other))
+def _differ(column1: list[str], column2: list[str]) -> bool:
+    return column1 != column2 and not np.allclose(_to_numbers(column1), _to_numbers(column2))

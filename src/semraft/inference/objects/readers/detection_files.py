@@ -63,7 +63,7 @@ class DetectionFiles:
         empty: list[str] = []
         unnamed: set[str] = set()
         tally = Counter[str]()
-        are_rows, first_number, plain = False, None, []
+        are_rows, first_number, xy_boxes = False, None, []
         for file in files:
             content, stem = self._read(file), file.relative_to(folder).with_suffix("").as_posix()
             self.formats[content.format] = None
@@ -72,39 +72,48 @@ class DetectionFiles:
             if content.frame_names is not None:
                 own_tables[stem] = {name: f"{stem}/{key}" for key, name in content.frame_names.items()}
             # Among files of one image each, the file's own name is more reliable than a copied column.
-            is_of_one = len(files) > 1 and len(content.frames) == 1 and content.format in (TABLE, LIST)
-            for key, found in content.frames.items():
+            is_single_image = len(files) > 1 and len(content.frames) == 1 and content.format in (TABLE, LIST)
+            for key, detections in content.frames.items():
                 name = stem
-                if isinstance(key, str) and not is_of_one:
+                if isinstance(key, str) and not is_single_image:
                     name = key.replace("\\", "/").lstrip("/")
                     name = name[: name.rfind(".")] if name.lower().endswith(IMAGES) else name
                     self.images.add(name)
                 elif isinstance(key, int):
                     name = f"{stem}/{key}"
                     are_rows, first_number = True, content.first_number
-                if len(found) > MAX_OBJECTS:
+                if len(detections) > MAX_OBJECTS:
                     raise DamagedFile(
-                        file, f"frame {key or stem} has {len(found)} objects, but the limit is {MAX_OBJECTS}"
+                        file,
+                        f"frame {key or stem} has {len(detections)} objects, but the limit is {MAX_OBJECTS}",
                     )
                 if name in self.files:
                     raise ValueError(
                         f"both {self.files[name]} and {file} have the frame {name}: pass one of them"
                     )
-                kept, place = self._select(found), file.name if key is None else f"frame {key} of {file.name}"
-                self.files[name], self.counts[name] = file, (sum(one.has_area for one in found), len(kept))
-                self.found_classes.update(one.name for one in found)
-                unnamed.update(box.name for box in found if box.name == box.number)
-                tally["reversed"] += sum(one.is_reversed for one in found)
-                tally["untracked"] += sum(one.track < 0 for one in found)
-                tally["scored"] += sum(one.score is not None for one in found)
-                empty += [place for one in found if not one.has_area]
-                tally["tracked"] += sum(one.track >= 0 for one in remove_repeats(kept)[0])
-                plain += [one.box for one in kept if content.has_plain_xy]
+                wanted, place = (
+                    self._select(detections),
+                    file.name if key is None else f"frame {key} of {file.name}",
+                )
+                self.files[name], self.counts[name] = (
+                    file,
+                    (sum(detection.has_area for detection in detections), len(wanted)),
+                )
+                self.found_classes.update(detection.name for detection in detections)
+                unnamed.update(
+                    detection.name for detection in detections if detection.name == detection.number
+                )
+                tally["reversed"] += sum(detection.is_reversed for detection in detections)
+                tally["untracked"] += sum(detection.track < 0 for detection in detections)
+                tally["scored"] += sum(detection.score is not None for detection in detections)
+                empty += [place for detection in detections if not detection.has_area]
+                tally["tracked"] += sum(detection.track >= 0 for detection in remove_repeats(wanted)[0])
+                xy_boxes += [detection.box for detection in wanted if content.has_plain_xy]
                 if key is not None:
-                    self.held[name] = kept
+                    self.held[name] = wanted
         self.names = LabelNames(list(self.files), are_rows, first_number, own_tables=own_tables)
         require_ordered(tally["reversed"], total := self.found_classes.total())
-        self.are_centers = bool(plain) and _are_centers(np.array(plain), frames.size, options, files[0])
+        self.are_centers = bool(xy_boxes) and _are_centers(np.array(xy_boxes), frames.size, options, files[0])
         self.has_scores = tally["scored"] > 0
         self.has_tracks = "labelme" not in self.formats or tally["untracked"] <= MAX_UNGROUPED_FRAC * total
         self.has_usable_ids = self.has_tracks and tally["tracked"] > 0
@@ -157,19 +166,32 @@ class DetectionFiles:
         content, names = read_text_file(file, self.options.objects_format, self.yolo), dict[str, str]()
         if content.format in MOT_TRUTHS:  # CVAT lists its classes, and MOTChallenge's are fixed.
             listed = self.classes.values() or MOT_TRUTHS[content.format]
-            has_zero = any(one.name == "0" for found in content.frames.values() for one in found)
+            has_zero = any(
+                detection.name == "0" for detections in content.frames.values() for detection in detections
+            )
             names = {str(number): name for number, name in enumerate(listed, 0 if has_zero else 1)}
         elif content.format.startswith(("YOLO", "MOT with")):
             names = self.classes
-        for found in content.frames.values() if names else ():
-            found[:] = [one._replace(name=names.get(one.name, one.name), number=one.name) for one in found]
+        for detections in content.frames.values() if names else ():
+            detections[:] = [
+                detection._replace(name=names.get(detection.name, detection.name), number=detection.name)
+                for detection in detections
+            ]
         return content
 
-    def _select(self, found: list[Detection]) -> list[Detection]:
-        least = MIN_SCORE if self.options.min_score is None else self.options.min_score
+    def _select(self, detections: list[Detection]) -> list[Detection]:
+        min_score = MIN_SCORE if self.options.min_score is None else self.options.min_score
         classes = self.options.object_classes
-        found = [one for one in found if one.has_area and (one.score is None or one.score >= least)]
-        return [one for one in found if is_wanted(one.name, classes) or one.number in classes]
+        detections = [
+            detection
+            for detection in detections
+            if detection.has_area and (detection.score is None or detection.score >= min_score)
+        ]
+        return [
+            detection
+            for detection in detections
+            if is_wanted(detection.name, classes) or detection.number in classes
+        ]
 
     def prepare(self, labels: dict[FrameKey, list[str]]) -> tuple[list[FrameKey], str]:
         """Return the frames to sample and a description."""
@@ -187,18 +209,21 @@ class DetectionFiles:
 
     def detections(self, name: str) -> list[Detection]:
         """Return the detections under a name that the options keep."""
-        if (found := self.held.get(name)) is None:
-            found = self._select(self._read(self.files[name]).frames[None])
+        if (detections := self.held.get(name)) is None:
+            detections = self._select(self._read(self.files[name]).frames[None])
         if self.are_centers:
-            found = [one._replace(box=tuple(_centered(np.array([one.box]))[0])) for one in found]
-        return found if self.has_tracks else [one._replace(track=-1) for one in found]
+            detections = [
+                detection._replace(box=tuple(_centered(np.array([detection.box]))[0]))
+                for detection in detections
+            ]
+        return detections if self.has_tracks else [detection._replace(track=-1) for detection in detections]
 
     def read(self, names: Sequence[str], size: Size) -> Instances:
         """Return the objects of one frame."""
-        found = paint_checked(self.detections(names[0]), size, str(self.files[names[0]]))
-        if self.has_usable_ids and found.track_ids is None:  # The tracker must leave room for later ids.
-            return replace(found, track_ids=np.full(found.count, -1))
-        return found
+        instances = paint_checked(self.detections(names[0]), size, str(self.files[names[0]]))
+        if self.has_usable_ids and instances.track_ids is None:  # The tracker must leave room for later ids.
+            return replace(instances, track_ids=np.full(instances.count, -1))
+        return instances
 
 
 def _find_class_list(folder: Path, files: Sequence[Path]) -> Path | None:

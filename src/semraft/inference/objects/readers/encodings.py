@@ -79,15 +79,21 @@ class Encoding(NamedTuple):
         """Return the objects of an image."""
         # A void outline straddles the true edge, so its inner half belongs to the object.
         values = fill_from_nearest(values, np.isin(values, self.outlines), _outline_px(values))
-        shown = values == 0 if self.background is None else ~np.isin(values, (self.background, *self.void))
-        if self.is_mask:
-            return as_regions(Instances(number_parts(shown)))
-        ids, found = (split_into_parts if self.are_classes else number_values)(
-            np.where(shown, values + (values >= 0), 0)  # The value 0 can be an object.
+        is_object = (
+            values == 0 if self.background is None else ~np.isin(values, (self.background, *self.void))
         )
-        found = found - (found > 0)
-        names = tuple(map(str, found.tolist())) if self.are_classes and (found < COLOR).all() else None
-        objects = Instances(ids, names, None, found if self.are_tracks else None)
+        if self.is_mask:
+            return as_regions(Instances(number_parts(is_object)))
+        ids, object_values = (split_into_parts if self.are_classes else number_values)(
+            np.where(is_object, values + (values >= 0), 0)  # The value 0 can be an object.
+        )
+        object_values = object_values - (object_values > 0)
+        names = (
+            tuple(map(str, object_values.tolist()))
+            if self.are_classes and (object_values < COLOR).all()
+            else None
+        )
+        objects = Instances(ids, names, None, object_values if self.are_tracks else None)
         return as_regions(objects) if self.are_classes else objects
 
 
@@ -145,8 +151,10 @@ def recognize_values(
         )
     elif noun == "number" and not is_soft:
         # Tools that restart the numbering in each frame leave no gaps.
-        used = [set(np.unique(image).tolist()) & values for image in images]
-        encoding = encoding._replace(are_tracks=any(len(own) < max(own, default=0) for own in used))
+        ids_per_frame = [set(np.unique(image).tolist()) & values for image in images]
+        encoding = encoding._replace(
+            are_tracks=any(len(frame_ids) < max(frame_ids, default=0) for frame_ids in ids_per_frame)
+        )
     return encoding._replace(description=encoding.description + (f" ({', '.join(notes)})" if notes else ""))
 
 
@@ -168,24 +176,26 @@ def _outline_px(image: np.ndarray) -> float:
 
 def _void_shape(image: np.ndarray, value: int, background: int) -> str | None:
     """Return "outline" or "region" if the pixels of a value lie as void pixels do, or None for an object."""
-    own, others = image == value, (image != value) & (image != background)
-    if not own.any():
+    region, objects = image == value, (image != value) & (image != background)
+    if not region.any():
         return None
-    near, outside = (cv2.distanceTransform((~mask).view(np.uint8), cv2.DIST_C, 3) for mask in (others, own))
-    rim = others & (cv2.erode(others.view(np.uint8), np.ones((3, 3))) == 0)
-    if np.mean(near[own] <= 2 * _outline_px(image)) > 0.5 and np.mean(outside[rim] <= 1) > 0.5:
-        return "outline"
-    is_band = max(own.any(axis=0).mean(), own.any(axis=1).mean()) > 0.9  # A hood, the sky or padding.
-    is_mots = (
-        value == MOTS_IGNORE and np.isin(image[others] // 1000, list(MOTS_CLASSES)).all() and others.any()
+    near, outside = (
+        cv2.distanceTransform((~mask).view(np.uint8), cv2.DIST_C, 3) for mask in (objects, region)
     )
-    return "region" if is_band or is_mots or _has_distant_parts(Instances(own.astype(np.int32))) else None
+    rim = objects & (cv2.erode(objects.view(np.uint8), np.ones((3, 3))) == 0)
+    if np.mean(near[region] <= 2 * _outline_px(image)) > 0.5 and np.mean(outside[rim] <= 1) > 0.5:
+        return "outline"
+    is_band = max(region.any(axis=0).mean(), region.any(axis=1).mean()) > 0.9  # A hood, the sky or padding.
+    is_mots = (
+        value == MOTS_IGNORE and np.isin(image[objects] // 1000, list(MOTS_CLASSES)).all() and objects.any()
+    )
+    return "region" if is_band or is_mots or _has_distant_parts(Instances(region.astype(np.int32))) else None
 
 
 def _look_like_classes(images: Sequence[np.ndarray], encoding: Encoding) -> bool:
     """Return whether values often cover regions that are too far apart to be one partly hidden object."""
-    found = [objects for objects in map(encoding.decode, images) if 0 < objects.count <= MAX_OBJECTS]
-    return bool(found) and sum(map(_has_distant_parts, found)) >= len(found) / 4
+    frame_objects = [objects for objects in map(encoding.decode, images) if 0 < objects.count <= MAX_OBJECTS]
+    return bool(frame_objects) and sum(map(_has_distant_parts, frame_objects)) >= len(frame_objects) / 4
 
 
 def _has_distant_parts(objects: Instances, least: int = 2) -> bool:
@@ -219,15 +229,15 @@ def decode_array(array: np.ndarray, table: KnownTable) -> Instances:
     stated = "instances" if has_numbers and not _is_mask(values, array.dtype, "objects") else "auto"
     # One image does not show whether its numbers are the same in the next frame.
     encoding = recognize_values([values], is_soft, "objects", stated)._replace(are_tracks=False)
-    found = encoding.decode(values)
-    if stated == "instances" and found.count <= MAX_OBJECTS and _has_distant_parts(found):
+    instances = encoding.decode(values)
+    if stated == "instances" and instances.count <= MAX_OBJECTS and _has_distant_parts(instances):
         # A tree can divide one object into two parts. Labels without a background are reported later.
-        if np.mean(found.ids == 0) >= MIN_BACKGROUND_FRAC and _has_distant_parts(found, least=3):
+        if np.mean(instances.ids == 0) >= MIN_BACKGROUND_FRAC and _has_distant_parts(instances, least=3):
             warn(f"objects: a number has distant parts, so it may be a class. {_STATE_THE_ARRAY}")
-        return as_regions(found)
+        return as_regions(instances)
     if stated == "instances" and (reason := describe_class_numbers([values])):
         warn(f"objects: {reason}. {_STATE_THE_ARRAY}")
-    return found
+    return instances
 
 
 def _is_mask(values: np.ndarray, dtype: np.dtype, name: str) -> bool:

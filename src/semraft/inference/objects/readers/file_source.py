@@ -45,10 +45,12 @@ class MaskFiles:
         self._table = table
         self.options = options
         self.files = {file.relative_to(folder).with_suffix("").as_posix(): file for file in files}
-        own = f"{INSTANCES_FOLDER}/{files[0].relative_to(folder).as_posix()}"
-        is_own = folder.name == INSTANCES_FOLDER and own in written_before(folder.parent)
-        self.names = LabelNames(list(self.files), are_exact=is_own)
-        self._wanted = with_common_names(options.object_classes) if is_own else options.object_classes
+        output_name = f"{INSTANCES_FOLDER}/{files[0].relative_to(folder).as_posix()}"
+        is_from_semraft = folder.name == INSTANCES_FOLDER and output_name in written_before(folder.parent)
+        self.names = LabelNames(list(self.files), are_exact=is_from_semraft)
+        self._wanted = (
+            with_common_names(options.object_classes) if is_from_semraft else options.object_classes
+        )
         self.reader: Callable[[Path], Instances] | None = None
 
     def prepare(self, labels: dict[FrameKey, list[str]]) -> tuple[list[FrameKey], str]:
@@ -75,10 +77,10 @@ class MaskFiles:
         file = self.files[names[0]]
         if self.reader is None:
             return paint([self._one_object(self.files[name]) for name in names], size)
-        found = self.reader(file)
-        resized = resize_checked(found, size, str(file))
-        if found.ids.shape != size[:2]:
-            height, width = found.ids.shape
+        instances = self.reader(file)
+        resized = resize_checked(instances, size, str(file))
+        if instances.ids.shape != size[:2]:
+            height, width = instances.ids.shape
             warn(f"{file} is {width}x{height}, so the masks are resized to the frames, {size[1]}x{size[0]}")
         wanted = [is_wanted(name, self._wanted) for name in resized.classes or ()]
         return resized.select(np.array(wanted) if wanted else None)
@@ -122,8 +124,10 @@ class FileSource:
         if isinstance(self.files, DetectionFiles):
             with _naming(path):
                 check_units([(self.files.detections(names[0]), size) for names, size in sampled])
-        found = [self._read(names, size, self.files) for names, size in sampled]
-        if options.object_classes and any(one.count and one.classes is None for one in found):
+        sample_objects = [self._read(names, size, self.files) for names, size in sampled]
+        if options.object_classes and any(
+            objects.count and objects.classes is None for objects in sample_objects
+        ):
             warn(f"{option('object_classes')} has no effect, because the images in {path} name no classes")
         if options.min_score is not None and not self.files.has_scores:
             warn(f"{option('min_score')} has no effect, because the labels in {path} have no scores")
@@ -132,11 +136,11 @@ class FileSource:
             self.description += f", for {len(self.labels)} of {len(frames.used)} frames ({how})"
         is_filtered = options.object_classes or options.min_score is not None or self.files.has_scores
         expects_objects = is_filtered or frames.video or len(frames.used) > 1
-        if self.labels and expects_objects and not any(one.count for one in found):
+        if self.labels and expects_objects and not any(objects.count for objects in sample_objects):
             flags = ", ".join(map(option, ("label_table", "object_classes", "min_score")))
             warn(f"{self.description}: found no object to refine the flow with. Check the files, and {flags}")
         remedy = f"or pass {option('objects_format')} or {option('object_classes')}"
-        self.description += f": {check_traffic(found, self.description, remedy, MAX_USUAL_OBJECTS)}"
+        self.description += f": {check_traffic(sample_objects, self.description, remedy, MAX_USUAL_OBJECTS)}"
         self.fingerprint = self.digest_labels(options)
 
     def digest_labels(self, options: object = None) -> str:

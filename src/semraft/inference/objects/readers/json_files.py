@@ -126,21 +126,21 @@ def _coco(path: Path, document: _Document, place: str) -> FrameDetections:
     names = {str(category.id): category.name for category in document.categories}
     images = {str(image.id): image for image in document.images}
     frames: FrameDetections = {image.file_name or image.id: [] for image in images.values()}
-    for at, entry in enumerate(document.annotations or ()):
-        with as_damaged(path), located(f"at `{place}[{at}]`"):
-            found, image = _annotation(entry), images.get(str(entry.image_id))
+    for index, annotation in enumerate(document.annotations or ()):
+        with as_damaged(path), located(f"at `{place}[{index}]`"):
+            detection, image = _annotation(annotation), images.get(str(annotation.image_id))
             if images and image is None:
-                raise ValueError(f"no image has the id {entry.image_id!r}")
-        attributes = entry.attributes if isinstance(entry.attributes, dict) else {}
-        tracks = entry.track_id, entry.instance_id, attributes.get("track_id")
-        category = str(entry.category_id)
-        frames.setdefault(image.file_name or image.id if image else entry.image_id, []).append(
-            found._replace(
-                name=(entry.category_name or names.get(category, category)).strip(),
+                raise ValueError(f"no image has the id {annotation.image_id!r}")
+        attributes = annotation.attributes if isinstance(annotation.attributes, dict) else {}
+        tracks = annotation.track_id, annotation.instance_id, attributes.get("track_id")
+        category = str(annotation.category_id)
+        frames.setdefault(image.file_name or image.id if image else annotation.image_id, []).append(
+            detection._replace(
+                name=(annotation.category_name or names.get(category, category)).strip(),
                 number=category,
-                score=entry.score,
+                score=annotation.score,
                 track=next((track for track in tracks if type(track) is int and abs(track) < 2**53), -1),
-                canvas=found.canvas or (_canvas(image) if image else None),
+                canvas=detection.canvas or (_canvas(image) if image else None),
             )
         )
     return frames or {None: []}
@@ -148,8 +148,12 @@ def _coco(path: Path, document: _Document, place: str) -> FrameDetections:
 
 def _class_names(document: _Document) -> tuple[str, ...]:
     # Roboflow lists the project as a category, and makes it the supercategory of all others.
-    groups = {str(one.supercategory) for one in document.categories if one.supercategory != one.name}
-    return tuple(one.name.strip() for one in document.categories if one.name not in groups)
+    groups = {
+        str(category.supercategory)
+        for category in document.categories
+        if category.supercategory != category.name
+    }
+    return tuple(category.name.strip() for category in document.categories if category.name not in groups)
 
 
 def _canvas(image: _Image | _Document) -> tuple[int, int] | None:
@@ -177,26 +181,28 @@ def _annotation(entry: _Annotation) -> Detection:
 def _labelme(path: Path, document: _Document, as_drawn: bool) -> Iterator[Detection]:
     """Convert the shapes in the order of the file. Lines and points have no area, so they form no objects."""
     convert = _drawn_shape if as_drawn else _shape
-    for at, shape in enumerate(document.shapes or ()):
+    for index, shape in enumerate(document.shapes or ()):
         if as_drawn or shape.shape_type not in _STROKES:
-            with as_damaged(path), located(f"at `$.shapes[{at}]`"):
-                found = convert(shape, _canvas(document))
+            with as_damaged(path), located(f"at `$.shapes[{index}]`"):
+                detection = convert(shape, _canvas(document))
             track = -1 if shape.group_id is None else shape.group_id
-            yield found._replace(name=str(shape.label).strip(), score=shape.score, track=track)
+            yield detection._replace(name=str(shape.label).strip(), score=shape.score, track=track)
 
 
 def _join_groups(shapes: Iterable[Detection]) -> list[Detection]:
     """Join the shapes with the same label and group, which are parts of one object."""
     groups: dict[tuple[str, int], Detection] = {}
-    for at, found in enumerate(shapes):
-        key = found.name, -1 - at if found.track < 0 else found.track
-        if (before := groups.get(key)) and before.has_area:
-            one, two = before.outline, found.outline
-            united = partial(_unite, before, found)
-            outline = one + two if isinstance(one, list) and isinstance(two, list) else united
-            box = box_around(np.reshape([before.box, found.box], (-1, 2)))
-            found = found._replace(box=box, outline=outline) if found.has_area else before
-        groups[key] = found
+    for index, shape in enumerate(shapes):
+        key = shape.name, -1 - index if shape.track < 0 else shape.track
+        if (group := groups.get(key)) and group.has_area:
+            outline1, outline2 = group.outline, shape.outline
+            united = partial(_unite, group, shape)
+            outline = (
+                outline1 + outline2 if isinstance(outline1, list) and isinstance(outline2, list) else united
+            )
+            box = box_around(np.reshape([group.box, shape.box], (-1, 2)))
+            shape = shape._replace(box=box, outline=outline) if shape.has_area else group
+        groups[key] = shape
     return list(groups.values())
 
 

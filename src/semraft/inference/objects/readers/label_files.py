@@ -34,22 +34,22 @@ class LabelFiles:
             ValueError: Several label images fit the frame, or the one that fits serves another frame.
         """
         exact = self._with_same_name(frame)
-        found = exact or self._with_same_numbers([Path(*tail) for tail in _tails(f"{frame}.png")])
-        if not found:
+        candidates = exact or self._with_same_numbers([Path(*tail) for tail in _tails(f"{frame}.png")])
+        if not candidates:
             return None
-        if len(found) > 1:
+        if len(candidates) > 1:
             raise ValueError(
-                f"both {found[0]} and {found[1]} fit the frame {frame}; pass a "
+                f"both {candidates[0]} and {candidates[1]} fit the frame {frame}; pass a "
                 "folder with one label image for each frame"
             )
         # A file that also has the name of the frame's folder may be shared, as by Sintel's two passes.
-        names_sequence = bool(exact) and len(found[0].parts) > 1
-        if not names_sequence and (other := self.frame_of.setdefault(found[0], frame)) != frame:
+        names_sequence = bool(exact) and len(candidates[0].parts) > 1
+        if not names_sequence and (other := self.frame_of.setdefault(candidates[0], frame)) != frame:
             raise ValueError(
-                f"{found[0]} fits both frames {other} and {frame}; give the labels the names and "
+                f"{candidates[0]} fits both frames {other} and {frame}; give the labels the names and "
                 "subfolders of their frames, or name each table after its drive"
             )
-        return found[0]
+        return candidates[0]
 
     def _with_same_name(self, frame: str) -> list[Path]:
         """Return the file whose whole path is the longest end of the frame's, if there is one."""
@@ -62,16 +62,18 @@ class LabelFiles:
             tails: The frame's file name, and then the same with more and more of its folders.
         """
         marks = {}
-        own_series = set(map(_series_of, tails))
+        frame_series = set(map(_series_of, tails))
         for file in self.by_numbers.candidates(tails[-1]):
-            if (series := _series_of(file)) in self._named_series and series not in own_series:
+            if (series := _series_of(file)) in self._named_series and series not in frame_series:
                 continue
             marks[file] = words(file) - self.by_numbers.common
             if numbers(file.stem) == numbers(tails[0].stem):  # They may differ in their leading zeros.
                 in_name = words(Path(file.name))
                 marks[file] -= Counter({word: in_name[word] for word in in_name if word.isdigit()})
         for tail in tails:
-            if fitting := {file: own.total() for file, own in marks.items() if own <= words(tail)}:
+            if fitting := {
+                file: file_words.total() for file, file_words in marks.items() if file_words <= words(tail)
+            }:
                 return [file for file, count in fitting.items() if count == max(fitting.values())]
         return []
 

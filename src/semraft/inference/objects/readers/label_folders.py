@@ -43,7 +43,7 @@ def list_label_files(path: Path, frames: InputFrames, stated: str) -> tuple[Path
         raise ValueError(f"holds no label files ({', '.join(suffixes)}){hint}")
     others = [file for file in files if file not in outputs]
     by_format = _sort_outputs([file for file in files if file in outputs])
-    if not others or any(len(own) > len(others) for own in by_format.values()):
+    if not others or any(len(format_files) > len(others) for format_files in by_format.values()):
         return folder, _choose_outputs(by_format)
     by_suffix = defaultdict(list)
     for file in others:
@@ -61,8 +61,8 @@ def _without_frames(files: list[Path], folder: Path, frames: InputFrames) -> lis
     places = {image.parent for image in images}
     if not any(place.resolve().is_relative_to(folder.resolve()) for place in places):
         return files
-    own = {image.resolve() for image in images}
-    return [file for file in files if file.resolve() not in own]
+    frame_paths = {image.resolve() for image in images}
+    return [file for file in files if file.resolve() not in frame_paths]
 
 
 def _is_other_file(file: Path) -> bool:
@@ -82,23 +82,23 @@ def _find_outputs(files: Sequence[Path], folder: Path) -> set[Path]:
 
 def _sort_outputs(files: Sequence[Path]) -> dict[str, list[Path]]:
     """Return the labels among the outputs of `predict`, by their format."""
-    found = {}
+    by_format = {}
     for name in _LABEL_OUTPUTS:
         endings = tuple(FORMATS[name].endings)
-        if own := [file for file in files if file.name.endswith(endings)]:
-            found[name] = own
-    return found
+        if format_files := [file for file in files if file.name.endswith(endings)]:
+            by_format[name] = format_files
+    return by_format
 
 
-def _choose_outputs(found: dict[str, list[Path]]) -> list[Path]:
-    if not found:
+def _choose_outputs(by_format: dict[str, list[Path]]) -> list[Path]:
+    if not by_format:
         raise ValueError(f"holds outputs without objects: add `objects` to their {option('formats')}")
-    if "objects" in found and len(found) > 1:
+    if "objects" in by_format and len(by_format) > 1:
         warn(
-            f"{found['objects'][0]} is read, and not the masks beside it: to use those, pass "
+            f"{by_format['objects'][0]} is read, and not the masks beside it: to use those, pass "
             f"{option('objects_format', 'mask')}"
         )
-    return next(iter(found.values()))
+    return next(iter(by_format.values()))
 
 
 def _is_photograph(file: Path) -> bool:

@@ -152,11 +152,13 @@ def _pack(colors: np.ndarray) -> np.ndarray:
 
 def _is_soft(values: np.ndarray) -> bool:
     """Return whether resizing, smoothing or compression has blended the values along the edges."""
-    ids, found = number_values(values)
+    ids, unique_values = number_values(values)
     on_edge = cv2.morphologyEx(ids.astype(np.float32), cv2.MORPH_GRADIENT, _SQUARE) > 0
-    areas, inner = (np.bincount(part, minlength=len(found) + 1) for part in (ids.ravel(), ids[~on_edge]))
+    areas, inner = (
+        np.bincount(part, minlength=len(unique_values) + 1) for part in (ids.ravel(), ids[~on_edge])
+    )
     is_thin = (areas > 0) & (inner <= 0.1 * areas)
-    if len(found) < 256:  # Among thousands of colors, most have a single pixel, which fills its box.
+    if len(unique_values) < 256:  # Among thousands of colors, most have a single pixel, which fills its box.
         is_thin[1:] &= ~fills_box(ids)
     return bool(is_thin.sum() >= 3 and areas[is_thin].sum() >= MIN_BLENDED_FRAC * on_edge.sum())
 
@@ -169,10 +171,10 @@ def _has_ramps(values: np.ndarray) -> bool:
     if np.mean(ids == 0) <= 0.5 or is_ramp.sum() <= MIN_BLENDED_FRAC * on_edge.sum():
         return False
     # A small object beside another lies between two numbers too, but it is the main part of its number.
-    parts, found = split_into_parts(values)
+    parts, part_values = split_into_parts(values)
     sizes, largest = np.bincount(parts.ravel())[1:], np.zeros(ids.max() + 1, np.int64)
-    np.maximum.at(largest, found, sizes)
-    is_ramp &= ~np.append(False, (sizes == largest[found]) & fills_box(parts))[parts]
+    np.maximum.at(largest, part_values, sizes)
+    is_ramp &= ~np.append(False, (sizes == largest[part_values]) & fills_box(parts))[parts]
     return bool(is_ramp.sum() > MIN_BLENDED_FRAC * on_edge.sum())
 
 

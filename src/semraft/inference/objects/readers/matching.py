@@ -120,11 +120,11 @@ def match_frames(
     if len(sequences) == 1 and (frames.video or len(sequences[0].frames) >= len(frames.all)):
         match = _match_numbers(sequences[0], list(groups), labels, start, step)
     if match is None:
-        found = _match_names(paths, groups, labels.are_exact)
+        frame_labels = _match_names(paths, groups, labels.are_exact)
         # A sequence that has a folder of labels to itself may be numbered differently there.
         homes = [
-            {os.path.dirname(found[key][0]) for key in one.frames.values() if key in found}
-            for one in sequences
+            {os.path.dirname(frame_labels[key][0]) for key in sequence.frames.values() if key in frame_labels}
+            for sequence in sequences
         ]
         users, in_folder = Counter(folder for home in homes for folder in home), defaultdict(list)
         for name in groups:
@@ -132,12 +132,18 @@ def match_frames(
         skipped = frozenset[FrameKey]()
         is_numbered = False
         for sequence, home in zip(sequences, homes, strict=True):
-            is_own = len(home) == 1 and min(home) and users[min(home)] == 1 and len(sequence.frames) > 2
-            if is_own and (own := _match_numbers(sequence, in_folder[min(home)], labels, start, step)):
+            has_label_folder = (
+                len(home) == 1 and min(home) and users[min(home)] == 1 and len(sequence.frames) > 2
+            )
+            if has_label_folder and (
+                number_match := _match_numbers(sequence, in_folder[min(home)], labels, start, step)
+            ):
                 is_numbered = True
-                skipped |= own.skipped
-                found |= {frame: own.labels.get(frame, []) for frame in sequence.frames.values()}
-        match = Match(found, "by name", skipped)
+                skipped |= number_match.skipped
+                frame_labels |= {
+                    frame: number_match.labels.get(frame, []) for frame in sequence.frames.values()
+                }
+        match = Match(frame_labels, "by name", skipped)
         for setting, value in (("objects_start", start), ("objects_step", step)):
             if value is not None and not is_numbered:
                 warn(
@@ -163,11 +169,11 @@ def find_named_labels(frames: InputFrames, names: Iterable[str]) -> dict[Path, f
     for name in names:
         for part in (*name.split("/"), drive_of_table(os.path.basename(name))):
             by_part[part].add(name)
-    found = dict.fromkeys(map(frames.drive_of, frames.used), frozenset[str]())
-    for drive in found:
+    by_drive = dict.fromkeys(map(frames.drive_of, frames.used), frozenset[str]())
+    for drive in by_drive:
         for part in reversed(absolute_path(drive).parts[-NAMING_FOLDERS:]):
-            found[drive] = (found[drive] & by_part[part]) or found[drive] or frozenset(by_part[part])
-    return found
+            by_drive[drive] = (by_drive[drive] & by_part[part]) or by_drive[drive] or frozenset(by_part[part])
+    return by_drive
 
 
 def _match_named_rows(
@@ -176,24 +182,24 @@ def _match_named_rows(
     """Match each drive's frames by name to the rows of its tables from semraft, unless tables compete."""
     if not labels.own_tables:
         return {}
-    of_drive = find_named_labels(frames, labels.own_tables)
-    if not any(of_drive.values()):
-        of_drive = dict.fromkeys(of_drive, frozenset(labels.own_tables))
-    elif lacking := [drive for drive, tables in of_drive.items() if not tables]:
+    tables_by_drive = find_named_labels(frames, labels.own_tables)
+    if not any(tables_by_drive.values()):
+        tables_by_drive = dict.fromkeys(tables_by_drive, frozenset(labels.own_tables))
+    elif lacking := [drive for drive, tables in tables_by_drive.items() if not tables]:
         warn(f"no table from semraft is named after {join_some(lacking, 3)}, whose frames get no objects")
     users = defaultdict[frozenset[str], dict[FrameKey, str]](dict)
     for frame, path in paths.items():
-        users[of_drive[frames.drive_of(frame)]][frame] = path
-    found = {}
-    for tables, own_paths in users.items():
+        users[tables_by_drive[frames.drive_of(frame)]][frame] = path
+    frame_labels = {}
+    for tables, frame_paths in users.items():
         for rows in (labels.own_tables[table] for table in tables):
-            for frame, (name,) in _match_names(own_paths, rows, exact=True).items():
-                if frame in found:
+            for frame, (name,) in _match_names(frame_paths, rows, exact=True).items():
+                if frame in frame_labels:
                     return {}
-                found[frame] = [rows[name]]
-    if found and frames.video is None:  # Only a video's frames carry the name of their drive.
-        _warn_of_other_drive(None, _sequences(frames, labels), min(found.values())[0])
-    return found
+                frame_labels[frame] = [rows[name]]
+    if frame_labels and frames.video is None:  # Only a video's frames carry the name of their drive.
+        _warn_of_other_drive(None, _sequences(frames, labels), min(frame_labels.values())[0])
+    return frame_labels
 
 
 def _match_names(paths: dict[FrameKey, str], names: Iterable[str], exact: bool) -> dict[FrameKey, list[str]]:
@@ -217,20 +223,20 @@ def _warn_of_other_drive(video: Path | None, sequences: list[_Sequence], label: 
         if find_name(re.escape(video.stem)):
             # `city_night_7` also begins with `city`, but `city_7` is a frame of it.
             longer = re.compile(rf"{re.escape(video.stem)}[\W_]+[^\W\d_].*\.")
-            if not (others := [(own, name) for own, name in others if longer.match(name)]):
+            if not (others := [(drive, name) for drive, name in others if longer.match(name)]):
                 return
     elif len(sequences) == 1:
         others = _find_neighbors(sequences[0], label)
     folders = sequences[0].folders if len(sequences) == 1 else []
-    for own in folders[-NAMING_FOLDERS:]:
-        pattern = r"\d+".join(map(re.escape, _DIGITS.split(own)[::2]))
-        if own.isdigit():  # Frames and objects are numbered too, so only a folder of this width counts.
-            pattern = rf"\d{{{len(own)}}}(?=/)"
-        if (found := find_name(pattern)) and found[0] not in folders:
-            others.append((own, found[0]))
-    for own, name in others[:1]:
+    for drive in folders[-NAMING_FOLDERS:]:
+        pattern = r"\d+".join(map(re.escape, _DIGITS.split(drive)[::2]))
+        if drive.isdigit():  # Frames and objects are numbered too, so only a folder of this width counts.
+            pattern = rf"\d{{{len(drive)}}}(?=/)"
+        if (name_match := find_name(pattern)) and name_match[0] not in folders:
+            others.append((drive, name_match[0]))
+    for drive, name in others[:1]:
         warn(
-            f"{own} gets labels such as {label}, which are named after {name}: if they show "
+            f"{drive} gets labels such as {label}, which are named after {name}: if they show "
             "another drive, give this one labels of its own, or process it without labels"
         )
 
@@ -240,12 +246,12 @@ def _find_neighbors(sequence: _Sequence, label: str) -> list[tuple[str, str]]:
     frame = absolute_path(Path(str(sequence.frames[min(sequence.frames)])))
     names = list(map(drive_of_table, label.split("/")[:-1]))
     return [
-        (own.name, name)
-        for own in frame.parents[:NAMING_FOLDERS]
+        (folder.name, name)
+        for folder in frame.parents[:NAMING_FOLDERS]
         for name in names
-        if own.name not in names
+        if folder.name not in names
         and not LABEL_WORDS.search(name)
-        and os.path.exists(own.parent / name / frame.relative_to(own))
+        and os.path.exists(folder.parent / name / frame.relative_to(folder))
     ]
 
 
@@ -290,25 +296,27 @@ def _sequences(frames: InputFrames, labels: LabelNames) -> list[_Sequence]:
     for path in paths:
         pieces = _DIGITS.split(path.stem)
         series[path.parent, *pieces[::2]].append((pieces, path))
-    found: dict[tuple[Path | str, str, str], _Sequence] = {}
+    sequences: dict[tuple[Path | str, str, str], _Sequence] = {}
     for (folder, *texts), members in series.items():
         columns = range(1, 2 * len(texts) - 1, 2)
         varying = [at for at in columns if any(pieces[at] != members[0][0][at] for pieces, _ in members)]
         for at in (varying or columns)[-1:]:
             for pieces, path in members:
                 key = folder, "".join(pieces[:at]), "".join(pieces[at + 1 :])
-                if key not in found:
-                    found[key] = _Sequence(os.path.abspath(folder).split(os.sep), key[1], {}, set())
-                found[key].frames[int(pieces[at])] = path
-                found[key].digits.add(pieces[at])
-    orders = [[one.frames[number] for number in sorted(one.frames)] for one in found.values()]
+                if key not in sequences:
+                    sequences[key] = _Sequence(os.path.abspath(folder).split(os.sep), key[1], {}, set())
+                sequences[key].frames[int(pieces[at])] = path
+                sequences[key].digits.add(pieces[at])
+    orders = [
+        [sequence.frames[number] for number in sorted(sequence.frames)] for sequence in sequences.values()
+    ]
     if (timed := order_by_decimals(paths)) and orders != [timed]:
         # The digits after a point do not number the frames. Labels have their names, or count as in a video.
         if not labels.are_rows and any(DECIMAL.search(name) for name in labels.names):
             return []
         return [_Sequence(os.path.abspath(timed[0].parent).split(os.sep), "", dict(enumerate(timed)), set())]
     used = set(frames.used)
-    return [sequence for sequence in found.values() if not used.isdisjoint(sequence.frames.values())]
+    return [sequence for sequence in sequences.values() if not used.isdisjoint(sequence.frames.values())]
 
 
 def _match_numbers(
@@ -318,59 +326,64 @@ def _match_numbers(
     for folder in reversed(sequence.folders):
         names = [name for name in names if f"/{folder}/" in f"/{name}"] or names
     prefix = sequence.prefix.rstrip("_- .")
-    own = re.compile(
+    prefix_pattern = re.compile(
         rf"(?<![^/]){re.escape(prefix)}(?![^\W_]{'' if prefix[-1:].isdigit() else '(?<![0-9])'})(?=[^/]*$)"
     )
-    rests = {name: own.sub("", name) for name in names if prefix and own.search(name)}
-    rests = {name: rest for name, rest in rests.items() if _DIGITS.search(os.path.basename(rest))}
+    remainders = {
+        name: prefix_pattern.sub("", name) for name in names if prefix and prefix_pattern.search(name)
+    }
+    remainders = {name: rest for name, rest in remainders.items() if _DIGITS.search(os.path.basename(rest))}
     pieces = {
-        name: _DIGITS.split(rest) for name, rest in (rests or dict(zip(names, names, strict=True))).items()
+        name: _DIGITS.split(rest)
+        for name, rest in (remainders or dict(zip(names, names, strict=True))).items()
     }
     lengths = Counter(len(parts) for parts in pieces.values() if len(parts) > 1)
     if not lengths or (
-        not rests and _DIGITS.search(prefix) and sequence.digits and len(sequence.frames) <= 2
+        not remainders and _DIGITS.search(prefix) and sequence.digits and len(sequence.frames) <= 2
     ):
         return None
-    length = min(lengths) if rests else lengths.most_common(1)[0][0]
+    length = min(lengths) if remainders else lengths.most_common(1)[0][0]
     pieces = {name: parts for name, parts in pieces.items() if len(parts) == length}
-    if rests:  # Beside `city_7`, the label `city_night_7` belongs to another sequence.
-        pieces = {name: pieces[name] for name in pieces if _STARTS_WITH_NUMBER.search(rests[name])} or pieces
-    at = length - 2
+    if remainders:  # Beside `city_7`, the label `city_night_7` belongs to another sequence.
+        pieces = {
+            name: pieces[name] for name in pieces if _STARTS_WITH_NUMBER.search(remainders[name])
+        } or pieces
+    column = length - 2
     if not labels.are_rows:
         columns = list(zip(*pieces.values(), strict=True))
-        at = max(range(at, 0, -2), key=lambda at: _rate_column(columns[at], sequence))
+        column = max(range(column, 0, -2), key=lambda index: _rate_column(columns[index], sequence))
     # Labels of other sequences have other words before the frame number, or for tables anything else.
-    series = {"".join(parts[: at : 1 if labels.are_rows else 2]): name for name, parts in pieces.items()}
+    series = {"".join(parts[: column : 1 if labels.are_rows else 2]): name for name, parts in pieces.items()}
     if len(series) > 1:
-        one, other, *_ = series.values()
+        name1, name2, *_ = series.values()
         raise ValueError(
-            f"holds labels of several sequences, such as {one} and {other}: pass the folder or file of one, "
-            f"or name it like the input ({sequence.folders[-1]})"
+            f"holds labels of several sequences, such as {name1} and {name2}: pass the folder or file of "
+            f"one, or name it like the input ({sequence.folders[-1]})"
         )
     by_number = defaultdict(list)
     for name, parts in pieces.items():
-        by_number[int(parts[at])].append(name)
+        by_number[int(parts[column])].append(name)
     first = labels.first_number
-    if rests and not sequence.digits and length == 3:
+    if remainders and not sequence.digits and length == 3:
         # semraft names frame 0 NAME_000000, and Ultralytics names it NAME_1.
-        widths = {len(parts[at]) for parts in pieces.values() if parts[at][0] == "0"}
+        widths = {len(parts[column]) for parts in pieces.values() if parts[column][0] == "0"}
         first = {(): 1, (6,): 0}.get(tuple(widths)) if first is None else first
-    frames = every = sorted(sequence.frames)
+    frames = all_frames = sorted(sequence.frames)
     # The rows of a table may count from 1 although the images count from 0.
     has_names = bool(sequence.digits) and not (labels.are_rows and frames[0] == 0)
-    counts_present = labels.are_rows and max(by_number) <= len(every) <= every[-1] - every[0]
+    counts_present = labels.are_rows and max(by_number) <= len(all_frames) <= all_frames[-1] - all_frames[0]
     ambiguity = ""
     if step and (step > 1 or counts_present):
         # Ultralytics keeps the last frame of each group, and other tools the first.
         is_last = first == 1 and not labels.are_rows and start is None
-        frames = every[(step - 1) * is_last :: step] or every[:1]
+        frames = all_frames[(step - 1) * is_last :: step] or all_frames[:1]
         numbers = label_numbers(list(range(len(frames))), set(by_number), first, start, has_names=False)
         how = f"number {numbers[0]} is frame {frames[0]}, with a step of {step}"
     else:
         numbers = label_numbers(frames, set(by_number), first, start, has_names)
         ambiguity = describe_ambiguity(frames, numbers, set(by_number)) if labels.are_rows else ""
         how = "by name" if sequence.digits and numbers == frames else f"numbered from {numbers[0]}"
-    found = {
+    frame_labels = {
         sequence.frames[frame]: by_number.get(number, [])
         for frame, number in zip(frames, numbers, strict=True)
     }
@@ -378,17 +391,17 @@ def _match_numbers(
     counts_frames = labels.are_rows or not sequence.digits
     if ambiguity:
         warn(ambiguity)
-    elif max(by_number) > numbers[-1] and (not sequence.digits or frames != every):
+    elif max(by_number) > numbers[-1] and (not sequence.digits or frames != all_frames):
         warn(
             f"the objects are numbered up to {max(by_number)}, but the input has only {count} frames"
-            f"{' at this step' * (frames != every)}: check that they were made for it, at its frame rate"
+            f"{' at this step' * (frames != all_frames)}: check that they were made for it, at its frame rate"
         )
     elif step is None and counts_frames and count > 5 and 1 < reach <= (count + 1) // 2:
         warn(
             f"the labels end after {reach} of {count} frames. If their numbers skip frames, as with "
             f"vid_stride, they lie on the wrong frames: pass {option('objects_step', round(count / reach))}"
         )
-    return Match(found, how, frozenset(sequence.frames.values()) - found.keys())
+    return Match(frame_labels, how, frozenset(sequence.frames.values()) - frame_labels.keys())
 
 
 def _rate_column(digits: Sequence[str], sequence: _Sequence) -> tuple[bool, bool, bool, int, int]:

@@ -109,8 +109,8 @@ def holds_8_bit_scores(image: np.ndarray) -> bool:
 def _values_at_edges(image: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
     """Return the lower and the higher value of all neighboring pixels that differ."""
     pairs = []
-    for one, other in ((image[1:], image[:-1]), (image[:, 1:], image[:, :-1])):
-        differs = one != other
-        pairs.append(np.stack([one[differs], other[differs]]))
+    for pixels, neighbors in ((image[1:], image[:-1]), (image[:, 1:], image[:, :-1])):
+        differs = pixels != neighbors
+        pairs.append(np.stack([pixels[differs], neighbors[differs]]))
     values = np.hstack(pairs)
     return values.min(axis=0), values.max(axis=0)

@@ -217,8 +217,8 @@ def find_public_reader(
 def decode_classes(classes: Sequence[SourceClass], ids: np.ndarray, shift: int = 0) -> Instances:
     """Return the regions of people and vehicles in an image whose ids exceed the classes' by `shift`."""
     names = {number + shift: name for number, name in _thing_names(classes).items()}
-    parts, found = split_into_parts(np.where(np.isin(ids, list(names)), ids.astype(np.int32) + 1, 0))
-    return as_regions(Instances(parts, tuple(names[value - 1] for value in found.tolist())))
+    parts, part_values = split_into_parts(np.where(np.isin(ids, list(names)), ids.astype(np.int32) + 1, 0))
+    return as_regions(Instances(parts, tuple(names[value - 1] for value in part_values.tolist())))
 
 
 def _read_values(file: Path) -> np.ndarray:
@@ -284,9 +284,9 @@ def _thing_names(classes: Sequence[SourceClass]) -> dict[int, str]:
 def _coded(values: np.ndarray, per_class: int, names: dict[int, str], are_tracks: bool = False) -> Instances:
     """Extract the named classes from an image of class ids, or of `per_class` * class + instance."""
     classes = np.where(values < per_class, values, values // per_class)
-    ids, found = number_values(np.where(np.isin(classes, list(names)), values, 0))
-    named = tuple(names[value // per_class or value] for value in found.tolist())
-    return Instances(ids, named, None, found.astype(np.int64) if are_tracks else None, found < per_class)
+    ids, codes = number_values(np.where(np.isin(classes, list(names)), values, 0))
+    named = tuple(names[value // per_class or value] for value in codes.tolist())
+    return Instances(ids, named, None, codes.astype(np.int64) if are_tracks else None, codes < per_class)
 
 
 def _is_bdd_bitmask(images: Sequence[np.ndarray]) -> bool:

@@ -34,12 +34,12 @@ class ScoreMap(NamedTuple):
 
 def cut_score_map(array: np.ndarray, known: Meaning = "unknown") -> ScoreMap:
     """Interpret an image like `interpret_floats`, and warn if it is ambiguous."""
-    found = interpret_floats(array, known)
-    if found.notice:
-        warn(f"objects: {found.notice}")
-        if found.pixels.max() > 1:  # Blends do no harm to a mask.
+    score_map = interpret_floats(array, known)
+    if score_map.notice:
+        warn(f"objects: {score_map.notice}")
+        if score_map.pixels.max() > 1:  # Blends do no harm to a mask.
             check_edges(array)
-    return found
+    return score_map
 
 
 def interpret_floats(array: np.ndarray, known: Meaning) -> ScoreMap:

@@ -46,7 +46,9 @@ def find_stack_reader(files: Sequence[Path], options: ObjectOptions, table: Know
     sample = [Scores(stack) for stack in map(read_stack, files) if stack is not None]
     if len(sample) < len(files):
         return None
-    are_scores = any(one.is_complete or (one.are_logits and one.is_mostly_empty) for one in sample)
+    are_scores = any(
+        scores.is_complete or (scores.are_logits and scores.is_mostly_empty) for scores in sample
+    )
     if are_scores and (options.objects_format != "auto" or options.object_classes):
         return None  # These options describe the image of the best classes.
     decode = _choose_decoder(sample, table)
@@ -62,11 +64,11 @@ def _choose_decoder(sample: Sequence[Scores], table: KnownTable) -> Decode | Non
         ValueError: The layers are classes of no known table, and class 0 is not the background.
     """
     layers = sample[0].layers
-    images = [one.classes for one in sample]
-    is_complete = 2 * sum(one.is_complete for one in sample) >= len(sample)
-    is_binary = all(one.is_binary for one in sample)
+    images = [scores.classes for scores in sample]
+    is_complete = 2 * sum(scores.is_complete for scores in sample) >= len(sample)
+    is_binary = all(scores.is_binary for scores in sample)
     fits_stated = table.stated is not None and abs(count_classes(table.stated) - layers) <= 1
-    if not (is_complete or any(one.are_logits for one in sample) or (fits_stated and not is_binary)):
+    if not (is_complete or any(scores.are_logits for scores in sample) or (fits_stated and not is_binary)):
         return None
     if table.stated and abs(count_classes(table.stated) - layers) == 1:
         return table.of_scores.get(layers) or _place_void(images, layers, table.stated, table.of_scores)
@@ -84,7 +86,7 @@ def _choose_decoder(sample: Sequence[Scores], table: KnownTable) -> Decode | Non
             warn("objects: class 1 fills most of the frame, so it is taken for the background: put it first")
             return _decode_first_class
         raise ValueError(f"holds the scores of {layers} classes of no known table: {_remedy()}")
-    elif all(one.are_logits and one.is_mostly_empty for one in sample):
+    elif all(scores.are_logits and scores.is_mostly_empty for scores in sample):
         warn(f"objects: most of the {layers} masks are empty. If these are class scores, {_remedy()}")
     return decode
 

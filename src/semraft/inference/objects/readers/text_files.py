@@ -61,7 +61,7 @@ def read_text_file(path: Path, stated: str = "auto", yolo: YoloLayout | None = N
         return DetectionFile("", {None: []})
     delimiter = next((_delimiter(line) for _, line in rows if _is_row(line)), SPACES)
     sample = _sample_rows(rows, SAMPLED_ROWS)
-    found: FrameDetections = {}
+    frames: FrameDetections = {}
     with as_damaged(path):
         with located(f"line {rows[0][0]}", (ValueError, IndexError)):
             _require_known_titles(titles, len(_cells(rows[0][1], delimiter)))
@@ -72,23 +72,23 @@ def read_text_file(path: Path, stated: str = "auto", yolo: YoloLayout | None = N
                 if kind != "MOTS" and "YOLO" not in kind and len(cells) != len(sample[0]):
                     raise ValueError(f"has {len(cells)} values, but the first row has {len(sample[0])}")
                 frame, detection = parse(list(map(with_point, cells)))
-            found.setdefault(frame, []).append(detection)
-    return DetectionFile(kind, found, first_number)
+            frames.setdefault(frame, []).append(detection)
+    return DetectionFile(kind, frames, first_number)
 
 
 def find_yolo_layout(files: Sequence[Path], stated: str) -> YoloLayout | None:
     """Return the layout that a set of text files shares, or None if most of them are not YOLO's."""
-    rows, others = list[list[str]](), 0
+    rows, other_count = list[list[str]](), 0
     for file in spread(files, SAMPLED_FILES):
         if file.suffix.lower() == ".json" or file.stat().st_size > MAX_LINE_LENGTH:
             continue
         with suppress(DamagedFile):  # It is reported when the file is read.
             lines = _read_lines(file)
-            _, found = _find_rows(file, lines, is_yolo=True)
-            if own := _sample_rows(found, SAMPLED_ROWS // min(len(files), SAMPLED_FILES)):
-                is_yolo = _is_yolo(own, stated) and not _table_header(lines, stated)
-                rows, others = rows + own * is_yolo, others + len(own) * (not is_yolo)
-    return infer_layout(rows, stated) if len(rows) > others else None
+            _, file_rows = _find_rows(file, lines, is_yolo=True)
+            if sample := _sample_rows(file_rows, SAMPLED_ROWS // min(len(files), SAMPLED_FILES)):
+                is_yolo = _is_yolo(sample, stated) and not _table_header(lines, stated)
+                rows, other_count = rows + sample * is_yolo, other_count + len(sample) * (not is_yolo)
+    return infer_layout(rows, stated) if len(rows) > other_count else None
 
 
 def _read_lines(path: Path) -> list[str]:
