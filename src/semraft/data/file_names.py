@@ -49,10 +49,10 @@ def collection_names(paths: Sequence[Path]) -> dict[Path, str]:
     for (parent, suffix), members in single.items():
         if len(members) < MIN_UNNUMBERED:
             continue
-        own = {path: set(re.findall(r"[^\W\d_]+", HASH.sub("", path.stem))) for path in members}
-        uses = Counter(word for some in own.values() for word in some)
+        stem_words = {path: set(re.findall(r"[^\W\d_]+", HASH.sub("", path.stem))) for path in members}
+        word_counts = Counter(word for word_set in stem_words.values() for word in word_set)
         for path in members:
-            frequent = sorted(word for word in own[path] if 8 * uses[word] > len(members))
+            frequent = sorted(word for word in stem_words[path] if 8 * word_counts[word] > len(members))
             names[path] = (parent / "*".join(["", *frequent, suffix])).as_posix()
     return names
 
@@ -84,16 +84,17 @@ def _placed_words(path: Path) -> Counter[str]:
     return words(path) - Counter(digits) + Counter(f"#{text}" for text in digits)
 
 
-def spelled_folders(one: Path, other: Path) -> int:
+def spelled_folders(path: Path, other_path: Path) -> int:
     """Count the folders of either path that occur in the other's name, such as `seq2` in `seq2_7`."""
-    nested, flat = sorted((one, other), key=lambda path: len(numbers(path.stem)))
+    nested, flat = sorted((path, other_path), key=lambda path: len(numbers(path.stem)))
     rest = flat.stem
     count = 0
     if numbers(rest) != numbers(nested.stem):
-        own = series_name(flat.parent).split("/")  # The name of `3/2_7` does not stand for the folder `2`.
-        for name in (name for name in nested.parent.parts if mask_numbers(name) not in own):
-            rest, found = re.subn(rf"(?<![^\W_]){re.escape(name)}(?=[\W_])", "", rest, count=1)
-            count += found
+        # The name of `3/2_7` does not stand for the folder `2`.
+        flat_folders = series_name(flat.parent).split("/")
+        for name in (name for name in nested.parent.parts if mask_numbers(name) not in flat_folders):
+            rest, replacements = re.subn(rf"(?<![^\W_]){re.escape(name)}(?=[\W_])", "", rest, count=1)
+            count += replacements
     return count if numbers(rest) == numbers(nested.stem) else 0
 
 
@@ -127,20 +128,23 @@ class FrameNames:
             reduce(and_, map(words, frames), words(frames[0])) if frames else Counter()
         )
         for frame in frames:
-            own = numbers(frame.stem)
-            self.whole[own].append(frame)
-            for part in _parts(own):
+            stem_numbers = numbers(frame.stem)
+            self.whole[stem_numbers].append(frame)
+            for part in _parts(stem_numbers):
                 self.parts[part].append(frame)
             self.beside[frame.parent].append(frame)
             self.by_name[_name_parts(frame)].append(frame)
-            every = numbers(frame.as_posix())
-            for part in (*_parts(every), *([every] if every and not own else [])):
+            path_numbers = numbers(frame.as_posix())
+            for part in (
+                *_parts(path_numbers),
+                *([path_numbers] if path_numbers and not stem_numbers else []),
+            ):
                 self.by_folder[part].append(frame)
 
     def candidates(self, path: Path) -> list[Path]:
         """Return all frames that have the same numbers as a file."""
-        own = numbers(path.stem)
-        if not own:
+        stem_numbers = numbers(path.stem)
+        if not stem_numbers:
             beside = self.beside.get(path.parent, [])
             near = self.by_folder.get(numbers(path.parent.as_posix())) or (beside if len(beside) == 2 else [])
             named = self._named_like(path)
@@ -150,8 +154,8 @@ class FrameNames:
             if len(named) == 1:
                 return named
             return sorted(set(named).intersection(near)) or named or near
-        found = self.whole.get(own) or self.parts.get(own)
-        return found or [frame for part in _parts(own) for frame in self.whole.get(part, ())]
+        matches = self.whole.get(stem_numbers) or self.parts.get(stem_numbers)
+        return matches or [frame for part in _parts(stem_numbers) for frame in self.whole.get(part, ())]
 
     def _named_like(self, path: Path) -> list[Path]:
         """Return the frames whose name is the longest part of a file's, as `bridge` is of `bridge_mask`."""
@@ -171,8 +175,8 @@ class FrameNames:
         named = []
         if numbers(path.stem):
             # A name that is only a number recurs in every sequence, so the folders must decide.
-            named = [one for one in self._named_like(path) if not one.stem.isdigit()]
-            named = [one for one in named if added_to_name(path, one) is not None]
+            named = [frame for frame in self._named_like(path) if not frame.stem.isdigit()]
+            named = [frame for frame in named if added_to_name(path, frame) is not None]
         scores = {
             frame: (
                 spelled_folders(path, frame),
@@ -187,10 +191,10 @@ class FrameNames:
         best = [frame for frame, score in scores.items() if score == top]
         if len(best) > 1:
             likeness = {frame: _compare_folders(path.parent, frame.parent) for frame in best}
-            most = max(likeness.values())
-            best = [frame for frame in best if likeness[frame] == most]
+            best_likeness = max(likeness.values())
+            best = [frame for frame in best if likeness[frame] == best_likeness]
         first: dict[tuple[Path, str], Path] = {}
-        for frame in sorted(best, key=lambda one: (one.parent, in_order(one))):
+        for frame in sorted(best, key=lambda frame: (frame.parent, in_order(frame))):
             first.setdefault((frame.parent, series_name(Path(frame.name))), frame)
         return list(first.values())
 
@@ -217,10 +221,10 @@ def _mirrors(path: Path, frame: Path) -> bool:
 
 
 @lru_cache(maxsize=1 << 12)
-def _compare_folders(one: Path, other: Path) -> tuple[int, int]:
+def _compare_folders(folder1: Path, folder2: Path) -> tuple[int, int]:
     """Count the folder names that two paths share, and the words that they have in the same order."""
-    blocks = SequenceMatcher(None, _split_words(one), _split_words(other)).get_matching_blocks()
-    return len({*one.parts} & {*other.parts}), sum(block.size for block in blocks)
+    blocks = SequenceMatcher(None, _split_words(folder1), _split_words(folder2)).get_matching_blocks()
+    return len({*folder1.parts} & {*folder2.parts}), sum(block.size for block in blocks)
 
 
 def _parts(values: tuple[Item, ...]) -> Iterator[tuple[Item, ...]]:

@@ -146,10 +146,10 @@ class _Names:
         scene = self.scenes.get(folded)
         stem = folded.removesuffix(PurePosixPath(folded).suffix)
         is_image = folded.endswith(IMAGES)
-        found = (scene if is_scene else None) or self.exact.get(name) or self.ids.get(folded) or scene
-        found = found or (self.ids.get(stem) if is_image else None)
+        pair_ids = (scene if is_scene else None) or self.exact.get(name) or self.ids.get(folded) or scene
+        pair_ids = pair_ids or (self.ids.get(stem) if is_image else None)
         frames = self.first_frames(name)
-        return found or (next(iter(frames.values())) if len(frames) == 1 else set())
+        return pair_ids or (next(iter(frames.values())) if len(frames) == 1 else set())
 
     def first_frames(self, name: str) -> dict[Path, set[str]]:
         """Return the first frames whose path ends with a name, and the ids of their pairs."""
@@ -190,18 +190,18 @@ def _select_listed(dataset: FlowDataset, path: Path, names: _Names) -> set[str]:
     padded = []
     column, entries = _list_entries(path, read_lines(path), names)
     for place, name in entries:
-        found = names.find(name, is_scene=column.startswith("scene"))
+        pair_ids = names.find(name, is_scene=column.startswith("scene"))
         # Row numbers must not be taken for ids before the columns of frames have been tried.
-        if not found and names.frames and (number := names.with_zeros(name)):
-            found = names.find(number, is_scene=column.startswith("scene"))
+        if not pair_ids and names.frames and (number := names.with_zeros(name)):
+            pair_ids = names.find(number, is_scene=column.startswith("scene"))
             padded.append(f"{name!r} is read as {number}")
-        if not found and (frames := names.first_frames(name)):
+        if not pair_ids and (frames := names.first_frames(name)):
             raise ValueError(
                 f"{place}: {name!r} fits {len(frames)} frames, such as {min(frames)}: add its folders"
             )
-        if not found:
+        if not pair_ids:
             raise UnknownName(f"{place}: {name!r} {_describe_unknown(dataset, name, names)}", place, name)
-        held_out |= found
+        held_out |= pair_ids
     if padded:
         notify_once(f"{path}: {len(padded)} numbers lack their leading zeros, so {padded[0]}")
     return held_out

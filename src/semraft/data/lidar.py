@@ -129,12 +129,12 @@ def vehicle_flow(
     texture = cv2.cornerMinEigenVal(grays[0], 5)
     starts = ends = np.zeros((0, 3))
     for is_inside, motion in vehicles:
-        own = points[is_inside & is_shown]
-        shift = _refine_vehicle(camera, grays, texture, own, motion) if refine else np.zeros(3)
+        vehicle_points = points[is_inside & is_shown]
+        shift = _refine_vehicle(camera, grays, texture, vehicle_points, motion) if refine else np.zeros(3)
         if shift is not None:
-            own = own[_is_off_the_rim(camera, own)]
-            starts = np.vstack([starts, own])
-            ends = np.vstack([ends, transform(motion, own) + shift])
+            vehicle_points = vehicle_points[_is_off_the_rim(camera, vehicle_points)]
+            starts = np.vstack([starts, vehicle_points])
+            ends = np.vstack([ends, transform(motion, vehicle_points) + shift])
     return camera.draw_flow(starts, ends)
 
 
@@ -217,10 +217,10 @@ class _Camera(NamedTuple):
         rows, columns = self.pixels(points)
         reaches_px = np.rint(wide_gaps(points, self.gap_rad) * self.intrinsics[1, 1]).astype(int)
         for offset in range(1, reaches_px.max(initial=0) + 1):
-            own = reaches_px >= offset
-            for moved in (rows[own] - offset, rows[own] + offset):
-                pixels = moved.clip(0, len(depth) - 1), columns[own]
-                np.minimum.at(depth, pixels, points[own, 2].astype(np.float32))
+            in_reach = reaches_px >= offset
+            for moved in (rows[in_reach] - offset, rows[in_reach] + offset):
+                pixels = moved.clip(0, len(depth) - 1), columns[in_reach]
+                np.minimum.at(depth, pixels, points[in_reach, 2].astype(np.float32))
         return depth
 
 
@@ -228,20 +228,20 @@ def _moving_region(
     camera: _Camera, points: np.ndarray, pose: np.ndarray, scans: Iterable[tuple[np.ndarray, np.ndarray]]
 ) -> np.ndarray:
     """Mark the pixels of the points at whose place another scan finds free space, and of their neighbors."""
-    gone, region = np.zeros(len(points), bool), np.zeros(camera.size, np.uint8)
+    moved, region = np.zeros(len(points), bool), np.zeros(camera.size, np.uint8)
     for scan, other_pose in scans:
         scan = _array("other_scans", scan, (-1, 3))
-        there = transform(_motion_to("other_scans", other_pose, pose), points)
-        seen = camera.sees(there)
-        behind = camera.free_depths(scan[camera.sees(scan)])[camera.pixels(there[seen])]
-        gone[seen] |= (behind > 1.02 * there[seen, 2] + 0.3) & (behind < FAR_M)
+        warped_points = transform(_motion_to("other_scans", other_pose, pose), points)
+        seen = camera.sees(warped_points)
+        behind = camera.free_depths(scan[camera.sees(scan)])[camera.pixels(warped_points[seen])]
+        moved[seen] |= (behind > 1.02 * warped_points[seen, 2] + 0.3) & (behind < FAR_M)
     # Beams hit leaves and wires by chance, so most of a point's neighbors must agree.
-    if gone.any() and len(points) > 12:
-        gone[gone] = (
-            gone[scipy.spatial.KDTree(points, balanced_tree=False).query(points[gone], 12)[1]].mean(axis=1)
+    if moved.any() and len(points) > 12:
+        moved[moved] = (
+            moved[scipy.spatial.KDTree(points, balanced_tree=False).query(points[moved], 12)[1]].mean(axis=1)
             > 0.7
         )
-        distances_m = scipy.spatial.KDTree(points[gone]).query(points, distance_upper_bound=MOVING_RADIUS_M)[
+        distances_m = scipy.spatial.KDTree(points[moved]).query(points, distance_upper_bound=MOVING_RADIUS_M)[
             0
         ]
         near = points[np.isfinite(distances_m)]
@@ -249,7 +249,7 @@ def _moving_region(
         cells = np.unique(np.floor(near[:, 0]) + 1j * np.floor(near[:, 2]), return_inverse=True)[1]
         lowest = np.full(len(near), -np.inf)
         np.maximum.at(lowest, cells, near[:, 1])
-        region[camera.pixels(np.vstack([points[gone], near[near[:, 1] < lowest[cells] - 0.1]]))] = 1
+        region[camera.pixels(np.vstack([points[moved], near[near[:, 1] < lowest[cells] - 0.1]]))] = 1
     return region
 
 
@@ -315,13 +315,13 @@ def _track(
     camera: _Camera, grays: list[np.ndarray], points: np.ndarray, motion: np.ndarray
 ) -> tuple[np.ndarray, np.ndarray]:
     """Track points from their predicted places. Return those that were found, and their pixels in image 2."""
-    starts, ends = (camera.project(one).astype(np.float32) for one in (points, transform(motion, points)))
+    starts, ends = (camera.project(cloud).astype(np.float32) for cloud in (points, transform(motion, points)))
     if not len(points):
         return points, ends
-    tracked, found, _ = cv2.calcOpticalFlowPyrLK(
+    tracked, status, _ = cv2.calcOpticalFlowPyrLK(
         grays[0], grays[1], starts, ends, winSize=(11, 11), maxLevel=2, flags=cv2.OPTFLOW_USE_INITIAL_FLOW
     )
-    return points[found[:, 0] > 0], tracked[found[:, 0] > 0].astype(np.float32)
+    return points[status[:, 0] > 0], tracked[status[:, 0] > 0].astype(np.float32)
 
 
 def _array(name: str, values: np.ndarray, shape: tuple[int, int]) -> np.ndarray:

@@ -40,10 +40,10 @@ def wide_gaps(points: np.ndarray, stated_rad: float | None = None) -> np.ndarray
     # The camera sees other beams in one band on a near surface than on a far one.
     bands = np.floor(points[:, 1] / points[:, 2] / BAND_RAD) + 1j * np.floor(np.log2(points[:, 2]))
     for band in np.unique(bands[gaps > 0]):
-        own = (bands == band) & (gaps > 0)
-        usual = stated_rad or np.median(gaps[own])
+        in_band = (bands == band) & (gaps > 0)
+        usual = stated_rad or np.median(gaps[in_band])
         # A much larger gap is a hole in the surface, such as the space below a bridge.
-        gaps[own] = np.minimum(gaps[own], 2 * usual) if usual >= MIN_WIDE_GAP_RAD else 0
+        gaps[in_band] = np.minimum(gaps[in_band], 2 * usual) if usual >= MIN_WIDE_GAP_RAD else 0
     return gaps
 
 
@@ -59,7 +59,7 @@ def _gaps_on_surfaces(points: np.ndarray) -> np.ndarray:
         _, drop_m, run_m = (points[lower] - points[upper]).T
         is_next_beam = (columns[upper] == columns[lower]) & (angles > GAP_RAD / 4) & (angles < MAX_GAP_RAD)
         is_upright = (np.abs(run_m) < MAX_RUN * drop_m) & ~is_behind(points[upper, 2], points[lower, 2])
-        found = np.where(is_next_beam & is_upright, angles, np.inf)
+        candidate_gaps = np.where(is_next_beam & is_upright, angles, np.inf)
         for ends in (upper, lower):
-            gaps[ends] = np.minimum(gaps[ends], found)
+            gaps[ends] = np.minimum(gaps[ends], candidate_gaps)
     return np.where(np.isfinite(gaps), gaps, 0)

@@ -197,8 +197,10 @@ def training_batches(
     draws = _Draws(datasets, weights, seed, numbers, optim.batch, part)
     cache_mb = WORLD_MEMORY_MB / (processes * max(workers, 1))
     datasets = [
-        keep_in_memory(one, cache_mb, partial(draws.pair_ids, which)) if one.name == "world" else one
-        for which, one in enumerate(datasets)
+        keep_in_memory(dataset, cache_mb, partial(draws.pair_ids, index))
+        if dataset.name == "world"
+        else dataset
+        for index, dataset in enumerate(datasets)
     ]
     sample = partial(
         training_sample, seed=seed, datasets=datasets, weights=weights, config=config, resized=resized

@@ -37,8 +37,8 @@ def declare_stills(dataset: FlowDataset) -> FlowDataset:
 
 
 def _are_stills(dataset: FlowDataset, numbers: list[int]) -> bool:
-    found = []
+    is_still = []
     for number in numbers:
         with suppress(DamagedFile):  # The command that reads the pair reports or skips it.
-            found.append(has_one_frame(dataset[number]))
-    return bool(found) and all(found)
+            is_still.append(has_one_frame(dataset[number]))
+    return bool(is_still) and all(is_still)

@@ -77,7 +77,9 @@ def _have_different_tables(samples: Sequence[FlowSample]) -> bool:
     if all(tables) or all(sample.dataset == samples[0].dataset for sample in samples):
         return False
     # A sample that the user has built has no names, but one table gives each id only one common class.
-    counts = [count_id_pairs(one.labels1, one.class_ids1, np.ones_like(one.valid)) for one in samples]
+    counts = [
+        count_id_pairs(sample.labels1, sample.class_ids1, np.ones_like(sample.valid)) for sample in samples
+    ]
     meanings = np.any(counts, axis=0)[:IGNORE_LABEL, :IGNORE_LABEL].sum(axis=0)
     return bool(meanings.max() > 1)
 
@@ -146,7 +148,9 @@ def with_transform(dataset: FlowDataset, transform: Transform) -> FlowDataset:
 
 def is_augmented(dataset: FlowDataset) -> bool:
     """Return whether `with_transform` has given a dataset an `Augment`."""
-    return isinstance(dataset.read, partial) and any(isinstance(one, Augment) for one in dataset.read.args)
+    return isinstance(dataset.read, partial) and any(
+        isinstance(argument, Augment) for argument in dataset.read.args
+    )
 
 
 def _read_augmented(

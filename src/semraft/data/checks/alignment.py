@@ -105,12 +105,12 @@ class Alignment:
     @property
     def contradictions(self) -> tuple[str, ...]:
         """One message for each annotation (flow, labels, occlusion) that does not match the frames."""
-        found = {
+        verdicts = {
             f"flow not aligned: {self.reason}": self.verdict,
             f"labels not aligned: {self.labels_reason}": self.labels_verdict,
             f"occlusion not aligned: {self.occlusion_reason}": self.occlusion_verdict,
         }
-        return tuple(line for line, verdict in found.items() if verdict == "not aligned")
+        return tuple(line for line, verdict in verdicts.items() if verdict == "not aligned")
 
 
 def judge(sums: Sums) -> Alignment | None:
@@ -157,29 +157,29 @@ def _named(sums: Sums, kind: str) -> Sums:
 
 def misfit(sums: Sums) -> str:
     """Explain why the flow of one pair does not match its frames. Return an empty string if unsure."""
-    found = judge(sums)
-    if found is None or found.verdict != "not aligned":
+    alignment = judge(sums)
+    if alignment is None or alignment.verdict != "not aligned":
         return ""
     estimated = sums["still_estimated"][COLOR] / sums["visible"]
-    return found.reason if estimated < PAIR_BETTER_RATIO * found.photometric_flow else ""
+    return alignment.reason if estimated < PAIR_BETTER_RATIO * alignment.photometric_flow else ""
 
 
-def _reading_is_better(other: Errors, own: Errors) -> bool:
+def _reading_is_better(alternative: Errors, as_read: Errors) -> bool:
     """Return whether another interpretation of the flow explains the frames clearly better."""
-    if other[TEXTURE] < TEXTURE_DECIDES_RATIO * own[TEXTURE]:
+    if alternative[TEXTURE] < TEXTURE_DECIDES_RATIO * as_read[TEXTURE]:
         return True
-    return bool((other < own * (CLEARLY_BETTER_RATIO, TEXTURE_CONFIRMS_RATIO)).all())
+    return bool((alternative < as_read * (CLEARLY_BETTER_RATIO, TEXTURE_CONFIRMS_RATIO)).all())
 
 
-def _estimate_is_better(estimated: Errors, own: Errors) -> bool:
+def _estimate_is_better(estimated: Errors, as_read: Errors) -> bool:
     """Return whether estimated motion explains the frames clearly better, in both color and texture."""
-    return bool((estimated < own * (ESTIMATE_BETTER_RATIO, ESTIMATE_CONFIRMS_RATIO)).all())
+    return bool((estimated < as_read * (ESTIMATE_BETTER_RATIO, ESTIMATE_CONFIRMS_RATIO)).all())
 
 
-def _compare(other: Errors, own: Errors) -> str:
+def _compare(alternative: Errors, as_read: Errors) -> str:
     """Format two errors for a message: in color, or in texture if only the texture shows the difference."""
-    kind, channel = ("error", COLOR) if other[COLOR] < own[COLOR] else ("texture error", TEXTURE)
-    return f"({kind} {other[channel]:.2f}, {AS_READ} {own[channel]:.2f})"
+    kind, channel = ("error", COLOR) if alternative[COLOR] < as_read[COLOR] else ("texture error", TEXTURE)
+    return f"({kind} {alternative[channel]:.2f}, {AS_READ} {as_read[channel]:.2f})"
 
 
 def _static_verdict(sums: Sums, moving_frac: float) -> tuple[Verdict, str]:
@@ -205,18 +205,18 @@ def _verdict(
     """Apply `CRITERION` to the flow, and return the verdict with its reason."""
     if moving_frac < MIN_MOVING_FRAC:
         return _static_verdict(sums, moving_frac)
-    own, estimated = readings[AS_READ], readings[ESTIMATED]
-    better = {name: e for name, e in readings.items() if name != ESTIMATED and _reading_is_better(e, own)}
-    best = min(better.values(), key=lambda error: float(error.prod()), default=own)
+    as_read, estimated = readings[AS_READ], readings[ESTIMATED]
+    better = {name: e for name, e in readings.items() if name != ESTIMATED and _reading_is_better(e, as_read)}
+    best = min(better.values(), key=lambda error: float(error.prod()), default=as_read)
     unexplained = not better or (estimated < ESTIMATE_EXPLAINS_RATIO * best).all()
-    if unexplained and _estimate_is_better(estimated, own):
+    if unexplained and _estimate_is_better(estimated, as_read):
         return "not aligned", (
-            f"better: {ESTIMATED} {_compare(estimated, own)}: the flow belongs to other frames or to another "
-            "camera, or the frames were cropped or resized"
+            f"better: {ESTIMATED} {_compare(estimated, as_read)}: the flow belongs to other frames or to "
+            "another camera, or the frames were cropped or resized"
         )
     if better:
         names = [name for name, error in better.items() if (CLEARLY_BETTER_RATIO * error <= best).all()]
-        return "not aligned", f"better: {' or '.join(names)} {_compare(best, own)}"
+        return "not aligned", f"better: {' or '.join(names)} {_compare(best, as_read)}"
     if in_frame_frac < MIN_IN_FRAME_FRAC:
         return "not aligned", f"{1 - in_frame_frac:.0%} of the flow leaves the frame"
     zeros_frac = sums.get("zeros", 0) / sums["visible"]
@@ -229,31 +229,36 @@ def _verdict(
     # Flipped flow is smoothed just as much.
     baseline = np.minimum(readings[ZERO_FLOW], readings[FLIPPED])
     for kind, channel in (("error", COLOR), ("texture error", TEXTURE)):
-        if own[channel] < MAX_ERROR_RATIO * baseline[channel]:
-            return "aligned", f"{kind} {own[channel]:.2f}, with zero or flipped flow {baseline[channel]:.2f}"
-    return "undecided", f"error {own[COLOR]:.2f}, with zero or flipped flow {baseline[COLOR]:.2f}"
+        if as_read[channel] < MAX_ERROR_RATIO * baseline[channel]:
+            return (
+                "aligned",
+                f"{kind} {as_read[channel]:.2f}, with zero or flipped flow {baseline[channel]:.2f}",
+            )
+    return "undecided", f"error {as_read[COLOR]:.2f}, with zero or flipped flow {baseline[COLOR]:.2f}"
 
 
 def _labels_verdict(differ: dict[str, float], sums: Sums, moving_frac: float) -> tuple[Verdict | None, str]:
     """Check that the labels agree better along the flow than with zero flow or another interpretation."""
     if AS_READ not in differ or ZERO_FLOW not in differ:
         return None, ""
-    own, zero = differ[AS_READ], differ[ZERO_FLOW]
+    as_read, zero = differ[AS_READ], differ[ZERO_FLOW]
     if moving_frac < MIN_MOVING_FRAC:
         return "undecided", "too little motion"
 
-    def is_significant(other: float) -> bool:
-        return bool(own - other > MIN_LABEL_DEVIATIONS * np.sqrt((own + other) / sums[f"labels {AS_READ}"]))
+    def is_significant(rival: float) -> bool:
+        return bool(
+            as_read - rival > MIN_LABEL_DEVIATIONS * np.sqrt((as_read + rival) / sums[f"labels {AS_READ}"])
+        )
 
     candidates = {name: share for name, share in differ.items() if _follow_flow(name, sums)}
     best = min(candidates.values())
-    if best < LABELS_BETTER_RATIO * own and is_significant(best):
+    if best < LABELS_BETTER_RATIO * as_read and is_significant(best):
         better = [name for name, share in candidates.items() if LABELS_BETTER_RATIO * share <= best]
-        return "not aligned", f"better: {' or '.join(better)} ({best:.2%} differ, {own:.2%} {AS_READ})"
-    if own > MAX_LABEL_RATIO * zero and is_significant(zero):
-        return "not aligned", f"{own:.2%} of the pixels differ along the flow, {zero:.2%} with zero flow"
-    reason = f"{own:.2%} of the pixels differ, {zero:.2%} with zero flow"
-    return ("aligned" if own < MAX_ERROR_RATIO * zero else "undecided"), reason
+        return "not aligned", f"better: {' or '.join(better)} ({best:.2%} differ, {as_read:.2%} {AS_READ})"
+    if as_read > MAX_LABEL_RATIO * zero and is_significant(zero):
+        return "not aligned", f"{as_read:.2%} of the pixels differ along the flow, {zero:.2%} with zero flow"
+    reason = f"{as_read:.2%} of the pixels differ, {zero:.2%} with zero flow"
+    return ("aligned" if as_read < MAX_ERROR_RATIO * zero else "undecided"), reason
 
 
 def _follow_flow(name: str, sums: Sums) -> bool:
@@ -263,8 +268,8 @@ def _follow_flow(name: str, sums: Sums) -> bool:
     """
     if (unwarped := sums.get(f"unwarped {name}")) is None:
         return True
-    other, own, zero = (sums[f"differ {reading}"] for reading in (name, AS_READ, ZERO_FLOW))
-    return bool(other * zero < LABELS_BETTER_RATIO * own * unwarped)
+    alternative, as_read, zero = (sums[f"differ {reading}"] for reading in (name, AS_READ, ZERO_FLOW))
+    return bool(alternative * zero < LABELS_BETTER_RATIO * as_read * unwarped)
 
 
 def _occlusion_verdict(sums: Sums) -> tuple[Verdict | None, str]:

@@ -53,7 +53,7 @@ def measure(sample: FlowSample, png_flow: bool, neighbours: Neighbours) -> Sums:
         png_flow: Whether the flow was read from a 16-bit PNG, whose two encodings are easily confused.
         neighbours: The adjacent pairs, whose flow and frames are tried too if they have the same size.
     """
-    beside = {place: pair for place, pair in neighbours.items() if pair.valid.shape == sample.valid.shape}
+    adjacent = {place: pair for place, pair in neighbours.items() if pair.valid.shape == sample.valid.shape}
     visible = sample.valid if sample.occluded1 is None else sample.valid & ~sample.occluded1
     moving = visible & (np.hypot(sample.flow[..., 0], sample.flow[..., 1]) >= MOVING_PX)
     frame1, frame2 = _features(sample.image1), _features(sample.image2)
@@ -65,9 +65,9 @@ def measure(sample: FlowSample, png_flow: bool, neighbours: Neighbours) -> Sums:
         flow: Flow, mask: Mask = moving, source: _Features = frame2, target: _Features = frame1
     ) -> Errors:
         """Sum the error along a flow. Pixels that leave the frame get the error of zero flow."""
-        found, is_inside = _warp(source, flow, cv2.INTER_LINEAR)
+        warped_source, is_inside = _warp(source, flow, cv2.INTER_LINEAR)
         return np.asarray(
-            _sum(cv2.absdiff(target, found), mask & is_inside) + _sum(zero_error, mask & ~is_inside)
+            _sum(cv2.absdiff(target, warped_source), mask & is_inside) + _sum(zero_error, mask & ~is_inside)
         )
 
     errors: Sums = {
@@ -86,10 +86,10 @@ def measure(sample: FlowSample, png_flow: bool, neighbours: Neighbours) -> Sums:
         "still_zero": _sum(zero_error, visible),
         "still_of_size": error_of(sample.flow * np.array(visible.shape[::-1], np.float32), visible),
     }
-    for place, other in beside.items():
-        its_flow = np.where(other.valid[..., None], other.flow, sample.flow)
-        errors[f"flow of the pair {place}"] = error_of(its_flow)
-        for number, source in ((1, other.image1), (2, other.image2)):
+    for place, adjacent_pair in adjacent.items():
+        adjacent_flow = np.where(adjacent_pair.valid[..., None], adjacent_pair.flow, sample.flow)
+        errors[f"flow of the pair {place}"] = error_of(adjacent_flow)
+        for number, source in ((1, adjacent_pair.image1), (2, adjacent_pair.image2)):
             name = f"second frame from frame {number} of the pair {place}"
             errors[name] = error_of(sample.flow, moving, _features(source))
         sums[f"own {place}"] = errors[AS_READ]
@@ -106,7 +106,7 @@ def measure(sample: FlowSample, png_flow: bool, neighbours: Neighbours) -> Sums:
         covered = sample.valid & sample.occluded1 & inside
         sums |= {"covered": int(covered.sum()), "error_covered": _sum(flow_error, covered)}
     readings = {f"reading {name}": error for name, error in errors.items()}
-    return sums | readings | _label_differences(sample, seen, beside)
+    return sums | readings | _label_differences(sample, seen, adjacent)
 
 
 def _gray_without_rain(image: Image) -> UInt8[np.ndarray, "H W"]:

@@ -109,20 +109,20 @@ class Report:
     @property
     def contradictions(self) -> tuple[str, ...]:
         """One message for each reason why the check failed. Only the first unusable file is named."""
-        found = list(filter(None, (self.doubtful_table, self.leaks)))
+        messages = list(filter(None, (self.doubtful_table, self.leaks)))
         if self.problems:
             first = self.problems[0]
-            found.append(f"{len(self.problems)} unusable files, the first {first.path}: {first.detail}")
+            messages.append(f"{len(self.problems)} unusable files, the first {first.path}: {first.detail}")
         if not self.pairs:
-            found.append("nothing found: no pair has all its files")
+            messages.append("nothing found: no pair has all its files")
         elif self.flow is None and self.has_flow_files and (self.pairs_read or not self.problems):
-            found.append("no valid pixel: no readable pair has ground-truth flow")
+            messages.append("no valid pixel: no readable pair has ground-truth flow")
         if self.all_labels_ignored:
-            found.append(
+            messages.append(
                 "no label is usable, because every pixel is ignored: check the label files, and their "
                 f"classes in classes.csv or {option('label_table')}"
             )
-        return (*found, *(self.alignment.contradictions if self.alignment is not None else ()))
+        return (*messages, *(self.alignment.contradictions if self.alignment is not None else ()))
 
     @property
     def bad_ids(self) -> tuple[str, ...]:
@@ -131,9 +131,9 @@ class Report:
 
     def to_json(self) -> dict[str, Any]:
         """Convert the report to JSON-compatible values, including `sound`, `bad_ids` and the criterion."""
-        found = dataclasses.asdict(dataclasses.replace(self, problems=()))
-        found["problems"] = [bad._asdict() | {"path": str(bad.path)} for bad in self.problems]
-        return found | {"bad_ids": self.bad_ids, "sound": self.sound, "criterion": alignment.CRITERION}
+        fields = dataclasses.asdict(dataclasses.replace(self, problems=()))
+        fields["problems"] = [bad._asdict() | {"path": str(bad.path)} for bad in self.problems]
+        return fields | {"bad_ids": self.bad_ids, "sound": self.sound, "criterion": alignment.CRITERION}
 
 
 class _Measured(NamedTuple):
@@ -319,10 +319,10 @@ def as_text(report: Report) -> str:
 
 def _lines(report: Report) -> Iterator[str]:
     kinds = Counter(problem.kind for problem in report.problems)
-    found = count_text(report.pairs, report.stills)
-    yield f"{report.dataset} {report.split}: {found} found, {report.pairs_read} read and valid"
-    nothing_else = "flow only" if report.has_flow_files else "frames only"
-    yield f"provides: {', '.join(report.provides) or nothing_else}"
+    pair_count = count_text(report.pairs, report.stills)
+    yield f"{report.dataset} {report.split}: {pair_count} found, {report.pairs_read} read and valid"
+    fallback = "flow only" if report.has_flow_files else "frames only"
+    yield f"provides: {', '.join(report.provides) or fallback}"
     sizes = [f"{size} ({count})" for size, count in report.image_sizes.items()]
     yield f"sizes: {join_some(sizes, MAX_NAMED) or 'none'}"
     yield f"problems: {', '.join(f'{count} {kind}' for kind, count in kinds.items()) or 'none'}"

@@ -45,11 +45,11 @@ def _label_files(dataset: FlowDataset) -> list[Path]:
 
 def _find_classes(paths: Sequence[Path], table: AnyTable, names: set[str]) -> set[str]:
     """Return those of `names` that occur in some label files. Reading stops when all of them are found."""
-    found: set[str] = set()
+    present_names: set[str] = set()
     for path in paths:
         with suppress(DamagedFile, OSError):  # Reading the pair reports it.
             pixels = np.bincount(read_source_ids(path, table).ravel(), minlength=256)
-            found |= {entry.name for entry in classes_of(table) if pixels[entry.id]}
-        if names <= found:
+            present_names |= {entry.name for entry in classes_of(table) if pixels[entry.id]}
+        if names <= present_names:
             break
-    return found & names
+    return present_names & names

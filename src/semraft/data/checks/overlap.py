@@ -52,8 +52,13 @@ def split_overlaps(
             f"{len(shared)} of {len(indices)} {use} pairs belong to a scene that is in both splits "
             f"({join_some(scenes, 3)}), so the {use} error is optimistic: hold out whole scenes"
         )
-    own = [pair for one in training if kind_of(one.name) == "files" and not one.origin for pair in one.pairs]
-    if own and not validation.origin and (twins := list(_twins(own, validation, indices))):
+    custom_pairs = [
+        pair
+        for dataset in training
+        if kind_of(dataset.name) == "files" and not dataset.origin
+        for pair in dataset.pairs
+    ]
+    if custom_pairs and not validation.origin and (twins := list(_twins(custom_pairs, validation, indices))):
         pair, twin = twins[0]
         warnings.append(
             f"{len(twins)} of {len(indices)} {use} pairs have ground truth identical to a training "
@@ -129,12 +134,12 @@ def _twins(
 
     @functools.cache
     def by_digest(block: tuple[int, bytes]) -> dict[str, list[Pair]]:
-        found = defaultdict(list)
+        pairs_by_digest = defaultdict(list)
         for pair, path in by_block.get(block, ()):
-            found[file_sha256(path)].append(pair)
-        return found
+            pairs_by_digest[file_sha256(path)].append(pair)
+        return pairs_by_digest
 
-    look = functools.lru_cache(2 * MAX_COMPARED)(appearance)
+    appearance_of = functools.lru_cache(2 * MAX_COMPARED)(appearance)
     for index in indices:
         pair = validation.pairs[index]
         with suppress(DamagedFile, OSError):
@@ -145,11 +150,11 @@ def _twins(
                 continue
             sample = validation[index]
             if not flow_varies(sample.flow, sample.valid):
-                own_look = look(pair.files["image1"])
+                pair_appearance = appearance_of(pair.files["image1"])
                 twins = [
                     twin
                     for twin in spread(twins, MAX_COMPARED)
-                    if own_look @ look(twin.files["image1"]) >= MIN_CORRELATION
+                    if pair_appearance @ appearance_of(twin.files["image1"]) >= MIN_CORRELATION
                 ]
             if twins:
                 yield pair, twins[0]

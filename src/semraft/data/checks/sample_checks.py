@@ -30,10 +30,10 @@ def find_sample_fault(sample: object, provides: Collection[str] = ()) -> str:
         if array is None and name in OPTIONAL_FIELDS and name not in provides:
             continue
         if not isinstance(array, np.ndarray) or array.dtype != dtype or array.shape != (*size, *channels):
-            found = f"{array.dtype} {array.shape}" if isinstance(array, np.ndarray) else type(array).__name__
+            actual = f"{array.dtype} {array.shape}" if isinstance(array, np.ndarray) else type(array).__name__
             shape = ", ".join(["H", "W", *map(str, channels)])
             reference = "" if name == "image1" else f" with (H, W) = {size}"
-            return f"{name} must be a {dtype} array of shape ({shape}){reference}, got {found}"
+            return f"{name} must be a {dtype} array of shape ({shape}){reference}, got {actual}"
         if name.startswith("labels") and ((array >= len(CLASSES)) & (array != IGNORE_LABEL)).any():
             return f"{name} must hold class ids below {len(CLASSES)}, or {IGNORE_LABEL} for ignored pixels"
     if not np.isfinite(sample.flow[sample.valid]).all():

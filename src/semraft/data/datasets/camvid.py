@@ -65,7 +65,11 @@ def index(root: Path, split: str, label_table: LabelTable = "camvid") -> FlowDat
 
 def _color_table() -> OwnTable:
     """Return the table that reads the original's colors as the eleven classes."""
-    rows = (one._replace(color=color) for one in CAMVID_CLASSES for color in CAMVID_GROUPS[one.name].values())
+    rows = (
+        group._replace(color=color)
+        for group in CAMVID_CLASSES
+        for color in CAMVID_GROUPS[group.name].values()
+    )
     return OwnTable(
         "CamVid", tuple(row._replace(id=number) for number, row in enumerate(rows)), by_color=True
     )

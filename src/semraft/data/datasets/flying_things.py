@@ -30,8 +30,8 @@ def index(
     Raises:
         ValueError: If optical_flow or both renderings are missing, or `root` holds the FlowNet 2.0 subset.
     """
-    subsets = (root,) if (root / "optical_flow").is_dir() else (root, root / SUBSET_FOLDER)
-    if any((folder / "train" / "flow").is_dir() for folder in subsets):
+    roots = (root,) if (root / "optical_flow").is_dir() else (root, root / SUBSET_FOLDER)
+    if any((folder / "train" / "flow").is_dir() for folder in roots):
         raise ValueError(f"flying-things: {root} holds the subset: use the dataset flying-things-subset")
     part = {"train": "TRAIN", "val": "TEST"}[split]
     flow_folder = find_folder("flying-things", root / "optical_flow" / part)
@@ -41,9 +41,9 @@ def index(
         images[rendering] = webp if webp.is_dir() and not png.is_dir() else png
     find_folder("flying-things", *images.values())
     # The images reveal the sequences whose flow has not been unpacked.
-    subsets_found = [one for folder in (flow_folder, *images.values()) for one in subfolders(folder, "[ABC]")]
+    subsets = [subset for folder in (flow_folder, *images.values()) for subset in subfolders(folder, "[ABC]")]
     sequences = sorted(
-        {flow_folder / one.name / path.name for one in subsets_found for path in subfolders(one, r"\d{4}")}
+        {flow_folder / subset.name / path.name for subset in subsets for path in subfolders(subset, r"\d{4}")}
     )
     listing, pairs = new_listing(), []
     for rendering, sequence, camera, direction in product(renderings, sequences, cameras, directions):

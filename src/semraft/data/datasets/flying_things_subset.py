@@ -41,7 +41,9 @@ def index(
         for camera, direction in product(("left", "right"), STEPS)
     }
     # Two adjacent frames belong to one sequence if a flow file links them in either direction.
-    linked = {frame + min(STEPS[direction], 0) for (_, direction), found in frames.items() for frame in found}
+    linked = {
+        frame + min(STEPS[direction], 0) for (_, direction), numbers in frames.items() for frame in numbers
+    }
     first_frame: dict[int, int] = {}
     for frame in sorted(linked):
         first_frame[frame + 1] = first_frame.setdefault(frame, frame)
@@ -49,13 +51,13 @@ def index(
     for rendering, camera, direction in product(renderings, cameras, directions):
         if not images[rendering].is_dir():
             continue
-        place, shown = f"{camera}/into_{direction}", images[rendering] / camera
+        place, image_folder = f"{camera}/into_{direction}", images[rendering] / camera
         masks = folder / "flow_occlusions" / place
         has_masks = masks.is_dir()
         for frame in sorted(frames[camera, direction]):
             files = {
-                "image1": shown / f"{frame:07d}.png",
-                "image2": shown / f"{frame + STEPS[direction]:07d}.png",
+                "image1": image_folder / f"{frame:07d}.png",
+                "image2": image_folder / f"{frame + STEPS[direction]:07d}.png",
                 "flow": folder / "flow" / place / f"{frame:07d}.flo",
             }
             if has_masks:

@@ -179,27 +179,29 @@ def index_moving(root: Path, split: str) -> FlowDataset:
     The field `moving1` marks the valid pixels of these vehicles. See `index` for the rest.
     """
     name = "kitti-raw-moving"
-    folders = _find_drives(name, root)
-    boxed = [one for one in folders if (one / TRACKLETS).is_file() or any(one.glob(TRACKING_LABELS))]
+    drives = _find_drives(name, root)
+    boxed = [drive for drive in drives if (drive / TRACKLETS).is_file() or any(drive.glob(TRACKING_LABELS))]
     if not boxed:
         raise ValueError(
             f"{name}: no drive in {root} has {TRACKLETS} or {TRACKING_LABELS}: unpack the tracklets, or use "
             "kitti-raw for the static scene"
         )
-    if len(boxed) < len(folders):
-        warn(f"{name}: {len(folders) - len(boxed)} of {len(folders)} drives have no boxes and are left out")
+    if len(boxed) < len(drives):
+        warn(f"{name}: {len(drives) - len(boxed)} of {len(drives)} drives have no boxes and are left out")
     dataset = _index(name, boxed, split, with_vehicles=True)
     return dataclasses.replace(dataset, provides=dataset.provides | {"moving1"})
 
 
 def _find_drives(name: str, root: Path) -> list[Path]:
-    found = (path.parents[1] for depth in ("", "*/", "*/*/") for path in root.glob(f"{depth}{IMAGES}"))
+    candidates = (path.parents[1] for depth in ("", "*/", "*/*/") for path in root.glob(f"{depth}{IMAGES}"))
     # `semraft label` repeats the folders of the images below these two.
-    folders = sorted(one for one in found if not {"classes", "instances"} & {*one.relative_to(root).parts})
+    folders = sorted(
+        drive for drive in candidates if not {"classes", "instances"} & {*drive.relative_to(root).parts}
+    )
     if not folders:
         raise ValueError(f"{name}: {root} holds no drive with {IMAGES}: unpack the synced+rectified data")
     # The unsynchronized recordings have other frame rates, and their images are not rectified.
-    synced = [one for one in folders if not _named(one).name.endswith("_extract")]
+    synced = [drive for drive in folders if not _named(drive).name.endswith("_extract")]
     if not synced:
         raise ValueError(
             f"{name}: {folders[0]} is an unsynced+unrectified drive: download its synced+rectified data, "
@@ -239,21 +241,24 @@ def _unscanned_frames(folder: Path) -> set[int]:
 
 
 def _index(name: str, folders: list[Path], split: str, with_vehicles: bool) -> FlowDataset:
-    labels = {folder: found for folder in folders if (found := _find_labels(folder))}
-    if labels and (bare := [folder for folder in folders if folder not in labels]):
-        warn(f"{name}: no labels are read, because {len(bare)} drives have none, such as {bare[0]}")
+    labels = {folder: label_folder for folder in folders if (label_folder := _find_labels(folder))}
+    if labels and (unlabeled := [folder for folder in folders if folder not in labels]):
+        warn(f"{name}: no labels are read, because {len(unlabeled)} drives have none, such as {unlabeled[0]}")
     listing = pairs.new_listing()
     candidates = []
     for folder in folders:
         names = (Path(file) for file in listing(folder / IMAGES) if file.endswith((".png", ".jpg")))
         images = {int(file.stem): folder / IMAGES / file for file in names if file.stem.isdecimal()}
         drive = _named(folder).name
-        for number in sorted({at for at in images if at + 1 in images} - _unscanned_frames(folder)):
+        for number in sorted({first for first in images if first + 1 in images} - _unscanned_frames(folder)):
             files = {"flow": folder / SCANS / f"{number:010d}.bin"}
-            for frame, at in ((1, number), (2, number + 1)):
-                files |= {f"image{frame}": images[at], f"pose{frame}": folder / POSES / f"{at:010d}.txt"}
+            for frame, frame_number in ((1, number), (2, number + 1)):
+                files |= {
+                    f"image{frame}": images[frame_number],
+                    f"pose{frame}": folder / POSES / f"{frame_number:010d}.txt",
+                }
                 if len(labels) == len(folders):
-                    files[f"labels{frame}"] = labels[folder] / f"{at:010d}.png"
+                    files[f"labels{frame}"] = labels[folder] / f"{frame_number:010d}.png"
             candidates.append(Pair(id=f"{drive}/{number:010d}", scene=f"kitti-raw/{drive}", files=files))
     read = functools.partial(_read, drives={}, with_vehicles=with_vehicles)
     return pairs.make_dataset(name, split, candidates, listing, read, sparse=True)

@@ -70,12 +70,12 @@ class _FileSizes(Mapping[str, int]):
     def __getitem__(self, name: str) -> int:
         entry = self._entries[name]
         try:
-            found = entry.stat()
+            status = entry.stat()
         except FileNotFoundError:  # A broken link.
             raise KeyError(name) from None
-        if not stat.S_ISREG(found.st_mode):
+        if not stat.S_ISREG(status.st_mode):
             raise KeyError(name)
-        return found.st_size
+        return status.st_size
 
     def __contains__(self, name: object) -> bool:
         return name in self._entries

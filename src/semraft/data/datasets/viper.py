@@ -33,22 +33,24 @@ class _SplitFiles:
 
     def __init__(self, root: Path, split: str) -> None:
         archives = pairs.subfolders(root, rf"{split}_(img|flow|cls|inst)_.*")
-        homes = [home / split for home in (root, *archives)]
+        split_folders = [parent / split for parent in (root, *archives)]
         self.folder = root if archives else root / split
         """The folder that messages name."""
-        if pairs.find_folder("viper", *(home / "flow" for home in (*homes, root))).parent == root:
+        if pairs.find_folder("viper", *(folder / "flow" for folder in (*split_folders, root))).parent == root:
             _check_split_folder(root, split)
-            homes = [root]
+            split_folders = [root]
             self.folder = root
         self.listing = pairs.new_listing()
-        self.kinds = {kind: [home / kind for home in homes if (home / kind).is_dir()] for kind in SUFFIXES}
+        self.folders_by_kind = {
+            kind: [folder / kind for folder in split_folders if (folder / kind).is_dir()] for kind in SUFFIXES
+        }
         """The existing folders of each kind of file."""
 
     def list_frames(self, kind: str) -> list[tuple[str, int]]:
         """Return the sequence and the number of each frame that has a file of a kind, in order."""
         frames = set[tuple[str, int]]()
-        for home in self.kinds[kind]:
-            for folder in pairs.subfolders(home, r"\d{3}"):
+        for kind_folder in self.folders_by_kind[kind]:
+            for folder in pairs.subfolders(kind_folder, r"\d{3}"):
                 pattern = rf"{folder.name}_(\d{{5}})\.(?:{'|'.join(SUFFIXES[kind])})"
                 frames.update(
                     (folder.name, frame) for frame in pairs.frame_numbers(self.listing, folder, pattern)
@@ -57,8 +59,8 @@ class _SplitFiles:
 
     def find(self, kind: str, sequence: str, frame: int) -> Path:
         """Return the file of a frame, or a place for it if it is missing."""
-        for suffix, home in product(SUFFIXES[kind], self.kinds[kind] or [self.folder / kind]):
-            folder = home / sequence
+        for suffix, parent in product(SUFFIXES[kind], self.folders_by_kind[kind] or [self.folder / kind]):
+            folder = parent / sequence
             name = f"{sequence}_{frame:05d}.{suffix}"
             if name in self.listing(folder):
                 break
@@ -81,12 +83,15 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
     Raises:
         ValueError: If there is no flow folder, or `root` is the folder of another split.
     """
-    found = _SplitFiles(root, split)
-    frames = found.list_frames("flow")
-    present = {kind: set(found.list_frames(kind)) for kind in ("img", "cls", "inst")}
+    split_files = _SplitFiles(root, split)
+    flow_frames = split_files.list_frames("flow")
+    frames_by_kind = {kind: set(split_files.list_frames(kind)) for kind in ("img", "cls", "inst")}
 
     def has_both_frames(kind: str) -> bool:
-        return any({(sequence, frame), (sequence, frame + 1)} <= present[kind] for sequence, frame in frames)
+        return any(
+            {(sequence, frame), (sequence, frame + 1)} <= frames_by_kind[kind]
+            for sequence, frame in flow_frames
+        )
 
     # The folder of each field, and the offset of its frame.
     roles = {"flow": ("flow", 0), "image1": ("img", 0), "image2": ("img", 1)}
@@ -94,43 +99,50 @@ def index(root: Path, split: str, label_table: LabelTable = "viper-ids") -> Flow
         if has_both_frames(kind):
             roles |= {f"{role}1": (kind, 0), f"{role}2": (kind, 1)}
     for kind in ("img", "cls"):
-        if frames and found.kinds[kind] and not has_both_frames(kind):
-            has_first = 2 * len(present[kind].intersection(frames)) > len(frames)
-            if kind == "cls" and has_first:
+        if flow_frames and split_files.folders_by_kind[kind] and not has_both_frames(kind):
+            has_first_frames = 2 * len(frames_by_kind[kind].intersection(flow_frames)) > len(flow_frames)
+            if kind == "cls" and has_first_frames:
                 roles["labels1"] = (kind, 0)
-            warn(_describe_missing_archive(found.kinds[kind][0], split, has_first))
-    roles = dict(sorted(roles.items(), key=lambda item: item[1][1]))  # A pair lists its files frame by frame.
-    last_frames = dict(frames)
+            warn(_describe_missing_archive(split_files.folders_by_kind[kind][0], split, has_first_frames))
+    roles = dict(sorted(roles.items(), key=lambda role: role[1][1]))  # A pair lists its files frame by frame.
+    last_frames = dict(flow_frames)
     candidates = []
-    for sequence, frame in frames:
-        name = f"{split}/{sequence}_{frame:05d}"
-        may_lack_partner = frame == last_frames[sequence] or name in WITHOUT_SECOND_FRAME
-        if may_lack_partner and not any((sequence, frame + 1) in own for own in present.values()):
+    for sequence, frame in flow_frames:
+        pair_id = f"{split}/{sequence}_{frame:05d}"
+        may_lack_frame2 = frame == last_frames[sequence] or pair_id in WITHOUT_SECOND_FRAME
+        if may_lack_frame2 and not any((sequence, frame + 1) in frames for frames in frames_by_kind.values()):
             continue  # An intact download has these flow files without a second frame.
-        files = {role: found.find(kind, sequence, frame + offset) for role, (kind, offset) in roles.items()}
-        candidates.append(Pair(id=name, scene=f"viper/{split}/{sequence}", files=files))
-    fields: pairs.Readers = dict.fromkeys(("instances1", "instances2"), viper_instances)
-    reads = partial(pairs.read_frames, fields=fields, label_table=label_table)
-    dataset = pairs.make_dataset("viper", split, candidates, found.listing, reads, label_table=label_table)
+        files = {
+            role: split_files.find(kind, sequence, frame + offset) for role, (kind, offset) in roles.items()
+        }
+        candidates.append(Pair(id=pair_id, scene=f"viper/{split}/{sequence}", files=files))
+    readers: pairs.Readers = dict.fromkeys(("instances1", "instances2"), viper_instances)
+    read_pair = partial(pairs.read_frames, fields=readers, label_table=label_table)
+    dataset = pairs.make_dataset(
+        "viper", split, candidates, split_files.listing, read_pair, label_table=label_table
+    )
     missing = []
-    for sequence, frame in sorted(present["img"]):
+    for sequence, frame in sorted(frames_by_kind["img"]):
         if sequence not in last_frames and frame % 10 == 0:  # The usual download has these pairs.
-            path = found.find("flow", sequence, frame)
+            path = split_files.find("flow", sequence, frame)
             missing.append(Problem(f"{split}/{path.stem}", path, "missing", "no such file (flow)"))
     if missing:
-        warn(_describe_missing_flow(found.folder, split, missing, len(last_frames)))
+        warn(_describe_missing_flow(split_files.folder, split, missing, len(last_frames)))
     return replace(dataset, problems=(*dataset.problems, *missing))
 
 
-def _describe_missing_flow(folder: Path, split: str, missing: list[Problem], others: int) -> str:
+def _describe_missing_flow(folder: Path, split: str, missing: list[Problem], num_with_flow: int) -> str:
     """Return the warning for the sequences without flow. An archive holds the flow of ten sequences."""
     sequences = sorted({problem.path.parent.name for problem in missing})
     last = int(ARCHIVE_SEQUENCES[split][-2:])
-    firsts = sorted({number // 10 * 10 for number in map(int, sequences) if number <= last})
-    archives = [f"{split}_flow_{first:02d}-{min(first + 9, last):02d}_0_npz16.zip" for first in firsts]
+    archive_starts = sorted({number // 10 * 10 for number in map(int, sequences) if number <= last})
+    archives = [
+        f"{split}_flow_{first:02d}-{min(first + 9, last):02d}_0_npz16.zip" for first in archive_starts
+    ]
     return (
-        f"viper: {len(sequences)} of {len(sequences) + others} sequences in {folder} have images and no "
-        f"flow, and are left out ({join_some(sequences, 10)}): unpack {', '.join(archives) or 'their flow'}"
+        f"viper: {len(sequences)} of {len(sequences) + num_with_flow} sequences in {folder} have images "
+        f"and no flow, and are left out ({join_some(sequences, 10)}): "
+        f"unpack {', '.join(archives) or 'their flow'}"
     )
 
 
@@ -146,11 +158,13 @@ def _check_split_folder(root: Path, split: str) -> None:
         )
 
 
-def _describe_missing_archive(folder: Path, split: str, has_first: bool) -> str:
+def _describe_missing_archive(folder: Path, split: str, has_first_frames: bool) -> str:
     """Return the warning for a folder of images or labels that lacks the first or the second frames."""
-    is_images, digit = folder.name == "img", int(has_first)
+    is_images, digit = folder.name == "img", int(has_first_frames)
     archive = f"{split}_{folder.name}_{ARCHIVE_SEQUENCES[split]}_{digit}{'_jpg' if is_images else ''}.zip"
-    lacks = f"{'images' if is_images else 'labels'} of the {'second' if has_first else 'first'} frames"
+    missing_files = (
+        f"{'images' if is_images else 'labels'} of the {'second' if has_first_frames else 'first'} frames"
+    )
     effect = "" if is_images else " Until then, losses that need these labels are not available."
     remedy = f"Frames whose number ends in {digit} are in {archive}: unpack it too."
-    return f"viper: {folder} has no {lacks}. {remedy}{effect}"
+    return f"viper: {folder} has no {missing_files}. {remedy}{effect}"

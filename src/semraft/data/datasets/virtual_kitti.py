@@ -58,8 +58,10 @@ def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDatase
         split: `val` for `VALIDATION_SCENES`, or `train` for the other scenes. Both include all variants.
         cameras: The cameras to use. Camera 1 is the right stereo view of the same moments.
     """
-    found = {modality: _home(root, f"frames/{modality}", modality) for modality, _, _ in FILES.values()}
-    homes = {modality: home for modality, home in found.items() if home}
+    candidate_homes = {
+        modality: _home(root, f"frames/{modality}", modality) for modality, _, _ in FILES.values()
+    }
+    homes = {modality: home for modality, home in candidate_homes.items() if home}
     for modality in ("rgb", "forwardFlow"):
         if modality not in homes:
             raise ValueError(
@@ -81,9 +83,9 @@ def index(root: Path, split: str, cameras: tuple[int, ...] = (0,)) -> FlowDatase
             modality: home / scene / variant / "frames" / modality / f"Camera_{camera}"
             for modality, home in homes.items()
         }
-        shown = pairs.frame_numbers(listing, folders["rgb"], r"rgb_(\d{5})\.jpg")
-        flowing = pairs.frame_numbers(listing, folders["forwardFlow"], r"flow_(\d{5})\.png")
-        for frame in sorted(flowing | shown - {max(shown, default=0)}):
+        image_numbers = pairs.frame_numbers(listing, folders["rgb"], r"rgb_(\d{5})\.jpg")
+        flow_numbers = pairs.frame_numbers(listing, folders["forwardFlow"], r"flow_(\d{5})\.png")
+        for frame in sorted(flow_numbers | image_numbers - {max(image_numbers, default=0)}):
             files = {
                 role: folders[modality] / name.format(frame + offset)
                 for role, (modality, name, offset) in FILES.items()

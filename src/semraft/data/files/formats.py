@@ -299,8 +299,8 @@ def _largest_component(flow: Float[np.ndarray, "H W 2"]) -> Float[np.ndarray, "H
 def _check_flow(
     flow: Float[np.ndarray, "H W C"], valid: Bool[np.ndarray, "H W"] | None
 ) -> tuple[Float32[np.ndarray, "H W 2"], Bool[np.ndarray, "H W"]]:
-    given: dict[str, object] = {"flow": flow} if valid is None else {"flow": flow, "valid": valid}
-    for name, array in given.items():
+    arrays: dict[str, object] = {"flow": flow} if valid is None else {"flow": flow, "valid": valid}
+    for name, array in arrays.items():
         if not isinstance(array, np.ndarray):
             raise ValueError(f"{name}: expected a NumPy array, got {type(array).__name__}")
     if flow.ndim != 3 or flow.shape[2] != 2 or flow.size == 0:

@@ -65,7 +65,7 @@ class FileLocator:
 
     def _fold(self, folder: str) -> dict[str, str]:
         """Map each normalized name to the actual name, or to an empty string if it is ambiguous."""
-        found: dict[str, str] = {}
+        actual_names: dict[str, str] = {}
         for name in self._names(folder):
-            found[fold_name(name)] = "" if fold_name(name) in found else name
-        return found
+            actual_names[fold_name(name)] = "" if fold_name(name) in actual_names else name
+        return actual_names

@@ -116,24 +116,27 @@ def pack(
         raise ValueError(
             f"{root} has no files to pack: the dataset is synthetic, or none of its pairs is complete"
         )
-    readings = {split: f"{one.name}{one.reading or one.label_table}" for split, one in datasets.items()}
+    readings = {
+        split: f"{dataset.name}{dataset.reading or dataset.label_table}"
+        for split, dataset in datasets.items()
+    }
     sources = {split: _digest(reading) for split, reading in readings.items()}
-    begun = {"format": FORMAT_VERSIONS["pack"], "images": images, "sources": sources}
+    header = {"format": FORMAT_VERSIONS["pack"], "images": images, "sources": sources}
     if any(dataset.classes for dataset in datasets.values()):
-        begun["class_ids"] = True
-    earlier = _begin(out, begun)
+        header["class_ids"] = True
+    earlier = _begin(out, header)
     packed: dict[str, Any] = {}
     for split, dataset in datasets.items():
         write = partial(pack_pair, dataset, root=root, out=out, images=images)
         stamps = [_stamp(split, pair) for pair in dataset.pairs]
-        kept = _reusable(dict(enumerate(map(earlier.get, stamps))), write, out)
+        reusable = _reusable(dict(enumerate(map(earlier.get, stamps))), write, out)
         entries = []
         pool = ThreadPoolExecutor(workers)  # Decoding and compressing release the GIL.
         try:
-            results = pool.map(partial(_entry, dataset, write, kept, damaged), range(len(dataset)))
+            results = pool.map(partial(_entry, dataset, write, reusable, damaged), range(len(dataset)))
             for number, entry in enumerate(progress(results, total=len(dataset))):
                 entries.append(entry)
-                if number not in kept and not isinstance(entry, Problem):
+                if number not in reusable and not isinstance(entry, Problem):
                     append_line(out / JOURNAL, JournalLine(stamp=stamps[number], pair=entry))
         finally:
             pool.shutdown(cancel_futures=True)
@@ -148,7 +151,7 @@ def pack(
             "pairs": [entry for entry in entries if not isinstance(entry, Problem)],
         }
     _remove_outdated(out, (pair for entry in packed.values() for pair in entry["pairs"]))
-    write_text(out / MANIFEST, json.dumps(begun | {"splits": packed}))
+    write_text(out / MANIFEST, json.dumps(header | {"splits": packed}))
     (out / UNFINISHED).unlink(missing_ok=True)
     (out / JOURNAL).unlink(missing_ok=True)
     return {split: len(entry["pairs"]) for split, entry in packed.items()}
@@ -180,17 +183,17 @@ def index(name: str, root: Path, split: str) -> FlowDataset:
     listing, pairs, origins = new_listing(), [], {}
     problems = [Problem(pair, Path(path), kind, detail) for pair, path, kind, detail in entry["problems"]]
     for row in entry["pairs"]:
-        known, files = len(problems), dict[str, Path]()
+        problem_count, files = len(problems), dict[str, Path]()
         if len(row["files"].keys() & ROLES) == 2:
             raise DamagedFile(root / MANIFEST, f"lacks a file of the pair {row['id']}")
         for role, (place, size) in stored_files(row).items():
             path = files[role] = root / place
-            found = listing(path.parent).get(path.name)
-            if found != size:
-                wrong_size = f"has {found} bytes, but {size} were packed"
-                what = "is missing from the pack" if found is None else wrong_size
-                problems.append(Problem(row["id"], path, "damaged", what))
-        if len(problems) == known:
+            actual_size = listing(path.parent).get(path.name)
+            if actual_size != size:
+                wrong_size = f"has {actual_size} bytes, but {size} were packed"
+                reason = "is missing from the pack" if actual_size is None else wrong_size
+                problems.append(Problem(row["id"], path, "damaged", reason))
+        if len(problems) == problem_count:
             pairs.append(Pair(id=row["id"], scene=row["scene"], files=files))
             origins[row["id"]] = Origin(row["sizes"], row["image1_sha256"], row.get("checksums"))
     sparse = frozenset(row["id"] for row in entry["pairs"] if row.get("sparse", entry["sparse"]))
@@ -243,18 +246,19 @@ def read_packed_part(
     """Read a window of a packed pair. A pickled dataset stores the first three arguments."""
     if pair.is_still:
         return _read_still(name, provides, pair, choose)
-    own = PackedFile(pair.files["flow"])
-    window = choose(own.frame)
-    arrays: dict[str, Any] = own.read(window, pair._unread)
+    flow_file = PackedFile(pair.files["flow"])
+    window = choose(flow_file.frame)
+    arrays: dict[str, Any] = flow_file.read(window, pair._unread)
     for number in ("1", "2"):
         frame = PackedFile(pair.files[f"image{number}"])
-        if frame.frame != own.frame:
+        if frame.frame != flow_file.frame:
             raise DamagedFile(
-                frame.path, f"has size {frame.frame}, but its pair has size {own.frame}: pack the data again"
+                frame.path,
+                f"has size {frame.frame}, but its pair has size {flow_file.frame}: pack the data again",
             )
         arrays |= _read_frame(frame, number, pair, window)
     is_sparse = pair.id in sparse
-    return FlowSample(id=pair.id, scene=pair.scene, dataset=name, sparse=is_sparse, **arrays), own.frame
+    return FlowSample(id=pair.id, scene=pair.scene, dataset=name, sparse=is_sparse, **arrays), flow_file.frame
 
 
 def _begin(out: Path, begun: dict[str, Any]) -> dict[str, PackedPair]:

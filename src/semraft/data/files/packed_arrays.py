@@ -103,9 +103,9 @@ class PackedFile:
             kind, is_file = _KINDS.get(name), entry["stored"] == "file" and name == "image"
             if kind is None or len(entry["bodies"]) != (1 if is_file else -(-self.frame[0] // _BAND_ROWS)):
                 raise DamagedFile(path, f"its header has no valid entry for {name}")
-            found = (entry.get("dtype"), *entry.get("channels", ["?"]))
-            if not is_file and found != kind:
-                raise DamagedFile(path, f"{name} is {found}, expected {kind}")
+            stored_kind = (entry.get("dtype"), *entry.get("channels", ["?"]))
+            if not is_file and stored_kind != kind:
+                raise DamagedFile(path, f"{name} is {stored_kind}, expected {kind}")
 
     def read(self, window: Window, unread: Collection[str] = ()) -> dict[str, Array]:
         """Read a window of every array except `unread`, with its values and dtype from before packing."""

@@ -121,19 +121,19 @@ def grid_of(path: Path, data: bytes) -> Grid:
     """Return the grid that the bytes of an image file declare, and reject an impossible size."""
     if data.startswith(png.SIGNATURE):
         return _png_grid(png.split_png(path, data))
-    if found := _PNM.match(data):
-        grid = Grid((int(found[3]), int(found[2])), UPRIGHT)
-        most = 8 * len(data)
+    if pnm_header := _PNM.match(data):
+        grid = Grid((int(pnm_header[3]), int(pnm_header[2])), UPRIGHT)
+        max_pixels = 8 * len(data)
     elif data.startswith(jpeg.SIGNATURE):
         size, exif, _ = jpeg.parse_header(path, data)
         grid = Grid(size, orientation_in(exif))
-        most = MAX_JPEG_PIXELS * len(data)
+        max_pixels = MAX_JPEG_PIXELS * len(data)
     elif data.startswith(b"BM") or data[:4] + data[8:12] == b"RIFFWEBP":
         grid = _parse_header(path, data, BmpImageFile if data.startswith(b"BM") else WebPImageFile)
-        most = MAX_PIXELS  # Run-length coding has no lower size limit.
+        max_pixels = MAX_PIXELS  # Run-length coding has no lower size limit.
     else:
         raise DamagedFile(path, f"starts with {data[:8]!r}, so it is not PNG, JPEG, PPM, PGM, BMP or WebP")
-    require_size(path, *grid.size, most)
+    require_size(path, *grid.size, max_pixels)
     return grid
 
 

@@ -58,20 +58,22 @@ def read_frames(
 def _timed_frames(index: VideoIndex, first: int) -> Iterator[tuple[int, av.VideoFrame | None, float | None]]:
     """Yield the number, the frame and the time from the last keyframe before `first` on, in all chapters."""
     start, start_s = 0, 0.0
-    for one in index.chapters or [index]:
-        number = one.frames
-        if first < start + one.frames or not first:
-            key = max(bisect_right(one.key_numbers, first - start) - 1, 0) if first else 0
-            position, number = (one.key_positions[key], one.key_numbers[key]) if one.key_positions else (0, 0)
-            with open_video(one.path, one.track) as (container, stream):
-                for frame in _deinterlace(_decode(container, stream, position, one)):
-                    time_s = None if frame is None else one.time_of(number, frame.pts or 0)
+    for chapter in index.chapters or [index]:
+        number = chapter.frames
+        if first < start + chapter.frames or not first:
+            key = max(bisect_right(chapter.key_numbers, first - start) - 1, 0) if first else 0
+            position, number = (
+                (chapter.key_positions[key], chapter.key_numbers[key]) if chapter.key_positions else (0, 0)
+            )
+            with open_video(chapter.path, chapter.track) as (container, stream):
+                for frame in _deinterlace(_decode(container, stream, position, chapter)):
+                    time_s = None if frame is None else chapter.time_of(number, frame.pts or 0)
                     yield start + number, frame, None if time_s is None else start_s + time_s
                     number += 1
-        if one.truncated and one in index.chapters[:-1]:  # The lost end counts as one frame.
+        if chapter.truncated and chapter in index.chapters[:-1]:  # The lost end counts as one frame.
             yield start + number, None, None
             number += 1
-        start, start_s = start + number, start_s + one.duration_s
+        start, start_s = start + number, start_s + chapter.duration_s
 
 
 def _decode(

@@ -79,15 +79,15 @@ def files_below(folder: Path) -> list[Path]:
 
     Pipes and devices are left out. Symbolic links to folders are followed, and each folder is visited once.
     """
-    found, entered = [], set()
+    files, visited = [], set()
     for place, folders, names in os.walk(folder, followlinks=True):
-        if (real := os.path.realpath(place)) in entered:
+        if (real := os.path.realpath(place)) in visited:
             folders.clear()
             continue
-        entered.add(real)
+        visited.add(real)
         folders[:] = sorted(name for name in folders if not name.startswith("."))
-        found += [Path(place, name).relative_to(folder) for name in names if _is_file(Path(place, name))]
-    return sorted(found)
+        files += [Path(place, name).relative_to(folder) for name in names if _is_file(Path(place, name))]
+    return sorted(files)
 
 
 def find_outputs(files: Sequence[Path]) -> set[Path]:

@@ -59,26 +59,28 @@ def name_frames(folder: Path, notices: list[str]) -> dict[Path, str]:
 
 def folder_pairs(folder: Path, frames_per_s: float | None, cut: Cut = WHOLE) -> FramePairs:
     """Pair the selected frames of each sequence in a folder, and report gaps and unpaired frames."""
-    found = FramePairs(frames=0, count=0)
-    names = name_frames(folder, found.notices)
+    pair_source = FramePairs(frames=0, count=0)
+    names = name_frames(folder, pair_source.notices)
     images = list(names)
     numbered = numbered_pairs(images)
-    sequences = [[(one.path, other.path) for one, other in pairs] for pairs in numbered if pairs]
+    sequences = [[(frame1.path, frame2.path) for frame1, frame2 in pairs] for pairs in numbered if pairs]
     unnumbered = {path for path in images if not re.search(r"\d", path.stem)}
     stereo = any(re.search("left|right", path.stem, re.IGNORECASE) for path in images)
     if not sequences and len(images) == 2 and unnumbered and not stereo:
         sequences = [[(images[0], images[1])]]
         numbered = [[(NumberedFrame(0, images[0]), NumberedFrame(1, images[1]))]]
         first, second = (path.relative_to(folder) for path in images)
-        found.notices.append(
+        pair_source.notices.append(
             f"the names in {folder} do not number the frames, so the flow leads from {first} to {second}: "
             "pass both files to choose their order"
         )
-    found.times_s, found.origins_s, found.timing, unread_lists = time_files(numbered, frames_per_s)
-    found.notices += unread_lists
+    pair_source.times_s, pair_source.origins_s, pair_source.timing, unread_lists = time_files(
+        numbered, frames_per_s
+    )
+    pair_source.notices += unread_lists
     paired = {path for sequence in sequences for pair in sequence for path in pair}
-    found.frame_numbers = _number_files(images, sequences)
-    in_range = files_in_range(found.frame_numbers, cut)
+    pair_source.frame_numbers = _number_files(images, sequences)
+    in_range = files_in_range(pair_source.frame_numbers, cut)
     sequences = [list(filter(in_range.issuperset, sequence)) for sequence in sequences]
     selected = list(filter(None, (_select_pairs(sequence, cut.every) for sequence in sequences)))
     if paired and not selected:
@@ -87,33 +89,39 @@ def folder_pairs(folder: Path, frames_per_s: float | None, cut: Cut = WHOLE) -> 
             f"from 0 to {len(images) - 1}"
         )
     pairs = [pair for sequence in selected for pair in sequence]
-    found.frames = len(in_range - paired.difference(*pairs))
-    found.count = len(pairs)
-    found.sequences = len(selected)
-    found.names = names
-    found.files = pairs
-    found.lengths = list(map(len, selected))
+    pair_source.frames = len(in_range - paired.difference(*pairs))
+    pair_source.count = len(pairs)
+    pair_source.sequences = len(selected)
+    pair_source.names = names
+    pair_source.files = pairs
+    pair_source.lengths = list(map(len, selected))
     reasons = "no frame of its sequence directly follows or precedes it", "its name has no frame number"
-    found.left_out += [
+    pair_source.left_out += [
         f"{path.relative_to(folder)}: not in any pair, because {reasons[path in unnumbered]}"
         for path in images
         if path in in_range and path not in paired
     ]
-    gaps = [(one, other) for some in sequences for (_, one), (other, _) in pairwise(some) if one != other]
+    gaps = [
+        (end, start) for sequence in sequences for (_, end), (start, _) in pairwise(sequence) if end != start
+    ]
     if gaps:
-        one, other = (path.relative_to(folder) for path in gaps[0])
+        before_gap, after_gap = (path.relative_to(folder) for path in gaps[0])
         where = "between" if len(gaps) == 1 else f"in {len(gaps)} places, first between"
-        found.gaps = f"frames are missing {where} {one} and {other}; no pair spans a gap"
-    found.notices += _describe_reversed_pair(numbered, folder) or _describe_uneven_numbers(numbered, folder)
-    found.pairs = read_pairs([(names[one], one, names[other], other) for one, other in pairs], found)
-    return found
+        pair_source.gaps = f"frames are missing {where} {before_gap} and {after_gap}; no pair spans a gap"
+    pair_source.notices += _describe_reversed_pair(numbered, folder) or _describe_uneven_numbers(
+        numbered, folder
+    )
+    pair_source.pairs = read_pairs(
+        [(names[path1], path1, names[path2], path2) for path1, path2 in pairs], pair_source
+    )
+    return pair_source
 
 
 def _number_files(
     images: Sequence[Path], sequences: Sequence[Sequence[tuple[Path, Path]]]
 ) -> dict[Path, int]:
     """Count the sorted files of a folder from 0, so that the numbers rise along each sequence."""
-    if any(other < one for pairs in sequences for one, other in pairs):  # The alphabet puts 10 before 9.
+    if any(path2 < path1 for pairs in sequences for path1, path2 in pairs):  # The alphabet puts 10 before 9.
         images = sorted(images, key=in_order)
     numbers = {path: number for number, path in enumerate(images)}
     for pairs in sequences:  # Neither order suits names such as 9.75, 9.8 and 10.0.
@@ -131,10 +139,10 @@ def files_in_range(numbers: dict[Path, int], cut: Cut) -> set[Path]:
 def _select_pairs(pairs: Sequence[tuple[Path, Path]], every: int) -> list[tuple[Path, Path]]:
     """Pair every `every`-th frame of a sequence, counted from its start and from the end of each gap."""
     runs: list[list[Path]] = []
-    for one, other in pairs:
-        if not runs or runs[-1][-1] != one:
-            runs.append([one])
-        runs[-1].append(other)
+    for path1, path2 in pairs:
+        if not runs or runs[-1][-1] != path1:
+            runs.append([path1])
+        runs[-1].append(path2)
     return [pair for frames in runs for pair in pairwise(frames[::every])]
 
 
@@ -156,7 +164,7 @@ def _describe_uneven_numbers(
 ) -> list[str]:
     """Return a notice about the first sequence whose frame numbers advance by uneven steps, if any."""
     for pairs in sequences:
-        steps = [other.number - one.number for one, other in pairs if other.number < MIN_TIME_STAMP]
+        steps = [frame2.number - frame1.number for frame1, frame2 in pairs if frame2.number < MIN_TIME_STAMP]
         if steps and max(steps) - min(steps) > 1:
             return [
                 f"the frame numbers from {pairs[0][0].path.relative_to(folder)} on are {min(steps)} to "
@@ -166,7 +174,7 @@ def _describe_uneven_numbers(
 
 
 class ImageReader:
-    """Reads the images of one input as 8-bit RGB, and records in `found` those that are corrupt or missing.
+    """Reads the images of one input as 8-bit RGB, and records corrupt or missing ones in `frame_source`.
 
     Cameras store 10, 12 or 14 bits in 16-bit files without scaling them. Such images are scaled by the
     smallest depth that holds all values read so far, and the frames of a pair always get the same scale.
@@ -174,8 +182,8 @@ class ImageReader:
     A photograph is turned upright by its EXIF orientation.
     """
 
-    def __init__(self, found: Frames | FramePairs) -> None:
-        self.found, self.bits, self.has_stretched = found, 0, False
+    def __init__(self, frame_source: Frames | FramePairs) -> None:
+        self.frame_source, self.bits, self.has_stretched = frame_source, 0, False
         self._has_turned = False
         # The second frame of a pair is the first frame of the next pair, and is read only once.
         self._stored = lru_cache(maxsize=2)(self._read_stored)
@@ -189,7 +197,7 @@ class ImageReader:
         if narrow := narrow_range(images):
             low, high = narrow
             if not self.has_stretched:
-                self.found.notices.append(
+                self.frame_source.notices.append(
                     f"the narrow range of 16-bit images is stretched: {low} to {high} in {paths[0]}"
                 )
             self.has_stretched, gain = True, 255 / max(high - low, 255)
@@ -200,19 +208,21 @@ class ImageReader:
         try:
             image, orientation = read_upright(path)
         except (DamagedFile, OSError) as error:
-            self.found.left_out.append(str(error))
-            self.found.damaged += 1
+            self.frame_source.left_out.append(str(error))
+            self.frame_source.damaged += 1
             return None
-        if orientation != UPRIGHT and isinstance(self.found, FramePairs) and not self._has_turned:
+        if orientation != UPRIGHT and isinstance(self.frame_source, FramePairs) and not self._has_turned:
             self._has_turned = True
-            self.found.notices.append(
+            self.frame_source.notices.append(
                 f"{path} is turned by its EXIF orientation, so its flow lies on the upright grid, whereas "
                 "evaluation and training read frames with ground-truth flow as they are stored"
             )
         if image.dtype == np.uint16:
             bits = used_bits(int(image.max()))
             if bits > self.bits and (self.bits or bits < 16):
-                self.found.notices.append(f"16-bit images are scaled as {bits}-bit data from {path} on")
+                self.frame_source.notices.append(
+                    f"16-bit images are scaled as {bits}-bit data from {path} on"
+                )
             self.bits = max(self.bits, bits)
         return image
 
@@ -222,16 +232,18 @@ class ImageReader:
         return image if image.dtype == np.uint8 else to_8_bits(image, bits)
 
 
-def read_pairs(pairs: Sequence[tuple[str, Path, str, Path]], found: FramePairs) -> Iterator[FramePair]:
+def read_pairs(pairs: Sequence[tuple[str, Path, str, Path]], pair_source: FramePairs) -> Iterator[FramePair]:
     """Read pairs given as (name, path, name, path), and skip those with a corrupt frame or two sizes."""
-    reader = ImageReader(found)
+    reader = ImageReader(pair_source)
     for name1, path1, name2, path2 in pairs:
         if (images := reader.read(path1, path2)) is None:
             continue
         image1, image2 = images
         if image1.shape == image2.shape:
-            times = start_and_duration(found.times_s.get(path1), found.times_s.get(path2))
-            origin_s = found.origins_s.get(path1, 0.0)
+            times = start_and_duration(pair_source.times_s.get(path1), pair_source.times_s.get(path2))
+            origin_s = pair_source.origins_s.get(path1, 0.0)
             yield FramePair(name1, image1, image2, name2, path1, *times, origin_s, path2)
         else:
-            found.left_out.append(describe_sizes(path1, Frame(path1.name, image1), Frame(path2.name, image2)))
+            pair_source.left_out.append(
+                describe_sizes(path1, Frame(path1.name, image1), Frame(path2.name, image2))
+            )

@@ -39,7 +39,7 @@ def frame_pairs(inputs: Sequence[PathName], cut: Cut = WHOLE) -> FramePairs:
     Raises:
         ValueError: If the inputs are of another kind or hold no frames, or if `cut` does not suit them.
     """
-    found = open_pairs(user_paths(inputs), cut)
+    pair_source = open_pairs(user_paths(inputs), cut)
 
     def checked(pairs: Iterator[FramePair]) -> Iterator[FramePair]:
         names = []
@@ -48,10 +48,10 @@ def frame_pairs(inputs: Sequence[PathName], cut: Cut = WHOLE) -> FramePairs:
                 names.append(pair.name)
             yield pair
         if names:
-            found.notices.append(describe_scene_changes(names[:MAX_NAMED_PAIRS], len(names)))
+            pair_source.notices.append(describe_scene_changes(names[:MAX_NAMED_PAIRS], len(names)))
 
-    found.pairs = checked(found.pairs)
-    return found
+    pair_source.pairs = checked(pair_source.pairs)
+    return pair_source
 
 
 def open_pairs(
@@ -70,14 +70,14 @@ def open_pairs(
         return _video_pairs(join_chapters([index_video(path, track, frames_per_s) for path in inputs]), cut)
     if len(inputs) == 2 and all(path.is_file() and not is_video(path) for path in inputs):
         files = list(dict.fromkeys(inputs))  # The same file may be given twice.
-        found = FramePairs(frames=2, count=1, files=[(inputs[0], inputs[1])])
-        found.names = dict(zip(files, name_files(files), strict=True))
-        found.frame_numbers = {file: number for number, file in enumerate(files)}
+        pair_source = FramePairs(frames=2, count=1, files=[(inputs[0], inputs[1])])
+        pair_source.names = dict(zip(files, name_files(files), strict=True))
+        pair_source.frame_numbers = {file: number for number, file in enumerate(files)}
         if frames_per_s:
-            found.times_s = {file: number / frames_per_s for number, file in enumerate(files)}
-            found.timing = Timing(frames_per_s, option("frames_per_s"))
-        found.pairs = read_pairs([_with_names(found, *inputs)], found)
-        return found
+            pair_source.times_s = {file: number / frames_per_s for number, file in enumerate(files)}
+            pair_source.timing = Timing(frames_per_s, option("frames_per_s"))
+        pair_source.pairs = read_pairs([_with_names(pair_source, *inputs)], pair_source)
+        return pair_source
     if len(inputs) == 1 and inputs[0].is_dir():
         return folder_pairs(inputs[0], frames_per_s, cut)
     raise _unknown_inputs("two images", inputs)
@@ -93,23 +93,26 @@ def single_frames(inputs: Sequence[PathName], cut: Cut = WHOLE) -> Frames:
 
 
 def _open_frames(inputs: Sequence[Path], cut: Cut) -> Frames:
-    found = Frames(count=0)
+    frame_source = Frames(count=0)
     if _is_video(inputs, cut):
         index = index_video(inputs[0])
-        found.count, found.frames_per_s = _count_selected(index, cut, 1), index.frames_per_s / cut.every
-        found.names = list(name_selected(index.name, cut, found.count))
+        frame_source.count, frame_source.frames_per_s = (
+            _count_selected(index, cut, 1),
+            index.frames_per_s / cut.every,
+        )
+        frame_source.names = list(name_selected(index.name, cut, frame_source.count))
 
         def video_frames() -> Iterator[Frame]:
             count = 0
-            for count, (frame, _) in enumerate(_read_video(index, cut, found), 1):  # noqa: B007
+            for count, (frame, _) in enumerate(_read_video(index, cut, frame_source), 1):  # noqa: B007
                 if frame is not None:
                     yield frame
-            found.count = count
+            frame_source.count = count
 
-        found.frames = video_frames()
-        return found
+        frame_source.frames = video_frames()
+        return frame_source
     if len(inputs) == 1 and inputs[0].is_dir():
-        named = list(name_frames(inputs[0], found.notices).items())
+        named = list(name_frames(inputs[0], frame_source.notices).items())
         if cut != WHOLE:
             selected = _select_files(inputs[0], cut)
             named = [(path, name) for path, name in named if path in selected]
@@ -117,11 +120,11 @@ def _open_frames(inputs: Sequence[Path], cut: Cut) -> Frames:
         named = list(zip(inputs, name_files(inputs), strict=True))
     else:
         raise _unknown_inputs("images", inputs)
-    found.count = len(named)
-    found.names = [name for _, name in named]
-    reader = ImageReader(found)
-    found.frames = (Frame(name, image) for path, name in named for image in reader.read(path) or ())
-    return found
+    frame_source.count = len(named)
+    frame_source.names = [name for _, name in named]
+    reader = ImageReader(frame_source)
+    frame_source.frames = (Frame(name, image) for path, name in named for image in reader.read(path) or ())
+    return frame_source
 
 
 def _select_files(folder: Path, cut: Cut) -> set[Path]:
@@ -138,24 +141,29 @@ def _select_files(folder: Path, cut: Cut) -> set[Path]:
 
 def spread_pairs(path: Path, cut: Cut, most: int) -> Iterator[FramePair]:
     """Yield at most `most` pairs of the frames in `cut`, spread evenly over the video."""
-    found = _video_pairs(index_video(path), cut)
-    for at in np.linspace(0, found.count - 1, min(most, found.count)).astype(int).tolist():
-        yield from pairs_at(found, cut, at)
+    pair_source = _video_pairs(index_video(path), cut)
+    for start in np.linspace(0, pair_source.count - 1, min(most, pair_source.count)).astype(int).tolist():
+        yield from pairs_at(pair_source, cut, start)
 
 
-def pairs_at(found: FramePairs, cut: Cut, at: int, count: int = 1) -> Iterator[FramePair]:
-    """Read `count` pairs from pair number `at` on, without changing `found`, which was opened with `cut`."""
-    if found.video is None:
-        named = [_with_names(found, *files) for files in found.files[at:][:count]]
-        part = FramePairs(frames=0, count=0, times_s=found.times_s, origins_s=found.origins_s)
+def pairs_at(pair_source: FramePairs, cut: Cut, start: int, count: int = 1) -> Iterator[FramePair]:
+    """Read `count` pairs from `start` on, without changing `pair_source`, which was opened with `cut`."""
+    if pair_source.video is None:
+        named = [_with_names(pair_source, *files) for files in pair_source.files[start:][:count]]
+        part = FramePairs(frames=0, count=0, times_s=pair_source.times_s, origins_s=pair_source.origins_s)
         return read_pairs(named, part)
-    first, count = cut.first + at * cut.every, min(count, found.frames - 1 - at)
-    return _video_pairs(found.video, Cut(first, first + count * cut.every, cut.every), seek=True).pairs
+    first, count = cut.first + start * cut.every, min(count, pair_source.frames - 1 - start)
+    return _video_pairs(pair_source.video, Cut(first, first + count * cut.every, cut.every), seek=True).pairs
 
 
-def _with_names(found: FramePairs, one: Path, other: Path) -> tuple[str, Path, str, Path]:
+def _with_names(pair_source: FramePairs, path1: Path, path2: Path) -> tuple[str, Path, str, Path]:
     """Name the files of a pair for `read_pairs`. A file that is paired with itself gets a second name."""
-    return found.names[one], one, name_files([one, other])[1] if one == other else found.names[other], other
+    return (
+        pair_source.names[path1],
+        path1,
+        name_files([path1, path2])[1] if path1 == path2 else pair_source.names[path2],
+        path2,
+    )
 
 
 def is_video(path: Path) -> bool:
@@ -187,8 +195,10 @@ def _is_video(inputs: Sequence[Path], cut: Cut, chapters: bool = False) -> bool:
 
 def _unknown_inputs(images: str, inputs: Sequence[Path]) -> ValueError:
     """Return the error for inputs that are neither images, a folder nor a video."""
-    given = ", ".join(map(str, inputs)) or "nothing"
-    return ValueError(f"expected {images}, one folder of images, or one video that FFmpeg reads; got {given}")
+    input_names = ", ".join(map(str, inputs)) or "nothing"
+    return ValueError(
+        f"expected {images}, one folder of images, or one video that FFmpeg reads; got {input_names}"
+    )
 
 
 def name_selected(video: str, cut: Cut, count: int) -> Iterator[str]:
@@ -213,48 +223,52 @@ def _count_selected(index: VideoIndex, cut: Cut, needed: int) -> int:
 
 
 def _read_video(
-    index: VideoIndex, cut: Cut, found: Frames | FramePairs, seek: bool = False
+    index: VideoIndex, cut: Cut, frame_source: Frames | FramePairs, seek: bool = False
 ) -> Iterator[tuple[Frame | None, float | None]]:
-    """Yield each frame in `cut`, or None if it is corrupt, and its time. Record in `found` what was lost."""
+    """Yield each frame in `cut`, or None if it is corrupt, and its time. Record losses in `frame_source`."""
     path, count, first_lost = index.path, 0, None
     for number, image, time_s in read_frames(index, cut, seek):
         count += 1
         if image is None:
-            found.damaged += 1
+            frame_source.damaged += 1
             first_lost = number if first_lost is None else first_lost
         yield None if image is None else Frame(_frame_name(index.name, number), image), time_s
-    if found.damaged:
-        found.left_out.append(
-            f"{path}: {found.damaged} of {count} frames can't be decoded, from number {first_lost} on"
+    if frame_source.damaged:
+        frame_source.left_out.append(
+            f"{path}: {frame_source.damaged} of {count} frames can't be decoded, from number {first_lost} on"
         )
     if index.truncated and (cut.last is None or cut.last >= index.frames):
-        found.damaged += 1
-        found.left_out.append(f"{path}: the file is truncated or corrupt after {index.frames} frames")
+        frame_source.damaged += 1
+        frame_source.left_out.append(f"{path}: the file is truncated or corrupt after {index.frames} frames")
     if index.skipped:
-        found.notices.append(f"{path}: skipped {index.skipped} frames before the first keyframe")
+        frame_source.notices.append(f"{path}: skipped {index.skipped} frames before the first keyframe")
 
 
 def _video_pairs(index: VideoIndex, cut: Cut, seek: bool = False) -> FramePairs:
     """Pair the consecutive frames in `cut`. `seek` is passed to `read_frames`."""
     count = _count_selected(index, cut, 2)
-    found = FramePairs(frames=count, count=max(count - 1, 0), frames_per_s=index.frames_per_s / cut.every)
-    found.video, found.timing = index, index.timing
+    pair_source = FramePairs(
+        frames=count, count=max(count - 1, 0), frames_per_s=index.frames_per_s / cut.every
+    )
+    pair_source.video, pair_source.timing = index, index.timing
     gaps = [gap for gap in index.gaps if cut.first <= gap.after < (np.inf if cut.last is None else cut.last)]
     is_stated = index.timing.source == option("frames_per_s")
     if gaps and is_stated:
-        found.gaps = f"{index.path}: {index.timing.source} ignores {len(gaps)} gaps in the time stamps"
+        pair_source.gaps = f"{index.path}: {index.timing.source} ignores {len(gaps)} gaps in the time stamps"
     elif gaps:
         after, _, length_s = max(gaps, key=lambda gap: round(gap.length_s, 3))
         where = "in a" if len(gaps) == 1 else f"in {len(gaps)} places, the longest a"
-        found.gaps = f"{index.path}: frames are missing {where} gap of {length_s:.2f} s after frame {after}; "
-        found.gaps += f"a pair has its own duration, and spans no gap of more than {MAX_PAIR_S:g} s"
+        pair_source.gaps = (
+            f"{index.path}: frames are missing {where} gap of {length_s:.2f} s after frame {after}; "
+        )
+        pair_source.gaps += f"a pair has its own duration, and spans no gap of more than {MAX_PAIR_S:g} s"
     pauses_s = [
         start_s + length_s / 2 for _, start_s, length_s in gaps if length_s > MAX_PAIR_S and not is_stated
     ]
 
     def pairs() -> Iterator[FramePair]:
         before, before_s, count, paused = None, None, 0, 0
-        for frame, time_s in _read_video(index, cut, found, seek):
+        for frame, time_s in _read_video(index, cut, pair_source, seek):
             if before is not None and frame is not None:
                 if bisect_left(pauses_s, before_s or 0) != bisect_left(pauses_s, time_s or 0):
                     paused += 1
@@ -262,12 +276,12 @@ def _video_pairs(index: VideoIndex, cut: Cut, seek: bool = False) -> FramePairs:
                     number, times = cut.first + (count - 1) * cut.every, start_and_duration(before_s, time_s)
                     yield FramePair(before.name, before.image, frame.image, frame.name, number, *times)
                 else:
-                    found.left_out.append(describe_sizes(index.path, before, frame))
+                    pair_source.left_out.append(describe_sizes(index.path, before, frame))
             before, before_s, count = frame, time_s, count + 1
-        found.frames, found.count = count, max(count - 1 - paused, 0)
+        pair_source.frames, pair_source.count = count, max(count - 1 - paused, 0)
 
-    found.pairs = pairs()
-    return found
+    pair_source.pairs = pairs()
+    return pair_source
 
 
 def describe_scene_changes(names: Sequence[str], count: int) -> str:

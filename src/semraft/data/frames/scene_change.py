@@ -66,12 +66,12 @@ def is_scene_change(image1: Image, image2: Image, fixed: Region | None = None) -
         cv2.resize(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), (width, height), interpolation=cv2.INTER_AREA)
         for image in (image1, image2)
     )
-    found = _compare(gray1, gray2)
-    overlaid = found.motionless & is_in_margin(np.arange(height), height)[:, None]
+    comparison = _compare(gray1, gray2)
+    overlaid = comparison.motionless & is_in_margin(np.arange(height), height)[:, None]
     if fixed is not None:
         overlaid |= resize_mask(fixed, overlaid.shape)
     scene = cv2.dilate(overlaid.view(np.uint8), np.ones(_WINDOW, np.uint8)) == 0
-    fraction = found.matched_fraction(scene)
+    fraction = comparison.matched_fraction(scene)
     if fraction is None or fraction >= MIN_MATCHED_FRAC:
         return False
     # A fast pan is beyond the reach of DIS, so undo the most likely global shift and compare again.

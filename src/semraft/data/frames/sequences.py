@@ -68,28 +68,30 @@ def consecutive(pictures: Sequence[Path]) -> list[list[tuple[Path, Path]]]:
 
     Frame numbers must advance by a regular step. Time stamps may jitter, and their rate may be uneven.
     """
-    return [[(one.path, other.path) for one, other in pairs] for pairs in numbered_pairs(pictures)]
+    return [[(frame1.path, frame2.path) for frame1, frame2 in pairs] for pairs in numbered_pairs(pictures)]
 
 
 def numbered_pairs(images: Sequence[Path]) -> list[list[tuple[NumberedFrame, NumberedFrame]]]:
     """Return the same pairs as `consecutive`, with the number of each frame."""
-    found = []
+    sequence_pairs = []
     for group in _group_by_series(stems_without_hashes(images)):
         sequences = _split_into_sequences(group)
-        steps = [[other.number - one.number for one, other in pairwise(frames)] for frames in sequences]
+        steps = [
+            [frame2.number - frame1.number for frame1, frame2 in pairwise(frames)] for frames in sequences
+        ]
         timed = all(frames[-1].number >= MIN_TIME_STAMP for frames in sequences)
         # A step of 0 is the same number written twice, as in 1.png and 01.png.
-        regular = _regular_step(sorted(step for some in steps for step in some if step), timed)
-        found += [
+        regular = _regular_step(sorted(step for frame_steps in steps for step in frame_steps if step), timed)
+        sequence_pairs += [
             [
                 pair
-                for at, pair in enumerate(pairwise(frames))
-                if 0 < its_steps[at] <= MAX_STEP_RATIO * regular
-                or (timed and is_slower_rate(its_steps, at, regular))
+                for index, pair in enumerate(pairwise(frames))
+                if 0 < frame_steps[index] <= MAX_STEP_RATIO * regular
+                or (timed and is_slower_rate(frame_steps, index, regular))
             ]
-            for frames, its_steps in zip(sequences, steps, strict=True)
+            for frames, frame_steps in zip(sequences, steps, strict=True)
         ]
-    return found
+    return sequence_pairs
 
 
 def order_by_decimals(images: Sequence[Path]) -> list[Path]:
@@ -107,12 +109,12 @@ def find_reversed_pair(pairs: Sequence[tuple[NumberedFrame, NumberedFrame]]) -> 
     The last number may then be a measurement. It is trusted if it is a time or leaves no gap, because the
     running numbers of an annotation tool can have any order.
     """
-    if all(one == other for (_, one), (other, _) in pairwise(pairs)) or pairs[0][0].is_time:
+    if all(end == start for (_, end), (start, _) in pairwise(pairs)) or pairs[0][0].is_time:
         return None
     stems = stems_without_hashes(list(dict.fromkeys(frame.path for pair in pairs for frame in pair)))
     numbers = {path: list(map(int, re.findall(r"\d+", stem))) for path, stem in stems.items()}
-    paths = ((one.path, other.path) for one, other in pairs)
-    return next(((one, other) for one, other in paths if numbers[other] < numbers[one]), None)
+    paths = ((frame1.path, frame2.path) for frame1, frame2 in pairs)
+    return next(((path1, path2) for path1, path2 in paths if numbers[path2] < numbers[path1]), None)
 
 
 def in_order(path: Path) -> list[str | int]:
@@ -239,7 +241,9 @@ def _times_as_numbers(stems: list[str]) -> list[str]:
 
 def _are_counters(fractions: list[str]) -> bool:
     """Return whether unpadded digits after a point count frames, as in `1.9, 1.10`. No decimal ends in 0."""
-    return max(map(len, fractions)) < 6 and any(len(one) > 1 and one.endswith("0") for one in fractions)
+    return max(map(len, fractions)) < 6 and any(
+        len(digits) > 1 and digits.endswith("0") for digits in fractions
+    )
 
 
 def _read_decimals(stems: list[str]) -> list[str] | None:
@@ -262,8 +266,8 @@ def _carry_over(decimals: list[re.Match[str]]) -> bool:
     """Return whether decimals of one length pass a whole number at their usual step, as in `0.95, 1.00`."""
     unit = 10 ** len(decimals[0][2])
     pairs = list(pairwise(sorted({int(decimal[1] + decimal[2]) for decimal in decimals})))
-    within = [other - one for one, other in pairs if one // unit == other // unit]
-    across = [other - one for one, other in pairs if one // unit != other // unit]
+    within = [later - earlier for earlier, later in pairs if earlier // unit == later // unit]
+    across = [later - earlier for earlier, later in pairs if earlier // unit != later // unit]
     return bool(within and across) and median_low(across) <= MAX_STEP_RATIO * median_low(within)
 
 
@@ -289,7 +293,7 @@ def _in_nanoseconds(stems: list[str], stamp: re.Pattern[str], digits: int) -> li
 def _unevenness(stems: list[str]) -> float:
     """Return how much the steps between the longest numbers of the stems differ, relative to their median."""
     numbers = sorted({int(max(re.findall(r"\d+", stem), key=len)) for stem in stems})
-    steps = [other - one for one, other in pairwise(numbers)] or [1]
+    steps = [later - earlier for earlier, later in pairwise(numbers)] or [1]
     median = median_low(steps)
     # Rounding keeps the first reading if both are equally regular, and the limit discounts long gaps.
     return round(sum(min(abs(step / median - 1), 1) for step in steps) / len(steps), 3)

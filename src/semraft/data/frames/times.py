@@ -131,7 +131,7 @@ def time_files(
         numbers.setdefault(frame.path.parent, set()).add(frame.number)
     for pairs in filter(None, sequences):
         frames = list(dict.fromkeys(frame for pair in pairs for frame in pair))
-        step = median_low(other.number - one.number for one, other in pairs)
+        step = median_low(frame2.number - frame1.number for frame1, frame2 in pairs)
         folder = frames[0].path.parent
         clock: _SequenceTimes | None
         if frames_per_s:
@@ -149,7 +149,7 @@ def time_files(
         paths = [frame.path for frame in frames]
         times.update(zip(paths, clock.seconds, strict=True))
         origins.update(dict.fromkeys(paths, clock.origin_s))
-        steps += [times[other.path] - times[one.path] for one, other in pairs]
+        steps += [times[frame2.path] - times[frame1.path] for frame1, frame2 in pairs]
         source = clock.source
     rate = frames_per_s or (1 / usual_step(np.array(steps)) if steps else None)
     return FileTimes(times, origins, Timing(rate, source), list(notices.values()))
@@ -159,8 +159,8 @@ def _stated_times(
     frames: Sequence[NumberedFrame], pairs: set[tuple[NumberedFrame, NumberedFrame]], step: int, rate: float
 ) -> _SequenceTimes:
     seconds = [0.0]
-    for one, other in pairwise(frames):
-        count = 1 if (one, other) in pairs else round((other.number - one.number) / step)
+    for frame1, frame2 in pairwise(frames):
+        count = 1 if (frame1, frame2) in pairs else round((frame2.number - frame1.number) / step)
         seconds.append(seconds[-1] + count / rate)
     return _SequenceTimes(seconds, 0.0, option("frames_per_s"))
 

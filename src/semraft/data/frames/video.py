@@ -192,15 +192,18 @@ def frame_times(index: VideoIndex) -> Float64[np.ndarray, " frames"] | None:
 def join_chapters(chapters: Sequence[VideoIndex]) -> VideoIndex:
     """Return the index of a recording whose files follow each other without a pause."""
     first, last = chapters[0], chapters[-1]
-    whole = replace(first, chapters=chapters, frames=0, duration_s=0.0, gaps=[], truncated=last.truncated)
-    for one in chapters:
-        if (one.size, one.timing.frames_per_s is None) != (first.size, first.timing.frames_per_s is None):
-            raise ValueError(f"{one.path} is not a chapter of {first.path}: their sizes or clocks differ")
-        for after, start_s, length_s in one.gaps:
-            whole.gaps.append(Gap(whole.frames + after, whole.duration_s + start_s, length_s))
-        whole.frames += one.frames + (one.truncated and one is not last)
-        whole.duration_s += one.duration_s
-    return whole
+    recording = replace(first, chapters=chapters, frames=0, duration_s=0.0, gaps=[], truncated=last.truncated)
+    for chapter in chapters:
+        if (chapter.size, chapter.timing.frames_per_s is None) != (
+            first.size,
+            first.timing.frames_per_s is None,
+        ):
+            raise ValueError(f"{chapter.path} is not a chapter of {first.path}: their sizes or clocks differ")
+        for after, start_s, length_s in chapter.gaps:
+            recording.gaps.append(Gap(recording.frames + after, recording.duration_s + start_s, length_s))
+        recording.frames += chapter.frames + (chapter.truncated and chapter is not last)
+        recording.duration_s += chapter.duration_s
+    return recording
 
 
 def open_container(path: Path) -> InputContainer:
@@ -232,7 +235,9 @@ def open_video(path: Path, track: int | None) -> Iterator[tuple[InputContainer, 
                 f"{path} has no video track {track}: {option('track')} takes 0 to {len(tracks) - 1}"
             )
         best = container.streams.best("video")
-        stream = next((one for one in tracks if one is best), tracks[0]) if track is None else tracks[track]
+        stream = (
+            next((video for video in tracks if video is best), tracks[0]) if track is None else tracks[track]
+        )
         if not stream.codec_context:
             raise ValueError(f"{path} can't be decoded: its codec is not supported. Convert it to H.264")
         require_size(path, stream.codec_context.height, stream.codec_context.width)
@@ -253,7 +258,7 @@ def _is_raw(container: Container) -> bool:
 
 def _tracks(container: InputContainer) -> list[av.VideoStream]:
     """Return the video streams of a file, without cover images."""
-    return [one for one in container.streams.video if not one.disposition & Disposition.attached_pic]
+    return [stream for stream in container.streams.video if not stream.disposition & Disposition.attached_pic]
 
 
 def is_leading(packet: "av.Packet[Any]", key_stamp: int | None) -> bool:

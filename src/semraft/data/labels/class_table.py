@@ -125,15 +125,15 @@ def stuff_of(table: AnyTable) -> tuple[int, ...]:
 
 
 def _read_channel(rows: Sequence[Row]) -> str:
-    found = ""
+    table_channel = ""
     for row in rows:
         channel = row.choice("channel", {name: name for name in CHANNELS})
-        if channel and found and channel != found:
+        if channel and table_channel and channel != table_channel:
             raise row.fault(
-                f"channel is {channel}, but {found} in the rows above: all ids must be in one channel"
+                f"channel is {channel}, but {table_channel} in the rows above: all ids must be in one channel"
             )
-        found = channel or found
-    return found
+        table_channel = channel or table_channel
+    return table_channel
 
 
 def _read_common(row: Row) -> int | None:

@@ -154,10 +154,10 @@ def _classes_of_ids(counts: IdCounts, series: str, table: IdTable | None) -> Cla
         return ClassGuess(LABEL_TABLES["camvid"], False, TABLE_NAMES["camvid"], "likely", why)
     ids = np.flatnonzero(counts.whole).tolist()
     classes = tuple(SourceClass(number, f"class {number}", (0, 0, 0), IGNORE_LABEL) for number in ids)
-    found = f"{len(ids)} ids of no public table: {', '.join(map(str, ids))}"
+    summary = f"{len(ids)} ids of no public table: {', '.join(map(str, ids))}"
     is_binary = len(ids) <= 2  # In a binary mask, 255 is the foreground.
     unsure = tuple(number for number in ids if is_binary or number != IGNORE_LABEL)
-    return ClassGuess(classes, False, found, "guess", NAME_THEM, unsure)
+    return ClassGuess(classes, False, summary, "guess", NAME_THEM, unsure)
 
 
 def _classes_in_channel(colors: ColorCounts, channel: str, series: str, table: IdTable | None) -> ClassGuess:
@@ -182,8 +182,8 @@ def _classes_of_colors(colors: ColorCounts, series: str, table: IdTable | None) 
     classes = tuple(
         SourceClass(number, f"class {number}", color, IGNORE_LABEL) for number, color in enumerate(colors)
     )
-    found = f"{len(classes)} colors of no public table"
-    return ClassGuess(classes, True, found, "guess", NAME_THEM, tuple(range(len(classes))))
+    summary = f"{len(classes)} colors of no public table"
+    return ClassGuess(classes, True, summary, "guess", NAME_THEM, tuple(range(len(classes))))
 
 
 def _classes_of_palette(

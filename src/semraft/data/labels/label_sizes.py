@@ -12,17 +12,18 @@ RESIZE_THEM = (
 )
 
 
-def has_same_aspect(own: tuple[int, ...], size: tuple[int, ...]) -> bool:
+def has_same_aspect(label_size: tuple[int, ...], frame_size: tuple[int, ...]) -> bool:
     """Return whether one size is the other one scaled, up to rounding."""
-    return abs(own[1] * size[0] / size[1] - own[0]) <= max(0.02 * own[0], 1)
+    return abs(label_size[1] * frame_size[0] / frame_size[1] - label_size[0]) <= max(0.02 * label_size[0], 1)
 
 
-def require_same_aspect(own: tuple[int, ...], size: tuple[int, ...]) -> None:
-    """Raise a ValueError if labels of the size `own` cannot be scaled to a frame."""
-    if not has_same_aspect(own, size):
+def require_same_aspect(label_size: tuple[int, ...], frame_size: tuple[int, ...]) -> None:
+    """Raise a ValueError if labels of `label_size` cannot be scaled to a frame."""
+    if not has_same_aspect(label_size, frame_size):
         raise ValueError(
-            f"is {own[1]}x{own[0]} (width x height), but the frame is {size[1]}x{size[0]}, which has a "
-            "different aspect ratio: undo the cropping, padding or stretching of the labels"
+            f"is {label_size[1]}x{label_size[0]} (width x height), but the frame is "
+            f"{frame_size[1]}x{frame_size[0]}, which has a different aspect ratio: undo the cropping, "
+            "padding or stretching of the labels"
         )
 
 
@@ -37,7 +38,7 @@ def resize_labels(labels: np.ndarray, size: tuple[int, ...]) -> np.ndarray:
     return np.asarray(labels[rows[:, None], columns])
 
 
-def is_rescaled(own: tuple[int, ...], size: tuple[int, ...]) -> bool:
-    """Return whether labels of the size `own` show a whole frame at a clearly different resolution."""
-    scale = max(own[1] / size[1], size[1] / own[1])
-    return scale >= MIN_SCALE and own[1] >= MIN_LABEL_WIDTH and has_same_aspect(own, size)
+def is_rescaled(label_size: tuple[int, ...], frame_size: tuple[int, ...]) -> bool:
+    """Return whether labels of `label_size` show a whole frame at a clearly different resolution."""
+    scale = max(label_size[1] / frame_size[1], frame_size[1] / label_size[1])
+    return scale >= MIN_SCALE and label_size[1] >= MIN_LABEL_WIDTH and has_same_aspect(label_size, frame_size)

@@ -81,8 +81,8 @@ def recognize_table(counts: IdCounts) -> IdTable | None:
 
 def matches_table(counts: IdCounts, table: IdTable) -> bool:
     """Return whether the ids, read with this table, give strong evidence of a street scene."""
-    found = landmarks(counts, table)
-    return allows_table(counts, table) and len(found) >= MIN_LANDMARKS and {"road", "car"} <= set(found)
+    names = landmarks(counts, table)
+    return allows_table(counts, table) and len(names) >= MIN_LANDMARKS and {"road", "car"} <= set(names)
 
 
 def allows_table(counts: IdCounts, table: IdTable) -> bool:
@@ -113,12 +113,12 @@ def landmarks(counts: IdCounts, table: IdTable) -> list[str]:
     main_ids = {name: list[int]() for name in ("road", *_LANDMARK_HEIGHTS)}
     for entry in LABEL_TABLES[table]:
         main_ids.get("vegetation" if entry.name == "tree" else entry.name, []).append(entry.id)
-    found = ["road"] if counts.lower[main_ids["road"]].sum() > MIN_ROAD_FRAC * counts.lower.sum() else []
+    names = ["road"] if counts.lower[main_ids["road"]].sum() > MIN_ROAD_FRAC * counts.lower.sum() else []
     for name, (lowest, highest) in _LANDMARK_HEIGHTS.items():
         whole, upper, lower = (part[main_ids[name]].sum() for part in counts)
         if whole > MIN_CLASS_FRAC * counts.whole.sum() and lowest <= (upper - lower) / whole <= highest:
-            found.append(name)
-    return found
+            names.append(name)
+    return names
 
 
 def count_classes(table: IdTable) -> int:
@@ -134,9 +134,9 @@ def find_shift(counts: IdCounts, table: IdTable, shifts: Sequence[int], lead: in
     evidence = []
     for shift in shifts:
         moved = IdCounts(*np.roll(counts, -shift, axis=1))
-        found = landmarks(moved, table)
-        score = len(found) - len(misplaced_classes(moved, LABEL_TABLES[table]))
-        evidence.append((score, "road" in found and len(found) >= max(lead, 2), shift))
+        landmark_names = landmarks(moved, table)
+        score = len(landmark_names) - len(misplaced_classes(moved, LABEL_TABLES[table]))
+        evidence.append((score, "road" in landmark_names and len(landmark_names) >= max(lead, 2), shift))
     (score, is_street, shift), (second, _, _), *_ = sorted(evidence, reverse=True)
     return shift if is_street and score - second >= lead else None
 
@@ -162,20 +162,20 @@ def contradiction(counts: IdCounts, table: AnyTable | None) -> str:
 
     The result is empty if no table is recognized, and if `table` is a table of colors or a custom table.
     """
-    found = recognize_table(counts)
+    actual_table = recognize_table(counts)
     read_with = next((name for name in ID_TABLES if name == table), None)
-    if read_with is None or found is None or matches_table(counts, read_with):
+    if read_with is None or actual_table is None or matches_table(counts, read_with):
         return ""
-    differs = common_ids(LABEL_TABLES[found]) != common_ids(LABEL_TABLES[read_with])
+    differs = common_ids(LABEL_TABLES[actual_table]) != common_ids(LABEL_TABLES[read_with])
     example = int((counts.whole * differs).argmax())
     right, wrong = (
         {entry.id: entry.name for entry in LABEL_TABLES[name]}.get(example, "no class")
-        for name in (found, read_with)
+        for name in (actual_table, read_with)
     )
     return (
-        f"label files hold {TABLE_NAMES[found]}, but are read as {TABLE_NAMES[read_with]}: id {example} "
-        f"({counts.whole[example] / counts.whole.sum():.0%} of the pixels) is {right}, not {wrong}; "
-        f"pass {option('label_table', found)} ({option('data.label_table')} in training)"
+        f"label files hold {TABLE_NAMES[actual_table]}, but are read as {TABLE_NAMES[read_with]}: "
+        f"id {example} ({counts.whole[example] / counts.whole.sum():.0%} of the pixels) is {right}, "
+        f"not {wrong}; pass {option('label_table', actual_table)} ({option('data.label_table')} in training)"
     )
 
 

@@ -24,15 +24,15 @@ def mirrored_ids(classes: ClassList) -> tuple[int, ...] | None:
 
 def without_partner(classes: ClassList) -> ClassList:
     """Return the classes whose name has a side, but for which no class is the certain mirror image."""
-    found = []
+    unpaired = []
     for number, entry in enumerate(classes):
         if (partner := _find_partner(classes, number)) is not None:
             # A sample's common labels stay as they are, so they must suit both classes.
             if _find_partner(classes, partner) != number or classes[partner].common != entry.common:
-                found.append(entry)
+                unpaired.append(entry)
         elif _has_side(classes, number):
-            found.append(entry)
-    return tuple(found)
+            unpaired.append(entry)
+    return tuple(unpaired)
 
 
 def describe_unpaired(unpaired: ClassList) -> str:

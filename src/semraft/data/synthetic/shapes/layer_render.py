@@ -66,12 +66,12 @@ def _paint(layers, frame, fields, texels, color, layer, near, clear):
     a, b, signed = points[0], points[1], points[2]
     fresh = np.zeros(full.shape, np.bool_)
     fresh[: height // _TILE, : width // _TILE] = True  # Complete tiles that are still unpainted.
-    found, middles, steep = np.empty(full.size, np.int64), np.empty((3, full.size)), np.empty((4, full.size))
+    tiles, middles, steep = np.empty(full.size, np.int64), np.empty((3, full.size)), np.empty((4, full.size))
     for k in range(outline.size):
         colors, surface = palette[k], texels[texture[k]]
-        count = _find_tiles(layers, frame, fields, k, middle_x, middle_y, full, found, middles, steep)
+        count = _find_tiles(layers, frame, fields, k, middle_x, middle_y, full, tiles, middles, steep)
         for i in range(count):
-            tile_y, tile_x = found[i] // full.shape[1], found[i] % full.shape[1]
+            tile_y, tile_x = tiles[i] // full.shape[1], tiles[i] % full.shape[1]
             x, y = tile_x * _TILE - middle_x, tile_y * _TILE - middle_y
             middle, reach = middles[2, i], _reach(steep, i, shears, shear_count, frame, k, _TILE_PX)
             if middle > reach:
@@ -104,7 +104,7 @@ def _paint(layers, frame, fields, texels, color, layer, near, clear):
 
 
 @inlined
-def _find_tiles(layers, frame, fields, k, middle_x, middle_y, full, found, middles, steep):
+def _find_tiles(layers, frame, fields, k, middle_x, middle_y, full, tiles, middles, steep):
     """List the tiles in a layer's box that are not yet opaque, skipping 4x4 blocks outside its outline.
 
     The function also writes the signed distance and the Jacobian at each tile's center, and returns the
@@ -126,7 +126,7 @@ def _find_tiles(layers, frame, fields, k, middle_x, middle_y, full, found, middl
             for tile_y in range(max(first_y, top), min(last_y, top + 3) + 1):
                 for tile_x in range(max(first_x, left), min(last_x, left + 3) + 1):
                     if not full[tile_y, tile_x]:
-                        found[count] = tile_y * full.shape[1] + tile_x
+                        tiles[count] = tile_y * full.shape[1] + tile_x
                         middles[0, count] = tile_x * _TILE + 3.5 - middle_x
                         middles[1, count] = tile_y * _TILE + 3.5 - middle_y
                         count += 1
@@ -181,7 +181,7 @@ def _reach(steep, number, shears, shear_count, frame, k, radius_px):
 def _find_texels(to_texel, k, level, start, a, b, indices, shares):
     """Write each point's four texels (first index, offsets right and down) and its interpolation weights."""
     side, shrink = np.int32(TEXTURE_SIDE >> level), 1.0 / (1 << level)
-    last, one, start = side - np.int32(1), np.int32(1), np.int32(start)
+    last, one_i32, start = side - np.int32(1), np.int32(1), np.int32(start)
     s_a, s_b = shrink * to_texel[k, 0, 0], shrink * to_texel[k, 0, 1]
     t_a, t_b = shrink * to_texel[k, 1, 0], shrink * to_texel[k, 1, 1]
     # A coarse texel is centered on the fine texels that it averages.
@@ -192,8 +192,8 @@ def _find_texels(to_texel, k, level, start, a, b, indices, shares):
         shares[0, i], shares[1, i] = s - floor_s, t - floor_t
         column, row = np.int32(floor_s), np.int32(floor_t)
         indices[0, i] = start + (row & last) * side + (column & last)
-        indices[1, i] = ((column + one) & last) - (column & last)
-        indices[2, i] = (((row + one) & last) - (row & last)) * side
+        indices[1, i] = ((column + one_i32) & last) - (column & last)
+        indices[2, i] = (((row + one_i32) & last) - (row & last)) * side
 
 
 @inlined

@@ -160,25 +160,25 @@ def _object_motion(
     rng: random.Random, view: _View, depth: float, middle: tuple[float, float], radius_px: float
 ) -> tuple[layer_motion.Matrix, bool]:
     """Sample an object's motion from frame 1 to frame 2, and return whether it moves independently."""
-    still = rng.random() < 0.4
+    stationary = rng.random() < 0.4
     nearness = 1.0 if rng.random() < 0.3 else min(1 / depth, 2.5)
-    moves = layer_motion.part_of(view.camera, nearness)
-    if not _sound(moves, view):
-        moves = view.camera
-    if not still:
+    motion = layer_motion.part_of(view.camera, nearness)
+    if not _sound(motion, view):
+        motion = view.camera
+    if not stationary:
         length_px = view.speed_px * rng.expovariate(1)
         if rng.random() < 0.1:
             length_px = 0.1 * view.side * rng.expovariate(1)
-        own = layer_motion.draw_motion(rng, length_px, max(radius_px, length_px), middle, 0.6)
-        moves = np.asarray(moves @ own)
-        if not _sound(moves, view):
-            moves = own
-    x, y = layer_motion.apply(moves, *middle)
-    gone_px = math.hypot(x - middle[0], y - middle[1])
-    if gone_px > 0.5 * view.side:
-        back = 1 - 0.5 * view.side / gone_px
-        moves = np.asarray(layer_motion.shift(back * (middle[0] - x), back * (middle[1] - y)) @ moves)
-    return moves, not still
+        independent_motion = layer_motion.draw_motion(rng, length_px, max(radius_px, length_px), middle, 0.6)
+        motion = np.asarray(motion @ independent_motion)
+        if not _sound(motion, view):
+            motion = independent_motion
+    x, y = layer_motion.apply(motion, *middle)
+    displacement_px = math.hypot(x - middle[0], y - middle[1])
+    if displacement_px > 0.5 * view.side:
+        back = 1 - 0.5 * view.side / displacement_px
+        motion = np.asarray(layer_motion.shift(back * (middle[0] - x), back * (middle[1] - y)) @ motion)
+    return motion, not stationary
 
 
 def _sound(moves: layer_motion.Matrix, view: _View) -> bool:

@@ -39,11 +39,15 @@ def label_objects(view: Projection, patches: Shaped[np.ndarray, " Q"], hidden: M
 def to_coco(frames: Sequence[list[Annotation]], size: tuple[int, int]) -> dict[str, Any]:
     """Join the objects of all frames in one document. An image's id is the frame's number from 0."""
     height, width = size
-    annotations = [one | {"image_id": number} for number, objects in enumerate(frames) for one in objects]
+    annotations = [
+        annotation | {"image_id": number} for number, objects in enumerate(frames) for annotation in objects
+    ]
     return {
         "images": [{"id": number, "height": height, "width": width} for number in range(len(frames))],
-        "categories": [{"id": one.id, "name": one.name} for one in CLASSES if one.id in THINGS],
-        "annotations": [{"id": number} | one for number, one in enumerate(annotations, 1)],
+        "categories": [
+            {"id": category.id, "name": category.name} for category in CLASSES if category.id in THINGS
+        ],
+        "annotations": [{"id": number} | annotation for number, annotation in enumerate(annotations, 1)],
     }
 
 

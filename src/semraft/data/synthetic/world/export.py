@@ -113,18 +113,18 @@ def _write_all(
         patches = stage(seed, number, split).patches
         moving = set(patches["instance"][patches["moving"] & (patches["instance"] > 0)].tolist())
         valid, labels = _WRITERS[layout](folder, split, place, sample, moving)
-        own = {
+        pair_sums = {
             "pairs": 1,
             "valid": int(valid.sum()),
             "flow": sample.flow[valid].sum(axis=0, dtype=np.float64),
         }
         part = "all" if layout == "kitti" else split
-        sums[part] = added(sums[part], own | {"classes": np.bincount(labels.ravel(), minlength=256)})
+        sums[part] = added(sums[part], pair_sums | {"classes": np.bincount(labels.ravel(), minlength=256)})
     answers = {
         "layout": layout,
         "seed": seed,
         "pairs_are": "independent two-frame scenes",
-        "splits": {split: _answers(of_split) for split, of_split in sums.items()},
+        "splits": {split: _answers(split_sums) for split, split_sums in sums.items()},
     }
     write_text(folder / ANSWERS, json.dumps(answers, indent=2) + "\n")
     return answers

@@ -98,10 +98,10 @@ def _ego(rng: random.Random) -> Ego:
 def draw_street(rng: random.Random) -> Street:
     lanes = rng.choices((2, 3, 4), (0.3, 0.4, 0.3))[0]
     width = rng.uniform(3.0, 3.6)
-    own = rng.randrange(lanes // 2, lanes)
-    left = -(own + 0.5) * width + rng.uniform(-0.3, 0.3)
+    ego_lane = rng.randrange(lanes // 2, lanes)
+    left = -(ego_lane + 0.5) * width + rng.uniform(-0.3, 0.3)
     lane_x = tuple(left + (lane + 0.5) * width for lane in range(lanes))
-    return Street(lane_x, own, left, left + lanes * width, width)
+    return Street(lane_x, ego_lane, left, left + lanes * width, width)
 
 
 def static_body(x: Number, z: Number, label: int) -> Body:

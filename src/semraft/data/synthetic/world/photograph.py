@@ -104,8 +104,8 @@ def _seen_by(
     height, width = camera.size
     centred = np.array([[1, 0, (1 - width) / 2], [0, 1, (1 - height) / 2], [0, 0, 1]])
     flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
-    found = cv2.warpPerspective(picture, places @ centred, (width, height), flags=flags, borderMode=border)
-    return np.asarray(found)
+    view = cv2.warpPerspective(picture, places @ centred, (width, height), flags=flags, borderMode=border)
+    return np.asarray(view)
 
 
 def _mirrored(camera: RenderCamera, axis: int) -> Float64[np.ndarray, "3 3"]:

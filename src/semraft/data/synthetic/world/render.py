@@ -80,13 +80,15 @@ def _level_position(texel, footprint):
 def _color(tints, means, contrast, fog_color, patch, colors, detail, clear, image):
     """Combine texture, tint and detail, and blend the result with fog of transmittance `clear`."""
     height, width = patch.shape
-    one = np.float32(1)
+    one_f32 = np.float32(1)
     for row in range(height):
         for column in range(width):
             q, seen = patch[row, column], clear[row, column]
             roughness = contrast[q] * np.float32(0.5 / 128)
-            light = (np.float32(detail[row, column]) * roughness + (one - np.float32(128) * roughness)) * seen
+            light = (
+                np.float32(detail[row, column]) * roughness + (one_f32 - np.float32(128) * roughness)
+            ) * seen
             for channel in range(3):
                 color = np.float32(colors[row, column, channel]) * (tints[q, channel] * light)
-                fog = (one - seen) * fog_color[channel]
+                fog = (one_f32 - seen) * fog_color[channel]
                 image[row, column, channel] = color + (means[q, channel] * light + fog)

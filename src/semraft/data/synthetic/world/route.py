@@ -53,7 +53,7 @@ class Route:
     phases: tuple[float, ...]
 
     def suspension(self, z: float, speed: float) -> tuple[float, float, float]:
-        """Return the car's lift, pitch and roll. They swing with the distance, so a standing car is still."""
+        """Return the car's lift, pitch and roll. They vary with distance, so a stationary car is still."""
         lift, pitch, roll = (
             size * math.sin(rate * z / speed + phase)
             for size, rate, phase in zip((0.008, 0.003, 0.002), (9, 7, 5), self.phases[1:], strict=True)

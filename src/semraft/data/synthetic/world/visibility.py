@@ -59,8 +59,8 @@ def follow(
     for row in range(height):
         down = np.float32(y[row])
         for column in range(width):
-            own, across = patch[row, column], np.float32(x[column])
-            m = shifts[own]
+            source_patch, across = patch[row, column], np.float32(x[column])
+            m = shifts[source_patch]
             change = m[2, 0] * across + m[2, 1] * down
             ratio = change + m[2, 2]
             divisor = max(ratio, least)
@@ -72,38 +72,39 @@ def follow(
                 occluded[row, column] = True
                 continue
             i, j = min(max(int(end_y), 0), height - 2), min(max(int(end_x), 0), width - 2)
-            seen, certain = other_patch[i, j], True
+            target_patch, certain = other_patch[i, j], True
             for corner in ((i, j), (i, j + 1), (i + 1, j), (i + 1, j + 1)):
-                certain &= other_patch[corner] == seen and not uncertain[corner]
+                certain &= other_patch[corner] == target_patch and not uncertain[corner]
             if certain:
-                occluded[row, column] = seen != own
+                occluded[row, column] = target_patch != source_patch
             else:
                 occluded[row, column] = _is_covered(
-                    matches[own], x[column], y[row], own, x[0], y[0], order, reach, surfaces, boxes, ellipse
-                )
+                    matches[source_patch], x[column], y[row], source_patch, x[0], y[0], order, reach,
+                    surfaces, boxes, ellipse,
+                )  # fmt: skip
 
 
 @exact_kernel
-def _is_covered(match, x, y, own, left, top, order, reach, surfaces, boxes, ellipse):
+def _is_covered(match, x, y, source_patch, left, top, order, reach, surfaces, boxes, ellipse):
     """Return whether another patch hides a pixel's point at its exact position in the other view."""
     across = match[0, 0] * x + match[0, 1] * y + match[0, 2]
     down = match[1, 0] * x + match[1, 1] * y + match[1, 2]
     depth = match[2, 0] * x + match[2, 1] * y + match[2, 2]
     x, y = across / depth, down / depth
-    of_own = surfaces[own]
-    own_inverse = of_own[0, 0] * x + of_own[0, 1] * y + of_own[0, 2]
-    own_inverse *= 1 + 1e-6  # Faces that share an edge must not hide each other there.
+    source_surface = surfaces[source_patch]
+    source_inverse = source_surface[0, 0] * x + source_surface[0, 1] * y + source_surface[0, 2]
+    source_inverse *= 1 + 1e-6  # Faces that share an edge must not hide each other there.
     for q in order:
-        if reach[q] <= own_inverse:
+        if reach[q] <= source_inverse:
             return False
         # Inside the frame, a box extends at least one pixel beyond its patch on every side.
-        if q == own or not (
+        if q == source_patch or not (
             boxes[q, 0] - 1 < x - left < boxes[q, 1] and boxes[q, 2] - 1 < y - top < boxes[q, 3]
         ):
             continue
         m = surfaces[q]
         inverse = m[0, 0] * x + m[0, 1] * y + m[0, 2]
-        if inverse > own_inverse:
+        if inverse > source_inverse:
             s, t = m[1, 0] * x + m[1, 1] * y + m[1, 2], m[2, 0] * x + m[2, 1] * y + m[2, 2]
             if ellipse[q]:
                 covered = (2 * s - inverse) ** 2 + (2 * t - inverse) ** 2 <= inverse**2
