@@ -59,7 +59,8 @@ class AnnotatedImages:
         if key not in self._other_scenes:
             neighbors = spread(self._documents[file.parent], MAX_NEIGHBORS)
             self._other_scenes[key] = self._images.find_other_scenes(
-                self._images.find_labeled(f"{_folder_of(text)}/{one.name}", one) for one in neighbors
+                self._images.find_labeled(f"{_folder_of(text)}/{neighbor.name}", neighbor)
+                for neighbor in neighbors
             )
         if image.parent in self._other_scenes[key]:
             return None
@@ -73,18 +74,18 @@ class AnnotatedImages:
 
     def find_listed(self, content: DetectionFile, file: Path) -> dict[str, Path | None]:
         """Return the image of each name in a COCO file."""
-        found = {text: self._images.find(text, file) for text in content.images}
-        fits = {text: _shared_parts(text, image) for text, image in found.items()}
-        best = {found[text]: fits[text] for text in sorted(fits, key=fits.__getitem__)}
+        image_of = {text: self._images.find(text, file) for text in content.images}
+        fits = {text: _shared_parts(text, image) for text, image in image_of.items()}
+        best = {image_of[text]: fits[text] for text in sorted(fits, key=fits.__getitem__)}
         neighbors = defaultdict(list)
-        for text, image in found.items():
+        for text, image in image_of.items():
             neighbors[_folder_of(text)].append(image)
         other_scenes = {
             name: self._images.find_other_scenes(images)
             for name, images in neighbors.items()
             if len({image.parent for image in images if image}) > 1
         }
-        for text, image in found.items():
+        for text, image in image_of.items():
             if image is None:
                 continue
             original = self._left_out.find(text, file)
@@ -93,8 +94,8 @@ class AnnotatedImages:
                 or image.parent in other_scenes.get(_folder_of(text), ())
                 or (original and not self._may_replace(original, image, text, file, file))
             ):
-                found[text] = None
-        return found
+                image_of[text] = None
+        return image_of
 
     def _may_replace(self, original: Path, image: Path, text: str, file: Path, source: Path) -> bool:
         """Return whether an image gets a file's shapes although an excluded image has the same name.
@@ -111,9 +112,11 @@ class AnnotatedImages:
             return True
         key = image.parent, source
         if key not in self._has_own_labels:
-            documents = [one for some in self._documents.values() for one in spread(some, MAX_NEIGHBORS)]
+            documents = [
+                document for paths in self._documents.values() for document in spread(paths, MAX_NEIGHBORS)
+            ]
             documents += [folder / file.name for folder in self._documents if source != file]
-            self._has_own_labels[key] = any(_closeness(image, one) > closeness for one in documents)
+            self._has_own_labels[key] = any(_closeness(image, document) > closeness for document in documents)
         if not self._has_own_labels[key]:
             self.replaced.append(f"{image} for {original}")
         return not self._has_own_labels[key]
@@ -161,19 +164,19 @@ class _ImageIndex:
 
         A single copy in another folder does not make that folder another scene.
         """
-        found = [image for image in images if image]
-        counts = Counter(image.parent for image in found)
-        chosen = {(image.parent, image.stem) for image in found}
+        matches = [image for image in images if image]
+        counts = Counter(image.parent for image in matches)
+        chosen = {(image.parent, image.stem) for image in matches}
         repeats = Counter(
             folder
-            for image in found
+            for image in matches
             for folder in {other.parent for other in self.by_ending[_endings(image.name)[-1]]}
             if (folder, image.stem) not in chosen
         )
         return {
             folder
             for folder, count in repeats.items()
-            if 2 * count >= min(len(found) - counts[folder], len(self.stems[folder]))
+            if 2 * count >= min(len(matches) - counts[folder], len(self.stems[folder]))
         }
 
 
@@ -199,5 +202,7 @@ def _shared_parts(text: str, image: Path | None) -> int:
 
 def _endings(text: str) -> list[tuple[str, ...]]:
     """Return the last components of a path, the longest first, and then the same without the suffix."""
-    paths = (tuple(one.split("/")) for one in (fold_name(text), os.path.splitext(fold_name(text))[0]))
+    paths = (
+        tuple(spelling.split("/")) for spelling in (fold_name(text), os.path.splitext(fold_name(text))[0])
+    )
     return [parts[start:] for parts in paths for start in range(len(parts))]

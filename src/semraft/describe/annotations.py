@@ -81,10 +81,10 @@ def read_annotations(
         out: The folder of the tables. It gets the images that exist only inside the files.
         excluded: The files that the options leave out. An embedded copy does not bring such an image back.
     """
-    found = Annotations()
+    annotations = Annotations()
     documents = [path for path in files if path.suffix.lower() == ".json"]
     if not documents:
-        return found
+        return annotations
     images = AnnotatedImages(folder, files, excluded)
     for path in with_progress(documents, "reading annotations"):
         try:
@@ -93,27 +93,29 @@ def read_annotations(
             if describe_unread([folder / path]):
                 continue  # It is reported with the other files of its series.
             if is_stated or _OUTLINE_KEYS.search((folder / path).read_bytes()):
-                found.unusable[path] = f"cannot be read ({error.reason}): export it again, or pass --ignore"
-                found.corrupt.append(path)
+                annotations.unusable[path] = (
+                    f"cannot be read ({error.reason}): export it again, or pass --ignore"
+                )
+                annotations.corrupt.append(path)
         except OSError as error:
-            found.unusable[path] = f"cannot be read: {error.strerror}"
+            annotations.unusable[path] = f"cannot be read: {error.strerror}"
         else:
             if content.format == "labelme":
                 image = images.find_labeled(content, path)
                 is_embedded = bool(content.embedded) and not (image or images.is_left_out(content, path))
                 if is_embedded:
                     image = extract_image(folder, out, path, content.embedded)
-                _add_file(found, path, content, {content.images[0]: image}, is_embedded)
+                _add_file(annotations, path, content, {content.images[0]: image}, is_embedded)
             elif content.images:
-                _add_file(found, path, content, images.find_listed(content, path))
+                _add_file(annotations, path, content, images.find_listed(content, path))
             elif is_stated and not describe_unread([folder / path]):
-                found.unusable[path] = "names no image files: expected COCO's list `images`"
-    found.replaced = images.replaced
-    _drop_files_without_shapes(found)
-    return found
+                annotations.unusable[path] = "names no image files: expected COCO's list `images`"
+    annotations.replaced = images.replaced
+    _drop_files_without_shapes(annotations)
+    return annotations
 
 
-def annotated_labels(folder: Path, found: Annotations, frames: set[Path]) -> LabelSet | None:
+def annotated_labels(folder: Path, annotations: Annotations, frames: set[Path]) -> LabelSet | None:
     """Return the labels that the annotations give to `frames`, or None if there are none.
 
     Raises:
@@ -121,13 +123,13 @@ def annotated_labels(folder: Path, found: Annotations, frames: set[Path]) -> Lab
     """
     ranked = {
         image: sorted(entries, key=partial(_rank, image), reverse=True)
-        for image, entries in found.entries.items()
+        for image, entries in annotations.entries.items()
         if image in frames
     }
     if not ranked:
         return None
-    if found.corrupt:
-        raise ValueError(f"{folder / found.corrupt[0]} {found.unusable[found.corrupt[0]]}")
+    if annotations.corrupt:
+        raise ValueError(f"{folder / annotations.corrupt[0]} {annotations.unusable[annotations.corrupt[0]]}")
     chosen = {image: entries[0] for image, entries in ranked.items()}
     sizes, notes = _mask_sizes(folder, chosen)
     if not sizes:
@@ -138,7 +140,7 @@ def annotated_labels(folder: Path, found: Annotations, frames: set[Path]) -> Lab
     shapes = [(image, shape) for image, entry in chosen.items() for shape in entry.shapes]
     boxes = [f"a {shape.name!r} in {image}" for image, shape in shapes if shape.outline is None]
     drawn = {shape.name for _, shape in shapes if shape.outline is not None}
-    listed = dict.fromkeys(category for file in files for category in found.classes[file])
+    listed = dict.fromkeys(category for file in files for category in annotations.classes[file])
     names = [category for category in listed if category in drawn or len(listed) < MAX_CLASSES]
     why = "named in the annotations; pixels outside all shapes are background"
     classes, ids = number_classes([*names, *sorted(drawn), *(["void"] if boxes else [])], name, why)
@@ -150,13 +152,17 @@ def annotated_labels(folder: Path, found: Annotations, frames: set[Path]) -> Lab
         if others
     ]
     notes += note_on(TWO_LABELS, seconds)
-    notes += note_on("annotated images that are missing or ambiguous", found.unmatched)
-    notes += note_on("images that get the shapes of an excluded image of the same name", found.replaced)
-    notes += note_on("shapes with too few points, which are left out", found.unfinished)
+    notes += note_on("annotated images that are missing or ambiguous", annotations.unmatched)
+    notes += note_on("images that get the shapes of an excluded image of the same name", annotations.replaced)
+    notes += note_on("shapes with too few points, which are left out", annotations.unfinished)
     notes += note_on("boxes without an outline, whose pixels are ignored", boxes)
     notes += note_on(
         "classes without an outline",
-        [repr(one) for one in listed if one not in drawn and ids.get(one) not in (0, IGNORE_LABEL)],
+        [
+            repr(category)
+            for category in listed
+            if category not in drawn and ids.get(category) not in (0, IGNORE_LABEL)
+        ],
     )
     empty = [image for image, entry in chosen.items() if not entry.shapes]
     notes += note_on("images without annotations, which are all background", empty)
@@ -174,7 +180,7 @@ def annotated_labels(folder: Path, found: Annotations, frames: set[Path]) -> Lab
 
 
 def _add_file(
-    found: Annotations,
+    annotations: Annotations,
     path: Path,
     content: DetectionFile,
     images: Mapping[str, Path | None],
@@ -182,35 +188,35 @@ def _add_file(
 ) -> None:
     """Add the entries of a file, given the image that each of its names refers to."""
     is_labelme = content.format == "labelme"
-    shapes = [shape for some in content.frames.values() for shape in some]
+    shapes = [shape for frame_shapes in content.frames.values() for shape in frame_shapes]
     if is_labelme:
-        found.unfinished += [f"{shape.name!r} in {path}" for shape in shapes if shape.outline is None]
+        annotations.unfinished += [f"{shape.name!r} in {path}" for shape in shapes if shape.outline is None]
         shapes = [shape for shape in shapes if shape.outline is not None]
     elif all(shape.outline is None for shape in shapes):
         remedy = "export the labels for segmentation, with polygons or masks"
-        found.unusable[path] = f"holds only boxes: {remedy}" if shapes else "holds no annotations"
+        annotations.unusable[path] = f"holds only boxes: {remedy}" if shapes else "holds no annotations"
         return
     missing = []
     for text, image in images.items():
         if image is None:
             missing.append(f"{text} of {path}")
             continue
-        own = shapes if is_labelme else [shape for shape in content.frames[text] if shape.has_area]
-        found.entries[image].append(ImageEntry(path, own, is_labelme, is_embedded))
-    found.classes[path] = content.classes
-    found.unmatched += missing
+        image_shapes = shapes if is_labelme else [shape for shape in content.frames[text] if shape.has_area]
+        annotations.entries[image].append(ImageEntry(path, image_shapes, is_labelme, is_embedded))
+    annotations.classes[path] = content.classes
+    annotations.unmatched += missing
     if len(missing) == len(content.images):
         remedy = "export the labels with their images, or select these with --frames"
-        found.unusable[path] = f"names images that are missing or ambiguous, such as {text}: {remedy}"
+        annotations.unusable[path] = f"names images that are missing or ambiguous, such as {text}: {remedy}"
 
 
-def _drop_files_without_shapes(found: Annotations) -> None:
+def _drop_files_without_shapes(annotations: Annotations) -> None:
     """Mark all files as unusable if none of them has a shape, as when Labelme only sets flags."""
-    entries = [entry for some in found.entries.values() for entry in some]
+    entries = [entry for image_entries in annotations.entries.values() for entry in image_entries]
     if not any(entry.shapes for entry in entries):
         reason = "has no shapes, and neither has any other file: draw polygons around the objects"
-        found.unusable |= dict.fromkeys(sorted(entry.file for entry in entries), reason)
-        found.entries.clear()
+        annotations.unusable |= dict.fromkeys(sorted(entry.file for entry in entries), reason)
+        annotations.entries.clear()
 
 
 def _rank(image: Path, entry: ImageEntry) -> tuple[bool, bool, int, bool]:
@@ -233,13 +239,17 @@ def _mask_sizes(
         except (DamagedFile, OSError) as error:
             unfit.append(str(error))
             continue
-        stated = {shape.canvas for shape in entry.shapes if shape.canvas}
+        canvases = {shape.canvas for shape in entry.shapes if shape.canvas}
         grids = upright_size(stored, orientation), stored
-        if size := next((one for one in grids if all(has_same_aspect(own, one) for own in stated)), None):
+        if size := next(
+            (grid for grid in grids if all(has_same_aspect(canvas, grid) for canvas in canvases)), None
+        ):
             sizes[image] = size
-        if other := next(iter(stated - {size}), None):
-            both = f"{image}, which is {stored[1]}x{stored[0]}, but {other[1]}x{other[0]} in {entry.file}"
-            (scaled if size else unfit).append(both)
+        if canvas := next(iter(canvases - {size}), None):
+            mismatch = (
+                f"{image}, which is {stored[1]}x{stored[0]}, but {canvas[1]}x{canvas[0]} in {entry.file}"
+            )
+            (scaled if size else unfit).append(mismatch)
     notes = note_on("images that are left out, because they are corrupt or have another shape", unfit)
     return sizes, notes + note_on("images whose annotations are scaled to their size", scaled)
 

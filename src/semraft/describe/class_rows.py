@@ -82,7 +82,7 @@ def listed_classes(listed: NameList, content: LabelCounts, channel: str, source:
     by_color = bool(colors) and (not has_ids or is_black or 2 * len(shown & colors) > len(shown))
     if by_color and content.holds_ids and content.palette == {}:  # Grayscale files are read by their values.
         listed = tuple(
-            one._replace(id=one.color[0]) for one in listed if one.color and len({*one.color}) == 1
+            entry._replace(id=entry.color[0]) for entry in listed if entry.color and len({*entry.color}) == 1
         )
         by_color = False
     guess = ClassGuess((), by_color, "", "sure", f"named in {source}", channel="" if by_color else channel)

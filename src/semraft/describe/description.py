@@ -99,7 +99,7 @@ def _write_converted(folder: Path, labels: LabelSet, out: Path) -> None:
     record_sources(out, (folder / path for path in sorted(labels.used)))
     rows = (entry for entry in labels.classes.classes if entry.id != IGNORE_LABEL)
     palette = palette_of(
-        with_distinct_colors(tuple(NamedClass(one.name, one.color, one.common) for one in rows))
+        with_distinct_colors(tuple(NamedClass(row.name, row.color, row.common) for row in rows))
     )
     palette[IGNORE_LABEL] = 255  # The background is black.
     digests = {}

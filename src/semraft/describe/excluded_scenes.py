@@ -38,12 +38,12 @@ class ExcludedScenes:
         """Return whether a folder is named after `selected` as the file's folder is after `excluded`."""
         if excluded == path.parent and path.name in self._frames[selected]:
             return False  # The excluded files are ground truth themselves.
-        own = _words_of(path.parent)
+        folder_words = _words_of(path.parent)
         removed = _words_of(excluded) - _words_of(selected)
         added = _words_of(selected) - _words_of(excluded)
-        if not removed or not added or not removed <= own:
+        if not removed or not added or not removed <= folder_words:
             return False
-        counterpart = frozenset((own - removed + added).items())
+        counterpart = frozenset((folder_words - removed + added).items())
         return (counterpart, path.suffix, self._kinds[path].stated) in self._ground_truth
 
 

@@ -27,18 +27,20 @@ def guess_of_frames(series: Series, bits: int | None, stated: Stated) -> Guess:
     """Describe the frames and their bit depth."""
     frames = [(kind, paths) for kind, paths in series if kind.name == "frames"]
     names = join_some([group_name(paths) for _, paths in frames], 3)
-    found = f"{sum(len(paths) for _, paths in frames)} in {names}"
+    summary = f"{sum(len(paths) for _, paths in frames)} in {names}"
     why = frames[0][0].why + (f"; 16-bit files that use {bits} bits" if bits else "")
     if bits and bits < 16 and not stated.bits:
-        return Guess("frames", found, "likely", f"{why}, judging by their largest value (set it with --bits)")
-    return Guess("frames", found, "sure", why)
+        return Guess(
+            "frames", summary, "likely", f"{why}, judging by their largest value (set it with --bits)"
+        )
+    return Guess("frames", summary, "sure", why)
 
 
 def guesses_of_stills(count: int, why: str, stated: Stated) -> Iterator[Guess]:
     """Describe the still images, if there are any."""
     if count:
-        found = f"{count} labeled still images, which train only the segmentation decoder"
-        yield Guess("stills", found, "sure" if stated.stills else "likely", why)
+        summary = f"{count} labeled still images, which train only the segmentation decoder"
+        yield Guess("stills", summary, "sure" if stated.stills else "likely", why)
 
 
 def guesses_of_pairs(
@@ -49,30 +51,30 @@ def guesses_of_pairs(
         return
     scene_of = {pair.scene: scene_of[pair.scene] for pair, _ in pairs}
     scenes = len(set(scene_of.values()))
-    found = f"{len(pairs)} in {scenes} scene{'s' if scenes > 1 else ''}: "
+    summary = f"{len(pairs)} in {scenes} scene{'s' if scenes > 1 else ''}: "
     if fit is None:
         why = "by their names; there is no flow of their size to verify this"
-        yield Guess("pairs", f"{found}{pairs[0][0].how}", "guess", why)
+        yield Guess("pairs", f"{summary}{pairs[0][0].how}", "guess", why)
     else:
         camera = f", camera {' '.join(fit.camera)}" if fit.camera and fit.how == NEXT else ""
         fits = fit.error <= MAX_ERROR_RATIO * fit.zero_error
         why = f"the photometric error is {fit.error:.1f} with the flow and {fit.zero_error:.1f} without it"
-        yield Guess("pairs", f"{found}{fit.how}{camera}", "sure" if fits else "guess", why)
+        yield Guess("pairs", f"{summary}{fit.how}{camera}", "sure" if fits else "guess", why)
         yield _guess_of_flow(fit, fits, sparse, stated)
     if scenes < len(scene_of):
-        found = f"{len(scene_of)} sequences form {scenes} scene{'s' if scenes > 1 else ''}"
+        summary = f"{len(scene_of)} sequences form {scenes} scene{'s' if scenes > 1 else ''}"
         yield Guess(
-            "scenes", found, "likely", "their names or contents suggest cameras or variants of one drive"
+            "scenes", summary, "likely", "their names or contents suggest cameras or variants of one drive"
         )
 
 
 def _guess_of_flow(fit: Fit, fits: bool, sparse: bool, stated: Stated) -> Guess:
     kind = fit.family.kind
     units = fit.units
-    found = f"{len(fit.family.files)} in {fit.family.name}"
-    found += f" in the encoding {units.encoding}" if units.encoding else ""
-    found += f", scaled by {units.scale}" if units.scale != (1, 1) else ""
-    found += f", {'sparse' if sparse else 'dense'}, {fit.valid_frac:.0%} valid"
+    summary = f"{len(fit.family.files)} in {fit.family.name}"
+    summary += f" in the encoding {units.encoding}" if units.encoding else ""
+    summary += f", scaled by {units.scale}" if units.scale != (1, 1) else ""
+    summary += f", {'sparse' if sparse else 'dense'}, {fit.valid_frac:.0%} valid"
     why = kind.why + ("; their array `mask` marks occluded pixels" if kind.holds_occlusion else "")
     sure: Sure = "sure"
     if not fits:
@@ -81,7 +83,7 @@ def _guess_of_flow(fit: Fit, fits: bool, sparse: bool, stated: Stated) -> Guess:
     elif stated.units is None and units.encoding != kind.encoding:
         sure = "likely"
         why += "; this encoding explains the frames best (override with --encoding)"
-    return Guess("flow", found, sure, why)
+    return Guess("flow", summary, sure, why)
 
 
 def guesses_of_labels(labels: LabelSet | None, paired: set[Path]) -> Iterator[Guess]:
@@ -90,30 +92,30 @@ def guesses_of_labels(labels: LabelSet | None, paired: set[Path]) -> Iterator[Gu
         return
     classes = labels.classes
     count = len(labels.conversions or set(labels.files.values()))
-    found = f"{count} in {labels.name}: {classes.found}"
+    summary = f"{count} in {labels.name}: {classes.found}"
     if missing := len(paired - labels.files.keys()):
-        found += f"; {missing} frames have none"
+        summary += f"; {missing} frames have none"
     why = classes.why + (f"; training reads them as masks from {CONVERTED}/" if labels.conversions else "")
     if labels.embedded:
         why += f"; {len(labels.embedded)} images are extracted from these files into {EMBEDDED.as_posix()}/"
     if labels.rival:
         yield Guess(
             "labels",
-            found,
+            summary,
             "guess",
             f"{labels.rival} could be the labels as well: choose with --labels; {why}",
         )
     else:
-        yield Guess("labels", found, classes.sure, why)
+        yield Guess("labels", summary, classes.sure, why)
 
 
 def guesses_of_roles(roles: Roles) -> Iterator[Guess]:
     """Describe the instances and the masks of the flow."""
     for role, (family, sure, why) in roles.chosen.items():
-        found = f"{len(family.files)} in {family.name}"
+        summary = f"{len(family.files)} in {family.name}"
         if role == "instances" and roles.instance_channels:
-            found += f", in the channels {' '.join(roles.instance_channels)}"
-        yield Guess(role, found, sure, why)
+            summary += f", in the channels {' '.join(roles.instance_channels)}"
+        yield Guess(role, summary, sure, why)
 
 
 def guesses_of_matches(
@@ -123,8 +125,8 @@ def guesses_of_matches(
     flows = {pair.image1: flow for pair, flow in pairs if flow}
     if repeated := [(pair.image1, flow) for pair, flow in pairs if flow != flows.get(pair.image1)]:
         frame, flow = repeated[0]
-        found = f"{frame} has several flow files, such as {flow} and {flows[frame]}"
-        yield Guess("flow", found, "guess", "a pair can have only one: select the forward flow with --flow")
+        summary = f"{frame} has several flow files, such as {flow} and {flows[frame]}"
+        yield Guess("flow", summary, "guess", "a pair can have only one: select the forward flow with --flow")
     # Annotations have a note of their own.
     masks = {image: path for image, path in labels.files.items() if path.suffix != ".json"} if labels else {}
     chosen = flows, masks, *(choice.family.of_frame() for choice in roles.chosen.values())

@@ -78,7 +78,9 @@ def describe(folder: Path, stated: Stated | None = None, out: Path | None = None
     largest = max((int(image.max()) for image in sample_frames(folder, deep_frames)), default=0)
     bits = (stated.bits or used_bits(largest)) if deep_frames else None
     flows = [
-        one for one in families if one.kind.name == "flow" and (one.kind.stated or not stated.has("flow"))
+        family
+        for family in families
+        if family.kind.name == "flow" and (family.kind.stated or not stated.has("flow"))
     ]
     pairs: Pairs
     pairs, fit = pair_up(folder, frames, [] if stated.stills else flows, stated.units, bits or 16)
@@ -104,10 +106,10 @@ def describe(folder: Path, stated: Stated | None = None, out: Path | None = None
             "select these with --frames"
         )
     if not pairs:
-        found = "; ".join(f"{group_name(paths)} ({kind.why})" for kind, paths in series[:5]) or "no files"
+        contents = "; ".join(f"{group_name(paths)} ({kind.why})" for kind, paths in series[:5]) or "no files"
         raise ValueError(
             f"{folder}: found no two frames with consecutive numbers in their names, and no labeled "
-            f"image (--frames and --labels select them). The folder has {found}"
+            f"image (--frames and --labels select them). The folder has {contents}"
         )
     paired = frames_of(pair for pair, _ in pairs)
     if labels and fit is None:
@@ -115,9 +117,9 @@ def describe(folder: Path, stated: Stated | None = None, out: Path | None = None
     used = {*filter(is_split_list, files), *(labels.used if labels else ())}
     # The colors of a tool's classes can look like those of a panoptic image.
     others = [
-        one
-        for one in families
-        if not (labels and labels.is_export and one.files.keys() <= used) or one.kind.stated
+        family
+        for family in families
+        if not (labels and labels.is_export and family.files.keys() <= used) or family.kind.stated
     ]
     roles = assign_roles(folder, others, paired, fit, stated)
     sizes = {family: text for family in flows if (text := describe_size_mismatch(folder, family))}
@@ -184,9 +186,9 @@ def _refuse_unusable_labels(folder: Path, series: Series) -> None:
 
 
 def _require_stated_roles(stated: Stated, roles: Roles, fit: Fit | None, labels: LabelSet | None) -> None:
-    found = {"frames": True, "ignore": True, "flow": fit, "labels": labels}
+    role_matches = {"frames": True, "ignore": True, "flow": fit, "labels": labels}
     for role in filter(stated.has, stated.patterns):
-        if role not in roles.chosen and not found.get(role):
+        if role not in roles.chosen and not role_matches.get(role):
             raise ValueError(
                 f"--{role} {' '.join(stated.patterns[role])}: these files match no pair of frames, by the "
                 f"numbers in their names{' and their size' if role == 'flow' else ''}"

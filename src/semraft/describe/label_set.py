@@ -44,9 +44,9 @@ class LabelSet:
         return converted_path(self.files[image] if image in self.embedded else image)
 
 
-def note_on(what: str, examples: Collection[object]) -> list[str]:
+def note_on(subject: str, examples: Collection[object]) -> list[str]:
     """Return a note with the number of cases and the first of them, or nothing if there is none."""
-    return [f"{what}: {len(examples)}, such as {next(iter(examples))}"] if examples else []
+    return [f"{subject}: {len(examples)}, such as {next(iter(examples))}"] if examples else []
 
 
 def describe_second(image: Path, chosen: Path, other: Path) -> str:

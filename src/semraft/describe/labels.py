@@ -43,18 +43,18 @@ def choose_labels(
 
 def orientation_notes(folder: Path, labels: LabelSet, images: Iterable[Path]) -> list[str]:
     """Report how the labeled images that have an EXIF orientation are read."""
-    found: dict[MaskGrid, list[Path]] = defaultdict(list)
+    images_by_grid: dict[MaskGrid, list[Path]] = defaultdict(list)
     photographs = [image for image in images if image in labels.files]
     for image in with_progress(photographs, "reading orientations"):
         with suppress(DamagedFile, OSError):
             if (grid := read_grid(folder / image)).orientation != UPRIGHT:
-                found[_grid_of_labels(folder, labels, image, grid)].append(image)
+                images_by_grid[_grid_of_labels(folder, labels, image, grid)].append(image)
     turned = "images that are turned upright by their EXIF orientation"
     stored = "images whose EXIF orientation is not applied, because their labels fit only the stored pixels"
     return [
-        *note_on(turned, found["upright"]),
-        *(f"{note}: {IN_DOUBT}" for note in note_on(f"{turned} in doubt", found["unknown"])),
-        *note_on(stored, found["stored"]),
+        *note_on(turned, images_by_grid["upright"]),
+        *(f"{note}: {IN_DOUBT}" for note in note_on(f"{turned} in doubt", images_by_grid["unknown"])),
+        *note_on(stored, images_by_grid["stored"]),
     ]
 
 

@@ -147,15 +147,17 @@ def _candidates(families: Sequence[Family], has_flow: bool) -> list[Family]:
         is_png = next(iter(family.files)).suffix.lower() == ".png"
         if is_png and family.kind.name in (*_CLEAR_KINDS, "mask", "undecided"):
             alike[family.words].append(family)
-    found = []
+    candidates = []
     for words, members in alike.items():
-        kinds = [one.kind for one in members if one.kind.name in _CLEAR_KINDS]
+        kinds = [member.kind for member in members if member.kind.name in _CLEAR_KINDS]
         if not has_flow:  # Binary masks then mark one class.
-            kinds += [one.kind for one in members if one.kind.name == "mask" and not is_flow_mask(one)]
+            kinds += [
+                member.kind for member in members if member.kind.name == "mask" and not is_flow_mask(member)
+            ]
         if kinds:
-            files = {path: owners for one in members for path, owners in one.files.items()}
-            found.append(Family(kinds[0], files, words))
-    return found
+            files = {path: owners for member in members for path, owners in member.files.items()}
+            candidates.append(Family(kinds[0], files, words))
+    return candidates
 
 
 def _one_mask_per_image(
@@ -194,8 +196,8 @@ def _drop_blank_test(folder: Path, masks: LabelSet, splits: Mapping[Path, str]) 
     if not test or not others:
         return
     guess = masks.classes
-    void = [one for one in guess.classes if one.common == IGNORE_LABEL and one.id not in guess.unsure]
-    ignored = {one.color if guess.by_color else one.id for one in void}
+    void = [row for row in guess.classes if row.common == IGNORE_LABEL and row.id not in guess.unsure]
+    ignored = {row.color if guess.by_color else row.id for row in void}
     values: set[Value] = set()
     for mask in test:
         values |= count_values(guess, count_labels([folder / mask])).keys()

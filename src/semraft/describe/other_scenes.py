@@ -65,20 +65,20 @@ class _Partners:
 
     def find_better(self, path: Path, partner: Path) -> Iterator[Path]:
         """Yield a file of each series that is numbered like `partner`, and whose name fits `path` better."""
-        own = self._series_of(partner)
+        partner_series = self._series_of(partner)
         marks = name_marks(path)
         lacking = marks - name_marks(partner)
-        for other in {
-            one for mark in lacking for one in self._by_mark.get((self._series_of(path), mark), ())
+        for candidate in {
+            file for mark in lacking for file in self._by_mark.get((self._series_of(path), mark), ())
         }:
-            series = self._series_of(other)
-            is_rival = series != own and self._repeats(series, own)
+            series = self._series_of(candidate)
+            is_rival = series != partner_series and self._repeats(series, partner_series)
             if is_rival and marks - name_marks(_numbered_like(series, partner)) < lacking:
-                yield other
+                yield candidate
 
-    def _repeats_numbers(self, one: _SeriesKey, other: _SeriesKey) -> bool:
+    def _repeats_numbers(self, series1: _SeriesKey, series2: _SeriesKey) -> bool:
         """Return whether two series are numbered alike, unlike two parts of one sequence."""
-        fewer, more = sorted((self._numbers[one], self._numbers[other]), key=len)
+        fewer, more = sorted((self._numbers[series1], self._numbers[series2]), key=len)
         return 2 * len(fewer & more - {()}) >= len(fewer)
 
 
@@ -96,14 +96,18 @@ def _numbered_like(series: _SeriesKey, path: Path) -> Path:
 def _have_one_role(path: Path, better: Path, frame: Path, kinds: Mapping[Path, Kind]) -> bool:
     """Return whether two files are one kind of ground truth, as in `masks/day` and `masks/night`."""
     kind = kinds[path]
-    other = kinds[better]
-    if kind.stated or other.stated:
-        return kind.stated == other.stated
-    if (kind.name, kind.hint, path.suffix) != (other.name, other.hint, better.suffix):
+    better_kind = kinds[better]
+    if kind.stated or better_kind.stated:
+        return kind.stated == better_kind.stated
+    if (kind.name, kind.hint, path.suffix) != (better_kind.name, better_kind.hint, better.suffix):
         return False
     if role_words(path, frame) == role_words(better, frame):
         return True
     # A folder of the frame takes the place of one folder of the file. It is not the frame's own folder.
-    changed = [name for own, name in zip(path.parent.parts, better.parent.parts, strict=False) if own != name]
+    changed = [
+        new_name
+        for old_name, new_name in zip(path.parent.parts, better.parent.parts, strict=False)
+        if old_name != new_name
+    ]
     is_parallel = len(path.parts) == len(better.parts) and better.parent != frame.parent
     return is_parallel and len(changed) == 1 and changed[0] in frame.parts

@@ -115,18 +115,18 @@ def families_of(
     kinds: dict[Path, Kind], frames: Sequence[Path], excluded: Sequence[Path] = ()
 ) -> tuple[list[Family], list[Path]]:
     """Group ground-truth files by kind and naming scheme. Also return the files that match no frame."""
-    names, found, alone = FrameNames(frames), dict[object, Family](), []
+    names, families, orphans = FrameNames(frames), dict[object, Family](), []
     scenes = ExcludedScenes(kinds, frames, excluded)
     matches = {path: [frame for frame in names.of(path) if not scenes.claims(path, frame)] for path in kinds}
     for path, owners in within_scenes(matches, kinds, frames).items():
         if not owners:
-            alone.append(path)
+            orphans.append(path)
             continue
         kind = kinds[path]
         role = role_words(path, owners[0])
         key = kind.stated or (kind.name, kind.encoding, path.suffix.lower(), role)
-        found.setdefault(key, Family(kind, words=role)).files[path] = owners
-    return list(found.values()), alone
+        families.setdefault(key, Family(kind, words=role)).files[path] = owners
+    return list(families.values()), orphans
 
 
 def pair_up(
@@ -146,16 +146,16 @@ def pair_up(
         ValueError: If `units` fits none of the flow files.
     """
     following = [
-        Candidate(one, other, sequence[0][0].with_suffix("").as_posix(), NEXT)
+        Candidate(frame1, frame2, sequence[0][0].with_suffix("").as_posix(), NEXT)
         for sequence in consecutive(frames)
-        for one, other in sequence
+        for frame1, frame2 in sequence
     ]
     by_first: dict[Path, list[Candidate]] = defaultdict(list)
     for candidate in (*following, *(_across(frames) if flows else ())):
         by_first[candidate.image1].append(candidate)
     if units and not any(_units_to_try(folder, family, units) for family in flows):
-        found = units.mismatch(str(next(iter(flows[0].files)))) if flows else "no flow was found"
-        raise ValueError(f"--encoding and --flow-scale do not apply: {found}")
+        reason = units.mismatch(str(next(iter(flows[0].files)))) if flows else "no flow was found"
+        raise ValueError(f"--encoding and --flow-scale do not apply: {reason}")
     fits = [fit for family in flows for fit in _fits(folder, family, by_first, units, bits)]
     if not fits:
         if named := [candidate for candidate in _across(frames) if _IN_ORDER.search(candidate.how)]:
@@ -190,11 +190,11 @@ def _across(frames: Sequence[Path]) -> Iterator[Candidate]:
             alike[place, (*group[:place], *group[place + 1 :])].append(group)
     for (place, _), couple in alike.items():
         if len(couple) == 2:
-            for one, other in permutations(couple):
-                for number in groups[one].keys() & groups[other].keys():
-                    frame = groups[one][number]
-                    how = f"frames with the same number, first {one[place]}, then {other[place]}"
-                    yield Candidate(frame, groups[other][number], frame.with_suffix("").as_posix(), how)
+            for first, second in permutations(couple):
+                for number in groups[first].keys() & groups[second].keys():
+                    frame = groups[first][number]
+                    how = f"frames with the same number, first {first[place]}, then {second[place]}"
+                    yield Candidate(frame, groups[second][number], frame.with_suffix("").as_posix(), how)
 
 
 def _camera(frame: Path, frames: Sequence[Path]) -> tuple[str, ...]:
@@ -252,9 +252,9 @@ def _fits(
                     if image1.shape[:2] == image2.shape[:2] == valid.shape and valid.any():
                         key = candidate.how, _camera(candidate.image1, owners), units
                         measured[key].append((*_errors(image1, image2, flow, valid), float(valid.mean())))
-    for (how, camera, units), found in measured.items():
-        error, zero_error, valid_frac = np.mean(found, axis=0).tolist()
-        yield Fit(family, how, camera, error, zero_error, valid_frac, len(found), units)
+    for (how, camera, units), measurements in measured.items():
+        error, zero_error, valid_frac = np.mean(measurements, axis=0).tolist()
+        yield Fit(family, how, camera, error, zero_error, valid_frac, len(measurements), units)
 
 
 def _errors(

@@ -51,20 +51,22 @@ def find_label_sizes(folder: Path, label_of: Mapping[Path, Path]) -> Iterator[Gu
     examples: dict[str, str] = {}
     for frame in spread(sorted(label_of), FRAMES_LOOKED_AT):
         with suppress(DamagedFile, OSError):  # Annotation files are not images, and are drawn to fit.
-            own = read_grid(folder / label_of[frame]).size
+            label_size = read_grid(folder / label_of[frame]).size
             grid = read_grid(folder / frame)
             sizes = grid.size, upright_size(*grid)
-            if own in sizes:
+            if label_size in sizes:
                 continue
-            if any(is_rescaled(own, size) for size in sizes):
+            if any(is_rescaled(label_size, size) for size in sizes):
                 why = "such labels are resized to their frames when they are read, without mixing their ids"
             else:
                 why = f"training rejects such labels: {RESIZE_THEM}"
             height, width = grid.size
-            found = f"{label_of[frame]} is {own[1]}x{own[0]}, but its frame is {width}x{height}"
-            examples.setdefault(why, found)
-    for why, found in examples.items():
-        yield Guess("size", found, "sure", why)
+            summary = (
+                f"{label_of[frame]} is {label_size[1]}x{label_size[0]}, but its frame is {width}x{height}"
+            )
+            examples.setdefault(why, summary)
+    for why, summary in examples.items():
+        yield Guess("size", summary, "sure", why)
 
 
 def sample_frames(folder: Path, frames: Sequence[Path], upright: bool = False) -> Iterator[np.ndarray]:
@@ -103,6 +105,6 @@ def find_scene_changes(folder: Path, pairs: Pairs, bits: int) -> Iterator[Guess]
             if image1.shape == image2.shape and is_scene_change(image1, image2):
                 changes.append(pair)
     if changes:
-        found = f"{len(changes)} of {len(sample)} sampled pairs show two different scenes"
+        summary = f"{len(changes)} of {len(sample)} sampled pairs show two different scenes"
         why = f"for example {changes[0].image1} and {changes[0].image2}: delete such rows"
-        yield Guess("cuts", found, "likely", why)
+        yield Guess("cuts", summary, "likely", why)

@@ -59,8 +59,8 @@ class Stated:
 def _select(folder: Path, paths: Sequence[Path], role: Role, pattern: str) -> list[Path]:
     """Return the files that match a pattern, which is relative to the folder or to the working directory."""
     for text in (with_slashes(os.path.normpath(pattern)), relative_path(pattern or ".", folder)):
-        if found := [path for path in paths if _matches(path, text)]:
-            return found
+        if matches := [path for path in paths if _matches(path, text)]:
+            return matches
     example = f", such as {series_name(paths[0])}" if paths else ""
     raise ValueError(
         f"--{role} {pattern}: no file in {folder} matches; expected a subfolder or a pattern{example}"

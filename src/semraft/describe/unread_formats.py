@@ -60,10 +60,12 @@ def describe_unread(paths: Sequence[Path]) -> str:
     One of the files suffices, because the file of an image without objects may be empty.
     """
     for path in paths:
-        if candidates := [one for one in FORMATS if path.suffix.lower() in one.suffixes]:
+        if candidates := [known for known in FORMATS if path.suffix.lower() in known.suffixes]:
             head = _read_head(path)
-            if found := next((one for one in candidates if re.search(one.pattern, head, re.DOTALL)), None):
-                return f"has labels in {found.name}, which semraft does not read: {found.remedy}"
+            if file_format := next(
+                (known for known in candidates if re.search(known.pattern, head, re.DOTALL)), None
+            ):
+                return f"has labels in {file_format.name}, which semraft does not read: {file_format.remedy}"
     return ""
 
 
