@@ -57,7 +57,7 @@ def npz_keys(path: Path) -> list[str]:
 def read_npz(path: Path, layout: Mapping[str, Layout], may_lack: Sequence[str] = ()) -> dict[str, Any]:
     """Read and validate only the arrays that `layout` names. The arrays in `may_lack` are optional."""
     sizes: dict[str, int] = {}
-    found: dict[str, Any] = {}
+    arrays: dict[str, Any] = {}
     with _readable(path), zipfile.ZipFile(io.BytesIO(content := read_bytes(path))) as archive:
         names = {name.removesuffix(".npy") for name in archive.namelist()}
         if absent := layout.keys() - names - set(may_lack):
@@ -68,8 +68,8 @@ def read_npz(path: Path, layout: Mapping[str, Layout], may_lack: Sequence[str] =
                 raise DamagedFile(path, f"{name} is compressed in a way that numpy does not use")
             with archive.open(entry) as member:
                 header = _read_header(path, name, member, entry.file_size, layout[name], sizes)
-            found[name] = header.array_in(_extract(content, entry))
-    return found
+            arrays[name] = header.array_in(_extract(content, entry))
+    return arrays
 
 
 def read_npy(path: Path, layout: Layout) -> Any:
@@ -150,9 +150,11 @@ def _read_header(
     for word, length in zip(expected, shape, strict=False) if fits else ():
         fits = fits and length == (int(word) if word.isdigit() else sizes.setdefault(word, length))
     if not fits:
-        found = f"{dtype}{shape}" if dtype.kind != "O" else "objects"
-        known = " ".join(str(sizes.get(word, word)) for word in expected)
-        raise DamagedFile(path, f"{name} is {found}, expected {kind or 'numbers'} of shape ({known})")
+        actual_type = f"{dtype}{shape}" if dtype.kind != "O" else "objects"
+        expected_shape = " ".join(str(sizes.get(word, word)) for word in expected)
+        raise DamagedFile(
+            path, f"{name} is {actual_type}, expected {kind or 'numbers'} of shape ({expected_shape})"
+        )
     count = math.prod(shape)
     if count > 3 * MAX_PIXELS:
         raise DamagedFile(

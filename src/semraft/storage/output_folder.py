@@ -35,8 +35,8 @@ def read_record(out: Path, shape: type[Line]) -> list[Line]:
 class OutputFolder:
     """A folder and the names of the files in it that may be overwritten (by default those in `RECORD`)."""
 
-    def __init__(self, path: Path, own: set[str] | None = None) -> None:
-        self.path, self.own = path, written_before(path) if own is None else own
+    def __init__(self, path: Path, written_files: set[str] | None = None) -> None:
+        self.path, self.own = path, written_before(path) if written_files is None else written_files
 
     def require_own(self, file: str) -> None:
         """Raise a ValueError if a file exists and is the user's, such as ground truth of the same name."""

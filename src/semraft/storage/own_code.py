@@ -63,15 +63,18 @@ def find_edits(packages: Sequence[str] = OF_TRAINING) -> dict[str, str]:
     imported = {file: source for file, source in IMPORTED_SOURCES.copy().items() if _is_imported(file)}
     edits = _compare(on_disk | imported, packages)
     saved_edits = _compare(on_disk, packages)
-    late = differing_files(edits, saved_edits)
-    change = f"semraft's {', '.join(late)} has changed since it was imported"
-    if late and AUTORELOAD in sys.modules:
+    changed_files = differing_files(edits, saved_edits)
+    change = f"semraft's {', '.join(changed_files)} has changed since it was imported"
+    if changed_files and AUTORELOAD in sys.modules:
         warn(
             f"{change}, and autoreload may have applied the edit: restart Python to record a definite version"
         )
-        either = {file: [one.get(file, "published") for one in (edits, saved_edits)] for file in late}
-        return saved_edits | {file: " or ".join(versions) for file, versions in either.items()}
-    if late:
+        versions_by_file = {
+            file: [digests.get(file, "published") for digests in (edits, saved_edits)]
+            for file in changed_files
+        }
+        return saved_edits | {file: " or ".join(versions) for file, versions in versions_by_file.items()}
+    if changed_files:
         warn(f"{change}, and the earlier version is recorded: restart Python to apply the edit")
     return edits
 

@@ -55,9 +55,9 @@ def absolute_path(path: PathName) -> Path:
     return Path(os.path.abspath(path))
 
 
-def is_same_path(one: PathName, other: PathName) -> bool:
+def is_same_path(path1: PathName, path2: PathName) -> bool:
     """Return whether two paths lead to the same existing file or folder."""
-    return os.path.exists(one) and os.path.exists(other) and os.path.samefile(one, other)
+    return os.path.exists(path1) and os.path.exists(path2) and os.path.samefile(path1, path2)
 
 
 def find_in_any_case(folder: Path, names: Sequence[str]) -> list[Path]:

@@ -114,14 +114,14 @@ def _whole_number(text: str) -> int:
     return number
 
 
-def _unknown(given: Any, known: Any, path: str = "") -> Iterator[str]:
-    """Yield the paths of the keys that `given` has and `known` does not."""
-    if isinstance(given, dict) and isinstance(known, dict):
-        for name, part in given.items():
+def _unknown(record: Any, known: Any, path: str = "") -> Iterator[str]:
+    """Yield the paths of the keys that `record` has and `known` does not."""
+    if isinstance(record, dict) and isinstance(known, dict):
+        for name, part in record.items():
             if name not in known:
                 yield f"{path}.{name}"
             else:
                 yield from _unknown(part, known[name], f"{path}.{name}")
-    elif isinstance(given, list) and isinstance(known, list | tuple):
-        for part, other in zip(given, known, strict=False):
+    elif isinstance(record, list) and isinstance(known, list | tuple):
+        for part, other in zip(record, known, strict=False):
             yield from _unknown(part, other, path)

@@ -180,15 +180,15 @@ def read_rows(path: Path, columns: Collection[str], needed: Collection[str]) -> 
     """
     lines = read_lines(path)
     if path.suffix == ".jsonl":
-        found = _json_rows(path, lines, columns)
+        parsed_rows = _json_rows(path, lines, columns)
     elif header := find_header(lines, needed):
-        found = rows_below(path, lines, header, columns)
+        parsed_rows = rows_below(path, lines, header, columns)
     elif any(map(str.strip, lines)):
         raise ValueError(_missing_header(path, lines, needed))
     else:
-        found = iter(())
+        parsed_rows = iter(())
     rows = []
-    for row in found:
+    for row in parsed_rows:
         if missing := [name for name in needed if name not in row.values]:
             raise row.fault(f"has no {missing[0]}, which every row needs")
         rows.append(row)
@@ -365,11 +365,11 @@ def _json_rows(path: Path, lines: Sequence[str], columns: Collection[str]) -> It
         if not line.strip():
             continue
         place = f"{path} line {number}"
-        found = parse_json(Path(place), line.encode())
-        if not isinstance(found, dict):
+        record = parse_json(Path(place), line.encode())
+        if not isinstance(record, dict):
             raise ValueError(f'{place}: expected an object such as {{"image1": "a.png"}}')
         values = {}
-        for name, (key, value) in zip(_match_columns(place, [*found], columns), found.items(), strict=True):
+        for name, (key, value) in zip(_match_columns(place, [*record], columns), record.items(), strict=True):
             if not name:
                 unknown[key] = None
             elif value not in (None, ""):

@@ -103,13 +103,13 @@ def locate(function: object, fallback: CodeLocation | None = None) -> CodeLocati
 
 @contextmanager
 def report_errors(
-    where: CodeLocation, what: str, passes: tuple[type[Exception], ...] = (), plugin_file: str = ""
+    where: CodeLocation, subject: str, passes: tuple[type[Exception], ...] = (), plugin_file: str = ""
 ) -> Iterator[None]:
     """Convert an exception in a user's code to a PluginError with the file and line that raised it.
 
     Args:
         where: The definition of the code that is called. It is reported if the traceback has no better line.
-        what: The subject of the message, for example "loss term 'mine'".
+        subject: The subject of the message, for example "loss term 'mine'".
         passes: Exception types that the caller handles. They are not converted.
         plugin_file: A second user file whose lines may be reported.
     """
@@ -121,7 +121,7 @@ def report_errors(
         message = error.msg if isinstance(error, SyntaxError) else " ".join(str(error).split())
         cause = f"{type(error).__name__}: {message}" if message else type(error).__name__
         line = _failing_line(error, {where.file, plugin_file}) or where
-        raise PluginError(f"{line}: {what} failed: {cause}") from error
+        raise PluginError(f"{line}: {subject} failed: {cause}") from error
 
 
 def _failing_line(error: Exception, files: set[str]) -> CodeLocation | None:
