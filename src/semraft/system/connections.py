@@ -43,9 +43,9 @@ def _inheritable_sockets() -> dict[str, int]:
     gloo's sockets are inheritable and Python's are not (PEP 446), so this leaves out the connections that
     other threads open meanwhile, such as a tracker's.
     """
-    found = {}
+    descriptors = {}
     for link in Path("/proc/self/fd").glob("*"):
         with suppress(OSError):  # The descriptor has been closed since it was listed.
             if (target := os.readlink(link)).startswith("socket:") and os.get_inheritable(int(link.name)):
-                found[target] = int(link.name)
-    return found
+                descriptors[target] = int(link.name)
+    return descriptors

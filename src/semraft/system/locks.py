@@ -101,8 +101,8 @@ def take_signed(path: Path) -> IO[str]:
 
 
 def _key_of(path: Path) -> tuple[int, int, int]:
-    found = path.stat()
-    return os.getpid(), found.st_dev, found.st_ino
+    status = path.stat()
+    return os.getpid(), status.st_dev, status.st_ino
 
 
 def take_inheritable(path: Path) -> IO[bytes] | None:
