@@ -71,8 +71,8 @@ def find_by_file_name(name: str) -> PublicWeights | None:
     for known in (*SEA_RAFT_FILES, *PTLFLOW_FILES):
         stem = Path(known.file).stem.lower()
         stems[stem if stem.startswith("raft") else stem.removesuffix(f"-{known.sha256}")] = known
-    found = [stem for stem in stems if stem in name.lower()]
-    return stems[max(found, key=len)] if found else None
+    matching_stems = [stem for stem in stems if stem in name.lower()]
+    return stems[max(matching_stems, key=len)] if matching_stems else None
 
 
 def url_of(weights: PublicWeights) -> str:
