@@ -45,8 +45,8 @@ def require_writable(path: Path, *read: object, own_start: bytes = b"", creates_
     if _is_input(path, read):
         raise ValueError(f"{path} is also an input of this command: choose another output name")
     for place in _places(path):
-        if what := describe_protected(place):
-            raise ValueError(f"{path} is {what}: choose another output name")
+        if description := describe_protected(place):
+            raise ValueError(f"{path} is {description}: choose another output name")
 
 
 def require_writable_text(path: Path, *read: object) -> None:

@@ -25,7 +25,7 @@ from semraft.system.shared_state import recorded_warnings
 class Records(NamedTuple):
     """The protected files of one kind of folder."""
 
-    what: str
+    description: str
     """What such a file is called in a message."""
     is_owner: Callable[[Path], bool]
     names: tuple[str, ...] = ()
@@ -80,7 +80,10 @@ def _is_program(path: Path) -> bool:
             statements = ast.parse(path.read_bytes()).body
     except (OSError, SyntaxError, ValueError):
         return False
-    return any(not isinstance(one, ast.Expr) or isinstance(one.value, ast.Call) for one in statements)
+    return any(
+        not isinstance(statement, ast.Expr) or isinstance(statement.value, ast.Call)
+        for statement in statements
+    )
 
 
 _OF_RUN = (
@@ -141,5 +144,5 @@ def describe_protected(path: Path) -> str:
         name = path.relative_to(folder).as_posix().lower()  # Windows and macOS ignore the case.
         for records in RECORDS:
             if records.has(name) and records.is_owner(folder):
-                return records.what
+                return records.description
     return "Python code" if path.suffix.lower() == ".py" and _is_program(path) else ""
