@@ -124,19 +124,19 @@ def endpoint_error(flow: Flow, flow_gt: Flow, valid: Mask) -> Float64[np.ndarray
     """Compute the endpoint error of each valid pixel in raster order. A non-finite error becomes Inf."""
     for name, array, kinds in (("flow", flow, "fi"), ("flow_gt", flow_gt, "fi"), ("valid", valid, "b")):
         if not isinstance(array, np.ndarray) or array.dtype.kind not in kinds:
-            found = array.dtype if isinstance(array, np.ndarray) else type(array).__name__
+            actual_type = array.dtype if isinstance(array, np.ndarray) else type(array).__name__
             expected = "bool" if kinds == "b" else "float"
-            raise ValueError(f"{name}: expected a numpy array of {expected}, got {found}")
+            raise ValueError(f"{name}: expected a numpy array of {expected}, got {actual_type}")
     if valid.ndim != 2 or flow.shape != flow_gt.shape or flow.shape != (*valid.shape, 2):
         raise ValueError(
             f"flow {flow.shape}, flow_gt {flow_gt.shape} and valid {valid.shape} do not match: "
             "expected H W 2, H W 2 and H W of one image"
         )
-    truth = _at(flow_gt, valid)
-    if not np.isfinite(truth).all():
+    valid_gt = _valid_vectors(flow_gt, valid)
+    if not np.isfinite(valid_gt).all():
         raise ValueError("flow_gt holds NaN or Inf at valid pixels: a reader must mark them invalid")
     with np.errstate(over="ignore"):  # A huge value overflows to Inf, and is counted as infinite.
-        difference = _at(flow, valid) - truth
+        difference = _valid_vectors(flow, valid) - valid_gt
         error: Float64[np.ndarray, " N"] = np.sqrt(difference[:, 0] ** 2 + difference[:, 1] ** 2)
     error[~np.isfinite(error)] = np.inf
     return error
@@ -178,25 +178,25 @@ def measure(
     `native_strata`, in which None stands for a class that needs no stratum.
     """
     error = endpoint_error(flow, flow_gt, valid)
-    truth = _at(flow_gt, valid)
-    index = np.flatnonzero(valid)
-    length = np.sqrt(truth[:, 0] ** 2 + truth[:, 1] ** 2)
-    quantities = pixel_scores(error, length)
+    valid_gt = _valid_vectors(flow_gt, valid)
+    valid_indices = np.flatnonzero(valid)
+    gt_length = np.sqrt(valid_gt[:, 0] ** 2 + valid_gt[:, 1] ** 2)
+    quantities = pixel_scores(error, gt_length)
 
     # Strata overlap, so the quantities are summed in a table with one axis for each way of dividing the
     # image. Each stratum is a slice of that table.
     masks = {"out_of_frame": leaves_frame(flow_gt), **(masks or {})}
     divisions = name_divisions(masks, None if labels is None else class_names)
-    parts = [np.digitize(length, SPEED_EDGES_PX), *(mask.take(index) for mask in masks.values())]
+    parts = [np.digitize(gt_length, SPEED_EDGES_PX), *(mask.take(valid_indices) for mask in masks.values())]
     if labels is not None:
-        parts.append(np.minimum(labels.take(index), len(class_names)))
+        parts.append(np.minimum(labels.take(valid_indices), len(class_names)))
     cell = np.zeros(error.shape, dtype=np.intp)
     for part, names in zip(parts, divisions, strict=True):
         cell = cell * len(names) + part
     by_cell = _sum_by_cell(quantities, cell, prod(map(len, divisions)))
     by_class = None
     if class_ids is not None and any(native_strata):
-        by_class = _sum_by_cell(quantities, class_ids.take(index), len(native_strata))
+        by_class = _sum_by_cell(quantities, class_ids.take(valid_indices), len(native_strata))
     return record_from_tables(by_cell, divisions, by_class, native_strata)
 
 
@@ -216,17 +216,17 @@ def record_from_tables(
     """Build a record from the sums of each combination of the divisions' parts, and of each native class."""
     table = by_cell.reshape(*map(len, divisions), -1)
     axes = range(len(divisions))
-    record = {ALL: _sums(table.sum(axis=tuple(axes)))}
+    record = {ALL: _row_to_sums(table.sum(axis=tuple(axes)))}
     for axis, names in enumerate(divisions):
         rows = table.sum(axis=tuple(other for other in axes if other != axis))
-        record |= {name: _sums(row) for name, row in zip(names, rows, strict=True) if name is not None}
+        record |= {name: _row_to_sums(row) for name, row in zip(names, rows, strict=True) if name is not None}
     for stratum, members in CLASS_GROUPS.items():
         if record.keys() >= set(members):
-            record[stratum] = _add(record[name] for name in members)
+            record[stratum] = _add_sums(record[name] for name in members)
     if by_class is not None:
         for native, row in zip(native_strata, by_class, strict=False):
             if native is not None:
-                record[native] = _sums(row)
+                record[native] = _row_to_sums(row)
     return record
 
 
@@ -262,22 +262,22 @@ def pool(records: Sequence[Record]) -> dict[str, float]:
     STRATA, then the classes. A stratum without a valid pixel in any pair has no metrics. A pair without a
     valid pixel in a stratum is left out of that stratum's mean over pairs.
     """
-    flat: dict[str, float] = {}
+    metrics: dict[str, float] = {}
     classes = [stratum for record in records for stratum in record]
     for stratum in dict.fromkeys((ALL, *STRATA, *classes)):
-        parts = [record[stratum] for record in records if stratum in record]
-        filled = [part for part in parts if part.valid]
-        if not filled and stratum != ALL:
+        pair_sums = [record[stratum] for record in records if stratum in record]
+        non_empty = [sums for sums in pair_sums if sums.valid]
+        if not non_empty and stratum != ALL:
             continue
-        scores = _scores(_add(parts))
+        scores = _scores(_add_sums(pair_sums))
         for metric in ("epe", "outliers_3px_pct", "wauc"):
-            means = [_scores(part)[metric] for part in filled]
+            means = [_scores(sums)[metric] for sums in non_empty]
             scores[f"{metric}_image_mean"] = fsum(means) / len(means) if means else nan
-        flat |= {metric_name(metric, stratum): scores[metric] for metric in METRICS if metric in scores}
-    return flat
+        metrics |= {metric_name(metric, stratum): scores[metric] for metric in METRICS if metric in scores}
+    return metrics
 
 
-def _at(flow: Flow, valid: Mask) -> Float64[np.ndarray, "N 2"]:
+def _valid_vectors(flow: Flow, valid: Mask) -> Float64[np.ndarray, "N 2"]:
     return flow.reshape(-1, 2).take(np.flatnonzero(valid), axis=0).astype(np.float64)
 
 
@@ -305,11 +305,11 @@ def _scores(sums: Sums) -> dict[str, float]:
     }
 
 
-def _add(parts: Iterable[Sums]) -> Sums:
+def _add_sums(summands: Iterable[Sums]) -> Sums:
     # fsum rounds only once, so the order of the pairs cannot change the last digit.
-    return _sums([fsum(column) for column in zip(*parts, strict=True)])
+    return _row_to_sums([fsum(column) for column in zip(*summands, strict=True)])
 
 
-def _sums(row: Iterable[float]) -> Sums:
+def _row_to_sums(row: Iterable[float]) -> Sums:
     values = zip(Sums._fields, row, strict=True)
     return Sums._make(float(value) if name == "error_px" else int(value) for name, value in values)

@@ -55,7 +55,7 @@ def occlusion_by_labels(labels1: Labels, labels2: Labels, flow_gt: Flow) -> Mask
 def occlusion_overlap(predicted: Mask, occluded: Mask, flow_gt: Flow, valid: Mask) -> dict[str, Ratio]:
     """Compute `occlusion_f1_pct` as ratios, overall and by kind of occlusion. The kind needs valid flow."""
     outside = leaves_frame(flow_gt)
-    found = {}
+    f1_ratios = {}
     for kind, pixels in {
         ALL: occluded,
         "out_of_frame": occluded & valid & outside,
@@ -63,8 +63,8 @@ def occlusion_overlap(predicted: Mask, occluded: Mask, flow_gt: Flow, valid: Mas
     }.items():
         hits = 2 * float((predicted & pixels).sum())
         wrong = float((predicted & ~occluded).sum() + (pixels & ~predicted).sum())
-        found[metric_name("occlusion_f1_pct", kind)] = hits + wrong, 100 * hits
-    return found
+        f1_ratios[metric_name("occlusion_f1_pct", kind)] = hits + wrong, 100 * hits
+    return f1_ratios
 
 
 def covered_scores(predicted: Mask, occluded: Mask, flow_gt: Flow, valid: Mask) -> dict[str, Ratio]:
