@@ -58,7 +58,7 @@ def calibrate(
     with fast_imports():
         from semraft.video.sequence.calibration.calibrate import calibrate as measure
 
-    found = measure(
+    calibrated_camera = measure(
         inputs,
         out,
         objects=objects,
@@ -75,4 +75,4 @@ def calibrate(
         object_options=object_options(objects, reading, label_table, model, mask_model),
         device=device,
     )
-    print(*found.describe(), f"camera: {out}", sep="\n")
+    print(*calibrated_camera.describe(), f"camera: {out}", sep="\n")

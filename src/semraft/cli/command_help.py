@@ -74,13 +74,13 @@ def list_arguments(function: Callable[..., object]) -> dict[str, Argument]:
     """Return the arguments that the parser derives from a function or a dataclass, by their names."""
     hints = get_type_hints(function, include_extras=True)
     abouts = docstrings(function) if isinstance(function, type) else _documented_arguments(function)
-    found: dict[str, Argument] = {}
+    arguments: dict[str, Argument] = {}
     for name, parameter in inspect.signature(function).parameters.items():
         if dataclasses.is_dataclass(parameter.default):  # Each of its fields is an option.
-            found |= list_arguments(type(parameter.default))
+            arguments |= list_arguments(type(parameter.default))
         else:
-            found[name.replace("_", "-")] = _describe(parameter, hints[name], abouts.get(name, ""))
-    return found
+            arguments[name.replace("_", "-")] = _describe(parameter, hints[name], abouts.get(name, ""))
+    return arguments
 
 
 def _documented_arguments(function: Callable[..., object]) -> dict[str, str]:

@@ -49,7 +49,7 @@ def _parser_words(command: str, function: Callable[..., object]) -> list[str]:
         from semraft.studies.experiments.catalog import STUDIES
 
         names = [name for name, recipe in RECIPES.items() if not recipe.superseded_by]
-        own = [
+        flags = [
             "resume",
             "extend",
             "peak",
@@ -62,8 +62,11 @@ def _parser_words(command: str, function: Callable[..., object]) -> list[str]:
         ]
         if command == "study run":
             names = [name for name, study in STUDIES.items() if not study.superseded_by]
-            own = [field.name.replace("_", "-") for field in fields(RunOptions)[1:]]
-        return [*names, *(f"--{name}" for name in own + [option.name for option in options_of(RunConfig())])]
+            flags = [field.name.replace("_", "-") for field in fields(RunOptions)[1:]]
+        return [
+            *names,
+            *(f"--{name}" for name in flags + [option.name for option in options_of(RunConfig())]),
+        ]
     names = []
     for parameter in inspect.signature(function).parameters.values():
         if is_dataclass(parameter.default):  # Each of its fields is an option.

@@ -118,13 +118,17 @@ def check(
 
     where = Path(root) if root else None
     with recording_opened_files(Path(list_bad).is_file() and not is_built_in(dataset)) as opened:
-        found = open_dataset(dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True)
+        flow_dataset = open_dataset(
+            dataset, where, split, WorldConfig(), label_table=label_table, may_be_empty=True
+        )
     prints_ids = list_bad == STANDARD_OUTPUT
     if list_bad and not prints_ids:
-        require_writable_text(Path(list_bad), *input_files(found), *opened)
-    report = check_dataset(found, alignment_pairs=pairs, read_pairs=read, progress=partial(tqdm, unit="pair"))
+        require_writable_text(Path(list_bad), *input_files(flow_dataset), *opened)
+    report = check_dataset(
+        flow_dataset, alignment_pairs=pairs, read_pairs=read, progress=partial(tqdm, unit="pair")
+    )
     if kind_of(dataset) == "files" and where is not None:
-        report = check_splits(report, found, where, label_table, read)
+        report = check_splits(report, flow_dataset, where, label_table, read)
     text = dumps(report.to_json(), indent=2) if json else as_text(report)
     print(text, file=sys.stderr if prints_ids else sys.stdout)
     ids = "".join(f"{name}\n" for name in report.bad_ids)
@@ -219,10 +223,10 @@ def describe(
     require_output_folder(where)
     description.refuse_tables(where)
     with trial_folder(where), trial_conversion(where):
-        found = described.describe(folder, stated, where)
-        written = description.write(found, where)
-    description.note_coverage(found, where)
-    print(description.as_text(found, where))
+        findings = described.describe(folder, stated, where)
+        written = description.write(findings, where)
+    description.note_coverage(findings, where)
+    print(description.as_text(findings, where))
     print(f"tables: {' '.join(map(str, written))}")
 
 
@@ -259,10 +263,12 @@ def pack(
     from semraft.sample import FlowDataset
 
     def source(name: str) -> FlowDataset:
-        found = open_dataset(dataset, root, name, WorldConfig(), label_table=label_table, may_be_empty=True)
+        flow_dataset = open_dataset(
+            dataset, root, name, WorldConfig(), label_table=label_table, may_be_empty=True
+        )
         if label_table is None:
-            refuse_doubtful_table(found)
-        return found
+            refuse_doubtful_table(flow_dataset)
+        return flow_dataset
 
     bar = partial(tqdm, unit="pair")
     counts = write(source, root, out, split, images=images, workers=workers, damaged=damaged, progress=bar)

@@ -55,15 +55,15 @@ def _read_pair(first: Path, second: Path) -> tuple[Image, Image]:
     return image1, image2
 
 
-def as_json(found: CheckpointDiagnosis) -> dict[str, Any]:
+def as_json(diagnosis: CheckpointDiagnosis) -> dict[str, Any]:
     """Return the entry of a checkpoint in the output of `--json`."""
     return {
-        "checkpoint": found.checkpoint.name,
-        "upsampling": found.upsampling and asdict(found.upsampling),
-        "causes": list(found.causes),
-        "findings": list(found.states),
-        "step": found.checkpoint.step,
-        "left_out": list(found.left_out),
+        "checkpoint": diagnosis.checkpoint.name,
+        "upsampling": diagnosis.upsampling and asdict(diagnosis.upsampling),
+        "causes": list(diagnosis.causes),
+        "findings": list(diagnosis.states),
+        "step": diagnosis.checkpoint.step,
+        "left_out": list(diagnosis.left_out),
     }
 
 
@@ -77,25 +77,25 @@ def as_text(diagnoses: Sequence[CheckpointDiagnosis], images: tuple[Path, Path] 
     return "\n\n".join([title, table, *_explain_findings(diagnoses), *map(wrap, _list_limits(diagnoses))])
 
 
-def _cells(found: CheckpointDiagnosis) -> tuple[str, ...]:
-    step = "-" if found.checkpoint.step is None else str(found.checkpoint.step)
-    if (measured := found.upsampling) is None:
-        return found.checkpoint.name, "-", "-", "-", "not measured", step, "-"
+def _cells(diagnosis: CheckpointDiagnosis) -> tuple[str, ...]:
+    step = "-" if diagnosis.checkpoint.step is None else str(diagnosis.checkpoint.step)
+    if (measured := diagnosis.upsampling) is None:
+        return diagnosis.checkpoint.name, "-", "-", "-", "not measured", step, "-"
     figures = (f"{measured.top_logit:z.1f}", f"{measured.mean_logit:z.1f}", f"{measured.top_weight:.2f}")
-    unscaled = "-" if found.checkpoint.run else f"{measured.unscaled_top_weight:.2f}"
-    return found.checkpoint.name, *figures, ", ".join(found.states) or "none", step, unscaled
+    unscaled = "-" if diagnosis.checkpoint.run else f"{measured.unscaled_top_weight:.2f}"
+    return diagnosis.checkpoint.name, *figures, ", ".join(diagnosis.states) or "none", step, unscaled
 
 
 def _explain_findings(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]:
-    if states := [state for state in STATES if any(state in found.states for found in diagnoses)]:
+    if states := [state for state in STATES if any(state in diagnosis.states for diagnosis in diagnoses)]:
         yield "\n".join(wrap(f"{state}: {STATES[state]}") for state in states)
-    elif any(found.upsampling for found in diagnoses):
+    elif any(diagnosis.upsampling for diagnosis in diagnoses):
         yield "The measured weights are neither saturated nor flat."
     by_causes: dict[tuple[tuple[str, ...], Path | None], list[str]] = {}
-    for found in diagnoses:
-        if found.causes:
-            key = (tuple(found.causes), found.checkpoint.run)
-            by_causes.setdefault(key, []).append(found.checkpoint.name)
+    for diagnosis in diagnoses:
+        if diagnosis.causes:
+            key = (tuple(diagnosis.causes), diagnosis.checkpoint.run)
+            by_causes.setdefault(key, []).append(diagnosis.checkpoint.name)
     for (causes, run), (name, *others) in by_causes.items():
         lines = [f"Possible causes for {name}" + (f" and {len(others)} more:" if others else ":")]
         lines += [wrap(f"{cause}: {CAUSES[cause]}", "  - ") for cause in causes]
@@ -107,9 +107,9 @@ def _explain_findings(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]
 def _explain_factor(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]:
     """State the assumed factor for the checkpoints whose training code is unknown."""
     weights = {
-        found.checkpoint.name: found.upsampling.unscaled_top_weight
-        for found in diagnoses
-        if found.upsampling and not found.checkpoint.run
+        diagnosis.checkpoint.name: diagnosis.upsampling.unscaled_top_weight
+        for diagnosis in diagnoses
+        if diagnosis.upsampling and not diagnosis.checkpoint.run
     }
     if not weights:
         return
@@ -124,15 +124,19 @@ def _explain_factor(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]:
 
 def _list_limits(diagnoses: Sequence[CheckpointDiagnosis]) -> Iterator[str]:
     yield from _explain_factor(diagnoses)
-    if alone := [found.checkpoint.name for found in diagnoses if found.upsampling and not found.is_in_series]:
+    if alone := [
+        diagnosis.checkpoint.name
+        for diagnosis in diagnoses
+        if diagnosis.upsampling and not diagnosis.is_in_series
+    ]:
         yield (
             f"Not checked for rising logits: {shorten(alone, 3)}. That needs several checkpoints of one "
             "training run, whose names differ only in their step."
         )
-    if left_out := {name for found in diagnoses for name in found.left_out}:
+    if left_out := {name for diagnosis in diagnoses for name in diagnosis.left_out}:
         yield (
             f"These tensors were left out, so the figures hold only if the flow does not depend on them: "
             f"{shorten(left_out)}."
         )
-    if not all(found.upsampling for found in diagnoses):
+    if not all(diagnosis.upsampling for diagnosis in diagnoses):
         yield "A network without RAFT's convex upsampling, such as RAFT small, is not measured."

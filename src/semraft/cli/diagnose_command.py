@@ -92,11 +92,11 @@ class _Output:
 def _print_run(run: Path, against: Path | None, out: Path | None, json: bool, checks: bool) -> None:
     from semraft.results.report.diagnosis_section import as_text
 
-    found, page = _diagnose_one(run, against, out)
+    diagnosis, page = _diagnose_one(run, against, out)
     if json:
-        print(dumps(_as_json(found, page), indent=2))
+        print(dumps(_as_json(diagnosis, page), indent=2))
     else:
-        print(f"{as_text(found, checks)}\n\npage: {page.resolve()}")
+        print(f"{as_text(diagnosis, checks)}\n\npage: {page.resolve()}")
 
 
 def _diagnose_one(run: Path, against: Path | None, out: Path | None = None) -> tuple["Diagnosis", Path]:
@@ -104,10 +104,10 @@ def _diagnose_one(run: Path, against: Path | None, out: Path | None = None) -> t
     from semraft.results.diagnosis import diagnose
     from semraft.results.report.diagnosis_section import write_page
 
-    found, page = diagnose.diagnose(run, against), out or run / "diagnosis.html"
+    diagnosis, page = diagnose.diagnose(run, against), out or run / "diagnosis.html"
     require_writable_text(page)
-    write_page(found, page)
-    return found, page
+    write_page(diagnosis, page)
+    return diagnosis, page
 
 
 def _add_runs(
@@ -126,9 +126,9 @@ def _add_runs(
             results.append(_diagnose_one(run, against))
         except DamagedFile as error:
             output.unreadable[str(run)] = str(error)
-    diagnoses = [found for found, _ in results]
+    diagnoses = [diagnosis for diagnosis, _ in results]
     output.entries["runs"] = [_as_json(*result) for result in results]
-    output.blocks += [as_text(found, checks) for found in diagnoses] if checks else []
+    output.blocks += [as_text(diagnosis, checks) for diagnosis in diagnoses] if checks else []
     output.blocks.append(overview(folder, diagnoses))
 
 
@@ -141,10 +141,10 @@ def _add_checkpoints(output: _Output, targets: "Targets", images: tuple[Path, Pa
     if unreadable and len(targets.checkpoints) == 1 and not (targets.runs or targets.missing):
         raise ValueError(unreadable[targets.checkpoints[0]])
     output.unreadable |= unreadable
-    output.entries["checkpoints"] = [as_json(found) for found in diagnoses]
+    output.entries["checkpoints"] = [as_json(diagnosis) for diagnosis in diagnoses]
     if diagnoses:
         output.blocks.append(as_text(diagnoses, images))
 
 
-def _as_json(found: "Diagnosis", page: Path) -> dict[str, Any]:
-    return found.to_json() | {"page": str(page)}
+def _as_json(diagnosis: "Diagnosis", page: Path) -> dict[str, Any]:
+    return diagnosis.to_json() | {"page": str(page)}

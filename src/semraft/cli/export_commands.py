@@ -92,9 +92,9 @@ def export(
         compared = f"flow on a synthetic pair differs by {difference_px:.1g} px"
     name = f"ONNX with opset {opset or OPSET}" if kind == "onnx" else "torch.export"
     print(f"network: {out} ({name}, {updates} iterations, {compared})")
-    own = f"--start {model.validation_start} --finish {model.validation_finish}"
-    if own != (alone := "--start zero --finish none"):
-        warn(f"the graph contains only the network ({alone}), but predict uses {own} by default")
+    defaults = f"--start {model.validation_start} --finish {model.validation_finish}"
+    if defaults != (plain := "--start zero --finish none"):
+        warn(f"the graph contains only the network ({plain}), but predict uses {defaults} by default")
 
 
 def submit(

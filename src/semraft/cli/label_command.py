@@ -50,13 +50,13 @@ def label(
         from semraft.inference.objects.labeling.label_folder import LabelFolder
         from semraft.inference.objects.labeling.labeler import Labeler
 
-    found = single_frames(inputs, video_cut(frames, every))
+    footage = single_frames(inputs, video_cut(frames, every))
     require_output_folder(out)
     labeler = Labeler(model, mask_model, runtime.choose_device(device), min_score, object_classes)
     options = ObjectOptions(
         model=model, mask_model=mask_model, min_score=min_score, object_classes=object_classes
     )
-    written = write_labels(labeler, found, LabelFolder(out, describe_labeling(inputs, options)))
-    print_left_out(found.left_out, [*found.notices, labeler.notice])
-    print(f"labels: {out} ({written} of {found.count} frames, model-labelled by {labeler.description})")
-    return 1 if found.damaged or not written else 0
+    written = write_labels(labeler, footage, LabelFolder(out, describe_labeling(inputs, options)))
+    print_left_out(footage.left_out, [*footage.notices, labeler.notice])
+    print(f"labels: {out} ({written} of {footage.count} frames, model-labelled by {labeler.description})")
+    return 1 if footage.damaged or not written else 0

@@ -82,7 +82,7 @@ def losses(json: Json = False) -> None:
             "needs": [*term.needed_fields(plain := TermConfig(name=name)), *term.needed_heads(plain)],
             "mask": term.mask,
             "options": [option.replace("_", "-") for option in term.options],
-            "defaults": {option: own.default for option, own in own_options(term).items()},
+            "defaults": {option: parameter.default for option, parameter in own_options(term).items()},
             "scalar": term.scalar,
             "source": term.source,
         }

@@ -135,5 +135,5 @@ def run_config(
     config = tyro.cli(RunConfig, default=default, args=options, prog=f"semraft {command}", registry=registry)
     config = apply_retired_options(config, retired)
     flags = {word.partition("=")[0] for word in options if word.startswith("--")}
-    given = {*fixed, *(flag.removeprefix("--").replace("-", "_") for flag in flags)}
-    return resolve_config(default, config, given, is_stored)
+    stated_fields = {*fixed, *(flag.removeprefix("--").replace("-", "_") for flag in flags)}
+    return resolve_config(default, config, stated_fields, is_stored)

@@ -242,7 +242,7 @@ def _report_all(results: Iterable["JobResult"], out: Path | None) -> int:
 
 def _report(result: "JobResult", out: Path | None) -> None:
     """Print what was written for one input."""
-    found = result.found
+    inputs = result.found
     overlay = result.overlay
     counts = result.counts
     if result.objects:
@@ -259,10 +259,10 @@ def _report(result: "JobResult", out: Path | None) -> None:
         print(f"comparison: the two flows differ by {result.difference_px:.3g} px on average{files}")
     if result.class_counts is not None:
         print(f"comparison: {result.class_counts.describe()}")
-    print_left_out(found.left_out, [found.gaps, *found.notices])
+    print_left_out(inputs.left_out, [inputs.gaps, *inputs.notices])
     if result.segmented:
-        print(f"classes: {out} ({result.segmented} of {found.frames} images were segmented by themselves)")
-        if not found.count:
+        print(f"classes: {out} ({result.segmented} of {inputs.frames} images were segmented by themselves)")
+        if not inputs.count:
             return
     if counts["refined"] or counts["rejected"] or counts["repeated"]:
         repeated = f", {counts['repeated']} repeated" if counts["repeated"] else ""
@@ -274,14 +274,14 @@ def _report(result: "JobResult", out: Path | None) -> None:
             f"{counts['standing']} with a stationary camera), "
             f"{counts['rejected']} rejected{repeated}{no_speed}"
         )
-    left_out = f", {len(found.left_out)} left out" if found.left_out else ""
-    scenes = f" in {found.sequences} sequences" if found.sequences > 1 else ""
+    left_out = f", {len(inputs.left_out)} left out" if inputs.left_out else ""
+    scenes = f" in {inputs.sequences} sequences" if inputs.sequences > 1 else ""
     place: Path | str = "none"
     if result.written and out is not None:
         place = out
     elif result.written and overlay is not None:
         place = overlay.path
     print(
-        f"flow: {place} ({result.written} of {found.count} pairs, {found.frames} frames{scenes}{left_out})",
+        f"flow: {place} ({result.written} of {inputs.count} pairs, {inputs.frames} frames{scenes}{left_out})",
         flush=True,
     )

@@ -70,15 +70,17 @@ def run(arguments: Sequence[str]) -> int:
     from semraft.studies.experiments.catalog import STUDIES
     from semraft.studies.plan import resolve_plugins
 
-    found = STUDIES.get(options.study) or load_study(Path(options.study))
-    folder = Path(options.out or f"studies/{found.name}")
+    definition = STUDIES.get(options.study) or load_study(Path(options.study))
+    folder = Path(options.out or f"studies/{definition.name}")
     if options.study in STUDIES and started_variants(folder):
-        found = with_begun_variants(found, folder, options.only)
-    compares_iterations = len({(c.num_updates, c.validation_updates) for c in found.variants.values()}) > 1
+        definition = with_begun_variants(definition, folder, options.only)
+    compares_iterations = (
+        len({(c.num_updates, c.validation_updates) for c in definition.variants.values()}) > 1
+    )
     fixed = ("num_updates", "validation_updates") if compares_iterations else ()
-    with use_plugins(found.plugins):  # An option may name an architecture that a plugin defines.
+    with use_plugins(definition.plugins):  # An option may name an architecture that a plugin defines.
         study = override(
-            found, lambda config: run_config(config, overrides, f"study run {found.name}", fixed)
+            definition, lambda config: run_config(config, overrides, f"study run {definition.name}", fixed)
         )
         if options.skip_loss_warmup:
             study = override(study, without_loss_warmup)
@@ -122,16 +124,16 @@ def status(folders: Positional[tuple[Path, ...]] = (), /, json: Json = False) ->
     """
     from semraft.studies.status import FINISHED, states
 
-    found = {
+    study_states = {
         str(folder): states(folder)
         for folder in folders or sorted(path.parent for path in Path("studies").glob(f"*/{STUDY}"))
     }
     if json:
-        print(dumps(found, indent=2))
+        print(dumps(study_states, indent=2))
         return
-    if not found:
+    if not study_states:
         print("no studies in studies/: `semraft study run NAME` starts one")
-    for folder, rows in found.items():
+    for folder, rows in study_states.items():
         done = sum(row["state"] in FINISHED for row in rows.values())
         print(f"{folder}: {done} of {len(rows)} runs done")
         width = max(map(len, rows), default=0)

@@ -189,8 +189,8 @@ def _profile(config: RunConfig, as_json: bool) -> None:
         raise ValueError("--profile measures one process: start it without torchrun")
     from semraft.training.progress.profile import profile
 
-    found = profile(config)
-    print(dumps(found.to_json(), indent=2) if as_json else found.table())
+    step_profile = profile(config)
+    print(dumps(step_profile.to_json(), indent=2) if as_json else step_profile.table())
 
 
 TRAIN_HELP = """usage: semraft train RECIPE [--data.root ROOT] [--weights NAME] [--out RUN] ...

@@ -56,7 +56,7 @@ def train_help(recipe: str, config: RunConfig, everything: bool = False) -> str:
     others: dict[str, list[Option]] = {}
     for option in options.values() if everything else ():
         others.setdefault(option.name.rpartition(".")[0] or "other", []).append(option)
-    groups |= {f"{group} (advanced)": found for group, found in others.items()}
+    groups |= {f"{group} (advanced)": advanced for group, advanced in others.items()}
     usage = f"usage: semraft train {recipe} [--OPTION VALUE ...]"
     lines = [usage, "", "Each option is shown with the recipe's value."]
     for title, members in groups.items():
