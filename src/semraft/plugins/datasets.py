@@ -38,22 +38,24 @@ class PluginIndex:
         self.__doc__ = (index.__doc__ or f"from the plugin {plugin.name}").strip()
 
     def __call__(self, root: Path | None, split: str) -> FlowDataset:
-        what = f"dataset {self.name!r}"
+        subject = f"dataset {self.name!r}"
         where = locate(self.index, self.plugin.locate_entry("DATASETS", self.name))
         roots = f"{option('root')} or {option('data.root')}"
-        subject = f"opening {what}" if root else f"opening {what} without a root ({roots})"
-        with report_errors(where, subject, (DamagedFile,), self.plugin.file):
+        action = f"opening {subject}" if root else f"opening {subject} without a root ({roots})"
+        with report_errors(where, action, (DamagedFile,), self.plugin.file):
             dataset = self.index(root, split)
         if not isinstance(dataset, FlowDataset):
-            raise PluginError(f"{where}: {what} returned {type(dataset).__name__}; expected a FlowDataset")
+            raise PluginError(f"{where}: {subject} returned {type(dataset).__name__}; expected a FlowDataset")
         pairs = tuple(dataset.pairs)
         if not all(isinstance(pair, Pair) for pair in pairs):
-            raise PluginError(f"{where}: the pairs of {what} must be instances of semraft.sample.Pair")
+            raise PluginError(f"{where}: the pairs of {subject} must be instances of semraft.sample.Pair")
         if len({pair.id for pair in pairs}) < len(pairs):
-            raise PluginError(f"{where}: the pairs of {what} must have unique ids")
+            raise PluginError(f"{where}: the pairs of {subject} must have unique ids")
         if unknown := set(dataset.provides) - set(OPTIONAL_FIELDS):
             known = ", ".join(OPTIONAL_FIELDS)
-            raise PluginError(f"{where}: {what} provides unknown field {min(unknown)!r}: choose from {known}")
+            raise PluginError(
+                f"{where}: {subject} provides unknown field {min(unknown)!r}: choose from {known}"
+            )
         if _has_stale_window_reader(dataset):
             dataset = replace(dataset, read_window=None)
         functions: dict[str, Any] = {
@@ -88,16 +90,16 @@ class _DatasetFunction:
     dataset: FlowDataset
 
     def __call__(self, *arguments: Any) -> Any:
-        function, what = getattr(self.dataset, self.field), f"dataset {self.index.name!r}"
+        function, subject = getattr(self.dataset, self.field), f"dataset {self.index.name!r}"
         where = locate(function, locate(self.index.index))
         if isinstance(arguments[0], Pair):
-            what = f"pair {arguments[0].id!r} of {what}"
-        with report_errors(where, f"reading {what}", (DamagedFile, OSError), self.index.plugin.file):
+            subject = f"pair {arguments[0].id!r} of {subject}"
+        with report_errors(where, f"reading {subject}", (DamagedFile, OSError), self.index.plugin.file):
             result = function(*arguments)
         if self.field != "read":
             return result
         if fault := find_sample_fault(result, self.dataset.provides):
-            raise PluginError(f"{where}: {what}: {fault}")
+            raise PluginError(f"{where}: {subject}: {fault}")
         result = without_stale_ids(result, self.dataset.classes, self.index.name)
         return _normalize(result, arguments[0], self.index.name, self.dataset.sparse)
 

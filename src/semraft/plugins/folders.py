@@ -108,7 +108,9 @@ class Folders:
 
     def find_own(self, name: str, path: Iterable[str]) -> ModuleSpec | None:
         """Find a module in the plugin's part of a path. A folder without any Python file is not a module."""
-        spec = find_in(name, [one for one in _entries(path) if folder_of(one, name.count(".")) in self.own])
+        spec = find_in(
+            name, [folder for folder in _entries(path) if folder_of(folder, name.count(".")) in self.own]
+        )
         if spec is None or spec.has_location:
             return spec
         parts = map(Path, spec.submodule_search_locations or ())

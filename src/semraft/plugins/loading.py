@@ -91,13 +91,13 @@ def is_file_name(source: PathName) -> bool:
     return not is_dotted or os.fspath(source).endswith(".py")
 
 
-def import_plugin(source: PluginSource, what: str = "importing the plugin") -> Plugin:
+def import_plugin(source: PluginSource, subject: str = "importing the plugin") -> Plugin:
     """Import a plugin without activating it.
 
     The folder of a file, or the working directory for a module name, is appended to `sys.path`.
 
     Args:
-        what: The subject of the error message if the import fails.
+        subject: The subject of the error message if the import fails.
 
     Raises:
         PluginError: The plugin does not exist, or importing it raised an exception.
@@ -120,7 +120,7 @@ def import_plugin(source: PluginSource, what: str = "importing the plugin") -> P
         sys.path.append(str(folder))
     importlib.invalidate_caches()
     if not is_file_name(name):
-        path = _find_module(name, what)
+        path = _find_module(name, subject)
     with REGISTRY_LOCK:
         if plugin := _imported.get(name):
             is_reloaded = plugin.spec is not plugin.module.__spec__
@@ -130,7 +130,7 @@ def import_plugin(source: PluginSource, what: str = "importing the plugin") -> P
                 remedy = f"reload the module {name}, or pass the file's path"
                 warn(f"{path} has changed since it was imported: {remedy}")
                 return plugin
-        _imported[name] = _import(name, path, what)
+        _imported[name] = _import(name, path, subject)
         return _imported[name]
 
 
@@ -143,16 +143,16 @@ def import_in_worker(source: str, added_folders: Mapping[Path, list[str]]) -> Pl
 
 def require_distinct_neighbors(names: Sequence[str]) -> None:
     """Raise a PicklingError if pickle, which knows a module by its name, would confuse these plugins."""
-    for one, other in permutations([name for name in dict.fromkeys(names) if name in _neighborhoods], 2):
-        for family in _neighborhoods[one].namesakes.families.values():
-            for module in sorted(family.keys() & _neighborhoods[other].specs.keys()):
-                raise pickle.PicklingError(f"{one} and {other} each have their own module {module}")
+    for name1, name2 in permutations([name for name in dict.fromkeys(names) if name in _neighborhoods], 2):
+        for family in _neighborhoods[name1].namesakes.families.values():
+            for module in sorted(family.keys() & _neighborhoods[name2].specs.keys()):
+                raise pickle.PicklingError(f"{name1} and {name2} each have their own module {module}")
 
 
-def _import(name: str, path: Path, what: str) -> Plugin:
+def _import(name: str, path: Path, subject: str) -> Plugin:
     before = {kind: dict(registry) for kind, registry in registries().items()}
     try:
-        with report_errors(CodeLocation(str(path)), what):
+        with report_errors(CodeLocation(str(path)), subject):
             if is_file_name(name):
                 module, sources = _run_file(path)
             else:
@@ -196,13 +196,15 @@ def _plugin_of(
     sha256 = _digest(sources.file) if sources else ""
     plugin = Plugin(name=name, sha256=sha256, module=module, parts={}, spec=module.__spec__, sources=sources)
     for kind, registry in registries().items():
-        own = getattr(module, kind, {})
-        if hasattr(module, "study") and not _holds_parts(own):
-            own = {}  # A study file may use these names for settings, such as a list of dataset names.
-        if not isinstance(own, dict):
+        declared = getattr(module, kind, {})
+        if hasattr(module, "study") and not _holds_parts(declared):
+            declared = {}  # A study file may use these names for settings, such as a list of dataset names.
+        if not isinstance(declared, dict):
             where = _find_line(plugin.file, rf"^{kind}\b")
-            raise PluginError(f"{where}: {kind} must be a dict from names to parts, got {type(own).__name__}")
-        plugin.parts[kind] = added.get(kind, {}) | ({} if own is registry else own)
+            raise PluginError(
+                f"{where}: {kind} must be a dict from names to parts, got {type(declared).__name__}"
+            )
+        plugin.parts[kind] = added.get(kind, {}) | ({} if declared is registry else declared)
     return plugin
 
 
@@ -213,8 +215,8 @@ def _holds_parts(value: object) -> bool:
     )
 
 
-def _find_module(name: str, what: str) -> Path:
-    with report_errors(CodeLocation(option("plugins", name)), what):
+def _find_module(name: str, subject: str) -> Path:
+    with report_errors(CodeLocation(option("plugins", name)), subject):
         spec = importlib.util.find_spec(name)
     if spec is None or not spec.has_location or spec.origin is None:
         raise PluginError(f"{option('plugins', name)}: no such module; the name of a file must end in .py")
@@ -244,8 +246,8 @@ def _digest(path: Path) -> str:
 def _find_line(file: str, *patterns: str) -> CodeLocation:
     """Search a file for each pattern in turn, starting at the previous match. Return the last match."""
     lines = Path(file).read_text("utf-8", "replace").splitlines() if os.path.isfile(file) else []
-    found = 0
+    line = 0
     for pattern in patterns:
-        numbers = range(max(found, 1), len(lines) + 1)
-        found = next((number for number in numbers if re.search(pattern, lines[number - 1])), found)
-    return CodeLocation(file, found)
+        numbers = range(max(line, 1), len(lines) + 1)
+        line = next((number for number in numbers if re.search(pattern, lines[number - 1])), line)
+    return CodeLocation(file, line)

@@ -45,8 +45,8 @@ class Namesakes:
             _holders[name] = self
 
     def _restore(self, name: str, holder: "Namesakes | None", others: dict[str, ModuleType]) -> None:
-        if own := _swap(name, others):
-            self.families[name] = own
+        if family := _swap(name, others):
+            self.families[name] = family
         del _holders[name]
         if holder is not None:
             _holders[name] = holder
@@ -74,17 +74,21 @@ class Namesakes:
             return True
         if root_of(name, spec) not in code.folders.rivals():
             return False
-        for part, found in code.resolve(name, is_afresh=True):
-            is_preferred = root_of(part, found) in {*code.folders.own, *code.folders.script, folder_of("")}
+        for part, candidate in code.resolve(name, is_afresh=True):
+            is_preferred = root_of(part, candidate) in {
+                *code.folders.own,
+                *code.folders.script,
+                folder_of(""),
+            }
             imported = getattr(sys.modules.get(part), "__spec__", None)
-            if is_preferred and imported is not None and file_of(found) != file_of(imported):
+            if is_preferred and imported is not None and file_of(candidate) != file_of(imported):
                 return True
         return False
 
 
 def family_of(name: str) -> list[str]:
     """Return the names of an imported module and its submodules."""
-    return [one for one in sys.modules.copy() if one == name or one.startswith(f"{name}.")]
+    return [module for module in sys.modules.copy() if module == name or module.startswith(f"{name}.")]
 
 
 def _swap(name: str, family: dict[str, ModuleType]) -> dict[str, ModuleType]:

@@ -97,16 +97,18 @@ class Neighborhood:
         """Read the neighbors, including those that functions will import, and warn of the hidden ones."""
         file = self.code.file
         folders = self.code.folders
-        found = self.code.follow_imports(file, "", self.prepare)
+        imported_specs = self.code.follow_imports(file, "", self.prepare)
         for spec in list(self.specs.values()):  # `import_module` names a module in no statement.
-            found |= self.code.follow_imports(file_of(spec), spec.parent or "", self.prepare)
-        for name, spec in found.items():
+            imported_specs |= self.code.follow_imports(file_of(spec), spec.parent or "", self.prepare)
+        for name, spec in imported_specs.items():
             if spec.has_location and name not in self.specs and folders.is_users(name, spec):
                 self._share(name, spec)
-            own = None if "." in name or name in ("semraft", file.stem) else folders.find_own(name, sys.path)
-            if own and own.origin and root_of(name, spec) not in folders.own:
+            local_spec = (
+                None if "." in name or name in ("semraft", file.stem) else folders.find_own(name, sys.path)
+            )
+            if local_spec and local_spec.origin and root_of(name, spec) not in folders.own:
                 first = spec.origin if spec.has_location else f"its own module {name}"
-                warn(f"{own.origin} is not imported, because Python finds {first} first: rename it")
+                warn(f"{local_spec.origin} is not imported, because Python finds {first} first: rename it")
 
     def _share(self, name: str, spec: ModuleSpec) -> None:
         """Record a neighbor that the plugin has not imported itself."""

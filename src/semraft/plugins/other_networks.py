@@ -16,18 +16,18 @@ GRADIENT_SCALES: dict[FlowLoss, float] = {"l1": 1.0, "laplace-mixture": 0.5}
 the flow, and `l1` sums them."""
 
 
-def fit_to_network(recipe: RunConfig, config: RunConfig, given: Collection[str]) -> RunConfig:
+def fit_to_network(recipe: RunConfig, config: RunConfig, stated_fields: Collection[str]) -> RunConfig:
     """Replace the settings of a recipe that do not suit another network, with a notice.
 
     Args:
         recipe: The configuration before the options.
         config: The configuration after the options.
-        given: The dotted names of the fields that the user chose. They are kept.
+        stated_fields: The dotted names of the fields that the user chose. They are kept.
     """
     arch = _arch_of(config.model)
     if arch in ("auto", _arch_of(recipe.model)):
         return config
-    if "loss.terms" not in given and not _returns_features(arch):
+    if "loss.terms" not in stated_fields and not _returns_features(arch):
         config = _skip_feature_terms(config)
     network = _describe(arch)
     before = _describe(_arch_of(recipe.model))
@@ -36,21 +36,25 @@ def fit_to_network(recipe: RunConfig, config: RunConfig, given: Collection[str])
     if has_mixtures == had_mixtures:
         return config
     if has_mixtures:
-        config = _limit_iterations(config, network, given)
+        config = _limit_iterations(config, network, stated_fields)
     else:
-        config = _restore_iterations(config, before, given)
+        config = _restore_iterations(config, before, stated_fields)
     if config.model.has_frozen_flow:
         return config
-    config = replace(config, loss=_fit_loss(recipe, config, before, network, given))
+    config = replace(config, loss=_fit_loss(recipe, config, before, network, stated_fields))
     losses = " + ".join([config.loss.flow, *map(term_text, config.loss.terms)])
     inform(f"{network.title} trains with {config.num_updates} iterations and the loss {losses}")
     return config
 
 
-def reset_batch_norm(stored: RunConfig, config: RunConfig, given: Collection[str]) -> RunConfig:
+def reset_batch_norm(stored: RunConfig, config: RunConfig, stated_fields: Collection[str]) -> RunConfig:
     """Let other weights decide about batch norm again, because a run stores the result of `auto`."""
     was_automatic = stored.model.batch_norm == stored.model.automatic_batch_norm
-    if was_automatic and config.model.weights != stored.model.weights and "model.batch_norm" not in given:
+    if (
+        was_automatic
+        and config.model.weights != stored.model.weights
+        and "model.batch_norm" not in stated_fields
+    ):
         return changed(config, model={"batch_norm": "auto"})
     return config
 
@@ -96,21 +100,21 @@ def _skip_feature_terms(config: RunConfig) -> RunConfig:
     return changed(config, loss={"terms": kept})
 
 
-def _limit_iterations(config: RunConfig, network: Architecture, given: Collection[str]) -> RunConfig:
+def _limit_iterations(config: RunConfig, network: Architecture, stated_fields: Collection[str]) -> RunConfig:
     """Train and validate with at most the iterations of a network's authors."""
-    if "num_updates" not in given:
+    if "num_updates" not in stated_fields:
         config = replace(config, num_updates=min(config.num_updates, network.num_updates))
-    if "validation_updates" not in given:
+    if "validation_updates" not in stated_fields:
         config = replace(config, validation_updates=config.num_updates)
     return config
 
 
-def _restore_iterations(config: RunConfig, before: Architecture, given: Collection[str]) -> RunConfig:
+def _restore_iterations(config: RunConfig, before: Architecture, stated_fields: Collection[str]) -> RunConfig:
     """Undo `_limit_iterations` for the network `before`. Numbers that the user chose for it are kept."""
     original = _named_recipe(config)
     limited = min(original.num_updates, before.num_updates)
     for name in ("num_updates", "validation_updates"):
-        if name not in given and getattr(config, name) == limited:
+        if name not in stated_fields and getattr(config, name) == limited:
             config = changed(config, **{name: getattr(original, name)})
     return config
 
@@ -121,20 +125,24 @@ def _named_recipe(config: RunConfig) -> RunConfig:
 
 
 def _fit_loss(
-    recipe: RunConfig, config: RunConfig, before: Architecture, network: Architecture, given: Collection[str]
+    recipe: RunConfig,
+    config: RunConfig,
+    before: Architecture,
+    network: Architecture,
+    stated_fields: Collection[str],
 ) -> LossConfig:
     """Use a network's flow loss and gamma, and keep the strength of the terms beside that loss."""
     loss = config.loss
     old_flow = before.flow_loss if recipe.loss.flow == "auto" else recipe.loss.flow
     new_flow = loss.flow
-    if new_flow == "auto" or (new_flow == "laplace-mixture" and "loss.flow" not in given):
+    if new_flow == "auto" or (new_flow == "laplace-mixture" and "loss.flow" not in stated_fields):
         # Without ground truth nothing trains the mixture, and `l1` marks the uncertainty as out of date.
         new_flow = network.flow_loss if config.data.truth_frac else "l1"
     loss = replace(loss, flow=new_flow)
-    if "loss.gamma" not in given and loss.gamma == before.gamma:
+    if "loss.gamma" not in stated_fields and loss.gamma == before.gamma:
         gamma = _named_recipe(config).loss.gamma if network.flow_loss == "l1" else network.gamma
         loss = replace(loss, gamma=gamma)
-    if "loss.terms" not in given:
+    if "loss.terms" not in stated_fields:
         factor = GRADIENT_SCALES[new_flow] / GRADIENT_SCALES[old_flow]
         loss = replace(loss, terms=tuple(_scale_term(term, factor) for term in loss.terms))
     return loss

@@ -12,7 +12,7 @@ from semraft.shipped.public import find_downloadable
 
 
 def select_own_weights(
-    recipe: RunConfig, config: RunConfig, given: Collection[str] = (), is_stored: bool = False
+    recipe: RunConfig, config: RunConfig, stated_fields: Collection[str] = (), is_stored: bool = False
 ) -> RunConfig:
     """Ask a plugin's network whether it is pretrained, and record the answer in `model.weights`.
 
@@ -22,7 +22,7 @@ def select_own_weights(
     Args:
         recipe: The configuration before the options.
         config: The configuration after the options.
-        given: The dotted names of the fields that the user stated.
+        stated_fields: The dotted names of the fields that the user stated.
         is_stored: Whether `recipe` was read from a file. It is repeated as it is unless the options select
             another network.
 
@@ -33,7 +33,7 @@ def select_own_weights(
     model = config.model
     if is_stored and (model.arch, model.weights) == (before.arch, before.weights):
         return config
-    inherits_weights = model.weights == before.weights and "model.weights" not in given
+    inherits_weights = model.weights == before.weights and "model.weights" not in stated_fields
     if model.arch != before.arch and inherits_weights and _ignores_recipe_weights(model):
         model = replace(model, weights="")
         inform(f"the weights {before.weights} belong to another network: {model.arch} starts from its own")

@@ -25,32 +25,34 @@ _OWN_SCALARS = ("flow_loss", "total_loss")
 
 def checked_term(plugin: Plugin, name: str, term: object) -> Term:
     """Return a plugin's loss term with a function that checks its result."""
-    entry, what = plugin.locate_entry("TERMS", name), f"loss term {name!r}"
+    entry, subject = plugin.locate_entry("TERMS", name), f"loss term {name!r}"
     if not isinstance(term, Term) or not callable(term.values):
         raise PluginError(
-            f"{entry}: {what} must be a semraft.Term(values=FUNCTION, ...), got {type(term).__name__}"
+            f"{entry}: {subject} must be a semraft.Term(values=FUNCTION, ...), got {type(term).__name__}"
         )
     scalar = term.scalar or f"{name.replace('-', '_')}_loss"
     if scalar in _OWN_SCALARS or not scalar.endswith("_loss"):
-        raise PluginError(f"{entry}: {what} needs a unique `scalar` that ends in _loss, got {scalar!r}")
+        raise PluginError(f"{entry}: {subject} needs a unique `scalar` that ends in _loss, got {scalar!r}")
     outputs = tuple(field.name for field in fields(Prediction) if field.default is None)
-    for argument, given, known in (("needs", term.needs, OPTIONAL_FIELDS), ("heads", term.heads, outputs)):
-        if not set(given) <= set(known):
-            raise PluginError(f"{entry}: {what} has {argument}={given!r}: use a tuple of {', '.join(known)}")
+    for argument, stated, known in (("needs", term.needs, OPTIONAL_FIELDS), ("heads", term.heads, outputs)):
+        if not set(stated) <= set(known):
+            raise PluginError(
+                f"{entry}: {subject} has {argument}={stated!r}: use a tuple of {', '.join(known)}"
+            )
     function, where = term.values, locate(term.values, entry)
     for option, parameter in own_options(term).items():
         if parameter.default is parameter.empty:
-            raise PluginError(f"{where}: option {option} of {what} needs a default value")
+            raise PluginError(f"{where}: option {option} of {subject} needs a default value")
 
     def values(inputs: TermInputs, **options: Any) -> Tensor:
-        with report_errors(where, what, plugin_file=plugin.file):
+        with report_errors(where, subject, plugin_file=plugin.file):
             result = function(inputs, **options)
         count = len(inputs.flows)
         if not isinstance(result, Tensor) or result.shape not in ((), (1,), (count,)):
-            found = f"shape {tuple(result.shape)}" if isinstance(result, Tensor) else type(result).__name__
+            actual = f"shape {tuple(result.shape)}" if isinstance(result, Tensor) else type(result).__name__
             raise PluginError(
-                f"{where}: {what} returned {found}; expected a tensor with one value for each of the {count} "
-                "iterations, or a scalar tensor"
+                f"{where}: {subject} returned {actual}; expected a tensor with one value for each of the "
+                f"{count} iterations, or a scalar tensor"
             )
         if process_count() > 1 and torch.is_grad_enabled() and not result.requires_grad:
             result = result + _zero_with_gradient(term, inputs)
@@ -74,25 +76,29 @@ def _zero_with_gradient(term: Term, inputs: TermInputs) -> Tensor | float:
 
 def checked_architecture(plugin: Plugin, name: str, build: object) -> Callable[[], FlowNetwork]:
     """Return a function that builds a plugin's network. A plain module gets a `CustomNetwork`."""
-    entry, what = plugin.locate_entry("ARCHITECTURES", name), f"architecture {name!r}"
+    entry, subject = plugin.locate_entry("ARCHITECTURES", name), f"architecture {name!r}"
     if isinstance(build, nn.Module) or not callable(build):
         raise PluginError(
-            f"{entry}: {what} must be a class or a function that returns a torch.nn.Module, got an instance "
-            f"of {type(build).__name__}"
+            f"{entry}: {subject} must be a class or a function that returns a torch.nn.Module, got an "
+            f"instance of {type(build).__name__}"
         )
 
     def build_network() -> FlowNetwork:
-        with report_errors(entry, f"building {what}"):
+        with report_errors(entry, f"building {subject}"):
             module = build()
         if not isinstance(module, nn.Module):
-            raise PluginError(f"{entry}: {what} returned {type(module).__name__}; expected a torch.nn.Module")
+            raise PluginError(
+                f"{entry}: {subject} returned {type(module).__name__}; expected a torch.nn.Module"
+            )
         record = plugin.record([f"architecture {name}"])
         if not isinstance(module, IterativeNetwork) or not _has_full_signature(module):
             return CustomNetwork(module, name, record)
         if reserved := _reserved_children(module):
             if isinstance(module, RAFT):  # The wrapper leaves these modules to the network.
                 return CustomNetwork(module, name, record)
-            raise PluginError(f"{entry}: {what} has a module `{reserved[0]}`, which is reserved: rename it")
+            raise PluginError(
+                f"{entry}: {subject} has a module `{reserved[0]}`, which is reserved: rename it"
+            )
         module.own_arch = module.own_arch or module.arch
         module.arch = name
         module.plugin = record

@@ -42,7 +42,7 @@ class PluginCode:
         Args:
             prepare: A function that is called with each name before it is looked up.
         """
-        found = {}
+        specs = {}
         waiting = [(file, package)]
         while waiting:
             file, package = waiting.pop()
@@ -52,7 +52,7 @@ class PluginCode:
             for name in imported_names(self.read(file), package):
                 prepare(name)
                 for part, spec in self.resolve(name):
-                    found[part] = spec
+                    specs[part] = spec
                     is_own_package = part.partition(".")[0] == self._package.partition(".")[0]
                     if not (is_own_package or self.folders.is_users(part, spec)):
                         break
@@ -60,7 +60,7 @@ class PluginCode:
                         is_package = spec.submodule_search_locations is not None
                         waiting.append((file_of(spec), part if is_package else part.rpartition(".")[0]))
                         self._imports[file].add(file_of(spec))
-        return found
+        return specs
 
     def resolve(self, name: str, is_afresh: bool = False) -> Iterator[tuple[str, ModuleSpec]]:
         """Yield each module that the import of a dotted name runs. `is_afresh` ignores `sys.modules`."""

@@ -11,30 +11,32 @@ from semraft.shipped import hugging_face, public, shipped_names
 from semraft.storage.paths import expand_home
 
 
-def resolve_config(base: RunConfig, config: RunConfig, given: Collection[str], is_stored: bool) -> RunConfig:
+def resolve_config(
+    base: RunConfig, config: RunConfig, stated_fields: Collection[str], is_stored: bool
+) -> RunConfig:
     """Resolve the architecture, a plugin's weights, batch norm and the loss, in this order.
 
     Args:
         base: The configuration before the options.
         config: The configuration after the options.
-        given: The dotted names of the fields that the user stated. They are kept, even if they equal the
-            values of `base`.
+        stated_fields: The dotted names of the fields that the user stated. They are kept, even if they equal
+            the values of `base`.
         is_stored: Whether `base` was read from a file, such as the config.json of a run.
     """
     base, config = map(_with_expanded_paths, (base, config))
-    has_arch = "model.arch" in given and config.model.arch != "auto"
+    has_arch = "model.arch" in stated_fields and config.model.arch != "auto"
     has_other_weights = config.model.weights not in ("", base.model.weights)
     if has_other_weights and not has_arch:
         # The recipe's architecture applies to random weights. Given weights determine the architecture.
         config = changed(config, model={"arch": "auto"})
-    config = select_own_weights(base, config, given, is_stored)
+    config = select_own_weights(base, config, stated_fields, is_stored)
     if has_other_weights and _must_be_read(config.model):
         from semraft.models.weights import resolve_arch  # Printing a configuration may not need torch.
 
         config = replace(config, model=resolve_arch(config.model))
     if is_stored:
-        config = reset_batch_norm(base, config, given)
-    return fit_to_network(base, config, given)
+        config = reset_batch_norm(base, config, stated_fields)
+    return fit_to_network(base, config, stated_fields)
 
 
 def _with_expanded_paths(config: RunConfig) -> RunConfig:
