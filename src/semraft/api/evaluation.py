@@ -195,15 +195,15 @@ def _to_flow_dataset(dataset: object) -> FlowDataset:
     return replace(whole, pairs=pairs, problems=(), stills=stills)
 
 
-def _name_methods(given: Any) -> dict[str, Any]:
+def _name_methods(methods: Any) -> dict[str, Any]:
     """Name each of one or several methods. Modules are named by their position."""
-    if not isinstance(given, Mapping):
-        listed = given if isinstance(given, list | tuple) else [] if given is None else [given]
-        given = {
-            os.fspath(one) if isinstance(one, str | os.PathLike) else f"model{number}": one
-            for number, one in enumerate(listed)
+    if not isinstance(methods, Mapping):
+        listed = methods if isinstance(methods, list | tuple) else [] if methods is None else [methods]
+        methods = {
+            os.fspath(method) if isinstance(method, str | os.PathLike) else f"model{number}": method
+            for number, method in enumerate(listed)
         }
-    return {name: _spell_method(method) for name, method in given.items()}
+    return {name: _spell_method(method) for name, method in methods.items()}
 
 
 def _spell_method(method: Any) -> Any:

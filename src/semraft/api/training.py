@@ -97,15 +97,15 @@ def train(
     if output is None and resume and source is not None and (source / CONFIG).exists():
         output = source
     run = user_path(output) if output else output_of(config)
-    given = _given_fields(options)
+    stated_fields = _given_fields(options)
     with use_plugins(plugins):
         if isinstance(recipe_or_config, RunConfig) and "model" not in options:
             base = config = select_own_weights(config, config)  # Its settings are meant for its network.
-        config = resolve_config(base, config, given, is_stored=source is not None)
+        config = resolve_config(base, config, stated_fields, is_stored=source is not None)
         resumption: Resumption = "restart"
         if resume and (run / CONFIG).exists():
             weights = config.model.weights
-            config = _recorded_config(run, config, given)
+            config = _recorded_config(run, config, stated_fields)
             if extend:
                 config = extend_run(run, config, extend, peak)
             if source is None or not is_same_path(source, run):  # Otherwise, the call asks for this very run.
@@ -172,7 +172,7 @@ def _apply_options(config: RunConfig, options: Mapping[str, Any]) -> RunConfig:
         raise ValueError(f"invalid option: {error.reason.replace('$.', '')}") from None
 
 
-def _recorded_config(run: Path, wanted: RunConfig, given: set[str]) -> RunConfig:
+def _recorded_config(run: Path, wanted: RunConfig, stated_fields: set[str]) -> RunConfig:
     """Return the configuration of a resumed run, after checking that it matches the requested one."""
     recorded = load_config(run / CONFIG)
     wanted = dataclasses.replace(wanted, model=resolve_arch(wanted.model))
@@ -184,18 +184,20 @@ def _recorded_config(run: Path, wanted: RunConfig, given: set[str]) -> RunConfig
     defaults = settings_of(RunConfig())
     values = settings_of(wanted)
     chosen = {
-        name: values[name] for name in RESUMABLE_FIELDS if name in given or values[name] != defaults[name]
+        name: values[name]
+        for name in RESUMABLE_FIELDS
+        if name in stated_fields or values[name] != defaults[name]
     }
     recorded = with_settings(recorded, chosen)
     wanted = with_begun_weighting(wanted, recorded, rules_of_run(run, resume=True))
-    asked, found = settings_of(as_begun(wanted, recorded)), settings_of(recorded)
-    for name in [*differing_fields(asked, found), "seed"]:
+    asked, stored = settings_of(as_begun(wanted, recorded)), settings_of(recorded)
+    for name in [*differing_fields(asked, stored), "seed"]:
         # A run records what "auto" resolved to.
-        if name not in RESUMABLE_FIELDS and asked[name] not in ("auto", found[name]):
-            added_steps = asked[name] - found[name] if name == "optim.steps" else 0
+        if name not in RESUMABLE_FIELDS and asked[name] not in ("auto", stored[name]):
+            added_steps = asked[name] - stored[name] if name == "optim.steps" else 0
             extension = f" and extend={added_steps}" if added_steps > 0 else ""
             raise ValueError(
-                f"{run} was started with {name} {found[name]}, not {asked[name]}: resume it with the same "
+                f"{run} was started with {name} {stored[name]}, not {asked[name]}: resume it with the same "
                 f"options{extension}, or choose another output"
             )
     return recorded
