@@ -129,7 +129,7 @@ def _frame_number(frame: Path) -> int:
 
 def _consecutive(frames: Sequence[Path]) -> Iterator[tuple[Path, Path]]:
     """Yield the pairs of a sequence whose file names end in frame numbers. A gap raises a ValueError."""
-    for one, other in pairwise(frames):
-        if abs(_frame_number(other) - _frame_number(one)) != 1:
-            raise ValueError(f"{one.parent}: a frame is missing between {one.name} and {other.name}")
-        yield one, other
+    for frame1, frame2 in pairwise(frames):
+        if abs(_frame_number(frame2) - _frame_number(frame1)) != 1:
+            raise ValueError(f"{frame1.parent}: a frame is missing between {frame1.name} and {frame2.name}")
+        yield frame1, frame2

@@ -104,8 +104,8 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         for name, value in portable_tensors(in_layout(model, layout)).items()
     }
     updates = model.validation_updates
-    own = _predict_made_pair(model, updates)
-    if not np.isfinite(own).all():
+    original_flow = _predict_made_pair(model, updates)
+    if not np.isfinite(original_flow).all():
         raise ValueError(
             "the network's flow is NaN or infinite: the weights have diverged. Use an earlier checkpoint"
         )
@@ -132,22 +132,22 @@ def convert_weights(model: FlowNetwork, out: Path, layout: Layout) -> tuple[floa
         content = packed.getvalue()
     with trial_path(out) as trial:
         write_bytes(trial, content)
-        written = load(trial)
-        found = _predict_made_pair(written, updates)
-        difference_px = float(np.abs(own - found).max())
+        reloaded = load(trial)
+        reloaded_flow = _predict_made_pair(reloaded, updates)
+        difference_px = float(np.abs(original_flow - reloaded_flow).max())
         if not difference_px <= PARITY_PX:
             raise RuntimeError(f"{out} was not written, because its flow differs by {difference_px:.2g} px")
-    lost = [option("num_updates", updates)] if written.validation_updates != updates else []
+    lost = [option("num_updates", updates)] if reloaded.validation_updates != updates else []
     for name in ("precision", "start", "finish"):
         setting = getattr(model, f"validation_{name}")
-        if setting != getattr(written, f"validation_{name}"):
+        if setting != getattr(reloaded, f"validation_{name}"):
             lost.append(option(name, setting))
     notices = (
         [f"{out} does not store the validation settings of the weights: pass {' '.join(lost)}"]
         if lost
         else []
     )
-    if written.has_uncertainty and not model.has_uncertainty:
+    if reloaded.has_uncertainty and not model.has_uncertainty:
         notices.append(f"{out} does not record that its uncertainty is untrained: use only its flow")
     return difference_px, "; ".join(notices)
 

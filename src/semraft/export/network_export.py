@@ -144,18 +144,22 @@ def export_network(
             raise ValueError(
                 f"torch cannot export the network ({describe_error(cause)}): {remedy}"
             ) from error
-        found = _run_graph(trial, kind, frames)
-        difference_px = None if found is None else _compare_outputs(wrapped.outputs, found, expected, out)
+        graph_outputs = _run_graph(trial, kind, frames)
+        difference_px = (
+            None if graph_outputs is None else _compare_outputs(wrapped.outputs, graph_outputs, expected, out)
+        )
     if heads and (height := getattr(network.decoder, "training_height", 0)):
         inform(f"the decoder was trained on frames of {height} px height: reduce much taller frames to that")
     return difference_px
 
 
 def _compare_outputs(
-    names: Sequence[str], found: Sequence[np.ndarray], expected: Sequence[np.ndarray], out: Path
+    names: Sequence[str], graph_outputs: Sequence[np.ndarray], expected: Sequence[np.ndarray], out: Path
 ) -> float:
     """Return the largest difference of the flow, or raise a ValueError if the output of a head differs."""
-    flow, *of_heads = (np.abs(one - other) for one, other in zip(found, expected, strict=True))
+    flow, *of_heads = (
+        np.abs(output - reference) for output, reference in zip(graph_outputs, expected, strict=True)
+    )
     for name, difference in zip(names[1:], of_heads, strict=True):
         if not difference.mean() <= MAX_MEAN_DIFFERENCE:
             raise ValueError(
@@ -273,8 +277,8 @@ def _run_graph(file: Path, kind: ExportFormat, frames: Sequence[Tensor]) -> list
     except ImportError:
         return None
     session = onnxruntime.InferenceSession(file, providers=["CPUExecutionProvider"])
-    return list(session.run(None, {name: one.numpy() for name, one in zip(INPUTS, frames, strict=True)}))
+    return list(session.run(None, {name: frame.numpy() for name, frame in zip(INPUTS, frames, strict=True)}))
 
 
 def _to_arrays(outputs: Tensor | tuple[Tensor, ...]) -> list[np.ndarray]:
-    return [one.numpy() for one in (outputs if isinstance(outputs, tuple) else [outputs])]
+    return [tensor.numpy() for tensor in (outputs if isinstance(outputs, tuple) else [outputs])]

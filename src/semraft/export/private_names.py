@@ -49,7 +49,10 @@ def _portable_data(data: dict[str, Any]) -> dict[str, Any]:
 
 def portable_plugin(plugin: PluginRecord) -> PluginRecord:
     """Return a plugin's record with the name of its file, and with digests of its neighbors' paths."""
-    code = {digest_name(file) if "/" in file else file: one for file, one in plugin.get("code", {}).items()}
+    code = {
+        digest_name(file) if "/" in file else file: code_digest
+        for file, code_digest in plugin.get("code", {}).items()
+    }
     name = PureWindowsPath(plugin["name"]).name
     return PluginRecord(name=name, sha256=plugin["sha256"], parts=plugin["parts"], code=code)
 
@@ -57,7 +60,7 @@ def portable_plugin(plugin: PluginRecord) -> PluginRecord:
 def portable_tensors(tensors: dict[str, Tensor]) -> dict[str, Tensor]:
     """Replace the folder from which a backbone was loaded by the digest of its path."""
     return tensors | {
-        name: _portable_backbone(one) for name, one in tensors.items() if name.endswith(BACKBONE)
+        name: _portable_backbone(tensor) for name, tensor in tensors.items() if name.endswith(BACKBONE)
     }
 
 
