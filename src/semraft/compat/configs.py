@@ -90,8 +90,10 @@ def upgrade_config(config: dict[str, Any]) -> dict[str, Any]:
             for name, meanings in OF_V1.items():
                 if (meaning := meanings.get(options.pop(name, ""))) is not None:
                     altered.append(meaning)
-        own = {name: term.pop(name) for name in (*OWN_OPTIONS, *OF_V1) if name in term}
-        changed = {name: value for name, value in own.items() if value != OWN_OPTIONS.get(name, value)}
+        term_options = {name: term.pop(name) for name in (*OWN_OPTIONS, *OF_V1) if name in term}
+        changed = {
+            name: value for name, value in term_options.items() if value != OWN_OPTIONS.get(name, value)
+        }
         if changed:
             term["options"] = term.get("options", {}) | changed
     return {**config, "altered": altered} if altered else config

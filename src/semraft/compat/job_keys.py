@@ -127,7 +127,7 @@ def has_key_of_0_3(
         return False
     stated = {name: getattr(options, name) for name in _STATED}
     resolved = {name: getattr(settings, name) for name in _RESOLVED}
-    frames = clip.content, list(map(Path, clip.found.names.values())), options.cut.every
+    frames = clip.content, list(map(Path, clip.frame_pairs.names.values())), options.cut.every
     device = now["settings"]["device"]
     track = now["settings"]["track"]
     for network, of_objects in product(
@@ -157,7 +157,7 @@ def has_options_of_0_4(
         return False
     if source is None:
         return stored.get("objects") is None
-    fingerprints = (_fingerprint("0.4.0", source, one) for one in _object_options("0.4.0", options))
+    fingerprints = (_fingerprint("0.4.0", source, variant) for variant in _object_options("0.4.0", options))
     return stored.get("objects", "") in map(digest, fingerprints)
 
 
@@ -171,12 +171,14 @@ def _network_digests(version: str, identity: NetworkIdentity) -> Iterator[str]:
     packages: dict[str, list[bytes]] = {}
     for file in sorted(identity.sources, key=_path_in_release):
         package = identity.sources[file]
-        then = SOURCES[version].get(file.name) if package == "semraft" else None
-        packages.setdefault(package, []).append(hash_file(file) if then is None else bytes.fromhex(then))
+        old_hash = SOURCES[version].get(file.name) if package == "semraft" else None
+        packages.setdefault(package, []).append(
+            hash_file(file) if old_hash is None else bytes.fromhex(old_hash)
+        )
     # The ReLUs of the built-in networks worked in place, but a user's ReLUs may not have.
     in_place = [text.replace("'inplace': False", "'inplace': True") for text in identity.attributes]
     for order in permutations(packages.values()):
-        total = hashlib.sha256(b"".join(one + b"/" for hashes in order for one in hashes))
+        total = hashlib.sha256(b"".join(file_hash + b"/" for hashes in order for file_hash in hashes))
         for attributes in (in_place, identity.attributes):
             yield digest(identity.weights, attributes, total.hexdigest()[:16])
 

@@ -90,10 +90,10 @@ class MovedModuleFinder(MetaPathFinder, Loader):
         if not fullname.startswith("semraft."):
             return None
         if (current := current_path(fullname)) != fullname:
-            if (found := find_spec(current)) is None:
+            if (current_spec := find_spec(current)) is None:
                 return None
-            alias = ModuleSpec(fullname, self, origin=found.origin, loader_state=current)
-            alias.submodule_search_locations = found.submodule_search_locations
+            alias = ModuleSpec(fullname, self, origin=current_spec.origin, loader_state=current)
+            alias.submodule_search_locations = current_spec.submodule_search_locations
             return alias
         if fullname not in _old_names():
             return None
@@ -108,9 +108,9 @@ class MovedModuleFinder(MetaPathFinder, Loader):
 
     def get_code(self, fullname: str) -> CodeType:
         """Return the code of the current module, which `python -m` runs."""
-        found = find_spec(current_path(fullname))
-        assert found is not None
-        return cast(CodeType, cast(InspectLoader, found.loader).get_code(found.name))
+        spec = find_spec(current_path(fullname))
+        assert spec is not None
+        return cast(CodeType, cast(InspectLoader, spec.loader).get_code(spec.name))
 
     def exec_module(self, module: ModuleType) -> None:
         """Replace the empty placeholder by the current module: an import returns what `sys.modules` holds."""

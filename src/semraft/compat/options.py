@@ -57,13 +57,13 @@ def apply_retired_options(config: RunConfig, retired: Mapping[str, str]) -> RunC
         raise ValueError(f"{_STEP} is {step!r}: expected an integer of 1 or more")
     # The order is the one that `upgrade_config` gives, so that old studies see the same protocol.
     altered = [] if kind == "none" else [FaultConfig(kind=kind, step=int(step)).text]
-    given, defaults = {**retired, **v1_options}, _DEFAULTS | _V1_DEFAULTS
+    stated_options, defaults = {**retired, **v1_options}, _DEFAULTS | _V1_DEFAULTS
     for name, meanings in (_ALTERATIONS | OF_V1).items():
-        if name not in given:
+        if name not in stated_options:
             altered += [alteration for alteration in meanings.values() if alteration in config.altered]
-        elif given[name] != defaults.get(name):
-            _require_choice(name, given[name], [*meanings, defaults.get(name, "valid")])
-            altered.append(meanings[given[name]])
+        elif stated_options[name] != defaults.get(name):
+            _require_choice(name, stated_options[name], [*meanings, defaults.get(name, "valid")])
+            altered.append(meanings[stated_options[name]])
     altered += [alteration for alteration in config.altered if alteration in OF_UPSAMPLING]
     return changed(config, loss={"terms": tuple(terms)}, altered=tuple(altered))
 

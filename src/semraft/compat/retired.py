@@ -70,19 +70,19 @@ def predict_pairs(
     expects_geometry: bool = False,
 ) -> int:
     """Predict each pair alone, write its files and its frame of the overlay, and count the pairs."""
-    written, own, starts = 0, set[str]() if out is None else written_before(out), dict[int, Flow]()
+    written, earlier_files, starts = 0, set[str]() if out is None else written_before(out), dict[int, Flow]()
     for written, pair in enumerate(found.pairs, start=1):  # noqa: B007
-        given = {"start": starts[id(pair.image1)]} if id(pair.image1) in starts else {}
+        pair_options = {"start": starts[id(pair.image1)]} if id(pair.image1) in starts else {}
         if objects is not None:
-            given["objects"] = objects.objects_of(pair.name, pair.image1)
+            pair_options["objects"] = objects.objects_of(pair.name, pair.image1)
         estimate = predict(
-            pair.image1, pair.image2, keep="last", backward=bool(BOTH_WAYS & set(formats)), **given
+            pair.image1, pair.image2, keep="last", backward=bool(BOTH_WAYS & set(formats)), **pair_options
         )
         if expects_geometry and estimate.moving1 is None:
             found.notices.append(f"{pair.name} shows no rigid scene, so its flow is not refined")
         starts = {id(pair.image2): carried_forward(estimate.flows[-1])} if follows else {}
         if out is not None:
-            write_prediction(out, pair, estimate, formats, own, given.get("objects"))
+            write_prediction(out, pair, estimate, formats, earlier_files, pair_options.get("objects"))
         if overlay is not None:
             overlay.write(pair.image1, estimate.flows[-1])
     return written
@@ -127,10 +127,10 @@ def sentence(comparison: Comparison) -> str:
 
 def series_of(paths: Sequence[Path]) -> dict[str, list[Path]]:
     """Group files whose paths differ only in their numbers, by the name of their series."""
-    found: dict[str, list[Path]] = defaultdict(list)
+    series: dict[str, list[Path]] = defaultdict(list)
     for path in paths:
-        found[series_name(path)].append(path)
-    return dict(found)
+        series[series_name(path)].append(path)
+    return dict(series)
 
 
 def read_pickled_pack(name: str, sparse: frozenset[str], *arguments: Any) -> SamplePart:
@@ -141,8 +141,10 @@ def read_pickled_pack(name: str, sparse: frozenset[str], *arguments: Any) -> Sam
 
 def training_data(runs: Sequence[Run]) -> dict[str, dict[str, str]]:
     """Return the distinct fingerprints of each training dataset, with the first run that has each one."""
-    found: dict[str, dict[str, str]] = {}
+    fingerprints: dict[str, dict[str, str]] = {}
     for run in runs:
         for name, record in training_records(run.environment.get("data", {})).items():
-            found.setdefault(training_set_name(run, name), {}).setdefault(str(record.fingerprint), run.name)
-    return found
+            fingerprints.setdefault(training_set_name(run, name), {}).setdefault(
+                str(record.fingerprint), run.name
+            )
+    return fingerprints
