@@ -108,11 +108,11 @@ def _execute_with_retries(task: Task, slot: Slot) -> Any:
 
 def share_cores(cores: int, jobs: int) -> dict[str, str]:
     """Return the environment variables that give each of several tasks an equal share of the cores."""
-    own = max(1, cores // jobs)
+    job_cores = max(1, cores // jobs)
     # Respect a lower OMP_NUM_THREADS: on a busy machine, threads that wait for a core slow a task severely.
-    asked = os.environ.get("OMP_NUM_THREADS", "")
-    threads = min(int(asked) or own, own) if asked.isdecimal() else own
-    return {"OMP_NUM_THREADS": str(threads), CORES: str(own)}
+    limit = os.environ.get("OMP_NUM_THREADS", "")
+    threads = min(int(limit) or job_cores, job_cores) if limit.isdecimal() else job_cores
+    return {"OMP_NUM_THREADS": str(threads), CORES: str(job_cores)}
 
 
 def visible_gpus() -> list[str]:
