@@ -12,7 +12,9 @@ from semraft.training.read_fields import batch_fields, scored_fields, source_rol
 def for_training(datasets: Sequence[FlowDataset], config: RunConfig) -> list[FlowDataset]:
     """Return training sets that decode only what the steps and their statistics use."""
     fields = batch_fields(config)
-    return [only_fields(one, source_roles(fields & one.provides, one.name)) for one in datasets]
+    return [
+        only_fields(dataset, source_roles(fields & dataset.provides, dataset.name)) for dataset in datasets
+    ]
 
 
 def for_validation(validation: Validation, config: RunConfig) -> Validation:

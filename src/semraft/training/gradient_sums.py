@@ -61,8 +61,10 @@ class GradientSums:
         step = self.state.step + 1
         if not any(is_measured(chosen, step) for chosen in self.config.loss.terms):
             return  # Avoid `get_scale`, which synchronizes with the device.
-        found = share_gradients(losses, self.trained, self.config.loss, step, self.state.scaler.get_scale())
-        _add_by_name(self.of_shares, found)
+        gradients = share_gradients(
+            losses, self.trained, self.config.loss, step, self.state.scaler.get_scale()
+        )
+        _add_by_name(self.of_shares, gradients)
 
     def backward(self, losses: Objective) -> None:
         """Run the backward passes of a micro-batch."""
@@ -78,7 +80,7 @@ class GradientSums:
         with record_function("network backward"):
             if config.has_surgery:
                 flow_loss = refinement_sum(losses.values["flow_loss"], config.gamma)
-                self.flow = _added(self.flow, batch_gradients(scale(flow_loss), self.trained))
+                self.flow = _add_gradients(self.flow, batch_gradients(scale(flow_loss), self.trained))
             else:
                 torch.autograd.backward(scale(losses.total + zero_gradient_for_idle_heads(self.state.model)))
 
@@ -122,17 +124,17 @@ class GradientSums:
         )
 
 
-def _add_by_name(sums: dict[str, Gradients], found: Mapping[str, Gradients]) -> None:
-    for name, gradients in found.items():
-        sums[name] = _added(sums.get(name, ()), gradients)
+def _add_by_name(sums: dict[str, Gradients], gradients_by_term: Mapping[str, Gradients]) -> None:
+    for name, gradients in gradients_by_term.items():
+        sums[name] = _add_gradients(sums.get(name, ()), gradients)
 
 
-def _added(earlier: Gradients, found: Gradients) -> Gradients:
+def _add_gradients(earlier: Gradients, gradients: Gradients) -> Gradients:
     """Add two gradients of a loss. `earlier` is empty for the first micro-batch."""
     if not earlier:
-        return found
+        return gradients
     sums = []
-    for old, new in zip(earlier, found, strict=True):
+    for old, new in zip(earlier, gradients, strict=True):
         if old is None or new is None:
             sums.append(new if old is None else old)
         else:

@@ -80,7 +80,7 @@ def check_head_training(config: RunConfig, datasets: Sequence[FlowDataset]) -> N
             f"{frozen} leaves nothing to train: add a head and its loss, such as "
             f"{option('model.heads', 'segmentation')} with {option('loss.terms', 'segmentation:1')}"
         )
-    is_relative = any(one.share is not None or one.schedule == "flow-loss" for one in config.loss.terms)
+    is_relative = any(term.share is not None or term.schedule == "flow-loss" for term in config.loss.terms)
     if is_relative or config.loss.has_surgery:
         raise ValueError(
             f"with {frozen} there is no flow loss to compare a term with: give each term a fixed weight, "

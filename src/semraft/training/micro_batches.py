@@ -24,8 +24,8 @@ LossFunction = Callable[[Prediction, FlowBatch, LossConfig, Mapping[str, float]]
 
 def pairs_at_once(optim: OptimConfig) -> int:
     """Return the number of pairs that this process passes through the network together."""
-    own = optim.batch // process_count()
-    return min(optim.micro_batch or own, own)
+    local_batch = optim.batch // process_count()
+    return min(optim.micro_batch or local_batch, local_batch)
 
 
 def split_batch(batch: FlowBatch, optim: OptimConfig) -> list[FlowBatch]:
@@ -71,18 +71,20 @@ def count_pixels(evaluations: Iterable[Callable[[], Objective]]) -> Counts:
     return add_counts(counted)
 
 
-def part_of_losses(losses_of: Callable[[], Objective], batch_frac: float, totals: Counts | None) -> Objective:
+def micro_batch_losses(
+    evaluate: Callable[[], Objective], batch_frac: float, totals: Counts | None
+) -> Objective:
     """Compute a micro-batch's contribution to the losses of its batch. The contributions add up to them.
 
     Args:
-        losses_of: A function that computes the losses of the micro-batch.
+        evaluate: A function that computes the losses of the micro-batch.
         batch_frac: The fraction of the batch's pairs that the micro-batch holds.
         totals: The result of `count_pixels`, or None if the batch is not split.
     """
     if totals is None:
-        return losses_of()
+        return evaluate()
     with using_counts(MicroBatchCounts(batch_frac, totals)):
-        losses = losses_of()
+        losses = evaluate()
     values = {name: batch_frac * value for name, value in losses.values.items()}
     return Objective(total=batch_frac * losses.total, values=values)
 
@@ -95,7 +97,7 @@ def add_losses(parts: Sequence[Objective]) -> Objective:
     return Objective(total=torch.stack([part.total for part in parts]).sum(), values=values)
 
 
-def exchanging_gradients(network: nn.Module, is_last: bool) -> AbstractContextManager[object]:
+def sync_gradients(network: nn.Module, is_last: bool) -> AbstractContextManager[object]:
     """Return a context in which only the last micro-batch averages the gradients over all processes."""
     if isinstance(network, DistributedDataParallel) and not is_last:
         return network.no_sync()
@@ -103,7 +105,7 @@ def exchanging_gradients(network: nn.Module, is_last: bool) -> AbstractContextMa
 
 
 @contextmanager
-def explaining_full_memory(config: RunConfig, device: torch.device) -> Iterator[None]:
+def explain_out_of_memory(config: RunConfig, device: torch.device) -> Iterator[None]:
     """Replace the error of a failed allocation in a step with one line that names what saves memory."""
     try:
         yield

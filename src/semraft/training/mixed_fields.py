@@ -18,29 +18,31 @@ def complete_mixture(config: RunConfig, datasets: list[FlowDataset]) -> list[Flo
     If any dataset has the labels of a term, the pixels of the others count as unlabeled. The visible pixels
     may be given by `occluded1` in one dataset and by `valid_noc` in another.
     """
-    added: dict[str, set[str]] = {one.name: set() for one in datasets}
-    annotated = [one for one in datasets if one.name not in config.data.pictures_only]
+    added: dict[str, set[str]] = {dataset.name: set() for dataset in datasets}
+    annotated = [dataset for dataset in datasets if dataset.name not in config.data.pictures_only]
     for chosen in config.loss.terms:
         term = TERMS.get(chosen.name)  # `check_terms` reports an unknown term, and what cannot be filled.
         if term is None:
             continue
         needed = set(term.needed_fields(chosen))
-        labeled = [one.name for one in annotated if needed <= one.provides]
-        for one in datasets if labeled else ():
-            missing = needed - one.provides
+        labeled = [dataset.name for dataset in annotated if needed <= dataset.provides]
+        for dataset in datasets if labeled else ():
+            missing = needed - dataset.provides
             if missing and missing <= UNKNOWN.keys():
-                added[one.name] |= missing
-                way_out = suggest_option(term, chosen, one.provides)
+                added[dataset.name] |= missing
+                remedy = suggest_option(term, chosen, dataset.provides)
                 warn(
-                    f"dataset {one.name!r} has no {' and '.join(sorted(missing))}, so loss term "
+                    f"dataset {dataset.name!r} has no {' and '.join(sorted(missing))}, so loss term "
                     f"{chosen.name!r} gets them only from {', '.join(labeled)} and treats the other pairs as "
-                    f"unlabeled: to include these, {way_out and f'{way_out}or '}add the files"
+                    f"unlabeled: to include these, {remedy and f'{remedy}or '}add the files"
                 )
-    if config.loss.occluded == "leave-out" and any("occluded1" not in one.provides for one in datasets):
-        for one in datasets:
-            if "occluded1" in one.provides and "valid_noc" not in one.provides:
-                added[one.name].add("valid_noc")
-    return [_with_fields(one, added[one.name]) for one in datasets]
+    if config.loss.occluded == "leave-out" and any(
+        "occluded1" not in dataset.provides for dataset in datasets
+    ):
+        for dataset in datasets:
+            if "occluded1" in dataset.provides and "valid_noc" not in dataset.provides:
+                added[dataset.name].add("valid_noc")
+    return [_with_fields(dataset, added[dataset.name]) for dataset in datasets]
 
 
 def _with_fields(dataset: FlowDataset, fields: set[str]) -> FlowDataset:

@@ -88,9 +88,9 @@ def move_average(average: nn.Module, model: nn.Module, decay: float) -> None:
     # Unlike `buffers()`, the state dict omits a network's caches, whose shapes may change.
     state = average.state_dict(keep_vars=True)
     names = {value: name for name, value in state.items() if isinstance(value, Tensor)}
-    kept = {name: value for value, name in names.items()}
-    seen = model.state_dict(keep_vars=True)
-    floats = [name for name, value in kept.items() if value.is_floating_point()]
-    torch._foreach_lerp_([kept[name] for name in floats], [seen[name] for name in floats], 1 - decay)
-    for name in kept.keys() - floats:
-        kept[name].copy_(seen[name])
+    averaged = {name: value for value, name in names.items()}
+    current = model.state_dict(keep_vars=True)
+    floats = [name for name, value in averaged.items() if value.is_floating_point()]
+    torch._foreach_lerp_([averaged[name] for name in floats], [current[name] for name in floats], 1 - decay)
+    for name in averaged.keys() - floats:
+        averaged[name].copy_(current[name])

@@ -42,7 +42,9 @@ def trained_fields(config: RunConfig) -> frozenset[str]:
 def has_custom_terms(config: RunConfig) -> bool:
     """Return whether a user's code computes any of the loss terms."""
     functions = [TERMS[chosen.name].values for chosen in config.loss.terms if chosen.name in TERMS]
-    return not all(str(getattr(one, "__module__", "")).startswith("semraft.losses.") for one in functions)
+    return not all(
+        str(getattr(function, "__module__", "")).startswith("semraft.losses.") for function in functions
+    )
 
 
 def batch_fields(config: RunConfig) -> frozenset[str]:

@@ -57,18 +57,18 @@ def goes_back(monitor: Monitor, state: TrainingState) -> bool:
 def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
     """Roll back the run's files and return "", or return the reason why the run must stop."""
     run, config = monitor.run, monitor.config
-    what = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
+    diagnosis = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
     if cause.name == COLLAPSE:  # A lower rate does not remove the rounding.
         monitor.judge(stopped=True)
-        return f"stopped at step {step} because of {option('when_worse', config.when_worse)}: {what}"
-    checkpoints, before = sound_checkpoints(run), read_rollbacks(run)
+        return f"stopped at step {step} because of {option('when_worse', config.when_worse)}: {diagnosis}"
+    checkpoints, earlier_rollbacks = sound_checkpoints(run), read_rollbacks(run)
     rollback = plan(config, cause, step, checkpoints) if config.when_worse in GOES_BACK else None
-    if rollback is None or len(before) == MAX_ROLLBACKS:
+    if rollback is None or len(earlier_rollbacks) == MAX_ROLLBACKS:
         monitor.judge(stopped=True)
         if config.when_worse == "stop":
-            return f"stopped at step {step} because of {option('when_worse', 'stop')}: {what}"
+            return f"stopped at step {step} because of {option('when_worse', 'stop')}: {diagnosis}"
         why = f"after {MAX_ROLLBACKS} rollbacks" if rollback else "with no earlier checkpoint to roll back to"
-        return f"stopped at step {step}, {why}: {what}"
+        return f"stopped at step {step}, {why}: {diagnosis}"
     best = run / BEST
     for path in [checkpoints.pop(saved) for saved in sorted(checkpoints) if saved > rollback.step]:
         if best.exists() and directory.is_same_file(best, path):

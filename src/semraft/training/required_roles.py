@@ -43,5 +43,5 @@ def roles_of_run(run: Path, config: RunConfig, resume: bool) -> RequiredRoles:
     """Return the required roles of a resumed run, or of a new run in this folder."""
     if resume and (run / ENVIRONMENT).exists():
         return recorded_roles(read_json(run / ENVIRONMENT, Environment), config)
-    own = required_by(config)
-    return join_roles([own, read_inputs(study_of(run)).get("required", own)])
+    run_roles = required_by(config)
+    return join_roles([run_roles, read_inputs(study_of(run)).get("required", run_roles)])

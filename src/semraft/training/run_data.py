@@ -97,9 +97,9 @@ def training_data(
     if config.no_truth_in:
         conditions = {condition_of(pair.id) for dataset in datasets for pair in dataset.pairs}
         if unknown := [name for name in config.no_truth_in if name not in conditions]:
-            there = ", ".join(sorted(filter(None, conditions))) or "none"
+            choices = ", ".join(sorted(filter(None, conditions))) or "none"
             raise ValueError(
-                f"{option('data.no_truth_in', unknown[0])}: the training pairs' conditions are {there}"
+                f"{option('data.no_truth_in', unknown[0])}: the training pairs' conditions are {choices}"
             )
     return datasets, [options.weight for options in trained]
 
@@ -254,9 +254,15 @@ def with_rules(dataset: FlowDataset, rules: ReleaseRules) -> FlowDataset:
 
 def training_draws(config: DataConfig, training: list[FlowDataset]) -> Validation:
     """Return the training pairs that `validate_on_train` scores, by split name (`viper-train`)."""
-    scored = [one for one in training if config.validate_on_train and one.name not in config.pictures_only]
+    scored = [
+        dataset
+        for dataset in training
+        if config.validate_on_train and dataset.name not in config.pictures_only
+    ]
     pairs, seed = config.validation_pairs, config.draw_seed
-    return {one.name + TRAIN_SUFFIX: (one, validation_draw(one, pairs, seed)) for one in scored}
+    return {
+        dataset.name + TRAIN_SUFFIX: (dataset, validation_draw(dataset, pairs, seed)) for dataset in scored
+    }
 
 
 def data_record(

@@ -60,6 +60,8 @@ def _agree_on_recompute(model: FlowNetwork, config: RunConfig, device: torch.dev
         return
     images = torch.zeros((), device=device).expand(pairs_at_once(config.optim), 3, *config.data.crop)
     with autocast(device, config.precision):
-        own = choose_recompute("auto", model.own_arch or model.arch, images, config.num_updates)
+        mode = choose_recompute("auto", model.own_arch or model.arch, images, config.num_updates)
     modes = get_args(RecomputeMode)
-    model.recompute = modes[int(largest_over_processes(torch.tensor(float(modes.index(own)), device=device)))]
+    model.recompute = modes[
+        int(largest_over_processes(torch.tensor(float(modes.index(mode)), device=device)))
+    ]

@@ -34,10 +34,10 @@ from semraft.training.micro_batches import (
     blank_prediction,
     count_pixels,
     counts_need_network,
-    exchanging_gradients,
-    explaining_full_memory,
-    part_of_losses,
+    explain_out_of_memory,
+    micro_batch_losses,
     split_batch,
+    sync_gradients,
 )
 from semraft.training.optim import average_decay, move_average
 from semraft.training.state import TrainingState
@@ -67,21 +67,23 @@ def training_step(
     """
     weights = state.term_weights.at(state.step + 1, config)
     device = batch.image1.device
-    compute_losses = loss_function or loss_function_of(config)
-    parts = split_batch(batch, config.optim)
+    compute_losses = loss_function or select_loss_function(config)
+    micro_batches = split_batch(batch, config.optim)
     sums = GradientSums(state, config, weights, separate_terms and state.can_separate_terms)
     # Only a plugin may draw from the global generators. Seeding them makes its dropout resume exactly.
-    seeded = seeded_step(config.seed, state.step, device) if state.plugins else nullcontext()
+    seeded_generators = seeded_step(config.seed, state.step, device) if state.plugins else nullcontext()
 
     # This is a function, so that the graph of one micro-batch is freed before the next one is built.
-    def forward_and_backward(part: FlowBatch, pixel_counts: Counts | None) -> tuple[Prediction, Objective]:
-        with exchanging_gradients(state.network, is_last=part is parts[-1]):
+    def forward_and_backward(
+        micro_batch: FlowBatch, pixel_counts: Counts | None
+    ) -> tuple[Prediction, Objective]:
+        with sync_gradients(state.network, is_last=micro_batch is micro_batches[-1]):
             # 1. Run the forward pass.
-            prediction = predict(state, part, config)
+            prediction = predict(state, micro_batch, config)
 
             # 2. Compute the losses, weighted by this micro-batch's fraction of the batch.
-            losses_of = partial(compute_losses, prediction, part, config.loss, weights)
-            losses = part_of_losses(losses_of, len(part.ids) / len(batch.ids), pixel_counts)
+            evaluate_losses = partial(compute_losses, prediction, micro_batch, config.loss, weights)
+            losses = micro_batch_losses(evaluate_losses, len(micro_batch.ids) / len(batch.ids), pixel_counts)
 
             # 3. Run the backward pass.
             with exact_float32(device):
@@ -89,75 +91,81 @@ def training_step(
                 sums.backward(losses)
         return prediction.detached(), losses.detached()
 
-    with explaining_full_memory(config, device), seeded:
-        pixel_counts = _total_counts(sums, parts, compute_losses) if len(parts) > 1 else None
+    with explain_out_of_memory(config, device), seeded_generators:
+        pixel_counts = (
+            _count_batch_pixels(sums, micro_batches, compute_losses) if len(micro_batches) > 1 else None
+        )
         state.optimizer.zero_grad(set_to_none=True)
-        outputs = [forward_and_backward(part, pixel_counts) for part in parts]
+        outputs = [forward_and_backward(micro_batch, pixel_counts) for micro_batch in micro_batches]
         prediction = join_predictions([prediction for prediction, _ in outputs])
         losses = add_losses([losses for _, losses in outputs])
         del outputs  # The joined prediction is a copy, and the update needs the memory.
 
     # 4. Clip the gradient of the whole batch.
     with exact_float32(device):
-        measured = sums.finish_shares()
+        calibrated_weights = sums.finish_shares()
         sums.combine_terms()
-        norm = clip_gradients(state, config.optim.clip_norm)
-    gradients = sums.components(norm)
+        gradient_norm = clip_gradients(state, config.optim.clip_norm)
+    gradients = sums.components(gradient_norm)
 
     # 5. Update the weights, if the loss and the gradient are finite in every process.
-    ending = agreed_ending(own_ending(), is_finite(losses, gradients, state))
+    stop_reason = agreed_ending(own_ending(), is_finite(losses, gradients, state))
     result = StepResult(
         step=state.step + 1,
         prediction=prediction,
         losses=losses,
         weights=weights,
         log_variances=state.term_weights.known_log_variances(),
-        measured=measured,
+        measured=calibrated_weights,
         gradients=gradients,
-        ending=ending,
+        ending=stop_reason,
     )
-    if ending is not StopReason.NOT_FINITE:
+    if stop_reason is not StopReason.NOT_FINITE:
         update_weights(state, result, config)
     return result
 
 
-def loss_function_of(config: RunConfig) -> Callable[..., Objective]:
+def select_loss_function(config: RunConfig) -> Callable[..., Objective]:
     """Return the function that computes a run's losses. With frozen flow it omits the flow loss."""
     return partial(objective, with_flow_loss=False) if config.model.has_frozen_flow else objective
 
 
-def _total_counts(sums: GradientSums, parts: Sequence[FlowBatch], loss_function: LossFunction) -> Counts:
+def _count_batch_pixels(
+    sums: GradientSums, micro_batches: Sequence[FlowBatch], loss_function: LossFunction
+) -> Counts:
     """Count the pixels of every loss in all micro-batches, with a forward pass only if a mask needs one."""
     config = sums.config
     needs_network = counts_need_network(config.loss)
-    unwrapped = replace(sums.state, network=sums.state.model)  # This pass exchanges no gradients.
-    num_classes = len(get_class_list(unwrapped.model) or CLASSES)
+    state = replace(sums.state, network=sums.state.model)  # This pass exchanges no gradients.
+    num_classes = len(get_class_list(state.model) or CLASSES)
 
-    def evaluate(part: FlowBatch) -> Objective:
+    def evaluate(micro_batch: FlowBatch) -> Objective:
         prediction = (
-            predict(unwrapped, part, config) if needs_network else blank_prediction(part, num_classes)
+            predict(state, micro_batch, config)
+            if needs_network
+            else blank_prediction(micro_batch, num_classes)
         )
-        return loss_function(prediction, part, config.loss, sums.weights)
+        return loss_function(prediction, micro_batch, config.loss, sums.weights)
 
-    with FrozenRunningStats(unwrapped.model):
-        return count_pixels(partial(evaluate, part) for part in parts)
+    with FrozenRunningStats(state.model):
+        return count_pixels(partial(evaluate, micro_batch) for micro_batch in micro_batches)
 
 
 @contextmanager
 def seeded_step(seed: int, step: int, device: torch.device) -> Iterator[None]:
     """Seed the global generators of PyTorch, NumPy and Python from (seed, step, rank), then restore them."""
     rank = torch.distributed.get_rank() if process_count() > 1 else 0
-    number = int(np.random.SeedSequence([seed, step, rank, _STEPS]).generate_state(1)[0])
+    step_seed = int(np.random.SeedSequence([seed, step, rank, _STEPS]).generate_state(1)[0])
     gpus = [device] if device.type == "cuda" else []
     # A plugin may draw from NumPy's legacy generator, and its run must still resume exactly.
     python_state, numpy_state = random.getstate(), np.random.get_state()  # noqa: NPY002
     with torch.random.fork_rng(devices=gpus):
-        torch.default_generator.manual_seed(number)
+        torch.default_generator.manual_seed(step_seed)
         for gpu in gpus:
             with torch.cuda.device(gpu):
-                torch.cuda.manual_seed(number)
-        random.seed(number)
-        np.random.seed(number)  # noqa: NPY002
+                torch.cuda.manual_seed(step_seed)
+        random.seed(step_seed)
+        np.random.seed(step_seed)  # noqa: NPY002
         try:
             yield
         finally:
@@ -168,8 +176,8 @@ def seeded_step(seed: int, step: int, device: torch.device) -> Iterator[None]:
 def predict(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Prediction:
     """Run the network on a batch in the run's precision, including the extra passes that loss terms need."""
     assert config.precision != "auto"
-    precise = autocast(batch.image1.device, config.precision)
-    with record_function("network forward"), precise:
+    mixed_precision = autocast(batch.image1.device, config.precision)
+    with record_function("network forward"), mixed_precision:
         if needs_flow(config):
             prediction: Prediction = state.network(
                 batch.image1,
@@ -215,5 +223,5 @@ def agreed_ending(own: StopReason, finite: Bool[Tensor, ""]) -> StopReason:
 
     One number is exchanged and read, which synchronizes with the device.
     """
-    gravest = torch.where(finite, float(own), float(StopReason.NOT_FINITE))
-    return StopReason(int(largest_over_processes(gravest)))
+    local_code = torch.where(finite, float(own), float(StopReason.NOT_FINITE))
+    return StopReason(int(largest_over_processes(local_code)))

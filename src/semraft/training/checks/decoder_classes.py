@@ -92,13 +92,17 @@ def _keep_sides(config: RunConfig, datasets: list[FlowDataset], reports: bool) -
 def _keep_own_classes(config: RunConfig, datasets: list[FlowDataset]) -> list[FlowDataset]:
     """Let the flow's terms see the classes that have no common class or that they name, without a decoder."""
     is_named = named_classes(config.loss) is not None
-    own = [one.classes for one in datasets if has_own_classes(one.classes) or (is_named and one.classes)]
+    class_lists = [
+        dataset.classes
+        for dataset in datasets
+        if has_own_classes(dataset.classes) or (is_named and dataset.classes)
+    ]
     terms = [TERMS[chosen.name] for chosen in config.loss.terms]
     # Such a term would take these ids for the outputs of the decoder.
     scores_decoder = any(term.is_supervision and set(DECODED) & set(term.heads) for term in terms)
-    if not own or scores_decoder or config.data.classes == "common":
+    if not class_lists or scores_decoder or config.data.classes == "common":
         return datasets
-    classes = join_lists(own)
+    classes = join_lists(class_lists)
     return [replace(dataset, target_classes=classes) for dataset in datasets]
 
 
@@ -117,8 +121,8 @@ def _choose_classes(config: RunConfig, datasets: Sequence[FlowDataset], initial:
                 "common classes; omit the option, or if the data is a pack, pack it again"
             )
         return join_lists(lists)
-    if own := list(filter(has_own_classes, lists)):
-        return join_lists(own)
+    if custom_lists := list(filter(has_own_classes, lists)):
+        return join_lists(custom_lists)
     return initial if any(not missing_from(initial, classes) for classes in lists) else COMMON_LIST
 
 
@@ -135,7 +139,8 @@ def _report(model: FlowNetwork, before: ClassList, datasets: Sequence[FlowDatase
     if classes != COMMON_LIST:
         inform(f"the decoder learns {len(classes)} classes: {quote_names(classes)}")
     elif any(
-        isinstance(one.label_table, OwnTable) and missing_from(classes, one.classes) for one in datasets
+        isinstance(dataset.label_table, OwnTable) and missing_from(classes, dataset.classes)
+        for dataset in datasets
     ):
         inform(
             f"the decoder learns the {len(classes)} common classes: a run with "

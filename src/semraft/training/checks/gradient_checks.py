@@ -15,9 +15,9 @@ from semraft.losses.shares import FLOW, gradients_of, never_acting, require_shar
 from semraft.losses.terms import TERMS
 from semraft.notices import option, warn
 from semraft.sample import FlowBatch
-from semraft.training.micro_batches import explaining_full_memory, split_batch
+from semraft.training.micro_batches import explain_out_of_memory, split_batch
 from semraft.training.state import TrainingState
-from semraft.training.step import loss_function_of, predict, seeded_step
+from semraft.training.step import predict, seeded_step, select_loss_function
 from semraft.training.step_result import StepResult
 
 EPSILON_ADVICE = "add an epsilon inside each root, power, logarithm and divisor, also at masked pixels"
@@ -31,7 +31,7 @@ def trial_pass(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Ite
     device = batch.image1.device
     model.zero_grad(set_to_none=True)
     try:
-        with explaining_full_memory(config, device), seeded_step(config.seed, state.step, device):
+        with explain_out_of_memory(config, device), seeded_step(config.seed, state.step, device):
             yield
     finally:
         model.zero_grad(set_to_none=True)
@@ -41,7 +41,9 @@ def trial_pass(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Ite
 
 def has_finite_gradient(model: nn.Module) -> bool:
     """Return whether the gradients that the parameters hold are finite."""
-    return all(one.grad.isfinite().all() for one in model.parameters() if one.grad is not None)
+    return all(
+        parameter.grad.isfinite().all() for parameter in model.parameters() if parameter.grad is not None
+    )
 
 
 def terms_on_frozen_encoder(config: RunConfig) -> list[str]:
@@ -103,20 +105,20 @@ def describe_failed_step(
     state: TrainingState, result: StepResult, batch: FlowBatch, config: RunConfig
 ) -> str:
     """Explain a step whose loss or gradient is not finite. All processes must call this together."""
-    broken = [name for name, values in result.losses.values.items() if not values.isfinite().all()]
-    what = "loss of another process" if result.gradients.norm.isfinite() else "gradient"
+    non_finite_losses = [name for name, values in result.losses.values.items() if not values.isfinite().all()]
+    quantity = "loss of another process" if result.gradients.norm.isfinite() else "gradient"
     has_only_head_rate = config.model.has_frozen_flow and config.optim.head_lr
     rate = option("optim.head_lr" if has_only_head_rate else "optim.learning_rate")
     advice = f"the last checkpoint is intact; start a new run with a lower {rate}"
     if result.step == 1:
         advice = f"are still the initial ones; check them, the loss terms and {option('precision')}"
     if state.plugins and (culprit := describe_singular_loss(state, batch, config)):
-        what = f"gradient of {culprit}"
+        quantity = f"gradient of {culprit}"
         advice = f"the last checkpoint is intact; {EPSILON_ADVICE}"
-    if broken:
-        what = f"loss {' and '.join(broken)}"
+    if non_finite_losses:
+        quantity = f"loss {' and '.join(non_finite_losses)}"
     place = f"step {result.step}, samples {', '.join(batch.ids)}"
-    return f"{what} not finite at {place}: the weights were not updated and {advice}"
+    return f"{quantity} not finite at {place}: the weights were not updated and {advice}"
 
 
 def try_shares(state: TrainingState, batch: FlowBatch, config: RunConfig) -> None:
@@ -137,4 +139,4 @@ def try_shares(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Non
 
 def _losses_of(state: TrainingState, batch: FlowBatch, config: RunConfig) -> Objective:
     unwrapped = replace(state, network=state.model)  # A trial exchanges no gradients.
-    return loss_function_of(config)(predict(unwrapped, batch, config), batch, config.loss)
+    return select_loss_function(config)(predict(unwrapped, batch, config), batch, config.loss)

@@ -29,12 +29,12 @@ from semraft.training.checks.gradient_checks import (
 from semraft.training.micro_batches import (
     add_losses,
     count_pixels,
-    part_of_losses,
+    micro_batch_losses,
     split_batch,
 )
 from semraft.training.read_fields import has_custom_terms
 from semraft.training.state import TrainingState
-from semraft.training.step import loss_function_of, predict, seeded_step
+from semraft.training.step import predict, seeded_step, select_loss_function
 
 ROUNDING = 1e-4
 """The relative difference between two sums in float32 that still counts as rounding."""
@@ -77,7 +77,7 @@ def _try_own_terms(state: TrainingState, batch: FlowBatch, config: RunConfig) ->
         return []
     part = split_batch(batch, config.optim)[0]
     with trial_pass(state, batch, config):
-        losses = loss_function_of(config)(predict(state, part, config), part, config.loss)
+        losses = select_loss_function(config)(predict(state, part, config), part, config.loss)
         return find_terms_without_gradient(state, losses, config)
 
 
@@ -88,7 +88,7 @@ def _try_backward(
     model = state.model
     prediction = predict(state, batch, config)
     _require_outputs(prediction, model.arch, config)
-    losses = loss_function_of(config)(prediction, batch, config.loss)
+    losses = select_loss_function(config)(prediction, batch, config.loss)
     total = losses.total
     is_custom = isinstance(model, CustomNetwork)
     if not config.model.has_frozen_flow and not prediction.flow.requires_grad:
@@ -156,7 +156,7 @@ def _compare_micro_batches(state: TrainingState, batch: FlowBatch, config: RunCo
     totals = count_pixels(evaluations)
     fractions = [len(part.ids) / len(batch.ids) for part in parts]
     added = add_losses(
-        [part_of_losses(*of_part, totals) for of_part in zip(evaluations, fractions, strict=True)]
+        [micro_batch_losses(*of_part, totals) for of_part in zip(evaluations, fractions, strict=True)]
     )
     whole = objective(join_predictions(predictions), batch, loss)
     for chosen in terms:

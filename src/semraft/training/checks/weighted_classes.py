@@ -30,8 +30,8 @@ _Ids = tuple[int, int]
 
 def named_classes(config: LossConfig) -> str | None:
     """Return the option `classes` of the run's term `class-weight`, or None if it is not given."""
-    given = (term.options.get("classes") for term in config.terms if term.name == TERM)
-    return next((str(text) for text in given if text is not None), None)
+    texts = (term.options.get("classes") for term in config.terms if term.name == TERM)
+    return next((str(text) for text in texts if text is not None), None)
 
 
 def check_weighted_classes(config: RunConfig, datasets: Sequence[FlowDataset]) -> None:
@@ -49,11 +49,11 @@ def check_weighted_classes(config: RunConfig, datasets: Sequence[FlowDataset]) -
     if any(_has_weighted_pixel(dataset, text) for dataset in datasets):
         return
     searched = sum(min(len(dataset), SEARCHED_PAIRS) for dataset in datasets)
-    what = "a person or a vehicle" if text == ALL_THINGS else f"the classes {text}"
+    wanted_classes = "a person or a vehicle" if text == ALL_THINGS else f"the classes {text}"
     advice = advise_common_classes(native) if text == ALL_THINGS else ""
     cause = f" ({advice})" if advice else ""
     raise ValueError(
-        f"loss term {TERM!r}: no pixel with ground-truth flow shows {what} in {searched} pairs of "
+        f"loss term {TERM!r}: no pixel with ground-truth flow shows {wanted_classes} in {searched} pairs of "
         f"{' and '.join(dataset.name for dataset in datasets)}{cause}: remove the term, or set its option "
         f"classes= to some of {describe_choices(native)}"
     )
@@ -112,9 +112,9 @@ def _has_weighted_pixel(dataset: FlowDataset, text: str) -> bool:
     return any(_weight_of(ids, text, dataset.classes) for pixels in counted for ids in pixels)
 
 
-def _count_pixels(dataset: FlowDataset, most: int) -> Iterator[Counter[_Ids]]:
-    """Count the pixels with ground truth by their ids, in each of up to `most` evenly spaced pairs."""
-    for index in spread(range(len(dataset)), most):
+def _count_pixels(dataset: FlowDataset, max_pairs: int) -> Iterator[Counter[_Ids]]:
+    """Count the pixels with ground truth by their ids, in each of up to `max_pairs` evenly spaced pairs."""
+    for index in spread(range(len(dataset)), max_pairs):
         try:
             sample = dataset[index]
         except DamagedFile:  # The loader reports or skips it.
@@ -122,7 +122,12 @@ def _count_pixels(dataset: FlowDataset, most: int) -> Iterator[Counter[_Ids]]:
         if dataset.hide:
             sample = dataset.hide(sample)
         table = count_id_pairs(sample.labels1, sample.class_ids1, sample.valid)
-        yield Counter({(label, own): int(table[label, own]) for label, own in np.argwhere(table).tolist()})
+        yield Counter(
+            {
+                (label, class_id): int(table[label, class_id])
+                for label, class_id in np.argwhere(table).tolist()
+            }
+        )
 
 
 def _weight_of(ids: _Ids, text: str, native: ClassList) -> float:

@@ -70,30 +70,32 @@ def read(
     stride = STRIDE_PX if float(trusted.float().mean()) >= SPARSE_FRAC else 1
     sums = np.zeros((len(flow), 4 + len(LENGTHS)))
     _sum_misfits(*arrays, trusted.numpy(), np.array(LENGTHS), sums, stride)
-    found = torch.from_numpy(sums)
-    return _readings(found[:, 0].long(), found[:, 1].long(), found[:, 2].float(), found[:, 3:].float())
+    totals = torch.from_numpy(sums)
+    return _readings(totals[:, 0].long(), totals[:, 1].long(), totals[:, 2].float(), totals[:, 3:].float())
 
 
 def read_by_tensors(image1: Tensor, image2: Tensor, flow: Tensor, trusted: Tensor) -> Readings:
     """Compute the result of `read` with tensor operations, for devices other than the CPU."""
-    given, seen = at_points(flow), at_points(trusted)
-    swapped, scaled = given.flip(1)[:, None], _lengths(flow.device).view(-1, 1, 1, 1) * given[:, None]
-    before = _normal(at_points(image1[:, 1]), at_points(image1[:, 1]))
-    found, inside = _look_up(image2[:, 1], torch.cat([swapped, scaled], dim=1))
-    found = _normal(found.flatten(1, 2), at_points(image2[:, 1])).view_as(found)
-    missed = (found - before[:, None]).abs().clamp(max=CUT)
-    missed = torch.where(inside, missed, missed[:, STILL, None])
-    moves = seen & inside[:, AS_GIVEN] & (given.square().sum(dim=1) >= 1)
-    stands = seen & (given == 0).all(dim=1)
+    flow_gt, valid = at_points(flow), at_points(trusted)
+    swapped, scaled = flow_gt.flip(1)[:, None], _lengths(flow.device).view(-1, 1, 1, 1) * flow_gt[:, None]
+    intensity1 = _normal(at_points(image1[:, 1]), at_points(image1[:, 1]))
+    warped2, inside = _look_up(image2[:, 1], torch.cat([swapped, scaled], dim=1))
+    warped2 = _normal(warped2.flatten(1, 2), at_points(image2[:, 1])).view_as(warped2)
+    errors = (warped2 - intensity1[:, None]).abs().clamp(max=CUT)
+    errors = torch.where(inside, errors, errors[:, STILL, None])
+    moving = valid & inside[:, AS_GIVEN] & (flow_gt.square().sum(dim=1) >= 1)
+    stationary = valid & (flow_gt == 0).all(dim=1)
     return _readings(
-        moves.sum(dim=(1, 2)),
-        stands.sum(dim=(1, 2)),
-        torch.where(stands, missed[:, STILL], 0).sum(dim=(1, 2)),
-        torch.where(moves[:, None], missed, 0).sum(dim=(2, 3)),
+        moving.sum(dim=(1, 2)),
+        stationary.sum(dim=(1, 2)),
+        torch.where(stationary, errors[:, STILL], 0).sum(dim=(1, 2)),
+        torch.where(moving[:, None], errors, 0).sum(dim=(2, 3)),
     )
 
 
-def _readings(points: Tensor, standing_points: Tensor, standing: Tensor, misfits: Tensor) -> Readings:
+def _readings(
+    points: Tensor, stationary_points: Tensor, stationary_errors: Tensor, misfits: Tensor
+) -> Readings:
     """Convert point counts and error sums to means. `misfits` has one sum per flow hypothesis."""
     means = misfits / points.clamp(min=1)[:, None]
     return Readings(
@@ -102,8 +104,8 @@ def _readings(points: Tensor, standing_points: Tensor, standing: Tensor, misfits
         swapped=means[:, SWAPPED],
         scaled=means[:, SCALED].amin(dim=1),
         still=means[:, STILL],
-        standing_points=standing_points,
-        standing=standing / standing_points.clamp(min=1),
+        standing_points=stationary_points,
+        standing=stationary_errors / stationary_points.clamp(min=1),
     )
 
 
@@ -124,25 +126,25 @@ def _sum_misfits(pictures1, pictures2, flows, trusted, lengths, sums, stride):
             for column in range(stride // 2, width, stride):
                 u, v = flows[b, 0, row, column], flows[b, 1, row, column]
                 inside = 0 <= column + u <= width - 1 and 0 <= row + v <= height - 1
-                stands, moves = u == 0 and v == 0, u * u + v * v >= 1 and inside
-                if not trusted[b, row, column] or not (stands or moves):
+                is_stationary, is_moving = u == 0 and v == 0, u * u + v * v >= 1 and inside
+                if not trusted[b, row, column] or not (is_stationary or is_moving):
                     continue
-                before = (pictures1[b, row, column] - mean1) / deviation1
-                still = min(abs((pictures2[b, row, column] - mean2) / deviation2 - before), CUT)
-                if stands:
+                intensity1 = (pictures1[b, row, column] - mean1) / deviation1
+                zero_flow_error = min(abs((pictures2[b, row, column] - mean2) / deviation2 - intensity1), CUT)
+                if is_stationary:
                     sums[b, 1] += 1
-                    sums[b, 2] += still
+                    sums[b, 2] += zero_flow_error
                     continue
                 sums[b, 0] += 1
                 for k in range(1 + len(lengths)):
                     x, y = column + v, row + u
                     if k != SWAPPED:
                         x, y = column + lengths[k - 1] * u, row + lengths[k - 1] * v
-                    missed = still
+                    error = zero_flow_error
                     if 0 <= x <= width - 1 and 0 <= y <= height - 1:
-                        value = (_bilinear(pictures2[b], y, x) - mean2) / deviation2
-                        missed = min(abs(value - before), CUT)
-                    sums[b, 3 + k] += missed
+                        intensity2 = (_bilinear(pictures2[b], y, x) - mean2) / deviation2
+                        error = min(abs(intensity2 - intensity1), CUT)
+                    sums[b, 3 + k] += error
 
 
 @exact_checked_kernel
@@ -175,17 +177,17 @@ def _normal(values: Float[Tensor, "B h w"], like: Float[Tensor, "B k l"]) -> Flo
 
 
 def _look_up(
-    picture: Float[Tensor, "B H W"], moved: Float[Tensor, "B N 2 h w"]
+    image: Float[Tensor, "B H W"], flows: Float[Tensor, "B N 2 h w"]
 ) -> tuple[Float[Tensor, "B N h w"], Bool[Tensor, "B N h w"]]:
     """Sample an image bilinearly at the grid points displaced by N flows, and mark the points inside it."""
-    height, width = picture.shape[-2:]
-    rows = torch.arange(STRIDE_PX // 2, height, STRIDE_PX, device=moved.device)
-    columns = torch.arange(STRIDE_PX // 2, width, STRIDE_PX, device=moved.device)
-    x, y = columns + moved[:, :, 0], rows[:, None] + moved[:, :, 1]
+    height, width = image.shape[-2:]
+    rows = torch.arange(STRIDE_PX // 2, height, STRIDE_PX, device=flows.device)
+    columns = torch.arange(STRIDE_PX // 2, width, STRIDE_PX, device=flows.device)
+    x, y = columns + flows[:, :, 0], rows[:, None] + flows[:, :, 1]
     inside = in_frame(x, y, (height, width))
     grid = torch.stack([2 * x / (width - 1) - 1, 2 * y / (height - 1) - 1], dim=-1)
-    found = F.grid_sample(picture[:, None], grid.flatten(1, 2), align_corners=True)
-    return found.view(x.shape), inside
+    intensities = F.grid_sample(image[:, None], grid.flatten(1, 2), align_corners=True)
+    return intensities.view(x.shape), inside
 
 
 def between_frac(labels: Int64[Tensor, "B H W"]) -> Float[Tensor, ""]:

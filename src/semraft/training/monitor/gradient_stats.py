@@ -109,10 +109,10 @@ class ActivationRanges:
 
     def take(self) -> dict[str, Tensor]:
         """Return the values collected since the last call, on the model's device, and reset them."""
-        found, self._largest = self._largest, {}
-        if "context" in found:
-            found["inactive_context_pct"] = inactive_pct(found.pop("context"), self._channels)
-        return found
+        ranges, self._largest = self._largest, {}
+        if "context" in ranges:
+            ranges["inactive_context_pct"] = inactive_pct(ranges.pop("context"), self._channels)
+        return ranges
 
     def close(self) -> None:
         """Remove the forward hooks."""
@@ -162,25 +162,29 @@ def gradient_statistics(gradients: StepGradients, names: Sequence[str]) -> dict[
     assert gradients.loss_scale is not None
     modules, device = [module_of(name) for name in names], gradients.norm.device
     norms = {}
-    for name, found in {"flow": gradients.flow, **gradients.terms}.items():
-        shared = [part for module, part in zip(modules, found, strict=True) if module and part is not None]
+    for name, loss_gradients in {"flow": gradients.flow, **gradients.terms}.items():
+        shared = [
+            part for module, part in zip(modules, loss_gradients, strict=True) if module and part is not None
+        ]
         norms[name] = _norm(shared, device) / gradients.loss_scale
     values = {f"gradient_norm_{name}": norm for name, norm in norms.items()}
-    acting = {name: norm * gradients.kept_frac.get(name, 1.0) for name, norm in norms.items()}
-    total = torch.stack(list(acting.values())).sum()
-    for name, found in gradients.terms.items():
-        share_pct = 100 * acting[name] / total
+    effective_norms = {name: norm * gradients.kept_frac.get(name, 1.0) for name, norm in norms.items()}
+    total = torch.stack(list(effective_norms.values())).sum()
+    for name, loss_gradients in gradients.terms.items():
+        share_pct = 100 * effective_norms[name] / total
         values[f"share_pct_{name}"] = torch.where(total > SMALLEST, share_pct, 0.0)
         for module in MODULE_NAMES:
             pairs = [
-                (one, two)
-                for own, one, two in zip(modules, gradients.flow, found, strict=True)
-                if own == module and one is not None and two is not None
+                (flow_grad, term_grad)
+                for owner, flow_grad, term_grad in zip(modules, gradients.flow, loss_gradients, strict=True)
+                if owner == module and flow_grad is not None and term_grad is not None
             ]
             if pairs:
-                product = torch.stack([(widen(one) * widen(two)).sum() for one, two in pairs]).sum()
-                both = _norm([one for one, _ in pairs], device) * _norm([two for _, two in pairs], device)
-                values[f"cosine_{name}_{module}"] = torch.where(both > SMALLEST, product / both, 0.0)
+                product = torch.stack([(widen(grad1) * widen(grad2)).sum() for grad1, grad2 in pairs]).sum()
+                divisor = _norm([flow_grad for flow_grad, _ in pairs], device) * _norm(
+                    [term_grad for _, term_grad in pairs], device
+                )
+                values[f"cosine_{name}_{module}"] = torch.where(divisor > SMALLEST, product / divisor, 0.0)
     return values
 
 
@@ -257,13 +261,15 @@ def read_statistics(
     names = tuple(entry.name for entry in CLASSES)
     records = []
     for pair in zip(*(array.numpy() for array in arrays), strict=True):
-        own = dict(zip(maps, pair, strict=True))
-        labels = own["labels"].astype(np.uint8) if "labels" in own else None
-        flow, truth = (own[name].transpose(1, 2, 0) for name in ("flow", "truth"))
-        class_ids = own["class_ids"].astype(np.uint8) if "class_ids" in own else None
-        masks = place_masks(labels, own.get("moving"), class_ids)
+        pair_maps = dict(zip(maps, pair, strict=True))
+        labels = pair_maps["labels"].astype(np.uint8) if "labels" in pair_maps else None
+        flow, flow_gt = (pair_maps[name].transpose(1, 2, 0) for name in ("flow", "truth"))
+        class_ids = pair_maps["class_ids"].astype(np.uint8) if "class_ids" in pair_maps else None
+        masks = place_masks(labels, pair_maps.get("moving"), class_ids)
         records.append(
-            measure_in_one_pass(flow, truth, own["trusted"], masks=masks, labels=labels, class_names=names)
+            measure_in_one_pass(
+                flow, flow_gt, pair_maps["trusted"], masks=masks, labels=labels, class_names=names
+            )
         )
     wanted = {metric_name("epe", stratum) for stratum in (*PLACES, *names)}
     return values | {name: value for name, value in pool(records).items() if name in wanted}

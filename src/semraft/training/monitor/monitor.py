@@ -139,12 +139,12 @@ class Monitor:
         for cause in (*verdict.causes, *verdict.symptoms_named("dead-term", DIVERGENCE)):
             if (cause.name, cause.term) not in self._named_causes:
                 self._named_causes.add((cause.name, cause.term))
-                what = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
-                warn(f"{what} ({shell_command('semraft', 'diagnose', self.run)})")
-                asked = self.config.when_worse
-                if asked != "go-on" and acted_on(self.config, verdict) is None:
+                diagnosis = f"{cause.name} since step {cause.first_step}: {cause.evidence}"
+                warn(f"{diagnosis} ({shell_command('semraft', 'diagnose', self.run)})")
+                policy = self.config.when_worse
+                if policy != "go-on" and acted_on(self.config, verdict) is None:
                     when = "only once the flow's error has a clear and lasting rise"
-                    warn(f"{option('when_worse', asked)} acts on {cause.name} {when}")
+                    warn(f"{option('when_worse', policy)} acts on {cause.name} {when}")
 
     def end(self) -> None:
         """Write the final verdict. Call this after the last step and its validation."""

@@ -57,18 +57,18 @@ def batch_statistics(batch: FlowBatch, config: RunConfig) -> StepStatistics:
     visible = trusted if batch.occluded1 is None else trusted & ~batch.occluded1
     checks = read(batch.image1, batch.image2, batch.flow, visible)
     enough = checks.points >= MIN_POINTS
-    stands = enough & (checks.standing_points >= MIN_POINTS)
-    found = {
+    stationary = enough & (checks.standing_points >= MIN_POINTS)
+    statistics = {
         "trusted_frac": trusted.float().mean(),
         "seen_samples": torch.tensor(float(len(batch.ids))),
         "swapped_samples": (enough & (checks.swapped < SWAPPED_LESS * checks.as_given)).sum().float(),
         "scaled_samples": (enough & (checks.scaled < SCALED_LESS * checks.as_given)).sum().float(),
-        "false_still_samples": (stands & (checks.standing > STILL_MORE * checks.as_given)).sum().float(),
+        "false_still_samples": (stationary & (checks.standing > STILL_MORE * checks.as_given)).sum().float(),
     }
     if batch.labels1 is not None:
-        found["between_classes_frac"] = between_frac(batch.labels1)
-    found["checked_samples"] = enough.sum().float()
-    return found
+        statistics["between_classes_frac"] = between_frac(batch.labels1)
+    statistics["checked_samples"] = enough.sum().float()
+    return statistics
 
 
 @torch.no_grad()
@@ -80,31 +80,31 @@ def flow_statistics(result: StepResult, batch: FlowBatch, config: RunConfig) -> 
     ground truth across all processes, normalized as `loss.normalize` specifies.
     """
     prediction, losses = result.prediction, result.losses
-    truth, trusted = batch.flow, batch.trusted(config.loss.max_flow_px)
+    flow_gt, trusted = batch.flow, batch.trusted(config.loss.max_flow_px)
     first, last = prediction.flows[0].float(), prediction.flow.float()
-    off = last - truth
-    lengths = off.new_empty(4, *trusted.shape)
-    for flow, length in zip((first - truth, off, last.to(off.dtype), truth), lengths, strict=True):
+    error = last - flow_gt
+    lengths = error.new_empty(4, *trusted.shape)
+    for flow, length in zip((first - flow_gt, error, last.to(error.dtype), flow_gt), lengths, strict=True):
         torch.hypot(*flow.unbind(dim=1), out=length)  # This is faster than a sum over an axis of size two.
     means = lengths.masked_fill_(~trusted, 0).sum(dim=(1, 2, 3)) / trusted.count_nonzero().clamp(min=1)
-    found = dict(zip(OF_GROUND_TRUTH, means, strict=True))
+    statistics = dict(zip(OF_GROUND_TRUTH, means, strict=True))
     supervised = supervised_pixels(batch, config.loss)
-    distance = torch.add(*off.abs_().unbind(dim=1)).masked_fill_(~supervised, 0)
+    distance = torch.add(*error.abs_().unbind(dim=1)).masked_fill_(~supervised, 0)
     counted = torch.ones_like(supervised) if config.loss.normalize == "all" else supervised
     if not uses_mixture(prediction, config.loss):
-        found["l1_px"] = masked_mean(distance, counted)
-    found["flow_loss"] = losses.values["flow_loss"][-1]
-    return found | loss_statistics(result)
+        statistics["l1_px"] = masked_mean(distance, counted)
+    statistics["flow_loss"] = losses.values["flow_loss"][-1]
+    return statistics | loss_statistics(result)
 
 
 def loss_statistics(result: StepResult) -> StepStatistics:
     """Return the total loss, and each term's weight and its value at the last iteration."""
     losses = result.losses
-    found = {"total_loss": losses.total}
+    statistics = {"total_loss": losses.total}
     for name, weight in result.weights.items():
-        found[f"value_{name}"] = losses.values[TERMS[name].scalar][-1]
-        found[f"weight_{name}"] = torch.tensor(weight)
-    return found
+        statistics[f"value_{name}"] = losses.values[TERMS[name].scalar][-1]
+        statistics[f"weight_{name}"] = torch.tensor(weight)
+    return statistics
 
 
 class UpdateReader:
@@ -113,14 +113,16 @@ class UpdateReader:
     def __init__(self, model: nn.Module, optimizer: torch.optim.Optimizer) -> None:
         self._optimizer = optimizer
         self._parameters = list(model.parameters())
-        self._norms = [one for one in model.modules() if isinstance(one, nn.BatchNorm2d | nn.SyncBatchNorm)]
+        self._norms = [
+            layer for layer in model.modules() if isinstance(layer, nn.BatchNorm2d | nn.SyncBatchNorm)
+        ]
 
     def read(
         self, gradient_norm: Tensor, config: RunConfig, step: int, copies_gradients: bool = False
     ) -> Callable[[], StepStatistics]:
         """Keep what the next step changes, and return a function that computes `update_statistics`."""
         state = next(iter(self._optimizer.state.values()), None)
-        seen = torch.zeros(()) if state is None else state["step"].clone()
+        optimizer_steps = torch.zeros(()) if state is None else state["step"].clone()
         rate = self._optimizer.param_groups[0]["lr"]
         gradients = None
         if config.optim.clip_norm and step % CLIPPED_EVERY == 0:  # Each step has new gradient tensors.
@@ -132,17 +134,19 @@ class UpdateReader:
 
         @torch.no_grad()
         def compute() -> StepStatistics:
-            found = {
+            statistics = {
                 "gradient_norm": gradient_norm.detach(),
                 "rate_ratio": torch.tensor(rate / config.optim.rate_at(step - 1)),
-                "optimizer_steps_missing": step - seen.float(),
+                "optimizer_steps_missing": step - optimizer_steps.float(),
             }
             if gradients is not None:
-                found["clipped_ratio_max"] = torch.nn.utils.get_total_norm(gradients) / config.optim.clip_norm
+                statistics["clipped_ratio_max"] = (
+                    torch.nn.utils.get_total_norm(gradients) / config.optim.clip_norm
+                )
             if copied_means is not None:
                 parts = torch.split(widen(copied_means), [len(mean) for mean in means])
-                found["batch_norm_sum"] = torch.stack([part.sum() for part in parts]).sum()
-            return found
+                statistics["batch_norm_sum"] = torch.stack([part.sum() for part in parts]).sum()
+            return statistics
 
         return compute
 
@@ -160,15 +164,15 @@ def update_statistics(
 
 def line_of(steps: Sequence[StepStatistics]) -> dict[str, float]:
     """Aggregate the statistics of several steps, each over the steps that have it."""
-    given = [pair for numbers in steps for pair in numbers.items()]
-    together: dict[str, list[float]] = {}
-    for (name, _), value in zip(given, copy_to_cpu([value for _, value in given]), strict=True):
-        together.setdefault(name, []).append(float(value))
-    fractions = together.get("trusted_frac", [])
-    for name in together.keys() & OF_GROUND_TRUTH if any(fractions) else ():
-        together[name] = list(compress(together[name], fractions))
+    named_values = [pair for numbers in steps for pair in numbers.items()]
+    series: dict[str, list[float]] = {}
+    for (name, _), value in zip(named_values, copy_to_cpu([value for _, value in named_values]), strict=True):
+        series.setdefault(name, []).append(float(value))
+    fractions = series.get("trusted_frac", [])
+    for name in series.keys() & OF_GROUND_TRUTH if any(fractions) else ():
+        series[name] = list(compress(series[name], fractions))
     line = {}
-    for name, values in together.items():
+    for name, values in series.items():
         if name.endswith("_max"):
             # The result of Python's max with NaN depends on the order of its arguments.
             line[name] = math.nan if any(map(math.isnan, values)) else max(values)

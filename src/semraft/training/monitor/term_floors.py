@@ -57,8 +57,8 @@ def floors(
         term = TERMS[name]
         if term.acts_on != "flow" or term.weights_flow_loss:  # A flow loss is lowest on the ground truth.
             continue
-        found, known = _measure_with_least_margin(chosen, compared, batch, trusted)
-        values |= {f"{quantity}_{name}": value for quantity, value in found._asdict().items()}
+        measurement, known = _measure_with_least_margin(chosen, compared, batch, trusted)
+        values |= {f"{quantity}_{name}": value for quantity, value in measurement._asdict().items()}
         for label, place in places.items():
             if "where" not in term.options:
                 of_class = _measure(chosen, compared, batch, trusted & place, known)
@@ -85,17 +85,19 @@ def _measure_with_least_margin(
 ) -> tuple[TermMeasurement, Bool[Tensor, "B H W"]]:
     """Measure a term as close to the gaps as it allows, and also return the pixels that were used."""
     known = trusted
-    found = _measure(chosen, compared, batch, trusted, known)
+    measurement = _measure(chosen, compared, batch, trusted, known)
     for margin_px in MARGINS_PX:
-        is_missing = found.floor.isnan()
+        is_missing = measurement.floor.isnan()
         if is_missing.device.type == "cpu" and not is_missing:  # Asking a GPU would wait for it.
             break
         side = 2 * margin_px + 1
         inner = complete_windows(F.pad(trusted, [margin_px] * 4, value=True), (side, side))
-        again = _measure(chosen, compared, batch, trusted, inner)
-        found = TermMeasurement(*torch.where(is_missing, torch.stack(again), torch.stack(found)))
+        with_margin = _measure(chosen, compared, batch, trusted, inner)
+        measurement = TermMeasurement(
+            *torch.where(is_missing, torch.stack(with_margin), torch.stack(measurement))
+        )
         known = torch.where(is_missing, inner, known)
-    return found, known
+    return measurement, known
 
 
 def _measure(

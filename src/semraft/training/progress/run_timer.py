@@ -113,7 +113,10 @@ class RunTimer:
         if self._run is None:
             return
         self._switch(self._activity)
-        seconds = {name: round(self._earlier_s.get(name, 0) + own, 3) for name, own in self.seconds.items()}
+        seconds = {
+            name: round(self._earlier_s.get(name, 0) + session_s, 3)
+            for name, session_s in self.seconds.items()
+        }
         with suppress(OSError):  # A viewer that holds this file must not end the training.
             write_times(self._run, {"seconds": seconds, "notice": self._notice})
 

@@ -46,8 +46,11 @@ def estimate_run(
     with tempfile.TemporaryDirectory() as folder:
         run = Path(folder)
         directory.create_run(run, to_json(config))
-        long = changed(replace(config, when_worse="go-on"), optim=_LONG_PLAN)
-        seconds = {name: steps * own for name, own in _time_steps(state, long, batches, feeding, run).items()}
+        long_config = changed(replace(config, when_worse="go-on"), optim=_LONG_PLAN)
+        seconds = {
+            name: steps * per_step_s
+            for name, per_step_s in _time_steps(state, long_config, batches, feeding, run).items()
+        }
         started_s = time.monotonic()
         state.save(run / LAST, config)
         saves = max(validations, steps // config.checkpoint_every)

@@ -132,6 +132,10 @@ def motion_by_class(prediction: Prediction, batch: FlowBatch, config: LossConfig
         if term is MOTION_MODEL:
             inputs = term_inputs(chosen, prediction, batch, batch.trusted(config.max_flow_px))
             model = option_values(term, chosen)["plane_model"]
-            found = motion_model_by_class(prediction.flow.detach(), inputs.segments1, inputs.acting, model)
-            return {metric_name(term.scalar, CLASSES[label].name): value for label, value in found.items()}
+            class_losses = motion_model_by_class(
+                prediction.flow.detach(), inputs.segments1, inputs.acting, model
+            )
+            return {
+                metric_name(term.scalar, CLASSES[label].name): loss for label, loss in class_losses.items()
+            }
     return {}

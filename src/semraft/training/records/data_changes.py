@@ -57,23 +57,23 @@ def find_changes(
     that. Synthetic datasets have no files and are not checked. With `allows_corrupt`, only a change of ground
     truth that can still be read counts.
     """
-    for one in _sets(recorded, training, validation, config):
-        present = _present_record(one, refused)
+    for subset in _sets(recorded, training, validation, config):
+        present = _present_record(subset, refused)
         if allows_corrupt:
-            difference = _find_readable_change(one, present)
-        elif one.recorded.files:
-            difference = find_difference(one.recorded, present)
+            difference = _find_readable_change(subset, present)
+        elif subset.recorded.files:
+            difference = find_difference(subset.recorded, present)
         else:
-            difference = _compare_fingerprint(one, present, refused)
+            difference = _compare_fingerprint(subset, present, refused)
         if difference:
-            yield f"{one.title} has {_describe(difference, one)}"
+            yield f"{subset.title} has {_describe(difference, subset)}"
 
 
 def find_lost_scores(recorded: RunData, validation: Validation, config: RunConfig) -> Iterator[str]:
     """Describe the removed files that only divide a run's scores into regions and classes."""
-    for one in _sets(recorded, [], validation, config):
-        if roles := sorted(_removed_roles(one) - one.use.unread - one.use.needed):
-            yield f"{one.title} has lost files of {', '.join(roles)}, on which scores by region depend"
+    for subset in _sets(recorded, [], validation, config):
+        if roles := sorted(_removed_roles(subset) - subset.use.unread - subset.use.needed):
+            yield f"{subset.title} has lost files of {', '.join(roles)}, on which scores by region depend"
 
 
 def _sets(
@@ -89,32 +89,32 @@ def _sets(
         sets.append(
             _Set(f"validation set {split}", dataset, indices, use, validation_record(recorded, split))
         )
-    return [one for one in sets if one.dataset.name not in MADE]
+    return [subset for subset in sets if subset.dataset.name not in MADE]
 
 
-def _present_record(one: _Set, refused: Mapping[str, RefusedFile]) -> DataRecord:
+def _present_record(subset: _Set, refused: Mapping[str, RefusedFile]) -> DataRecord:
     """Record the present files, as far as the run has recorded them. The fingerprint is left out."""
-    dataset, recorded = one.dataset, one.recorded
-    files = read_files(dataset, one.indices, one.use, refused)
+    dataset, recorded = subset.dataset, subset.recorded
+    files = read_files(dataset, subset.indices, subset.use, refused)
     classes = recorded.files and recorded.files.get("classes")
     if files and classes and files.get("classes", classes) != classes:
         has_gained_rows = classes in map(classes_digest, dataset.earlier_readings())
         files["classes"] = classes if has_gained_rows else files["classes"]
     checked = [index for index, pair in enumerate(dataset.pairs) if pair.id in recorded.truth]
     return DataRecord(
-        pairs=recorded.pairs and len(one.indices),
-        ids=recorded.ids and [dataset.pairs[index].id for index in one.indices],
+        pairs=recorded.pairs and len(subset.indices),
+        ids=recorded.ids and [dataset.pairs[index].id for index in subset.indices],
         fingerprint=None,
         files=files,
-        truth=truth_checksums(dataset, checked, one.use.unread, refused),
+        truth=truth_checksums(dataset, checked, subset.use.unread, refused),
     )
 
 
 def _compare_fingerprint(
-    one: _Set, present: DataRecord, refused: Mapping[str, RefusedFile]
+    subset: _Set, present: DataRecord, refused: Mapping[str, RefusedFile]
 ) -> Difference | None:
     """Compare a record that has one fingerprint of all files, and at most checksums to tell their roles."""
-    dataset, recorded = one.dataset, one.recorded
+    dataset, recorded = subset.dataset, subset.recorded
     difference = find_difference(recorded, present._replace(fingerprint=recorded.fingerprint))
     if difference or recorded.fingerprint is None:
         return difference
@@ -122,8 +122,8 @@ def _compare_fingerprint(
     if recorded.fingerprint in fingerprints_with(dataset, readings, refused):
         return None
     added = present.roles.keys() - recorded.roles.keys() if recorded.checked_roles else set()
-    removed = _removed_roles(one)
-    dispensable = set(OPTIONAL_FIELDS) - one.use.needed
+    removed = _removed_roles(subset)
+    dispensable = set(OPTIONAL_FIELDS) - subset.use.needed
     if needed := (added | removed) - dispensable:
         return Difference("files", min(needed))
     if removed:  # The fingerprint cannot be computed without these files, so the checksums must suffice.
@@ -133,32 +133,34 @@ def _compare_fingerprint(
     return None if is_same else Difference("files")
 
 
-def _removed_roles(one: _Set) -> set[str]:
-    truth = one.recorded.truth
+def _removed_roles(subset: _Set) -> set[str]:
+    truth = subset.recorded.truth
     removed = (
-        truth[pair.id].keys() - one.dataset.roles_of(pair) for pair in one.dataset.pairs if pair.id in truth
+        truth[pair.id].keys() - subset.dataset.roles_of(pair)
+        for pair in subset.dataset.pairs
+        if pair.id in truth
     )
     return set().union(*removed) - {"decoded"}
 
 
-def _find_readable_change(one: _Set, present: DataRecord) -> Difference | None:
-    indices = {pair.id: index for index, pair in enumerate(one.dataset.pairs)}
-    for pair, role in changed_truth(one.recorded.truth, present.truth):
+def _find_readable_change(subset: _Set, present: DataRecord) -> Difference | None:
+    indices = {pair.id: index for index, pair in enumerate(subset.dataset.pairs)}
+    for pair, role in changed_truth(subset.recorded.truth, present.truth):
         try:
-            one.dataset[indices[pair]]
+            subset.dataset[indices[pair]]
         except DamagedFile:
             continue
         return Difference("ground truth", role, pair)
     return None
 
 
-def _describe(difference: Difference, one: _Set) -> str:
-    dataset = one.dataset
+def _describe(difference: Difference, subset: _Set) -> str:
+    dataset = subset.dataset
     if difference.kind == "pairs":
         cause = "".join(f" ({problem.path} is {problem.kind})" for problem in dataset.problems[:1])
-        if len(one.indices) == one.recorded.pairs:
+        if len(subset.indices) == subset.recorded.pairs:
             return f"other pairs than when the run began{cause}"
-        return f"{len(one.indices)} pairs, but had {one.recorded.pairs} when the run began{cause}"
+        return f"{len(subset.indices)} pairs, but had {subset.recorded.pairs} when the run began{cause}"
     for pair in dataset.pairs:
         if pair.id == difference.pair:
             file = pair.files.get(difference.role, pair.id)
@@ -167,7 +169,7 @@ def _describe(difference: Difference, one: _Set) -> str:
         Difference("files"),
         Difference("classes"),
     ):
-        kind = "classes" if one.recorded.files else "files or classes"
+        kind = "classes" if subset.recorded.files else "files or classes"
         return f"changed {kind} (a class table may only gain rows at its end)"
     return f"changed {difference}"
 
@@ -205,12 +207,12 @@ def record_changes(run: Path, changes: Sequence[str], validation: Validation, co
     before = json.dumps(environment, indent=2)
     if changes:
         environment["warnings"] = list(dict.fromkeys([*environment.get("warnings", []), *changes]))
-    for one in _sets(environment.get("data", {}), [], validation, config):
-        truth = one.recorded.truth
-        for index in one.indices if one.recorded.files else ():
-            pair = one.dataset.pairs[index]
-            known = {*FRAME_ROLES, *one.use.unread, *truth.get(pair.id, ())}
-            if pair.id in truth and one.dataset.roles_of(pair) - known:
-                truth[pair.id] |= truth_checksums(one.dataset, [index], known)[pair.id]
+    for subset in _sets(environment.get("data", {}), [], validation, config):
+        truth = subset.recorded.truth
+        for index in subset.indices if subset.recorded.files else ():
+            pair = subset.dataset.pairs[index]
+            known = {*FRAME_ROLES, *subset.use.unread, *truth.get(pair.id, ())}
+            if pair.id in truth and subset.dataset.roles_of(pair) - known:
+                truth[pair.id] |= truth_checksums(subset.dataset, [index], known)[pair.id]
     if (text := json.dumps(environment, indent=2)) != before:
         write_text(run / ENVIRONMENT, text)

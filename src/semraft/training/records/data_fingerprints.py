@@ -99,7 +99,10 @@ def _encodings(dataset: FlowDataset, pairs: Sequence[Pair], of_instances: bool) 
     with suppress(SyntaxError, ValueError, AttributeError):  # A plugin's dataset may have any text.
         stated = ast.literal_eval(split_reading(dataset.reading)[1])
         settings = [stated.get(pair.id, []) for pair in pairs]
-        return [[text for text in own if (text.split()[0] in CHANNELS) == of_instances] for own in settings]
+        return [
+            [text for text in pair_settings if (text.split()[0] in CHANNELS) == of_instances]
+            for pair_settings in settings
+        ]
     return dataset.reading
 
 
@@ -173,7 +176,10 @@ def truth_checksums(
         return {}
     if dataset.origin:
         stored = {pair.id: dataset.origin(pair).checksums or {} for pair in pairs}
-        return {name: {role: own[role] for role in own if role not in unread} for name, own in stored.items()}
+        return {
+            name: {role: by_role[role] for role in by_role if role not in unread}
+            for name, by_role in stored.items()
+        }
     checksums = _checksums(pairs, {*FRAME_ROLES, *unread}, refused)
     if kind_of(dataset.name) != "files" and all(set(pair.files) <= set(FRAME_ROLES) for pair in pairs):
         checksums |= _decoded_checksums(dataset, spread(indices, MAX_DECODED_PAIRS))
@@ -199,11 +205,14 @@ def _decoded_checksums(dataset: FlowDataset, indices: Sequence[int]) -> TruthChe
 def _checksums(pairs: Sequence[Pair], skipped: Collection[str], refused: Collection[str]) -> TruthChecksums:
     """Compute the checksums of all files except those of the `skipped` roles and the `refused` paths."""
     files = {pair.id: [item for item in pair.files.items() if item[0] not in skipped] for pair in pairs}
-    paths = list({path for own in files.values() for _, path in own if os.path.abspath(path) not in refused})
+    paths = list(
+        {path for roles in files.values() for _, path in roles if os.path.abspath(path) not in refused}
+    )
     with ThreadPoolExecutor(READING_THREADS) as threads:
         by_path = dict(zip(paths, threads.map(_checksum_if_readable, paths), strict=True))
     return {
-        name: {role: by_path[path] for role, path in own if by_path.get(path)} for name, own in files.items()
+        name: {role: by_path[path] for role, path in roles if by_path.get(path)}
+        for name, roles in files.items()
     }
 
 
