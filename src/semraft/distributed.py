@@ -106,8 +106,8 @@ def _unused_store() -> dict[str, Any]:
         return {}
     # torch.distributed offers these two names, but does not export them to type checkers.
     store, rank, count = next(torch.distributed.rendezvous("env://", timeout=STEP_WAIT))  # type: ignore[attr-defined]
-    own = torch.distributed.PrefixStore(f"run-{number}", store)  # type: ignore[attr-defined]
-    return {"store": own, "rank": rank, "world_size": count}
+    run_store = torch.distributed.PrefixStore(f"run-{number}", store)  # type: ignore[attr-defined]
+    return {"store": run_store, "rank": rank, "world_size": count}
 
 
 def leave_processes(processes: Processes) -> None:

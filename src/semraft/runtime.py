@@ -112,7 +112,7 @@ def _find_device(name: str, trial: bool) -> tuple[torch.device, str]:
         return cpu, ""
     with recorded_warnings() as caught:  # torch reports an old driver only as a warning.
         accelerator = torch.accelerator.current_accelerator() if torch.accelerator.is_available() else None
-    torch_warning = next((str(found.message).partition("\n")[0] for found in caught), "")
+    torch_warning = next((str(warning.message).partition("\n")[0] for warning in caught), "")
     kind, count = (accelerator.type, torch.accelerator.device_count()) if accelerator else ("", 0)
     known = f"use auto, cpu, {kind} or {kind}:N" if kind else "use auto or cpu"
     if name == "auto" and not kind:
@@ -193,13 +193,13 @@ def misfit(device: torch.device) -> str:
     generator = torch.Generator().manual_seed(0)
     images = [255 * torch.rand(1, 3, 64, 72, generator=generator) for _ in range(2)]
     try:
-        expected, found = (_trial(place, images) for place in (torch.device("cpu"), device))
+        on_cpu, on_device = (_trial(place, images) for place in (torch.device("cpu"), device))
     except Exception as error:  # A missing operation, a full GPU, or a GPU that this torch was not built for.
         return _describe_fault(error)
-    for name, values in expected.items():
-        apart = float((found[name] - values).norm() / values.norm())
-        if not apart <= TRIAL_TOLERANCE:
-            return f"the {name} of a small network differs from the CPU's by {100 * apart:.2g} %"
+    for name, values in on_cpu.items():
+        relative_error = float((on_device[name] - values).norm() / values.norm())
+        if not relative_error <= TRIAL_TOLERANCE:
+            return f"the {name} of a small network differs from the CPU's by {100 * relative_error:.2g} %"
     return ""
 
 
@@ -235,8 +235,8 @@ def own_cores() -> int:
     The count is limited by `usable_cores`, by SLURM's CPUs per task, and by the cores that a study assigns
     to a run (`CORES`). The processes that torchrun starts on one machine divide it among them.
     """
-    given = [int(os.environ[name]) for name in ("SLURM_CPUS_PER_TASK", CORES) if name in os.environ]
-    return max(1, min([usable_cores(), *given]) // int(os.environ.get("LOCAL_WORLD_SIZE", "1")))
+    core_limits = [int(os.environ[name]) for name in ("SLURM_CPUS_PER_TASK", CORES) if name in os.environ]
+    return max(1, min([usable_cores(), *core_limits]) // int(os.environ.get("LOCAL_WORLD_SIZE", "1")))
 
 
 def loader_workers(asked: int | Literal["auto"], device: torch.device) -> int:
@@ -332,10 +332,10 @@ def _commit() -> str | None:
     described = ["describe", "--always", "--abbrev=40", "--exclude=*", "--dirty=+changes"]
     try:
         for arguments in (["ls-files", "--error-unmatch", __file__], described):
-            found = subprocess.run([*git, *arguments], capture_output=True, check=True)
+            process = subprocess.run([*git, *arguments], capture_output=True, check=True)
     except (OSError, subprocess.CalledProcessError):  # git is missing, or this is not a checkout.
         return _installed_commit()
-    return found.stdout.decode().strip()
+    return process.stdout.decode().strip()
 
 
 def _installed_commit() -> str | None:
