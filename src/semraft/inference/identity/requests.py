@@ -85,9 +85,9 @@ def require_same(folder: Path, recorded: Request, wanted: Request) -> None:
         warn(f"{folder} has not recorded its {EDITS}: delete the folder if you have edited {files} since")
 
 
-def other_request(folder: Path, what: str) -> ValueError:
+def other_request(folder: Path, difference: str) -> ValueError:
     """Return the error for a folder that holds the results of another request."""
-    return ValueError(f"{folder} was started with {what}: delete it, or choose another {option('out')}")
+    return ValueError(f"{folder} was started with {difference}: delete it, or choose another {option('out')}")
 
 
 def describe_labeling(inputs: Collection[Path], options: ObjectOptions) -> LabelRequest:

@@ -44,7 +44,9 @@ def digest_user_parts(network: nn.Module) -> str:
     parts: list[object] = []
     for name, module in network.named_modules():
         hooks = *module._forward_pre_hooks.values(), *module._forward_hooks.values()
-        code = [reader.describe(one) for one in (type(module), vars(module).get("forward"), *hooks)]
+        code = [
+            reader.describe(definition) for definition in (type(module), vars(module).get("forward"), *hooks)
+        ]
         if any(code):
             parts.append((name, code))
     names = reader.names - _BOOKKEEPING
@@ -122,7 +124,7 @@ class _Reader:
             texts = (value for block in blocks for value in block.co_consts if isinstance(value, str))
             self.names.update(names, texts)  # `getattr` takes a name as text.
             if file is None:  # Unlike a file, the bytecode depends on the version of Python.
-                parts += [self.describe((one.co_code, one.co_names, one.co_consts)) for one in blocks]
+                parts += [self.describe((block.co_code, block.co_names, block.co_consts)) for block in blocks]
             parts += filter(None, map(self._describe_constant, _outer_values(code, names)))
         return parts
 
